@@ -25,7 +25,7 @@ help:
 	@echo 'make dist                       build the tarball for edge hosts in dist/'
 	@echo 'make image [IMAGE=name:tag]     build the container image of the cloud side with buildah'
 	@echo 'make docs                       regenerate the reference pages in docs/'
-	@echo 'make manifests HELM=helm        regenerate configs/install.yaml from the Helm chart'
+	@echo 'make manifests HELM=helm        regenerate the NodeRollout CRD, and configs/install.yaml from the Helm chart'
 	@echo 'make lock [UPGRADE=1]           regenerate the lock files from pyproject.toml'
 	@echo 'make clean                      remove .venv and the caches'
 
@@ -107,7 +107,8 @@ image: dist
 	@$(BUILDAH) -t $(IMAGE) .
 
 HELM = helm
-manifests: .venv/.made
+manifests: .venv/.runtime
+	@$(BIN)/beehive crd noderollouts > configs/crd/noderollouts.yaml
 	@$(BIN)/python shipping/manifests.py --helm $(HELM)
 
 lock: .venv/.dev

@@ -4,6 +4,872 @@
 # First set your image and the names by which edge hosts reach the hub. The chart offers more options.
 # The namespace is not in this file, so that `kubectl delete -f` does not remove KubeEdge's CloudCore with it.
 ---
+# Source: beehive/crds/noderollouts.yaml
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  name: noderollouts.beehive.kubeedge.io
+spec:
+  group: beehive.kubeedge.io
+  scope: Cluster
+  names:
+    kind: NodeRollout
+    listKind: NodeRolloutList
+    plural: noderollouts
+    singular: noderollout
+    shortNames:
+    - nro
+    categories:
+    - beehive
+  versions:
+  - name: v1alpha1
+    served: true
+    storage: true
+    subresources:
+      status: {}
+    additionalPrinterColumns:
+    - name: Version
+      type: string
+      jsonPath: .spec.template.version
+    - name: Phase
+      type: string
+      jsonPath: .status.phase
+    - name: Stage
+      type: string
+      jsonPath: .status.stage
+    - name: Updated
+      type: string
+      jsonPath: .status.done
+    - name: Failed
+      type: integer
+      jsonPath: .status.failed
+    - name: Age
+      type: date
+      jsonPath: .metadata.creationTimestamp
+    - name: Revision
+      type: integer
+      jsonPath: .status.revision
+      priority: 1
+    - name: Waiting
+      type: string
+      jsonPath: .status.waiting
+      priority: 1
+    schema:
+      openAPIV3Schema:
+        type: object
+        description: NodeRollout brings the selected nodes to a version in stages,
+          and keeps nodes that join later at that version.
+        required:
+        - spec
+        properties:
+          apiVersion:
+            type: string
+            description: The API version of this object.
+          kind:
+            type: string
+            description: Always NodeRollout.
+          metadata:
+            type: object
+          spec:
+            description: The nodes, their desired version and the stages that lead
+              to it. Every field can change.
+            type: object
+            properties:
+              selector:
+                description: Selects the nodes by their labels, now and in the future.
+                  An empty selector selects every node that a job with this template
+                  could upgrade.
+                type: object
+                properties:
+                  matchLabels:
+                    description: Labels that a node must have, with these values.
+                    type: object
+                    additionalProperties:
+                      type: string
+                      maxLength: 63
+                      default: ''
+                    maxProperties: 64
+                  matchExpressions:
+                    description: Requirements that must all be met, in addition to
+                      matchLabels.
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        key:
+                          description: The label key.
+                          type: string
+                          maxLength: 317
+                        operator:
+                          description: In, NotIn, Exists or DoesNotExist.
+                          type: string
+                          enum:
+                          - In
+                          - NotIn
+                          - Exists
+                          - DoesNotExist
+                        values:
+                          description: The values for In and NotIn. Exists and DoesNotExist
+                            take none.
+                          type: array
+                          items:
+                            type: string
+                            maxLength: 63
+                          maxItems: 256
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - key
+                      - operator
+                      x-kubernetes-validations:
+                      - rule: (self.operator in ['In', 'NotIn']) == (has(self.values)
+                          && size(self.values) > 0)
+                        message: In and NotIn need values, Exists and DoesNotExist
+                          take none
+                    maxItems: 64
+                    x-kubernetes-list-type: atomic
+              template:
+                description: The spec of the jobs, without nodes. concurrency and
+                  failureTolerate apply to each stage as a whole. An edit starts a
+                  new revision from the first stage.
+                type: object
+                properties:
+                  version:
+                    description: The version to upgrade to, such as v1.23.1, v1.30.4+k3s1
+                      or v1.23.1-acme.5. 1.12.1 is read as v1.12.1.
+                    type: string
+                    maxLength: 63
+                    x-kubernetes-validations:
+                    - rule: self.matches(r'^(v?[0-9]+\.[0-9]+\.[0-9]+(-[a-zA-Z0-9_.]+(-[a-zA-Z0-9_.]+)*)?(\+[a-zA-Z0-9_.]+([.-][a-zA-Z0-9_]+)*)?)$')
+                      message: not a version; write one like v1.23.0
+                      messageExpression: '''"'' + self + ''" is not a version; write
+                        one like v1.23.0'''
+                  image:
+                    description: The repository of the installation image. The tag
+                      is derived from version, so a tag or digest given here is ignored.
+                      A repository without a host is on docker.io. Default kubeedge/installation-package.
+                    type: string
+                    default: kubeedge/installation-package
+                    maxLength: 500
+                    x-kubernetes-validations:
+                    - rule: self == '' || self.matches(r'^(([A-Za-z0-9][A-Za-z0-9._-]*|\[[0-9a-fA-F:]+\])(:[0-9]{1,5})?/[a-z0-9]+([._-]+[a-z0-9]+)*(/[a-z0-9]+([._-]+[a-z0-9]+)*)*(@sha256:[A-Fa-f0-9]{64}|:[A-Za-z0-9_][A-Za-z0-9._-]{0,127})?)$')
+                      message: not the name of an image repository; write one like
+                        kubeedge/installation-package
+                      messageExpression: '''"'' + self + ''" is not the name of an
+                        image repository; write one like kubeedge/installation-package'''
+                  imageDigestGatter:
+                    description: The digests that the image must have, by architecture.
+                      (The field's spelling is KubeEdge's.) A node whose architecture
+                      is missing fails its check. By default any digest is accepted.
+                    type: object
+                    properties:
+                      amd64:
+                        description: 'The digest for amd64 nodes: sha256: and 64 digits
+                          of 0-9 and a-f. An empty string is ignored.'
+                        type: string
+                        maxLength: 128
+                        x-kubernetes-validations:
+                        - rule: self == '' || self.matches(r'^(sha256:[a-f0-9]{64})$')
+                          message: 'not a digest; write sha256: and 64 digits of 0-9
+                            and a-f'
+                          messageExpression: '''"'' + self + ''" is not a digest;
+                            write sha256: and 64 digits of 0-9 and a-f'''
+                      arm64:
+                        description: 'The digest for arm64 nodes: sha256: and 64 digits
+                          of 0-9 and a-f. An empty string is ignored.'
+                        type: string
+                        maxLength: 128
+                        x-kubernetes-validations:
+                        - rule: self == '' || self.matches(r'^(sha256:[a-f0-9]{64})$')
+                          message: 'not a digest; write sha256: and 64 digits of 0-9
+                            and a-f'
+                          messageExpression: '''"'' + self + ''" is not a digest;
+                            write sha256: and 64 digits of 0-9 and a-f'''
+                      digests:
+                        description: The digests for other architectures, such as
+                          arm/v7 or riscv64.
+                        type: object
+                        additionalProperties:
+                          type: string
+                          maxLength: 128
+                          x-kubernetes-validations:
+                          - rule: self == '' || self.matches(r'^(sha256:[a-f0-9]{64})$')
+                            message: 'not a digest; write sha256: and 64 digits of
+                              0-9 and a-f'
+                            messageExpression: '''"'' + self + ''" is not a digest;
+                              write sha256: and 64 digits of 0-9 and a-f'''
+                        maxProperties: 16
+                      registryAPI:
+                        description: The registry in which the cloud looks up the
+                          digests if none are given.
+                        type: object
+                        properties:
+                          host:
+                            description: The host of the registry, without a scheme,
+                              and with its port unless that is 443. The cloud contacts
+                              only the hosts on its allow-list.
+                            type: string
+                            maxLength: 253
+                            x-kubernetes-validations:
+                            - rule: self.matches(r'^(([A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?|\[[0-9a-fA-F:]+\])(:[0-9]{1,5})?)$')
+                              message: not a host; write one like registry.io:5000,
+                                without a scheme
+                              messageExpression: '''"'' + self + ''" is not a host;
+                                write one like registry.io:5000, without a scheme'''
+                          token:
+                            description: Bearer token for the registry.
+                            type: string
+                            maxLength: 8192
+                        required:
+                        - host
+                        - token
+                    nullable: true
+                  upgradeTool:
+                    description: The name of the provider that performs the upgrade
+                      on the host. A node that does not have it fails its check. Default
+                      keadm.
+                    type: string
+                    default: keadm
+                    maxLength: 63
+                    x-kubernetes-validations:
+                    - rule: self.matches(r'^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)$')
+                      message: not the name of a provider; write one like keadm
+                      messageExpression: '''"'' + self + ''" is not the name of a
+                        provider; write one like keadm'''
+                  timeoutSeconds:
+                    description: Seconds that a node may go without a report, counted
+                      from its start or its last progress report. After that it counts
+                      as failed (Unknown). 0 is read as 300. Default 300.
+                    type: integer
+                    default: 300
+                    format: int32
+                    minimum: 0
+                    maximum: 2147483647
+                  concurrency:
+                    description: The maximum number of nodes in progress at once.
+                      A node that is waiting for its administrator's confirmation
+                      or is being verified keeps its slot. Default 1.
+                    type: integer
+                    default: 1
+                    format: int32
+                    minimum: 1
+                    maximum: 2147483647
+                  failureTolerate:
+                    description: 'The share of the job''s nodes that may fail before
+                      no further node is started: a ratio from 0 to 1 such as 0.1,
+                      or a percentage such as 10%. It is compared exactly, without
+                      rounding. Default 0.1.'
+                    type: string
+                    default: '0.1'
+                    maxLength: 16
+                    x-kubernetes-validations:
+                    - rule: self == '' || self.matches(r'^(((0?\.[0-9]{1,9}|0|1|1\.0{1,9})|([0-9]{1,2}(\.[0-9]{1,9})?|100(\.0{1,9})?)%))$')
+                      message: neither a ratio from 0 to 1 nor a percentage; write
+                        one like 0.1 or 10%
+                      messageExpression: '''"'' + self + ''" is neither a ratio from
+                        0 to 1 nor a percentage; write one like 0.1 or 10%'''
+                  checkItems:
+                    description: 'The resources that each node checks before it begins:
+                      cpu, mem, disk. The limits are in the host''s own configuration,
+                      by default 80 % used. Default none.'
+                    type: array
+                    items:
+                      type: string
+                      enum:
+                      - cpu
+                      - mem
+                      - disk
+                    maxItems: 16
+                    x-kubernetes-list-type: atomic
+                  requireConfirmation:
+                    description: Whether the administrator of each host must confirm
+                      the upgrade on that host. A rejection is final. Default false.
+                    type: boolean
+                    default: false
+                  onOffline:
+                    description: 'What to do with a node that is not connected or
+                      not Ready when it is due to start: Skip, Wait or Fail. With
+                      Wait, the job waits indefinitely. Default Skip.'
+                    type: string
+                    default: Skip
+                    enum:
+                    - Skip
+                    - Wait
+                    - Fail
+                  allowDowngrade:
+                    description: Whether a node that runs a newer version is downgraded.
+                      Otherwise it is skipped. Default false.
+                    type: boolean
+                    default: false
+                  verify:
+                    description: How the cloud verifies each Node after its host has
+                      reported success. Until then the node keeps its slot and its
+                      cordon, with the reason code Verifying. If it is omitted, the
+                      defaults of its fields apply.
+                    type: object
+                    properties:
+                      node:
+                        description: 'Required: the Node must be Ready and, if it
+                          reports the version of the upgraded program, show the new
+                          version. Auto: the same, except that a Node without a Lease
+                          in kube-node-lease only must not turn NotReady. None: the
+                          host''s report is enough. Default Auto.'
+                        type: string
+                        default: Auto
+                        enum:
+                        - Auto
+                        - Required
+                        - None
+                      timeoutSeconds:
+                        description: Seconds that the Node has to become healthy,
+                          after which the host is told to roll back. Time in which
+                          the API server was unreachable or no leader ran does not
+                          count. Default 300.
+                        type: integer
+                        default: 300
+                        format: int32
+                        minimum: 1
+                        maximum: 2147483647
+                      minReadySeconds:
+                        description: Seconds for which the Node must stay healthy.
+                          Default 0.
+                        type: integer
+                        default: 0
+                        format: int32
+                        minimum: 0
+                        maximum: 2147483647
+                      pods:
+                        description: Whether the node's Pods that were Ready before
+                          the upgrade must be Ready again. Pods that were deleted
+                          or have completed do not count. It needs the chart value
+                          allowPodVerification. Default false.
+                        type: boolean
+                        default: false
+                    x-kubernetes-validations:
+                    - rule: self.node != 'None' || !self.pods
+                      message: pods cannot be verified if node is None; use Auto or
+                        Required
+                  allowNotReady:
+                    description: Whether a connected node is started even if its Node
+                      is not Ready. Default false.
+                    type: boolean
+                  target:
+                    description: The name of what is upgraded on each host, such as
+                      edgecore, kubelet, k3s or beehive. A node whose agent does not
+                      report that target is skipped. By default each host's default
+                      target is upgraded.
+                    type: string
+                    maxLength: 63
+                    x-kubernetes-validations:
+                    - rule: self.matches(r'^([a-z0-9]([-a-z0-9]*[a-z0-9])?)$')
+                      message: not the name of a target; write one like kubelet
+                      messageExpression: '''"'' + self + ''" is not the name of a
+                        target; write one like kubelet'''
+                  allowVersionSkew:
+                    description: Whether a node may be taken beyond the oldest API
+                      server's minor version or across a skipped minor version, and
+                      may start before the job's control-plane nodes. Default false.
+                    type: boolean
+                  allowQuorumLoss:
+                    description: Whether an etcd node is started even if etcd needs
+                      it for its quorum, or if that is not known. Clusters with one
+                      or two voters need it. Default false.
+                    type: boolean
+                  windows:
+                    description: The maintenance windows. A node starts only inside
+                      one of them, and does not stop its service after that window
+                      has closed. Waiting uses no timeout and no failure budget. By
+                      default nodes start at any time.
+                    type: array
+                    items:
+                      type: object
+                      properties:
+                        days:
+                          description: 'The days on which the window opens: Mon, Tue,
+                            Wed, Thu, Fri, Sat, Sun. Default every day.'
+                          type: array
+                          items:
+                            type: string
+                            enum:
+                            - Mon
+                            - Tue
+                            - Wed
+                            - Thu
+                            - Fri
+                            - Sat
+                            - Sun
+                          maxItems: 7
+                          x-kubernetes-list-type: atomic
+                        start:
+                          description: The local time at which the window opens, such
+                            as "22:00". It is inclusive.
+                          type: string
+                          maxLength: 16
+                          x-kubernetes-validations:
+                          - rule: self.matches(r'^(([01][0-9]|2[0-3]):[0-5][0-9])$')
+                            message: not a time of day; write one like 22:00
+                            messageExpression: '''"'' + self + ''" is not a time of
+                              day; write one like 22:00'''
+                        end:
+                          description: The local time at which the window closes,
+                            such as "04:00" or "24:00". It is exclusive. A time before
+                            start is on the next day.
+                          type: string
+                          maxLength: 16
+                          x-kubernetes-validations:
+                          - rule: self.matches(r'^(([01][0-9]|2[0-3]):[0-5][0-9]|24:00)$')
+                            message: not a time of day; write one like 04:00
+                            messageExpression: '''"'' + self + ''" is not a time of
+                              day; write one like 04:00'''
+                        timeZone:
+                          description: An IANA time zone such as Europe/Berlin. With
+                            timeZoneLabel, it applies to the nodes that lack the label.
+                            Otherwise the default is UTC.
+                          type: string
+                          maxLength: 64
+                        timeZoneLabel:
+                          description: 'The key of a Node label that holds each node''s
+                            time zone, with dots for slashes: Europe.Berlin. The window
+                            never opens for a node whose zone is not known.'
+                          type: string
+                          maxLength: 317
+                        except:
+                          description: The local dates on which the window does not
+                            open, such as "2027-12-24".
+                          type: array
+                          items:
+                            type: string
+                            maxLength: 32
+                            x-kubernetes-validations:
+                            - rule: self.matches(r'^([0-9]{4}-(0[1-9]|1[0-2])-(0[1-9]|[12][0-9]|3[01]))$')
+                              message: not a date; write one like 2027-12-24
+                              messageExpression: '''"'' + self + ''" is not a date;
+                                write one like 2027-12-24'''
+                          maxItems: 128
+                          x-kubernetes-list-type: atomic
+                      required:
+                      - start
+                      - end
+                      x-kubernetes-validations:
+                      - rule: self.start != self.end
+                        message: start and end must differ; for a whole day write
+                          "00:00" and "24:00"
+                    maxItems: 16
+                    x-kubernetes-list-type: atomic
+                  disruptionBudget:
+                    description: Limits how many nodes of a group, such as a site,
+                      are unavailable at once. By default there is no limit.
+                    type: object
+                    properties:
+                      groupBy:
+                        description: The keys of Node labels, such as site. Nodes
+                          with the same values form a group, and a missing label counts
+                          as a value of its own. By default all Nodes of the cluster
+                          form one group.
+                        type: array
+                        items:
+                          type: string
+                          maxLength: 317
+                        maxItems: 8
+                        x-kubernetes-list-type: atomic
+                      maxUnavailable:
+                        description: How many nodes of a group may be unavailable.
+                          Nodes in progress for any job count, and so do Nodes that
+                          are not Ready for any reason. Default 1.
+                        type: integer
+                        default: 1
+                        format: int32
+                        minimum: 1
+                        maximum: 2147483647
+                  drain:
+                    description: If set, each node's Pods are evicted before its upgrade,
+                      as by kubectl drain --ignore-daemonsets. It needs the chart
+                      value allowDrain. By default a node is only cordoned.
+                    type: object
+                    properties:
+                      timeoutSeconds:
+                        description: Seconds after which a node that still has Pods
+                          fails with DrainFailed and is uncordoned. Default 600.
+                        type: integer
+                        default: 600
+                        format: int32
+                        minimum: 1
+                        maximum: 2147483647
+                      deleteEmptyDirData:
+                        description: Whether Pods with emptyDir volumes are evicted,
+                          which deletes that data. Default false.
+                        type: boolean
+                        default: false
+                      force:
+                        description: Whether Pods without a controller are evicted.
+                          Nothing creates them again. Default false.
+                        type: boolean
+                        default: false
+                required:
+                - version
+              stages:
+                description: The stages, in order. By default there is one, named
+                  all.
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name:
+                      description: 'The name of the stage, such as canary: at most
+                        40 lower-case letters, digits and hyphens.'
+                      type: string
+                      maxLength: 40
+                      x-kubernetes-validations:
+                      - rule: self.matches(r'^([a-z0-9]([-a-z0-9]*[a-z0-9])?)$')
+                        message: not a valid name; write lower-case letters, digits
+                          and hyphens, such as canary
+                      - rule: '!(self in [''catch-up'', ''rollback''])'
+                        message: reserved for jobs outside the stages; write one like
+                          rest
+                    selector:
+                      description: Limits the stage to the rollout's nodes with these
+                        labels. Earlier stages without a selector leave them out.
+                      type: object
+                      properties:
+                        matchLabels:
+                          description: Labels that a node must have, with these values.
+                          type: object
+                          additionalProperties:
+                            type: string
+                            maxLength: 63
+                            default: ''
+                          maxProperties: 64
+                        matchExpressions:
+                          description: Requirements that must all be met, in addition
+                            to matchLabels.
+                          type: array
+                          items:
+                            type: object
+                            properties:
+                              key:
+                                description: The label key.
+                                type: string
+                                maxLength: 317
+                              operator:
+                                description: In, NotIn, Exists or DoesNotExist.
+                                type: string
+                                enum:
+                                - In
+                                - NotIn
+                                - Exists
+                                - DoesNotExist
+                              values:
+                                description: The values for In and NotIn. Exists and
+                                  DoesNotExist take none.
+                                type: array
+                                items:
+                                  type: string
+                                  maxLength: 63
+                                maxItems: 256
+                                x-kubernetes-list-type: atomic
+                            required:
+                            - key
+                            - operator
+                            x-kubernetes-validations:
+                            - rule: (self.operator in ['In', 'NotIn']) == (has(self.values)
+                                && size(self.values) > 0)
+                              message: In and NotIn need values, Exists and DoesNotExist
+                                take none
+                          maxItems: 64
+                          x-kubernetes-list-type: atomic
+                    size:
+                      description: A number of nodes for this stage, or a percentage
+                        such as 5% of the rollout's nodes for this stage and the earlier
+                        ones together. Each stage but the last needs a size, a selector
+                        or both. The last takes the rest.
+                      x-kubernetes-int-or-string: true
+                      maxLength: 16
+                      x-kubernetes-validations:
+                      - rule: 'type(self) == int ? self >= 1 : self.endsWith(''%'')'
+                        message: not a size; write a count such as 3 or a percentage
+                          such as "5%"
+                    soakSeconds:
+                      description: Seconds for which the stage's upgraded nodes must
+                        stay Ready after its last job has ended. Default 0.
+                      type: integer
+                      default: 0
+                      format: int32
+                      minimum: 0
+                      maximum: 2147483647
+                    checks:
+                      description: Queries that run from the end of the stage's last
+                        job until the stage passes. Any result fails the stage.
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          name:
+                            description: The name of the check, such as errors.
+                            type: string
+                            maxLength: 40
+                            x-kubernetes-validations:
+                            - rule: self.matches(r'^([a-z0-9]([-a-z0-9]*[a-z0-9])?)$')
+                              message: not a valid name; write lower-case letters,
+                                digits and hyphens, such as errors
+                          query:
+                            description: A PromQL instant query that returns a series
+                              only if something is wrong, as an alerting rule does.
+                            type: string
+                            minLength: 1
+                            maxLength: 4096
+                        required:
+                        - name
+                        - query
+                      maxItems: 10
+                      x-kubernetes-list-type: atomic
+                      x-kubernetes-validations:
+                      - rule: self.all(one, self.exists_one(other, other.name == one.name))
+                        message: two items have the same name; write names like wave-1
+                          and wave-2
+                    approval:
+                      description: Automatic, or Manual to wait for `beehive rollout
+                        approve` after the soak. Default Automatic.
+                      type: string
+                      default: Automatic
+                      enum:
+                      - Automatic
+                      - Manual
+                  required:
+                  - name
+                maxItems: 20
+                x-kubernetes-list-type: atomic
+                x-kubernetes-validations:
+                - rule: self.all(one, self.exists_one(other, other.name == one.name))
+                  message: two items have the same name; write names like wave-1 and
+                    wave-2
+              onFailure:
+                description: What happens when a stage fails. Halt starts no further
+                  node. RollBack also returns the nodes that this revision upgraded
+                  to their local backups, last first. Default Halt.
+                type: string
+                default: Halt
+                enum:
+                - Halt
+                - RollBack
+              suspend:
+                description: While true, no further node is started, and nodes in
+                  progress finish. Default false.
+                type: boolean
+                default: false
+              historyLimit:
+                description: How many finished jobs are kept in addition to those
+                  that the current revision still needs. Default 10.
+                type: integer
+                default: 10
+                format: int32
+                minimum: 0
+                maximum: 1000
+            required:
+            - selector
+            - template
+          status:
+            description: The progress of the rollout. Only the controller writes it.
+            type: object
+            properties:
+              observedGeneration:
+                description: The generation of the spec that the controller last acted
+                  on, or -1 before it has seen the rollout.
+                type: integer
+                default: -1
+                format: int64
+              revision:
+                description: The number of the current revision. It starts at 1 and
+                  increases with each edit of the template.
+                type: integer
+                default: 0
+              revisionHash:
+                description: Identifies this revision of this object. An approval
+                  must name it.
+                type: string
+              attempt:
+                description: The attempt within the revision. The first is 1, and
+                  each retry adds 1.
+                type: integer
+                default: 0
+              phase:
+                description: Progressing, AwaitingApproval, Suspended, Completed,
+                  CatchingUp, Failed, RollingBack, RolledBack or Invalid.
+                type: string
+              stage:
+                description: The first stage that has not passed, or empty if all
+                  have.
+                type: string
+              reason:
+                description: A CamelCase reason for the phase, such as Soaking or
+                  CheckUnavailable.
+                type: string
+              waiting:
+                description: A message that says what the rollout is waiting for.
+                type: string
+              total:
+                description: The number of selected nodes, without those that an older
+                  rollout has.
+                type: integer
+                default: 0
+              updated:
+                description: The number of nodes at the version.
+                type: integer
+                default: 0
+              inProgress:
+                description: The number of nodes in progress.
+                type: integer
+                default: 0
+              pending:
+                description: The number of nodes that still need the version, including
+                  offline nodes.
+                type: integer
+                default: 0
+              failed:
+                description: The number of nodes that failed. They are tried again
+                  only after a retry or in a new revision.
+                type: integer
+                default: 0
+              skipped:
+                description: 'The number of nodes that are left alone: they are newer
+                  or lack the target, or their administrator refused.'
+                type: integer
+                default: 0
+              conflicts:
+                description: The number of selected nodes that are left to an older
+                  rollout for the same target.
+                type: integer
+                default: 0
+              done:
+                description: The nodes at the version and the total, such as 7/10.
+                type: string
+              failure:
+                description: Why the revision stopped. A retry or a new revision removes
+                  it.
+                type: object
+                properties:
+                  stage:
+                    description: The stage that failed, or catch-up.
+                    type: string
+                  reason:
+                    description: A CamelCase reason, such as TooManyFailures, NodesUnhealthy
+                      or CheckFailed.
+                    type: string
+                  message:
+                    description: A human-readable message.
+                    type: string
+                  rollBack:
+                    description: Whether the revision's upgraded nodes are returned
+                      to their backups.
+                    type: boolean
+                    default: false
+                required:
+                - stage
+                - reason
+                - message
+              stages:
+                description: A row for each stage.
+                type: array
+                items:
+                  type: object
+                  properties:
+                    name:
+                      description: The name of the stage.
+                      type: string
+                    phase:
+                      description: Pending, Upgrading, Soaking, AwaitingApproval,
+                        Passed or Failed.
+                      type: string
+                      default: Pending
+                    total:
+                      description: The number of its nodes. It is an estimate until
+                        all of them are in jobs.
+                      type: integer
+                      default: 0
+                    upgraded:
+                      description: The number of its nodes that were upgraded.
+                      type: integer
+                      default: 0
+                    failed:
+                      description: The number of its nodes that failed or timed out.
+                      type: integer
+                      default: 0
+                    skipped:
+                      description: The number of its nodes that were left unchanged,
+                        for example because they were offline.
+                      type: integer
+                      default: 0
+                    unhealthy:
+                      description: The number of its nodes that did not stay Ready
+                        during the soak.
+                      type: integer
+                      default: 0
+                    unhealthyNodes:
+                      description: The names of up to 200 of those nodes. They are
+                        removed when the stage passes.
+                      type: array
+                      items:
+                        type: string
+                    startTime:
+                      description: When the stage began, in RFC 3339, UTC.
+                      type: string
+                    soakStartTime:
+                      description: When its soak began, in RFC 3339, UTC.
+                      type: string
+                    completionTime:
+                      description: When it passed or failed, in RFC 3339, UTC.
+                      type: string
+                  required:
+                  - name
+                x-kubernetes-list-type: atomic
+              conditions:
+                description: Ready, Reconciling, Stalled and Conflict, for kubectl
+                  wait and Flux.
+                type: array
+                items:
+                  type: object
+                  properties:
+                    type:
+                      description: The type of the condition, such as Complete.
+                      type: string
+                      maxLength: 316
+                    status:
+                      description: True, False or Unknown.
+                      type: string
+                      enum:
+                      - 'True'
+                      - 'False'
+                      - Unknown
+                    reason:
+                      description: A CamelCase reason for the status.
+                      type: string
+                    message:
+                      description: A human-readable message.
+                      type: string
+                      maxLength: 32768
+                    lastTransitionTime:
+                      description: When the status last changed, in RFC 3339, UTC.
+                      type: string
+                    observedGeneration:
+                      description: The generation of the spec that the condition refers
+                        to.
+                      type: integer
+                      default: 0
+                      format: int64
+                      minimum: 0
+                  required:
+                  - type
+                  - status
+                maxItems: 16
+                x-kubernetes-list-type: map
+                x-kubernetes-list-map-keys:
+                - type
+            default:
+              observedGeneration: -1
+        x-kubernetes-validations:
+        - rule: size(self.metadata.name) <= 63
+          message: the name of a rollout has at most 63 characters, because it is
+            a label of its jobs
+
+---
 # Source: beehive/crds/nodeupgradejobs.yaml
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
@@ -1466,7 +2332,7 @@ metadata:
 ---
 # Source: beehive/templates/operators.yaml
 # Roles for users. Read access is aggregated into the cluster's `view` role, and so into `edit` and `admin`. None of them
-# may change jobs: bind `beehive-operator` to the users or groups that should.
+# may change jobs or rollouts: bind `beehive-operator` to the users or groups that should.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -1480,6 +2346,9 @@ metadata:
 rules:
   - apiGroups: [operations.kubeedge.io]
     resources: [nodeupgradejobs]
+    verbs: [get, list, watch]
+  - apiGroups: [beehive.kubeedge.io]
+    resources: [noderollouts]
     verbs: [get, list, watch]
 ---
 # Source: beehive/templates/operators.yaml
@@ -1496,6 +2365,9 @@ rules:
   - apiGroups: [operations.kubeedge.io]
     resources: [nodeupgradejobs]
     verbs: [get, list, watch, create, update, patch, delete]
+  - apiGroups: [beehive.kubeedge.io]
+    resources: [noderollouts]
+    verbs: [get, list, watch, create, patch, update, delete]
   - apiGroups: [""] # beehive job plan and validate read the Nodes
     resources: [nodes]
     verbs: [get, list, watch]
@@ -1515,10 +2387,16 @@ metadata:
 rules:
   - apiGroups: [operations.kubeedge.io]
     resources: [nodeupgradejobs]
-    verbs: [get, list, watch, patch, delete]  # delete: for ttlSecondsAfterFinished
+    verbs: [get, list, watch, create, patch, delete]  # create: for rollouts; delete: also for ttlSecondsAfterFinished
   - apiGroups: [operations.kubeedge.io]
     resources: [nodeupgradejobs/status]
     verbs: [get, patch]
+  - apiGroups: [beehive.kubeedge.io]
+    resources: [noderollouts]
+    verbs: [get, list, watch]
+  - apiGroups: [beehive.kubeedge.io]
+    resources: [noderollouts/status]
+    verbs: [patch]
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get, list, watch, patch]
@@ -1803,6 +2681,16 @@ webhooks:
     - UPDATE
     resources:
     - nodeupgradejobs
+    scope: Cluster
+  - apiGroups:
+    - beehive.kubeedge.io
+    apiVersions:
+    - v1alpha1
+    operations:
+    - CREATE
+    - UPDATE
+    resources:
+    - noderollouts
     scope: Cluster
   failurePolicy: Ignore
   matchPolicy: Equivalent

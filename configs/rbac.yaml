@@ -18,10 +18,16 @@ metadata:
 rules:
   - apiGroups: [operations.kubeedge.io]
     resources: [nodeupgradejobs]
-    verbs: [get, list, watch, patch, delete]  # delete: for ttlSecondsAfterFinished
+    verbs: [get, list, watch, create, patch, delete]  # create: for rollouts; delete: also for ttlSecondsAfterFinished
   - apiGroups: [operations.kubeedge.io]
     resources: [nodeupgradejobs/status]
     verbs: [get, patch]
+  - apiGroups: [beehive.kubeedge.io]
+    resources: [noderollouts]
+    verbs: [get, list, watch]
+  - apiGroups: [beehive.kubeedge.io]
+    resources: [noderollouts/status]
+    verbs: [patch]
   - apiGroups: [""]
     resources: [nodes]
     verbs: [get, list, watch, patch]

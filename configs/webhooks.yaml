@@ -39,6 +39,16 @@ webhooks:
     resources:
     - nodeupgradejobs
     scope: Cluster
+  - apiGroups:
+    - beehive.kubeedge.io
+    apiVersions:
+    - v1alpha1
+    operations:
+    - CREATE
+    - UPDATE
+    resources:
+    - noderollouts
+    scope: Cluster
   failurePolicy: Ignore
   matchPolicy: Equivalent
   sideEffects: None

@@ -28,11 +28,13 @@ def routes(diagram: bool, mode: str | None) -> None:
 
 
 @click.command()
-def crd() -> None:
-    """Print the CustomResourceDefinition: beehive crd | kubectl apply -f -"""
+@click.argument("resource", type=click.Choice(["nodeupgradejobs", "noderollouts"]), default="nodeupgradejobs")
+def crd(resource: str) -> None:
+    """Print a CustomResourceDefinition, by default that of jobs: beehive crd | kubectl apply -f -"""
     from beehive.api.crd import crd_yaml  # noqa: PLC0415
+    from beehive.api.noderollout_crd import rollout_crd_yaml  # noqa: PLC0415
 
-    click.echo(crd_yaml(), nl=False)
+    click.echo(rollout_crd_yaml() if resource == "noderollouts" else crd_yaml(), nl=False)
 
 
 @click.group()

@@ -11,6 +11,7 @@ from typing import Any
 
 import msgspec
 
+from beehive.api import noderollout
 from beehive.api.crd import CONVERT_PATH, SERVICE
 from beehive.api.crd import NAME as CRD
 from beehive.api.nodeupgradejob import GROUP, PLURAL, VERSION
@@ -22,6 +23,7 @@ VALIDATING, MUTATING = "ValidatingWebhookConfiguration", "MutatingWebhookConfigu
 _REGISTRATIONS = "/apis/admissionregistration.k8s.io/v1"
 _DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 _TIMEOUT_SECONDS = 5
+_RESOURCES = ((GROUP, VERSION, PLURAL), (noderollout.GROUP, noderollout.VERSION, noderollout.PLURAL))
 NAME = "beehive"
 
 Client = Mapping[str, Any]
@@ -77,12 +79,13 @@ def webhooks(kind: str, client: Client) -> list[dict[str, Any]]:
             "clientConfig": dict(client),
             "rules": [
                 {
-                    "apiGroups": [GROUP],
-                    "apiVersions": [VERSION],
+                    "apiGroups": [group],
+                    "apiVersions": [version],
                     "operations": ["CREATE", "UPDATE"] if validating else ["CREATE"],
-                    "resources": [PLURAL],
+                    "resources": [plural],
                     "scope": "Cluster",
                 }
+                for group, version, plural in (_RESOURCES if validating else _RESOURCES[:1])
             ],
             "failurePolicy": "Ignore",
             "matchPolicy": "Equivalent",

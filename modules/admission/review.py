@@ -17,6 +17,7 @@ from beehive.api.meta import ObjectMeta
 from beehive.api.nodeupgradejob import GROUP, KIND, PLURAL, NodeUpgradeJobSpec
 from beehive.api.validate import printable, size_problems
 from beehive.errors import RejectedError
+from modules.admission import rollout_review
 from modules.admission.cluster_view import EMPTY_VIEW, ClusterView
 from modules.admission.review_types import Request, Response, Status
 from modules.admission.warnings import warnings_for
@@ -35,6 +36,8 @@ _SPEC = msgspec.json.Decoder(NodeUpgradeJobSpec)
 
 def evaluate(request: Request, view: ClusterView = EMPTY_VIEW) -> Response:
     """Allow or deny the request. `view` is the cluster view from which warnings about a new job are derived."""
+    if rollout_review.is_rollout(request):
+        return rollout_review.evaluate(request)
     if (request.resource.group, request.resource.resource) != (GROUP, PLURAL):
         warning = f"this webhook validates only {PLURAL}.{GROUP}; remove {request.resource.resource} from its rules"
         return Response(request.uid, True, warnings=(warning,))

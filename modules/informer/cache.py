@@ -113,6 +113,10 @@ class Cache(Generic[T]):
         """Update an object from a write or read response. Never add one, as it may have been deleted since."""
         return self._take(one) if one.metadata.name in self._entries else []
 
+    def add(self, one: T) -> list[Change[T]]:
+        """Add an object from the response to its creation, unless a list or its deletion has been seen since."""
+        return [] if self._was_deleted(one) else self.put(one)
+
     def passed(self, version: str) -> None:
         """Record the watch's progress, including bookmarks, so that a restore is detected even if no object changes."""
         if version.isdecimal():

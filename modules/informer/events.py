@@ -10,6 +10,7 @@ from typing import Any
 
 from msgspec import Struct
 
+from beehive.api import noderollout
 from beehive.api.nodeupgradejob import API_VERSION
 from beehive.environment import rfc3339
 from beehive.messages.kubernetes import RecordEvent
@@ -22,7 +23,7 @@ _WINDOW = 600.0
 _MAX_DISTINCT_NOTES = 10
 _MAX_TRACKED = 5000
 _MAX_NOTE_BYTES = 1024
-_API_VERSIONS = {"Node": "v1", "NodeUpgradeJob": API_VERSION}
+_API_VERSIONS = {"Node": "v1", "NodeUpgradeJob": API_VERSION, noderollout.KIND: noderollout.API_VERSION}
 
 Key = tuple[str, str, str, bool, str]
 _Group = tuple[str, str, str, bool]

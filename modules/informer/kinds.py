@@ -8,8 +8,10 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import force_setattr
 
+from beehive.api import noderollout
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import Node, NodeCondition
+from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import API_VERSION, COMPLETED, FAILURE, PLURAL, NodeUpgradeJob
 from modules.informer.cache import HasMetadata
 
@@ -80,8 +82,8 @@ def header(raw: bytes | msgspec.Raw) -> ObjectMeta:
         return ObjectMeta()
 
 
-def same_job(one: NodeUpgradeJob, other: NodeUpgradeJob) -> bool:
-    """Return whether two states of a job are equal, ignoring the resource version."""
+def same_job(one: NodeUpgradeJob | NodeRollout, other: NodeUpgradeJob | NodeRollout) -> bool:
+    """Return whether two states of a job or a rollout are equal, ignoring the resource version."""
     return _same_meta(one.metadata, other.metadata) and one.spec == other.spec and one.status == other.status
 
 
@@ -121,6 +123,7 @@ def _same_meta(one: ObjectMeta, other: ObjectMeta) -> bool:
 
 _job = msgspec.json.Decoder(NodeUpgradeJob).decode
 _node = msgspec.json.Decoder(Node).decode
+_rollout = msgspec.json.Decoder(NodeRollout).decode
 _secret = msgspec.json.Decoder(_SecretBody).decode
 
 
@@ -165,6 +168,14 @@ NODES: Kind[Node] = Kind(
     read=lambda raw: _numbered(_node(raw)),
     equivalent=same_node,
     page=500,
+)
+ROLLOUTS: Kind[NodeRollout] = Kind(
+    title="NodeRollouts",
+    path=f"/apis/{noderollout.API_VERSION}/{noderollout.PLURAL}",
+    read=lambda raw: _numbered(_rollout(raw)),
+    equivalent=same_job,
+    page=100,
+    absent="the CRD is not installed; run beehive crd noderollouts | kubectl apply -f -",
 )
 
 

@@ -1,5 +1,5 @@
 # Roles for users. Read access is aggregated into the cluster's `view` role, and so into `edit` and `admin`. None of them
-# may change jobs: bind `beehive-operator` to the users or groups that should.
+# may change jobs or rollouts: bind `beehive-operator` to the users or groups that should.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -11,6 +11,9 @@ rules:
   - apiGroups: [operations.kubeedge.io]
     resources: [nodeupgradejobs]
     verbs: [get, list, watch]
+  - apiGroups: [beehive.kubeedge.io]
+    resources: [noderollouts]
+    verbs: [get, list, watch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -21,6 +24,9 @@ rules:
   - apiGroups: [operations.kubeedge.io]
     resources: [nodeupgradejobs]
     verbs: [get, list, watch, create, update, patch, delete]
+  - apiGroups: [beehive.kubeedge.io]
+    resources: [noderollouts]
+    verbs: [get, list, watch, create, patch, update, delete]
   - apiGroups: [""] # beehive job plan and validate read the Nodes
     resources: [nodes]
     verbs: [get, list, watch]

@@ -1,0 +1,240 @@
+"""The NodeRollout v1alpha1 types, and the labels and annotations that belong to them.
+
+`noderollout_crd` generates the CRD from these Structs, and `kubectl explain` prints their field docstrings.
+"""
+
+import hashlib
+
+import msgspec
+from msgspec import Struct
+
+from beehive.api.meta import Condition, ObjectMeta
+from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec
+
+GROUP = "beehive.kubeedge.io"
+VERSION = "v1alpha1"
+API_VERSION = f"{GROUP}/{VERSION}"
+KIND = "NodeRollout"
+PLURAL = "noderollouts"
+
+NOT_IN_TEMPLATE = ("nodeNames", "labelSelector", "suspend", "abort", "retry", "rollback", "ttlSecondsAfterFinished")
+"""The fields of a job's spec that the rollout manages. A template has all the others."""
+
+# The phases of a rollout.
+PROGRESSING, AWAITING_APPROVAL, SUSPENDED = "Progressing", "AwaitingApproval", "Suspended"
+COMPLETED, CATCHING_UP, INVALID = "Completed", "CatchingUp", "Invalid"
+FAILED, ROLLING_BACK, ROLLED_BACK = "Failed", "RollingBack", "RolledBack"
+PHASES = (PROGRESSING, AWAITING_APPROVAL, SUSPENDED, COMPLETED, CATCHING_UP, FAILED, ROLLING_BACK, ROLLED_BACK, INVALID)
+# The phases of a stage, in addition to AWAITING_APPROVAL and FAILED.
+PENDING, UPGRADING, SOAKING, PASSED = "Pending", "Upgrading", "Soaking", "Passed"
+# The types of the conditions.
+READY, RECONCILING, STALLED, CONFLICT = "Ready", "Reconciling", "Stalled", "Conflict"
+
+HALT, ROLL_BACK = "Halt", "RollBack"
+AUTOMATIC, MANUAL = "Automatic", "Manual"
+CATCH_UP_STAGE, ROLLBACK_STAGE = "catch-up", "rollback"
+"""The stage labels of the jobs that belong to no stage."""
+
+# The labels of a rollout's jobs.
+ROLLOUT_LABEL = f"{GROUP}/rollout"
+UID_LABEL = f"{GROUP}/rollout-uid"
+REVISION_LABEL = f"{GROUP}/revision"
+ATTEMPT_LABEL = f"{GROUP}/attempt"
+STAGE_LABEL = f"{GROUP}/stage"
+SEQUENCE_LABEL = f"{GROUP}/sequence"
+"""The job's position among the jobs of its revision, from 1."""
+MAX_FAILURES_LABEL = f"{GROUP}/max-failures"
+"""The job starts no node while the jobs of its stage and attempt together have more failures than this."""
+STOPPED_LABEL = f"{GROUP}/stopped"
+"""Why the rollout suspended the job: `Suspended` until the rollout is resumed, or `Closed` for good."""
+
+# The annotations with which an operator makes a request. Each names a revision, so it expires with that revision.
+APPROVAL_PREFIX = f"approved.{GROUP}/"
+"""Followed by a stage's name. The value is `status.revisionHash`."""
+RETRY, UNDO = f"{GROUP}/retry", f"{GROUP}/undo"
+"""The value of both is the result of `request_value`."""
+
+
+class Check(Struct, frozen=True, kw_only=True, rename="camel"):
+    """A Prometheus query that must return nothing."""
+
+    name: str
+    """The name of the check, such as errors."""
+    query: str
+    """A PromQL instant query that returns a series only if something is wrong, as an alerting rule does."""
+
+
+class Stage(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """A part of the nodes that is upgraded and observed before the next part starts."""
+
+    name: str
+    """The name of the stage, such as canary: at most 40 lower-case letters, digits and hyphens."""
+    selector: LabelSelector | None = None
+    """Limits the stage to the rollout's nodes with these labels. Earlier stages without a selector leave them out."""
+    size: int | str | None = None
+    """A number of nodes for this stage, or a percentage such as 5% of the rollout's nodes for this stage and the
+    earlier ones together. Each stage but the last needs a size, a selector or both. The last takes the rest."""
+    soak_seconds: int = 0
+    """Seconds for which the stage's upgraded nodes must stay Ready after its last job has ended. Default 0."""
+    checks: tuple[Check, ...] | None = None
+    """Queries that run from the end of the stage's last job until the stage passes. Any result fails the stage."""
+    approval: str = AUTOMATIC
+    """Automatic, or Manual to wait for `beehive rollout approve` after the soak. Default Automatic."""
+
+
+_ONE_STAGE = (Stage(name="all"),)
+
+
+class NodeRolloutSpec(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """The nodes, their desired version and the stages that lead to it. Every field can change."""
+
+    selector: LabelSelector
+    """Selects the nodes by their labels, now and in the future. An empty selector selects every node that a job with
+    this template could upgrade."""
+    template: NodeUpgradeJobSpec
+    """The spec of the jobs, without nodes. concurrency and failureTolerate apply to each stage as a whole. An edit
+    starts a new revision from the first stage."""
+    stages: tuple[Stage, ...] | None = None
+    """The stages, in order. By default there is one, named all."""
+    on_failure: str = HALT
+    """What happens when a stage fails. Halt starts no further node. RollBack also returns the nodes that this revision
+    upgraded to their local backups, last first. Default Halt."""
+    suspend: bool = False
+    """While true, no further node is started, and nodes in progress finish. Default false."""
+    history_limit: int = 10
+    """How many finished jobs are kept in addition to those that the current revision still needs. Default 10."""
+
+    def all_stages(self) -> tuple[Stage, ...]:
+        """Return `stages`, or the default stage if there are none."""
+        return self.stages or _ONE_STAGE
+
+    def job_spec(self) -> NodeUpgradeJobSpec:
+        """Return the spec of one job that would select the same nodes."""
+        return msgspec.structs.replace(self.template, label_selector=self.selector)
+
+
+class StageStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """The progress of one stage in the current revision. It no longer changes once the stage has passed."""
+
+    name: str
+    """The name of the stage."""
+    phase: str = PENDING
+    """Pending, Upgrading, Soaking, AwaitingApproval, Passed or Failed."""
+    total: int = 0
+    """The number of its nodes. It is an estimate until all of them are in jobs."""
+    upgraded: int = 0
+    """The number of its nodes that were upgraded."""
+    failed: int = 0
+    """The number of its nodes that failed or timed out."""
+    skipped: int = 0
+    """The number of its nodes that were left unchanged, for example because they were offline."""
+    unhealthy: int = 0
+    """The number of its nodes that did not stay Ready during the soak."""
+    unhealthy_nodes: tuple[str, ...] | None = None
+    """The names of up to 200 of those nodes. They are removed when the stage passes."""
+    start_time: str | None = None
+    """When the stage began, in RFC 3339, UTC."""
+    soak_start_time: str | None = None
+    """When its soak began, in RFC 3339, UTC."""
+    completion_time: str | None = None
+    """When it passed or failed, in RFC 3339, UTC."""
+
+
+class Failure(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """Why the revision stopped."""
+
+    stage: str
+    """The stage that failed, or catch-up."""
+    reason: str
+    """A CamelCase reason, such as TooManyFailures, NodesUnhealthy or CheckFailed."""
+    message: str
+    """A human-readable message."""
+    roll_back: bool = False
+    """Whether the revision's upgraded nodes are returned to their backups."""
+
+
+class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """The progress of a rollout. Together with its jobs, it is the controller's only persistent state."""
+
+    observed_generation: int = -1
+    """The generation of the spec that the controller last acted on, or -1 before it has seen the rollout."""
+    revision: int = 0
+    """The number of the current revision. It starts at 1 and increases with each edit of the template."""
+    revision_hash: str = ""
+    """Identifies this revision of this object. An approval must name it."""
+    attempt: int = 0
+    """The attempt within the revision. The first is 1, and each retry adds 1."""
+    phase: str = ""
+    """Progressing, AwaitingApproval, Suspended, Completed, CatchingUp, Failed, RollingBack, RolledBack or Invalid."""
+    stage: str = ""
+    """The first stage that has not passed, or empty if all have."""
+    reason: str = ""
+    """A CamelCase reason for the phase, such as Soaking or CheckUnavailable."""
+    waiting: str = ""
+    """A message that says what the rollout is waiting for."""
+    total: int = 0
+    """The number of selected nodes, without those that an older rollout has."""
+    updated: int = 0
+    """The number of nodes at the version."""
+    in_progress: int = 0
+    """The number of nodes in progress."""
+    pending: int = 0
+    """The number of nodes that still need the version, including offline nodes."""
+    failed: int = 0
+    """The number of nodes that failed. They are tried again only after a retry or in a new revision."""
+    skipped: int = 0
+    """The number of nodes that are left alone: they are newer or lack the target, or their administrator refused."""
+    conflicts: int = 0
+    """The number of selected nodes that are left to an older rollout for the same target."""
+    done: str = ""
+    """The nodes at the version and the total, such as 7/10."""
+    failure: Failure | None = None
+    """Why the revision stopped. A retry or a new revision removes it."""
+    stages: tuple[StageStatus, ...] | None = None
+    """A row for each stage."""
+    conditions: tuple[Condition, ...] | None = None
+    """Ready, Reconciling, Stalled and Conflict, for kubectl wait and Flux."""
+
+
+class NodeRollout(Struct, frozen=True, kw_only=True, rename="camel"):
+    """NodeRollout brings the selected nodes to a version in stages, and keeps nodes that join later at that version."""
+
+    metadata: ObjectMeta
+    """Standard object metadata."""
+    spec: NodeRolloutSpec
+    """The nodes, their desired version and the stages that lead to it. Every field can change."""
+    status: RolloutStatus = RolloutStatus()
+    """The progress of the rollout. Only the controller writes it."""
+    api_version: str = API_VERSION
+    """The API version of this object."""
+    kind: str = KIND
+    """Always NodeRollout."""
+
+
+def revision_hash(rollout: NodeRollout, revision: int) -> str:
+    """Return the hash of the current template as this revision of this object.
+
+    Defaults are left out, so neither writing one out nor a field that a later release adds changes the hash.
+    """
+    parts = (rollout.metadata.uid, revision, rollout.spec.template)
+    return hashlib.sha256(msgspec.json.encode(parts, order="sorted")).hexdigest()[:10]
+
+
+def is_revised(rollout: NodeRollout) -> bool:
+    """Return whether the status does not describe the current template yet."""
+    return rollout.status.revision_hash != revision_hash(rollout, rollout.status.revision)
+
+
+def request_value(status: RolloutStatus) -> str:
+    """Return the value of a `RETRY` or `UNDO` annotation that applies to the current attempt."""
+    return f"{status.revision_hash}/{status.attempt}"
+
+
+def is_requested(rollout: NodeRollout, status: RolloutStatus, annotation: str) -> bool:
+    """Return whether the `RETRY` or `UNDO` annotation applies to the attempt that the status describes."""
+    return (rollout.metadata.annotations or {}).get(annotation) == request_value(status)
+
+
+def is_approved(rollout: NodeRollout, status: RolloutStatus, stage: str) -> bool:
+    """Return whether the stage is approved for the revision that the status describes."""
+    return (rollout.metadata.annotations or {}).get(APPROVAL_PREFIX + stage) == status.revision_hash

@@ -1,0 +1,160 @@
+"""Generate the CustomResourceDefinition of NodeRollout from its Structs.
+
+The template's schema is the job's, without the fields that the rollout manages and without the rules that make a job
+immutable. `configs/crd/noderollouts.yaml` holds the output, and a test fails if the two differ.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+import msgspec
+from msgspec import Struct
+from msgspec import inspect as shapes
+
+from beehive.api import limits, schema_rules
+from beehive.api import noderollout as api
+from beehive.api import noderollout_validate as rules
+from beehive.api.noderollout import Check, NodeRollout, NodeRolloutSpec, RolloutStatus, Stage
+from beehive.api.openapi import Converter, Schema, docstrings
+
+NAME = f"{api.PLURAL}.{api.GROUP}"
+_RULES = "x-kubernetes-validations"
+_COLUMNS = (
+    ("Version", ".spec.template.version", "string", 0),
+    ("Phase", ".status.phase", "string", 0),
+    ("Stage", ".status.stage", "string", 0),
+    ("Updated", ".status.done", "string", 0),
+    ("Failed", ".status.failed", "integer", 0),
+    ("Age", ".metadata.creationTimestamp", "date", 0),
+    ("Revision", ".status.revision", "integer", 1),
+    ("Waiting", ".status.waiting", "string", 1),
+)
+
+
+def _validations(*pairs: tuple[str, str]) -> Schema:
+    return {_RULES: [{"rule": rule, "message": message} for rule, message in pairs]}
+
+
+def _name(example: str, *more: tuple[str, str]) -> Schema:
+    advice = f"not a valid name; write lower-case letters, digits and hyphens, such as {example}"
+    return {"maxLength": rules.MAX_STAGE_NAME_LENGTH} | _validations(
+        (f"self.matches(r'^({rules.STAGE_NAME})$')", advice), *more
+    )
+
+
+def _named_list(most: int) -> Schema:
+    """Return the schema of a list with unique names. It is atomic, so that server-side apply keeps its order."""
+    unique = (
+        "self.all(one, self.exists_one(other, other.name == one.name))",
+        "two items have the same name; write names like wave-1 and wave-2",
+    )
+    return {"maxItems": most, "x-kubernetes-list-type": "atomic"} | _validations(unique)
+
+
+_SIZE = (
+    "type(self) == int ? self >= 1 : self.endsWith('%')",
+    'not a size; write a count such as 3 or a percentage such as "5%"',
+)
+"""The webhook checks the percentage. Kubernetes 1.29 estimates any pattern on an int-or-string as too expensive."""
+_RESERVED = (f"!(self in {list(rules.RESERVED_STAGES)})", "reserved for jobs outside the stages; write one like rest")
+_OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
+    **schema_rules.OF_FIELDS,
+    NodeRolloutSpec: {
+        "stages": _named_list(rules.MAX_STAGES),
+        "onFailure": {"enum": list(rules.ON_FAILURE)},
+        "historyLimit": {"format": "int32", "minimum": 0, "maximum": rules.MAX_HISTORY},
+    },
+    Stage: {
+        "name": _name("canary", _RESERVED),
+        "size": {"maxLength": limits.MAX_TOLERANCE_LENGTH} | _validations(_SIZE),
+        "soakSeconds": {"format": "int32", "minimum": 0, "maximum": limits.MAX_SECONDS},
+        "checks": _named_list(rules.MAX_CHECKS),
+        "approval": {"enum": list(rules.APPROVALS)},
+    },
+    Check: {"name": _name("errors"), "query": {"minLength": 1, "maxLength": rules.MAX_QUERY_LENGTH}},
+    RolloutStatus: {
+        "observedGeneration": {"format": "int64"},
+        "stages": {"x-kubernetes-list-type": "atomic"},
+        "conditions": {"maxItems": 16, "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["type"]},
+    },
+}
+
+
+class _Converter(Converter):
+    """A converter that also knows Kubernetes' int-or-string."""
+
+    def _type(self, type_: shapes.Type) -> Schema:
+        members = {type(one) for one in type_.types} if isinstance(type_, shapes.UnionType) else set()
+        if {shapes.IntType, shapes.StrType} <= members:
+            return {"x-kubernetes-int-or-string": True}
+        return super()._type(type_)
+
+
+def rollout_crd() -> dict[str, Any]:
+    """Return the CRD as a JSON object."""
+    columns = [
+        {"name": name, "type": kind, "jsonPath": path, **({"priority": priority} if priority else {})}
+        for name, path, kind, priority in _COLUMNS
+    ]
+    names = {"kind": api.KIND, "listKind": f"{api.KIND}List", "plural": api.PLURAL, "singular": api.KIND.lower()}
+    version = {
+        "name": api.VERSION,
+        "served": True,
+        "storage": True,
+        "subresources": {"status": {}},
+        "additionalPrinterColumns": columns,
+        "schema": {"openAPIV3Schema": rollout_schema()},
+    }
+    return {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": NAME},
+        "spec": {
+            "group": api.GROUP,
+            "scope": "Cluster",
+            "names": {**names, "shortNames": ["nro"], "categories": ["beehive"]},
+            "versions": [version],
+        },
+    }
+
+
+def rollout_crd_yaml() -> str:
+    """Return the CRD as YAML, with its keys in reading order."""
+    without_shared_parts = msgspec.json.decode(msgspec.json.encode(rollout_crd()))  # avoids YAML anchors
+    return msgspec.yaml.encode(without_shared_parts).decode()
+
+
+def rollout_schema() -> Schema:
+    """Return the structural schema."""
+    converter, descriptions = _Converter(_OF_FIELDS, schema_rules.OF_OBJECTS), docstrings(NodeRollout)
+    spec = converter.struct(NodeRolloutSpec)
+    spec["properties"]["template"] = _template(spec["properties"]["template"])
+    # Flux takes an object without a status for healthy, so a new rollout needs one that is out of date.
+    status = {**converter.struct(RolloutStatus), "default": {"observedGeneration": -1}}
+    too_long = (
+        f"the name of a rollout has at most {rules.MAX_NAME_LENGTH} characters, because it is a label of its jobs"
+    )
+    return {
+        "type": "object",
+        "description": " ".join((NodeRollout.__doc__ or "").split()),
+        "required": ["spec"],
+        "properties": {
+            "apiVersion": {"type": "string", "description": descriptions["api_version"]},
+            "kind": {"type": "string", "description": descriptions["kind"]},
+            "metadata": {"type": "object"},
+            "spec": {"description": descriptions["spec"], **spec},
+            "status": {"description": descriptions["status"], **status},
+        },
+        **_validations((f"size(self.metadata.name) <= {rules.MAX_NAME_LENGTH}", too_long)),
+    }
+
+
+def _template(job_spec: Schema) -> Schema:
+    fields = {name: one for name, one in job_spec["properties"].items() if name not in api.NOT_IN_TEMPLATE}
+    kept = [
+        one
+        for one in job_spec[_RULES]
+        if "oldSelf" not in one["rule"] and not any(f"self.{name}" in one["rule"] for name in api.NOT_IN_TEMPLATE)
+    ]
+    rest = {key: value for key, value in job_spec.items() if key != _RULES}
+    return rest | {"properties": fields} | ({_RULES: kept} if kept else {})

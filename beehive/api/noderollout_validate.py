@@ -1,0 +1,154 @@
+"""Validate a rollout. The admission webhook and the CLI do this first, and the controller does it again.
+
+The template and the selectors are validated as parts of a job, so every rule for jobs also applies to them.
+"""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+from decimal import Decimal
+
+import msgspec
+
+from beehive.api import limits
+from beehive.api import noderollout as api
+from beehive.api.noderollout import NodeRolloutSpec, Stage
+from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec
+from beehive.api.validate import is_text, printable, problems, range_problem
+from beehive.api.warnings import spec_warnings
+
+MAX_NAME_LENGTH = limits.MAX_LABEL_LENGTH
+"""The longest name of a rollout, which is a label of its jobs."""
+MAX_STAGES, MAX_STAGE_NAME_LENGTH = 20, 40
+MAX_CHECKS, MAX_QUERY_LENGTH = 10, 4096
+MAX_HISTORY = 1000
+STAGE_NAME = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
+RESERVED_STAGES = (api.CATCH_UP_STAGE, api.ROLLBACK_STAGE)
+ON_FAILURE, APPROVALS = (api.HALT, api.ROLL_BACK), (api.AUTOMATIC, api.MANUAL)
+_EXAMPLE_VERSION = "v1.23.1"
+_KUBEEDGE_MESSAGES = {
+    "invalid version ": ("version", f"is not a version; write one like {_EXAMPLE_VERSION}"),
+    "invalid image repo ": ("image", "is not an image repository; write one like kubeedge/installation-package"),
+}
+"""The job's messages that name no field, because they are KubeEdge's."""
+
+
+def rollout_problems(name: str, spec: NodeRolloutSpec) -> list[str]:
+    """Return all validation errors, each with its field. The list is empty for a valid rollout."""
+    found = [*_selector("spec.selector", spec.selector), *_template(spec.template), *_stages(spec.stages or ())]
+    if len(name) > MAX_NAME_LENGTH:
+        found.append(
+            f"metadata.name: {len(name)} characters; a rollout's name may have at most {MAX_NAME_LENGTH}, "
+            "because it is a label of its jobs"
+        )
+    if spec.on_failure not in ON_FAILURE:
+        found.append(f'spec.onFailure: "{printable(spec.on_failure)}" is not a valid value; write Halt or RollBack')
+    if not 0 <= spec.history_limit <= MAX_HISTORY:
+        found.append(range_problem("historyLimit", spec.history_limit, 0, MAX_HISTORY))
+    return found
+
+
+def rollout_warnings(spec: NodeRolloutSpec) -> list[str]:
+    """Return the warnings about a valid rollout that may not do what its author expects."""
+    found = [warning.replace("spec.", "spec.template.") for warning in spec_warnings(spec.template)]
+    if not spec.selector.match_labels and not spec.selector.match_expressions:
+        found.append("spec.selector: it is empty, so it selects every node that the template can upgrade")
+    return found
+
+
+def percentage(size: int | str | None) -> Decimal | None:
+    """Return the number in a size such as `5%`, or None if the size is not a percentage."""
+    valid = isinstance(size, str) and is_text(size, limits.PERCENT, limits.MAX_TOLERANCE_LENGTH)
+    return Decimal(str(size)[:-1]) if valid else None
+
+
+def _template(template: NodeUpgradeJobSpec) -> Iterator[str]:
+    managed = [one for one in msgspec.structs.fields(NodeUpgradeJobSpec) if one.encode_name in api.NOT_IN_TEMPLATE]
+    for field in managed:
+        if getattr(template, field.name) != field.default:
+            yield f"spec.template.{field.encode_name}: the rollout manages this field of its jobs; remove it"
+    cleared = {field.name: field.default for field in managed} | {"label_selector": LabelSelector()}
+    for problem in problems(msgspec.structs.replace(template, **cleared)):
+        yield _in_template(problem)
+
+
+def _in_template(problem: str) -> str:
+    for start, (field, advice) in _KUBEEDGE_MESSAGES.items():
+        if problem.startswith(start):
+            return f'spec.template.{field}: "{problem.removeprefix(start)}" {advice}'
+    return f"spec.template.{problem.removeprefix('spec.')}"
+
+
+def _selector(field: str, selector: LabelSelector) -> Iterator[str]:
+    for problem in problems(NodeUpgradeJobSpec(version=_EXAMPLE_VERSION, label_selector=selector)):
+        yield field + problem.removeprefix("spec.labelSelector")
+
+
+def _stages(stages: Sequence[Stage]) -> Iterator[str]:
+    if len(stages) > MAX_STAGES:
+        yield f"spec.stages: {len(stages)} stages; a rollout has at most {MAX_STAGES}"
+        return
+    reached = Decimal(0)
+    for index, stage in enumerate(stages):
+        field = f"stages[{index}]"
+        yield from _name(f"spec.{field}.name", stage.name, "canary")
+        if stage.name in RESERVED_STAGES:
+            yield f'spec.{field}.name: "{stage.name}" is reserved for jobs outside the stages; write one like rest'
+        if any(one.name == stage.name for one in stages[:index]):
+            yield f'spec.{field}.name: an earlier stage is also named "{printable(stage.name)}"; write one like wave-2'
+        yield from (
+            _last(f"spec.{field}", stage) if index == len(stages) - 1 else _scope(f"spec.{field}", stage, reached)
+        )
+        yield from _gates(field, stage)
+        reached = max(reached, percentage(stage.size) or reached)
+
+
+def _name(field: str, name: str, example: str) -> Iterator[str]:
+    if not is_text(name, STAGE_NAME, MAX_STAGE_NAME_LENGTH):
+        yield (
+            f'{field}: "{printable(name)}" is not a valid name; write at most {MAX_STAGE_NAME_LENGTH} '
+            f"lower-case letters, digits and hyphens, such as {example}"
+        )
+
+
+def _last(field: str, stage: Stage) -> Iterator[str]:
+    if stage.selector is not None or (stage.size is not None and percentage(stage.size) != 100):
+        limit = "size" if stage.selector is None else "selector"
+        yield f"{field}.{limit}: the last stage takes the rest; remove this field, or add one like {{name: rest}}"
+
+
+def _scope(field: str, stage: Stage, reached: Decimal) -> Iterator[str]:
+    size, share = stage.size, percentage(stage.size)
+    if stage.selector is not None:
+        yield from _selector(f"{field}.selector", stage.selector)
+    if size is None:
+        if stage.selector is None:
+            yield f'{field}: only the last stage takes the rest; give it a selector, or a size such as 3 or "5%"'
+    elif not share and not (isinstance(size, int) and 1 <= size <= limits.MAX_CONCURRENCY):
+        shown = size if isinstance(size, int) else f'"{printable(size)}"'
+        yield f'{field}.size: {shown} is not a size; write a count such as 3 or a percentage such as "5%"'
+    elif share and share <= reached:
+        yield (
+            f'{field}.size: "{size}" includes the earlier stages, which already reach {reached}%; '
+            'write increasing percentages such as "5%" and then "25%"'
+        )
+
+
+def _gates(field: str, stage: Stage) -> Iterator[str]:
+    if not 0 <= stage.soak_seconds <= limits.MAX_SECONDS:
+        yield range_problem(f"{field}.soakSeconds", stage.soak_seconds, 0, limits.MAX_SECONDS)
+    if stage.approval not in APPROVALS:
+        yield f'spec.{field}.approval: "{printable(stage.approval)}" is not a valid value; write Automatic or Manual'
+    checks = stage.checks or ()
+    if len(checks) > MAX_CHECKS:
+        yield f"spec.{field}.checks: {len(checks)} checks; a stage has at most {MAX_CHECKS}"
+        return
+    for index, check in enumerate(checks):
+        yield from _name(f"spec.{field}.checks[{index}].name", check.name, "errors")
+        if not check.query.strip() or len(check.query) > MAX_QUERY_LENGTH:
+            yield (
+                f"spec.{field}.checks[{index}].query: write PromQL of at most {MAX_QUERY_LENGTH} characters, "
+                'such as ALERTS{severity="page"}'
+            )
+    for name, count in Counter(check.name for check in checks).items():
+        if count > 1:
+            yield f'spec.{field}.checks: {count} checks are named "{printable(name)}"; give each its own name'

@@ -1,0 +1,60 @@
+"""Validate the AdmissionReview of a NodeRollout. No I/O is performed."""
+
+from typing import Any
+
+import msgspec
+
+from beehive.api.noderollout import GROUP, PLURAL, NodeRollout
+from beehive.api.noderollout_validate import rollout_problems, rollout_warnings
+from beehive.api.validate import printable
+from modules.admission.review_types import Request, Response, Status
+
+_LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
+
+
+def is_rollout(request: Request) -> bool:
+    """Return whether the request is about a NodeRollout."""
+    return (request.resource.group, request.resource.resource) == (GROUP, PLURAL)
+
+
+def evaluate(request: Request) -> Response:
+    """Allow or deny the request. Only a changed spec is validated, so that any rollout can be annotated or deleted."""
+    if request.sub_resource or request.operation not in ("CREATE", "UPDATE"):
+        return Response(request.uid, True)
+    try:
+        new, old = msgspec.json.decode(request.object), msgspec.json.decode(request.old_object)
+        if old is not None and _at(new, "spec") == _at(old, "spec"):
+            return Response(request.uid, True)
+        rollout = msgspec.convert({"metadata": _at(new, "metadata") or {}, "spec": _at(new, "spec")}, NodeRollout)
+    except msgspec.MsgspecError as error:
+        text, _, path = str(error).partition(" - at `$.")
+        return _denied(request, [f"{path.rstrip('`') or 'spec'}: {text}"])
+    except RecursionError:
+        return _denied(request, ["the object is nested too deeply"])
+    if problems := [*rollout_problems(rollout.metadata.name, rollout.spec), *_dropped_labels(rollout)]:
+        return _denied(request, problems)
+    return Response(request.uid, True, warnings=tuple(rollout_warnings(rollout.spec)))
+
+
+def _dropped_labels(rollout: NodeRollout) -> list[str]:
+    """Reject a selector from which `kubectl apply` has removed a label without a value, and so selects more nodes."""
+    try:
+        written = msgspec.json.decode((rollout.metadata.annotations or {}).get(_LAST_APPLIED, "{}"))
+    except (msgspec.MsgspecError, RecursionError):
+        return []
+    labels, kept = _at(written, "spec", "selector", "matchLabels"), rollout.spec.selector.match_labels or {}
+    return [
+        f'spec.selector.matchLabels: {printable(key)} has no value; write "" for an empty one'
+        for key, value in (labels.items() if isinstance(labels, dict) else ())
+        if value is None and key not in kept
+    ]
+
+
+def _at(item: Any, *path: str) -> Any:
+    for key in path:
+        item = item.get(key) if isinstance(item, dict) else None
+    return item
+
+
+def _denied(request: Request, problems: list[str]) -> Response:
+    return Response(request.uid, False, Status("; ".join(problems)))

@@ -1,0 +1,125 @@
+"""Watch NodeRollouts, write their status and create their jobs.
+
+Their CRD is optional. Nothing here affects the informer's readiness, and a CRD that is installed later is noticed.
+"""
+
+import asyncio
+import logging
+from collections.abc import Callable
+from urllib.parse import quote
+
+import anyio
+import msgspec
+
+from beehive.api import noderollout
+from beehive.api.noderollout import NodeRollout
+from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.environment import Environment
+from beehive.errors import UnavailableError
+from beehive.messages.kubernetes import Conflict, Patched, PatchOperation, Unreachable, WriteResult
+from beehive.messages.rollouts import CreateJob, ListRollouts, PutRolloutStatus, Rollouts
+from modules.informer.cache import Change
+from modules.informer.client import JSON_PATCH, Client
+from modules.informer.config import Config
+from modules.informer.deadline import LeaderUntil
+from modules.informer.kinds import JOBS, ROLLOUTS
+from modules.informer.patcher import guarded
+from modules.informer.reflector import Reflector
+from modules.informer.responses import error_message, succeeded, write_failure
+
+_PROBE_INTERVAL = 10.0
+"""Seconds between attempts to list the rollouts while their CRD or the permission is missing."""
+_log = logging.getLogger("beehive.informer")
+
+
+class RolloutStore:
+    """The cache and the writer of rollouts. `on_change` is called when the cache or the problem has changed."""
+
+    def __init__(
+        self,
+        client: Client,
+        config: Config,
+        environment: Environment,
+        leader_until: LeaderUntil,
+        on_change: Callable[[], None],
+    ) -> None:
+        self._client, self._leader_until, self._on_change = client, leader_until, on_change
+        self._reflector = Reflector(ROLLOUTS, client, config, environment, self._changed)
+        self._wanted = asyncio.Event()
+        self._forbidden = ""
+
+    async def run(self) -> None:
+        """Watch from the first request on, whenever the API server serves rollouts."""
+        await self._wanted.wait()
+        while not await self._is_served():  # noqa: ASYNC110 - watching CRDs would need another permission
+            await anyio.sleep(_PROBE_INTERVAL)
+        await self._reflector.run(self._on_change)
+
+    def relist(self) -> None:
+        """List again, because etcd was restored."""
+        self._reflector.relist()
+
+    async def rollouts(self, request: ListRollouts) -> Rollouts:
+        """Return the cached rollouts. Raise UnavailableError if a fresh list fails."""
+        self._wanted.set()
+        reflector = self._reflector
+        if request.fresh and len(reflector.cache):
+            await reflector.fresh()
+        return Rollouts(reflector.cache.objects(), self._forbidden or (reflector.last_error if reflector.cache else ""))
+
+    async def put_status(self, request: PutRolloutStatus) -> WriteResult:
+        """Replace the status. The cache has the current rollout afterwards, also after a conflict."""
+        address = f"{ROLLOUTS.path}/{quote(request.name, safe='')}"
+        body = guarded((PatchOperation("add", "/status", request.status),), request.uid, request.resource_version)
+        try:
+            reply = await self._client.patch(f"{address}/status", body, JSON_PATCH, self._leader_until)
+            failure = write_failure(reply)
+            if isinstance(failure, Conflict):
+                reply = await self._client.get(address)
+            if succeeded(reply):
+                self._changed(self._reflector.cache.learn(ROLLOUTS.read(reply.body)))
+        except (UnavailableError, msgspec.MsgspecError, ValueError) as error:
+            return Unreachable(str(error))
+        return failure or Patched()
+
+    async def _is_served(self) -> bool:
+        """Return whether the rollouts can be listed, and record a missing permission."""
+        try:
+            reply = await self._client.list(ROLLOUTS.path, 1)
+        except UnavailableError:
+            return False
+        before = self._forbidden
+        advice = f"NodeRollouts are ignored: {error_message(reply)}; apply configs/rbac.yaml"
+        self._forbidden = advice if reply.status == 403 else ""
+        if self._forbidden != before:
+            if self._forbidden:
+                _log.warning("%s", self._forbidden)
+            self._on_change()
+        return succeeded(reply)
+
+    def _changed(self, changes: list[Change[NodeRollout]]) -> None:
+        if changes:
+            self._on_change()
+
+
+async def create_job(
+    request: CreateJob,
+    client: Client,
+    leader_until: LeaderUntil,
+    on_created: Callable[[NodeUpgradeJob], None],
+) -> WriteResult:
+    """Create the job with an owner reference. Strict validation keeps an outdated CRD from dropping its fields."""
+    job = msgspec.to_builtins(request.job)
+    del job["status"]
+    owner = {"apiVersion": noderollout.API_VERSION, "kind": noderollout.KIND, "controller": True}
+    job["metadata"]["ownerReferences"] = [{**owner, "name": request.owner, "uid": request.owner_uid}]
+    try:
+        path = f"{JOBS.path}?fieldValidation=Strict"
+        reply = await client.create(path, msgspec.json.encode(job), leader_until=leader_until)
+        if failure := write_failure(reply):
+            return failure
+        created = JOBS.read(reply.body)
+    except (UnavailableError, msgspec.MsgspecError, ValueError) as error:
+        return Unreachable(str(error))
+    on_created(created)
+    return Patched(created)

@@ -1,0 +1,19 @@
+"""The NodeRollout controller, which creates and watches NodeUpgradeJobs and never touches a node itself.
+
+`plan/` holds the rules as pure functions. `module.py` decides when to apply them, `reconciler.py` reads and writes
+through the informer, and `checks.py` and `prometheus.py` run the stages' queries.
+"""
+
+from beehive.environment import Environment
+from beehive.journal import Journal
+from beehive.module import Module
+from modules.rollout.config import Config
+
+__all__ = ["Config", "make"]
+
+
+def make(config: Config, world: Environment, journal: Journal) -> Module:
+    """Create the module. Its state is in the API server, so the journal is not used."""
+    from modules.rollout.module import RolloutModule  # noqa: PLC0415 - needed only in the cloud process
+
+    return RolloutModule(config, world)

@@ -1,0 +1,74 @@
+"""Run the queries that rollouts need in the background, and keep their latest results."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Collection, Mapping
+
+from beehive.environment import Environment
+from beehive.errors import UnavailableError
+from beehive.module_metrics import ModuleMetrics
+from modules.rollout import metrics as declared
+from modules.rollout.plan.model import CheckResult
+
+Query = Callable[[str], Awaitable[str]]
+"""Runs a query as `prometheus.query` does."""
+_MAX_CONCURRENT_QUERIES = 8
+
+
+class Checks:
+    """One polling task for each query of each rollout. `on_result` is called after each result."""
+
+    def __init__(
+        self,
+        query: Query,
+        interval: float,
+        environment: Environment,
+        metrics: ModuleMetrics,
+        group: asyncio.TaskGroup,
+        on_result: Callable[[], None],
+    ) -> None:
+        self._query, self._interval, self._environment, self._metrics = query, interval, environment, metrics
+        self._group, self._on_result = group, on_result
+        self._slots = asyncio.Semaphore(_MAX_CONCURRENT_QUERIES)
+        self._tasks: dict[str, dict[tuple[str, float], asyncio.Task[None]]] = {}
+        self._results: dict[str, dict[str, CheckResult]] = {}
+
+    def results(self, uid: str) -> Mapping[str, CheckResult]:
+        """Return the latest result of each of the rollout's queries."""
+        return self._results.get(uid, {})
+
+    def want(self, uid: str, queries: Collection[str], soak_end: float) -> None:
+        """Poll these queries for the rollout, and forget its others."""
+        tasks, results = self._tasks.setdefault(uid, {}), self._results.setdefault(uid, {})
+        wanted = {(query, soak_end) for query in queries}
+        for key in tasks.keys() - wanted:
+            tasks.pop(key).cancel()
+            results.pop(key[0], None)
+        for key in wanted - tasks.keys():
+            tasks[key] = self._group.create_task(self._poll(*key, results))
+
+    def keep(self, uids: Collection[str]) -> None:
+        """Stop the queries of all other rollouts."""
+        for uid in self._tasks.keys() - set(uids):
+            self.want(uid, (), 0.0)
+            del self._tasks[uid], self._results[uid]
+
+    async def _poll(self, query: str, soak_end: float, results: dict[str, CheckResult]) -> None:
+        """Query at the interval and at the end of the soak. Stop at a series, so that no later result replaces it."""
+        while True:
+            result = results[query] = await self._ask(query)
+            self._metrics.add(
+                declared.CHECKS, "failed" if result.found else "unavailable" if result.error else "passed"
+            )
+            self._on_result()
+            if result.found:
+                return
+            left = max(0.01, soak_end - self._environment.now()) if result.asked_at < soak_end else self._interval
+            await asyncio.sleep(min(self._interval, left))
+
+    async def _ask(self, query: str) -> CheckResult:
+        async with self._slots:
+            asked_at = self._environment.now()
+            try:
+                return CheckResult(asked_at, found=await self._query(query))
+            except UnavailableError as error:
+                return CheckResult(asked_at, error=error.reason)

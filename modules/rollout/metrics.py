@@ -1,0 +1,50 @@
+"""The metrics of rollouts, and the pure functions that compute them. Only the leader counts rollouts."""
+
+from collections import Counter
+from collections.abc import Sequence
+
+from beehive.api.noderollout import PHASES, NodeRollout
+from beehive.module_metrics import COUNTER, GAUGE, Labels, Metric
+from modules.rollout.plan.claims import age
+from modules.rollout.plan.model import HELD
+
+ROLLOUTS = Metric("beehive_rollouts", GAUGE, "Rollouts by phase. Only the leader counts them", ("phase",))
+ROLLOUTS_HELD = Metric(
+    "beehive_rollouts_held", GAUGE,
+    "Rollouts that have not failed but cannot continue by themselves, by reason, and those with a `Conflict`",
+    ("reason",),
+)  # fmt: skip
+NODES = Metric(
+    "beehive_rollout_nodes", GAUGE,
+    "Nodes of each of the 20 oldest rollouts that are `updated`, `in_progress`, `pending`, `failed` or `skipped`",
+    ("noderollout", "state"),
+)  # fmt: skip
+CHECKS = Metric(
+    "beehive_rollout_checks", COUNTER, "Queries of the stages' checks that were `passed`, `failed` or `unavailable`",
+    ("result",),
+)  # fmt: skip
+ERRORS = Metric("beehive_rollout_errors", COUNTER, "Reconciliations of rollouts that failed and were repeated")
+
+ALL = (ROLLOUTS, ROLLOUTS_HELD, NODES, CHECKS, ERRORS)
+CHECK_RESULTS = ("passed", "failed", "unavailable")
+_STATES = ("updated", "in_progress", "pending", "failed", "skipped")
+_MAX_ROLLOUTS = 20
+
+
+def by_phase(rollouts: Sequence[NodeRollout]) -> dict[Labels, float]:
+    """Count rollouts by phase, including phases that have none."""
+    counted = Counter(one.status.phase for one in rollouts)
+    return {(phase,): counted[phase] for phase in PHASES}
+
+
+def held(rollouts: Sequence[NodeRollout]) -> dict[Labels, float]:
+    """Count the rollouts that may need an operator, by reason."""
+    counted = Counter(one.status.reason for one in rollouts)
+    conflicts = sum(one.status.conflicts > 0 for one in rollouts)
+    return {**{(reason,): counted[reason] for reason in sorted(HELD)}, ("Conflict",): conflicts}
+
+
+def nodes(rollouts: Sequence[NodeRollout]) -> dict[Labels, float]:
+    """Return the node counts of the oldest rollouts."""
+    oldest = sorted(rollouts, key=age)[:_MAX_ROLLOUTS]
+    return {(one.metadata.name, state): getattr(one.status, state) for one in oldest for state in _STATES}

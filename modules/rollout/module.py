@@ -1,0 +1,161 @@
+"""The rollout module's message loop, which tracks leadership and decides when the reconciler runs.
+
+Events carry no state here: each pass reads the informer's caches, so a lost event only needs another pass. A pass takes
+time in proportion to the fleet, so the pause before one that only updates counts grows with the fleet too.
+"""
+
+import asyncio
+import contextlib
+import functools
+import math
+
+from beehive.api.noderollout import UID_LABEL
+from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.backoff import doubling
+from beehive.environment import Environment
+from beehive.message import Lagged, Message
+from beehive.messages.fleet import ListOnline, NodeOnline
+from beehive.messages.kubernetes import (
+    DeleteJob,
+    JobChanged,
+    JobGone,
+    LeadershipChanged,
+    ListJobs,
+    ListNodes,
+    NodeChanged,
+    NodeGone,
+    PatchJob,
+    RecordEvent,
+    StoreRestored,
+)
+from beehive.messages.rollouts import CreateJob, ListRollouts, PutRolloutStatus, RolloutsChanged
+from beehive.module import Endpoint
+from beehive.module_metrics import ModuleMetrics
+from beehive.router import Kinds
+from modules.rollout import metrics as declared
+from modules.rollout import prometheus
+from modules.rollout.checks import Checks, Query
+from modules.rollout.config import Config, checked
+from modules.rollout.reconciler import Reconciler
+
+_URGENT_DELAY = 0.05
+_ROUTINE_DELAY, _ROUTINE_DELAY_PER_NODE = 0.25, 0.0005
+_MAX_SLEEP = 60.0
+"""The longest wait for a time on the wall clock, which may be changed."""
+_FIRST_BACKOFF, _MAX_BACKOFF = 0.5, 30.0
+
+
+class RolloutModule:
+    """The NodeRollout controller. It acts only while this process leads."""
+
+    accepts: Kinds = (
+        RolloutsChanged, JobChanged, JobGone, NodeChanged, NodeGone, NodeOnline, LeadershipChanged, StoreRestored,
+        Lagged,
+    )  # fmt: skip
+    sends: Kinds = (RecordEvent,)
+    asks: Kinds = (ListRollouts, ListJobs, ListNodes, ListOnline, PutRolloutStatus, CreateJob, PatchJob, DeleteJob)
+
+    def __init__(self, config: Config, environment: Environment, query: Query | None = None) -> None:
+        self._config, self._environment = checked(config), environment
+        self._query = query or functools.partial(prometheus.query, self._config.prometheus)
+        self._reconciler: Reconciler | None = None
+        self._until = 0.0
+        """The end of the leader lease, on the event loop's clock."""
+        self._due = math.inf
+        """The time of the next pass, on the event loop's clock."""
+        self._wakeup = asyncio.Event()
+        self._milestones: dict[str, object] = {}
+        """By UID of a rollout's job, the parts of its last state that decisions depend on."""
+        self.metrics = ModuleMetrics(*declared.ALL)
+        self.metrics.begin(declared.ERRORS)
+        for result in declared.CHECK_RESULTS:
+            self.metrics.begin(declared.CHECKS, result)
+
+    @property
+    def warning(self) -> str:
+        """Why rollouts are not watched or not reconciled, or an empty string."""
+        return self._reconciler.problem or self._reconciler.error if self._reconciler else ""
+
+    async def run(self, endpoint: Endpoint) -> None:
+        """Receive events until the inbox is closed. Passes run in another task, so that the inbox does not fill up."""
+        self._loop = asyncio.get_running_loop()
+        async with asyncio.TaskGroup() as group:
+            interval, on_result = self._config.prometheus.interval, functools.partial(self._schedule, _URGENT_DELAY)
+            checks = Checks(self._query, interval, self._environment, self.metrics, group, on_result)
+            reconciler = self._reconciler = Reconciler(endpoint, self._environment, checks)
+            self.metrics.derived(declared.ROLLOUTS, lambda: declared.by_phase(reconciler.rollouts))
+            self.metrics.derived(declared.ROLLOUTS_HELD, lambda: declared.held(reconciler.rollouts))
+            self.metrics.derived(declared.NODES, lambda: declared.nodes(reconciler.rollouts))
+            endpoint.ready()
+            worker = group.create_task(self._work(reconciler))
+            async for envelope in endpoint.messages():
+                self._handle(envelope.body, reconciler)
+            worker.cancel()
+            reconciler.stand_by()
+
+    def _handle(self, body: Message, reconciler: Reconciler) -> None:
+        match body:
+            case NodeChanged() | NodeGone() | NodeOnline():
+                if reconciler.rollouts:
+                    self._schedule(_routine_delay(reconciler))
+            case JobChanged(job=job):
+                if UID_LABEL in (job.metadata.labels or {}):
+                    self._schedule(_URGENT_DELAY if self._reached_milestone(job) else _routine_delay(reconciler))
+            case JobGone(uid=uid):
+                self._milestones.pop(uid, None)
+                self._schedule(_routine_delay(reconciler))
+            case LeadershipChanged(until=until):
+                led, self._until = self._leads(), until
+                if not (led and self._leads()):
+                    reconciler.fresh = True
+                    self._schedule(0.0)
+            case _:
+                reconciler.fresh = reconciler.fresh or isinstance(body, StoreRestored)
+                self._schedule(_URGENT_DELAY)
+
+    def _reached_milestone(self, job: NodeUpgradeJob) -> bool:
+        """Return whether the job changed in a way that may need an action, and not only new counts."""
+        status = job.status
+        is_idle, runs_out = job.spec.suspend and not status.in_progress, status.pending < job.spec.concurrency
+        state = (status.phase, status.observed_generation, status.failed + status.unknown, is_idle, runs_out)
+        before, self._milestones[job.metadata.uid] = self._milestones.get(job.metadata.uid), state
+        return state != before
+
+    def _leads(self) -> bool:
+        return self._until > self._loop.time()
+
+    def _schedule(self, delay: float) -> None:
+        due = self._loop.time() + delay
+        if due < self._due:
+            self._due = due
+            self._wakeup.set()
+
+    async def _work(self, reconciler: Reconciler) -> None:
+        delays = doubling(_FIRST_BACKOFF, _MAX_BACKOFF)
+        while True:
+            await self._until_due()
+            if not self._leads():
+                reconciler.stand_by()
+                continue
+            await reconciler.reconcile()
+            if reconciler.error:
+                self.metrics.add(declared.ERRORS)
+                self._schedule(next(delays))
+            else:
+                delays = doubling(_FIRST_BACKOFF, _MAX_BACKOFF)
+            if reconciler.wake_at is not None:
+                self._schedule(min(_MAX_SLEEP, max(_URGENT_DELAY, reconciler.wake_at - self._environment.now())))
+
+    async def _until_due(self) -> None:
+        while self._due > self._loop.time():
+            self._wakeup.clear()
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout_at(None if self._due == math.inf else self._due):
+                    await self._wakeup.wait()
+                    continue
+            break
+        self._due = math.inf
+
+
+def _routine_delay(reconciler: Reconciler) -> float:
+    return _ROUTINE_DELAY + _ROUTINE_DELAY_PER_NODE * reconciler.node_count

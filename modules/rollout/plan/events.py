@@ -1,0 +1,47 @@
+"""Derive the Kubernetes Events of a rollout from the difference between two statuses."""
+
+from collections.abc import Iterator
+
+from beehive.api import noderollout as api
+from beehive.api.meta import condition
+from beehive.api.noderollout import NodeRollout, RolloutStatus, StageStatus
+from beehive.messages.kubernetes import RecordEvent
+from modules.rollout.plan import model
+
+_WARNING_PHASES = (api.FAILED, api.ROLLING_BACK, api.ROLLED_BACK, api.INVALID)
+
+
+def event(rollout: NodeRollout, reason: str, note: str, *, warning: bool = False) -> RecordEvent:
+    """Return an Event about the rollout."""
+    meta = rollout.metadata
+    return RecordEvent(kind=api.KIND, name=meta.name, uid=meta.uid, warning=warning, reason=reason, note=note)
+
+
+def events(rollout: NodeRollout, new: RolloutStatus) -> Iterator[RecordEvent]:
+    """Yield the Events for the change from the rollout's stored status to `new`."""
+    old, version = rollout.status, rollout.spec.template.version
+    if new.revision != old.revision:
+        yield event(rollout, "RevisionStarted", f"revision {new.revision} brings {new.total:,} nodes to {version}")
+        old = RolloutStatus(conditions=old.conditions)
+    elif new.attempt != old.attempt:
+        yield event(rollout, "Retried", f"attempt {new.attempt} of revision {new.revision} has started")
+    before = {row.name: row for row in old.stages or ()}
+    for row in new.stages or ():
+        yield from _stage_events(rollout, before.get(row.name) or StageStatus(name=row.name), row)
+    if new.phase != old.phase and new.phase in (*_WARNING_PHASES, api.SUSPENDED, api.AWAITING_APPROVAL):
+        yield event(rollout, new.phase, new.waiting, warning=new.phase in _WARNING_PHASES)
+    if not new.stage and new.revision and (old.stage or not old.revision):
+        yield event(rollout, api.COMPLETED, f"all stages passed; {new.done} nodes are at {version}")
+    if new.reason != old.reason and new.reason in model.HELD:
+        yield event(rollout, new.reason, new.waiting, warning=True)
+    was, conflict = condition(old.conditions or (), api.CONFLICT), condition(new.conditions or (), api.CONFLICT)
+    if conflict and conflict.status == "True" and (was is None or was.status != "True"):
+        yield event(rollout, api.CONFLICT, conflict.message, warning=True)
+
+
+def _stage_events(rollout: NodeRollout, old: StageStatus, new: StageStatus) -> Iterator[RecordEvent]:
+    if new.start_time and not old.start_time:
+        yield event(rollout, "StageStarted", f"stage {new.name} has started; its size is {new.total:,}")
+    if new.phase == api.PASSED and old.phase != api.PASSED:
+        counts = f"{new.upgraded:,} upgraded, {new.failed:,} failed, {new.skipped:,} skipped"
+        yield event(rollout, "StagePassed", f"stage {new.name} has passed: {counts}")

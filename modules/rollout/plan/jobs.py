@@ -1,0 +1,159 @@
+"""Name, recognise and stop a rollout's jobs, and decide when the next one is due.
+
+The jobs of one rollout share its concurrency, and those of one stage its failure tolerance: the task manager reads
+their labels. Several can therefore be open, so that nodes which wait for a window or a budget hold up no others.
+"""
+
+import hashlib
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
+
+import msgspec
+
+from beehive.api import noderollout as api
+from beehive.api.meta import ObjectMeta
+from beehive.api.noderollout import NodeRollout, RolloutStatus
+from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.environment import from_rfc3339
+from modules.rollout.plan.model import JobChange
+
+JOB_SIZE = 500
+"""The most nodes in one job. Each status write rewrites the whole job, so the cost per node grows with its size."""
+SUSPEND, RESUME, CLOSE, ABORT = "Suspended", "Resumed", "Closed", "Aborted"
+"""The changes to a job. `SUSPEND` and `CLOSE` are also the values of its `STOPPED_LABEL`."""
+_IDLE_SECONDS = 10.0
+"""Seconds that the newest job has to fill the free slots, before another job is opened for them."""
+_MAX_OPEN = 50
+
+
+class OwnedJob(NamedTuple):
+    """A job of a rollout, with the values of its labels."""
+
+    job: NodeUpgradeJob
+    revision: int
+    sequence: int
+    attempt: int
+    stage: str
+    max_failures: int
+
+    @property
+    def name(self) -> str:
+        return self.job.metadata.name
+
+    @property
+    def is_open(self) -> bool:
+        """Whether the job has not ended, or was retried by hand and will reopen."""
+        spec, status = self.job.spec, self.job.status
+        return status.phase not in (COMPLETED, FAILURE) or (spec.retry > status.observed_retry and not spec.abort)
+
+    @property
+    def stopped(self) -> str:
+        """`SUSPEND` or `CLOSE` if the rollout has suspended the job, otherwise an empty string."""
+        return (self.job.metadata.labels or {}).get(api.STOPPED_LABEL, "")
+
+    @property
+    def failures(self) -> int:
+        return self.job.status.failed + self.job.status.unknown
+
+
+def job_name(rollout: NodeRollout, revision: int, stage: str, sequence: int) -> str:
+    """Return a job's name. Its suffix tells it from the jobs of a deleted rollout that had the same name."""
+    suffix = hashlib.sha256(rollout.metadata.uid.encode()).hexdigest()[:5]
+    return f"{rollout.metadata.name}-r{revision}-{sequence}-{stage}-{suffix}"
+
+
+def owned_jobs(rollout: NodeRollout, jobs: Iterable[NodeUpgradeJob]) -> list[OwnedJob]:
+    """Return the rollout's jobs, oldest first. A copy that somebody made under another name is not one of them."""
+    numbered = (api.REVISION_LABEL, api.SEQUENCE_LABEL, api.ATTEMPT_LABEL, api.MAX_FAILURES_LABEL)
+    found = []
+    for job in jobs:
+        labels = job.metadata.labels or {}
+        if labels.get(api.UID_LABEL) != rollout.metadata.uid:
+            continue
+        if all(labels.get(key, "").isdecimal() for key in numbered):
+            revision, sequence, attempt, max_failures = (int(labels[key]) for key in numbered)
+            stage = labels.get(api.STAGE_LABEL, "")
+            if job.metadata.name == job_name(rollout, revision, stage, sequence):
+                found.append(OwnedJob(job, revision, sequence, attempt, stage, max_failures))
+    return sorted(found, key=lambda one: (one.revision, one.sequence))
+
+
+def new_job(
+    rollout: NodeRollout,
+    status: RolloutStatus,
+    earlier: Sequence[OwnedJob],
+    stage: str,
+    spec: NodeUpgradeJobSpec,
+    tolerated: int,
+) -> NodeUpgradeJob:
+    """Return the job that follows the revision's `earlier` jobs. `tolerated` more nodes of its stage may fail."""
+    sequence = earlier[-1].sequence + 1 if earlier else 1
+    labels = {
+        api.ROLLOUT_LABEL: rollout.metadata.name,
+        api.UID_LABEL: rollout.metadata.uid,
+        api.REVISION_LABEL: str(status.revision),
+        api.ATTEMPT_LABEL: str(status.attempt),
+        api.STAGE_LABEL: stage,
+        api.SEQUENCE_LABEL: str(sequence),
+        api.MAX_FAILURES_LABEL: str(shared_failures(earlier, stage, status.attempt) + tolerated),
+    }
+    return NodeUpgradeJob(
+        metadata=ObjectMeta(name=job_name(rollout, status.revision, stage, sequence), labels=labels),
+        spec=msgspec.structs.replace(spec, failure_tolerate=ratio(tolerated, len(spec.node_names or ()))),
+    )
+
+
+def shared_failures(jobs: Iterable[OwnedJob], stage: str, attempt: int) -> int:
+    """Count the failures that the task manager compares with the `MAX_FAILURES_LABEL` of this stage's jobs."""
+    return sum(one.failures for one in jobs if (one.stage, one.attempt) == (stage, attempt))
+
+
+def ratio(failures: int, total: int) -> str:
+    """Return the `failureTolerate` with which exactly this many of a job's nodes may fail."""
+    if failures >= total:
+        return "100%"
+    return f"0.{-(-failures * 10**6 // total):06}".rstrip("0").removesuffix(".")
+
+
+def next_job_at(open_jobs: Sequence[OwnedJob], concurrency: int, now: float) -> float | None:
+    """Return from when another job may be opened, or None if the open jobs must change first.
+
+    It is due at once if they are about to run out of nodes, and after a delay if their nodes cannot start.
+    """
+    active = [one.job for one in open_jobs if one.stopped != CLOSE]
+    if not active:
+        return now
+    if len(active) >= _MAX_OPEN or any(job.spec.suspend or job.status.phase != IN_PROGRESS for job in active):
+        return None
+    if sum(job.status.pending for job in active) < concurrency and active[-1].status.total == JOB_SIZE:
+        return now
+    if sum(one.job.status.in_progress for one in open_jobs) < concurrency:
+        return seconds(active[-1].status.start_time) + _IDLE_SECONDS
+    return None
+
+
+def change_of(owned: OwnedJob, *, close: bool, suspend: bool) -> JobChange | None:
+    """Return the next change to an open job.
+
+    A job is closed in two steps, because an abort alone would also stop the nodes in progress. A job that somebody else
+    has suspended is not resumed.
+    """
+    job, stopped = owned.job, owned.stopped
+    if job.spec.abort or job.metadata.deletion_timestamp:
+        return None
+    if close or stopped == CLOSE:
+        if stopped != CLOSE or not job.spec.suspend:
+            return JobChange(job, CLOSE)
+        is_idle = job.status.observed_generation >= job.metadata.generation and not job.status.in_progress
+        return JobChange(job, ABORT) if is_idle else None
+    if suspend:
+        return None if job.spec.suspend else JobChange(job, SUSPEND)
+    return JobChange(job, RESUME) if stopped == SUSPEND else None
+
+
+def seconds(time: str | None) -> float:
+    """Return an RFC 3339 time in seconds since the epoch, or 0.0 if it is missing or invalid."""
+    try:
+        return from_rfc3339(time or "")
+    except (ValueError, OverflowError):
+        return 0.0

@@ -1,0 +1,88 @@
+"""The planner's input and output."""
+
+from collections.abc import Container, Mapping
+
+from msgspec import Struct
+
+from beehive.api.node import Node
+from beehive.api.noderollout import Failure, RolloutStatus, StageStatus
+from beehive.api.nodeupgradejob import NodeUpgradeJob
+
+# The reasons for which a rollout waits.
+UPGRADING, SOAKING, CHECKING, AWAITING_APPROVAL = "Upgrading", "Soaking", "Checking", "AwaitingApproval"
+FINISHING, CATCHING_UP, UP_TO_DATE = "FinishingEarlierJobs", "CatchingUp", "AllStagesPassed"
+NO_NODE_UPGRADED, CHECK_UNAVAILABLE, JOB_REJECTED = "NoNodeUpgraded", "CheckUnavailable", "JobRejected"
+HELD = frozenset({NO_NODE_UPGRADED, CHECK_UNAVAILABLE, JOB_REJECTED})
+"""The reasons that may need an operator, although nothing has failed."""
+# The reasons for which a revision stops.
+TOO_MANY_FAILURES, NODES_UNHEALTHY, CHECK_FAILED = "TooManyFailures", "NodesUnhealthy", "CheckFailed"
+JOB_ABORTED, JOB_INVALID, UNDONE = "JobAborted", "JobInvalid", "Undone"
+
+
+class CheckResult(Struct, frozen=True):
+    """The outcome of one query. The check passed if `found` and `error` are both empty."""
+
+    asked_at: float
+    """When the query was sent, in seconds since the epoch."""
+    found: str = ""
+    """A description of the series that the query returned."""
+    error: str = ""
+    """Why there is no result."""
+
+
+class Observed(Struct, frozen=True, kw_only=True):
+    """What the planner knows apart from the rollout and its jobs."""
+
+    now: float
+    nodes: Mapping[str, Node]
+    online: Container[str] = frozenset()
+    """The nodes whose agents are connected."""
+    checks: Mapping[str, CheckResult] = {}
+    """The latest result of each query in the rollout's previous `Decision.queries`."""
+    rejection: str = ""
+    """Why the API server rejected the rollout's last new job."""
+
+
+class Claim(Struct, frozen=True):
+    """The nodes that a rollout selects."""
+
+    nodes: Mapping[str, Node]
+    """The nodes that it may upgrade."""
+    lost: Mapping[str, str] = {}
+    """By node, the name of the older rollout that has it."""
+
+
+class Step(Struct, frozen=True, kw_only=True):
+    """What one stage, the catch-up or the rollback needs now."""
+
+    reason: str
+    waiting: str = ""
+    row: StageStatus | None = None
+    failure: Failure | None = None
+    create: NodeUpgradeJob | None = None
+    queries: tuple[str, ...] = ()
+    soak_end: float = 0.0
+    wake_at: float | None = None
+
+
+class JobChange(Struct, frozen=True):
+    """A change to an open job."""
+
+    job: NodeUpgradeJob
+    action: str
+    """One of the actions in `jobs.py`."""
+
+
+class Decision(Struct, frozen=True, kw_only=True):
+    """The result of planning one rollout. `create` and `prune` may be carried out only once `status` is stored."""
+
+    status: RolloutStatus
+    changes: tuple[JobChange, ...] = ()
+    create: NodeUpgradeJob | None = None
+    prune: tuple[NodeUpgradeJob, ...] = ()
+    queries: tuple[str, ...] = ()
+    """The queries whose results the rollout needs regularly."""
+    soak_end: float = 0.0
+    """The time at which those queries must be sent once more, in seconds since the epoch."""
+    wake_at: float | None = None
+    """When the decision changes through time alone."""

@@ -1,0 +1,179 @@
+"""One pass over all rollouts: read the informer's caches, plan each rollout, store its status and then act."""
+
+import logging
+from collections.abc import Sequence
+
+from beehive.api import noderollout as api
+from beehive.api.noderollout import NodeRollout
+from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.environment import Environment
+from beehive.error_boundary import ErrorBoundary
+from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError, UndeliverableError
+from beehive.messages.fleet import ListOnline
+from beehive.messages.kubernetes import (
+    Conflict,
+    DeleteJob,
+    ListJobs,
+    ListNodes,
+    Patched,
+    PatchJob,
+    PatchOperation,
+    Rejected,
+    Unreachable,
+    WriteResult,
+)
+from beehive.messages.rollouts import CreateJob, ListRollouts, PutRolloutStatus
+from beehive.module import Endpoint
+from modules.rollout.checks import Checks
+from modules.rollout.plan import jobs as job_rules
+from modules.rollout.plan.claims import claims
+from modules.rollout.plan.events import event, events
+from modules.rollout.plan.model import Claim, Decision, JobChange, Observed
+from modules.rollout.plan.planner import decide
+
+_TIMEOUT = 70.0
+"""Seconds to wait for the informer, whose own timeouts are shorter."""
+_PEER_ERRORS = (RequestTimeoutError, PeerFailedError, UndeliverableError, InboxFullError)
+_STOPPED = "/metadata/labels/" + api.STOPPED_LABEL.replace("/", "~1")
+_log = logging.getLogger("beehive.rollout")
+
+
+class Reconciler:
+    """The reader and writer. It keeps no state that a new leader would need."""
+
+    def __init__(self, endpoint: Endpoint, environment: Environment, checks: Checks) -> None:
+        self._endpoint, self._environment, self._checks = endpoint, environment, checks
+        self._boundary = ErrorBoundary("a rollout", environment, _log)
+        self._rejections: dict[str, str] = {}
+        """By UID of a rollout, why the API server rejected its last new job."""
+        self.fresh = True
+        """Whether the next pass must list from the API server, because the caches may lack a write."""
+        self.rollouts: Sequence[NodeRollout] = ()
+        self.node_count = 0
+        self.problem = ""
+        """Why rollouts cannot be watched."""
+        self.error = ""
+        """Why the last pass must be repeated."""
+        self.wake_at: float | None = None
+        """When a decision of the last pass changes through time alone, in seconds since the epoch."""
+
+    def stand_by(self) -> None:
+        """Forget everything, because another process may lead now."""
+        self.fresh, self.rollouts, self.error, self.wake_at, self._rejections = True, (), "", None, {}
+        self._checks.keep(())
+
+    async def reconcile(self) -> None:
+        """Run one pass, and set `error` if anything failed."""
+        before, self.wake_at = self.error, None
+        try:
+            errors = await self._reconcile_all()
+        except _PEER_ERRORS as error:
+            errors, self.fresh = [str(error)], True
+        self.error = errors[0] if errors else ""
+        if self.error and self.error != before:
+            _log.warning("%s", self.error)
+
+    async def _reconcile_all(self) -> list[str]:
+        ask, fresh = self._endpoint.ask, self.fresh
+        listed = await ask(ListRollouts(fresh=fresh), _TIMEOUT)
+        rollouts = self.rollouts = [one for one in listed.items if not one.metadata.deletion_timestamp]
+        uids, self.problem = {one.metadata.uid for one in rollouts}, listed.problem
+        self._checks.keep(uids)
+        self._rejections = {uid: why for uid, why in self._rejections.items() if uid in uids}
+        if not rollouts:
+            return []
+        self.fresh = False
+        jobs = (await ask(ListJobs(fresh=fresh), _TIMEOUT)).items
+        nodes = {node.metadata.name: node for node in (await ask(ListNodes(), _TIMEOUT)).items}
+        online = {session.node for session in (await ask(ListOnline(), _TIMEOUT)).sessions}
+        self.node_count, claimed, errors = len(nodes), claims(rollouts, nodes), []
+        for rollout in rollouts:
+            uid = rollout.metadata.uid
+            observed = Observed(
+                now=self._environment.now(),
+                nodes=nodes,
+                online=online,
+                checks=self._checks.results(uid),
+                rejection=self._rejections.get(uid, ""),
+            )
+            if error := await self._reconcile_one(rollout, jobs, claimed[uid], observed):
+                errors.append(f"rollout {rollout.metadata.name}: {error}")
+        return errors
+
+    async def _reconcile_one(
+        self, rollout: NodeRollout, jobs: Sequence[NodeUpgradeJob], claim: Claim, observed: Observed
+    ) -> str:
+        decision = None
+        with self._boundary.guarding(rollout=rollout.metadata.name) as guard:
+            decision = decide(rollout, jobs, claim, observed)
+        if decision is None:
+            return f"internal error {guard.incident}"
+        if decision.wake_at is not None:
+            self.wake_at = min(decision.wake_at, self.wake_at or decision.wake_at)
+        errors = [await self._change(change) for change in decision.changes]
+        stored = await self._store(rollout, decision)
+        if isinstance(stored, Patched):
+            self._checks.want(rollout.metadata.uid, decision.queries, decision.soak_end)
+            errors += [
+                await self._create(rollout, decision.create),
+                *[await self._delete(job) for job in decision.prune],
+            ]
+        return next(filter(None, (*errors, self._failed("its status cannot be written", stored))), "")
+
+    async def _store(self, rollout: NodeRollout, decision: Decision) -> WriteResult:
+        """Write a changed status. A conflict updates the informer's cache, and that starts the next pass."""
+        if decision.status == rollout.status:
+            return Patched()
+        meta = rollout.metadata
+        request = PutRolloutStatus(
+            name=meta.name, uid=meta.uid, resource_version=meta.resource_version, status=decision.status
+        )
+        result = await self._endpoint.ask(request, _TIMEOUT)
+        if isinstance(result, Conflict):
+            self.wake_at = self._environment.now() + 1.0
+        for one in events(rollout, decision.status) if isinstance(result, Patched) else ():
+            _log.info("rollout %s: %s: %s", meta.name, one.reason, one.note)
+            await self._endpoint.send(one)
+        return result
+
+    async def _create(self, rollout: NodeRollout, job: NodeUpgradeJob | None) -> str:
+        meta = rollout.metadata
+        rejected = self._rejections.pop(meta.uid, "")
+        if job is None:
+            return ""
+        name = job.metadata.name
+        result = await self._endpoint.ask(CreateJob(job=job, owner=meta.name, owner_uid=meta.uid), _TIMEOUT)
+        if isinstance(result, Patched):
+            note = f"created job {name}; its size is {len(job.spec.node_names or ()):,}"
+            await self._endpoint.send(event(rollout, "JobCreated", note))
+        elif isinstance(result, Conflict):
+            self.fresh = True
+            result = Rejected(f"a job named {name} exists already")
+        if isinstance(result, Rejected):
+            self._rejections[meta.uid] = result.reason
+        elif isinstance(result, Unreachable) and rejected:
+            self._rejections[meta.uid] = rejected
+        return self._failed(f"job {name} cannot be created", result)
+
+    async def _change(self, change: JobChange) -> str:
+        """Patch a job whatever its resourceVersion is, as the status of a busy job changes all the time."""
+        meta = change.job.metadata
+        request = PatchJob(name=meta.name, uid=meta.uid, resource_version="", operations=_operations(change.action))
+        return self._failed(f"job {meta.name} cannot be changed", await self._endpoint.ask(request, _TIMEOUT))
+
+    async def _delete(self, job: NodeUpgradeJob) -> str:
+        meta = job.metadata
+        request = DeleteJob(name=meta.name, uid=meta.uid, resource_version=meta.resource_version)
+        return self._failed(f"job {meta.name} cannot be deleted", await self._endpoint.ask(request, _TIMEOUT))
+
+    def _failed(self, what: str, result: WriteResult) -> str:
+        self.fresh = self.fresh or isinstance(result, Unreachable)
+        return f"{what}: {result.reason}" if isinstance(result, Rejected | Unreachable) else ""
+
+
+def _operations(action: str) -> tuple[PatchOperation, ...]:
+    if action == job_rules.ABORT:
+        return (PatchOperation("add", "/spec/abort", True),)
+    if action == job_rules.RESUME:
+        return PatchOperation("add", "/spec/suspend", False), PatchOperation("remove", _STOPPED)
+    return PatchOperation("add", "/spec/suspend", True), PatchOperation("add", _STOPPED, action)
