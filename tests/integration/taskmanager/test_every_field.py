@@ -7,14 +7,18 @@ folders, the service manager (these hosts are directories), load limits (the tes
 import json
 import os
 import signal
+from datetime import UTC, datetime, time, timedelta
 from pathlib import Path
 from types import SimpleNamespace
+from zoneinfo import ZoneInfo
 
 import pytest
 import yaml
 
 from beehive.api.crd import crd
+from beehive.api.limits import DAYS
 from beehive.config import Source, load
+from beehive.environment import rfc3339
 from modules.demo.children import COMMAND, Child, command, wait_until
 from modules.demo.cloud import reserved_port
 from modules.demo.hosts import EXECUTABLE
@@ -165,6 +169,9 @@ class Fleet:
         return wait_until(
             seen, 90, f"{outcomes} in {self.job}", self.cloud, *(one.agent for one in self.hosts.values())
         )
+
+    def wait_until_waiting(self, message):
+        wait_until(lambda: self.status().get("waiting") == message, 60, f'The message "{message}"', self.cloud)
 
     def versions(self):
         """Return the version with which each host's program last started."""
@@ -422,9 +429,78 @@ def test_pods_are_verified_once_the_chart_allows_it(fleet):
         fleet.set_ready(name, False, kind="pod")
     fleet.hosts["edge-1"].beehive("confirm")
     missing = "edge-1: verifying: Pods are not Ready again: default/web"
-    wait_until(lambda: fleet.status().get("waiting") == missing, 60, "The verification", fleet.cloud)
+    fleet.wait_until_waiting(missing)
     fleet.set_ready("web", True, kind="pod")
     fleet.wait_for(SUCCESSFUL)
+
+
+@covers(*(f"windows.{field}" for field in ("days", "start", "end", "timeZone", "timeZoneLabel", "except")))
+def test_node_waits_until_a_window_is_open_in_its_own_zone(fleet):
+    days = [datetime.now(UTC).date() + timedelta(offset) for offset in range(-1, 3)]
+    whole_day = {"start": "00:00", "end": "24:00"}
+    excepted = whole_day | {"days": list(DAYS), "timeZone": "Europe/Berlin", "except": [str(day) for day in days]}
+    fleet.create("night", windows=[excepted, whole_day | {"timeZoneLabel": "zone"}])
+    opens = datetime.combine(days[-1] + timedelta(1), time(), ZoneInfo("Europe/Berlin"))
+    fleet.wait_until_waiting(f"edge-1: the next maintenance window opens at {rfc3339(opens.timestamp())}")
+    assert fleet.versions() == [OLD, OLD]
+    fleet.server.kubectl("label", "node", "edge-1", "zone=Asia.Tokyo")
+    fleet.wait_for(SUCCESSFUL)
+
+
+@covers("disruptionBudget.groupBy", "disruptionBudget.maxUnavailable")
+def test_node_waits_while_its_neighbour_is_not_ready(fleet):
+    fleet.set_ready("edge-2", False, since="2026-01-01T00:00:00Z")
+    try:
+        fleet.create("sites", disruptionBudget={"groupBy": ["region"], "maxUnavailable": 1})
+        fleet.wait_until_waiting("edge-1: the disruption budget of region=north is used by edge-2 (not Ready)")
+    finally:
+        fleet.set_ready("edge-2", True)
+    fleet.wait_for(SUCCESSFUL)
+
+
+@covers("drain.timeoutSeconds", "drain.deleteEmptyDirData", "drain.force")
+def test_pods_are_evicted_once_the_chart_and_their_budget_allow_it(fleet):
+    server, edge_2 = fleet.server, {"nodeNames": ["edge-2"]}
+    fleet.create("forbidden", drain={})
+    server.kubectl("wait", "--for=condition=Failed", "nuj/forbidden")
+    assert "set the chart value allowDrain=true" in fleet.status()["conditions"][0]["message"]
+    options = ("--set", "allowDrain=true", "--show-only", "templates/drain.yaml")
+    server.kubectl("apply", "-f", "-", stdin=render(HELM.path(), *options))
+    account = ("--as", "system:serviceaccount:kubeedge:beehive")
+    may_evict = ("auth", "can-i", "create", "pods", "--subresource=eviction", "-A", *account)
+    wait_until(lambda: server.kubectl_result(*may_evict).returncode == 0, 30, "The permission")
+    server.kubectl("delete", "pods", "--all", "--force")
+    server.apply({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}})
+    owner = {"apiVersion": "apps/v1", "kind": "DaemonSet", "name": "logs", "uid": "1", "controller": True}
+    kinds = {
+        "logs": {"ownerReferences": [owner]},
+        "static": {"annotations": {"kubernetes.io/config.mirror": "1"}},
+        "web": {"labels": {"app": "web"}},
+    }
+    for name, metadata in kinds.items():  # no kubelet runs them, so only a grace period of 0 lets them disappear
+        spec = {"nodeName": "edge-2", "terminationGracePeriodSeconds": 0, "containers": [{"name": "c", "image": "no"}]}
+        spec["volumes"] = [{"name": "scratch", "emptyDir": {}}]
+        server.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name, **metadata}, "spec": spec})
+    running = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}]}
+    server.kubectl("patch", "pod", "web", "--subresource=status", "-p", json.dumps({"status": running}))
+    server.kubectl("create", "pdb", "keep-web", "--selector=app=web", "--min-available=1")
+    counted = {"observedGeneration": 1, "currentHealthy": 1, "desiredHealthy": 1, "expectedPods": 1}
+    server.kubectl("patch", "pdb", "keep-web", "--subresource=status", "-p", json.dumps({"status": counted}))
+
+    fleet.create("careful", drain={"timeoutSeconds": 1}, **edge_2)
+    assert "Pod default/web has an emptyDir volume" in fleet.wait_for("Failure DrainFailed")[0]["reason"]
+    cordon = ("get", "node", "edge-2", "-o", "jsonpath={.spec.unschedulable}")
+    wait_until(lambda: not server.kubectl(*cordon), 60, "The uncordon", fleet.cloud)
+    fleet.create("thorough", drain={"deleteEmptyDirData": True, "force": True}, **edge_2)
+    budget = "The disruption budget keep-web needs 1 healthy pods and has 1 currently"
+    fleet.wait_until_waiting(f"edge-2: draining: Pod default/web cannot be evicted: {budget}")
+    assert fleet.versions() == [OLD, OLD]
+    server.kubectl("delete", "pdb", "keep-web")
+    fleet.wait_for(SUCCESSFUL)
+    assert server.kubectl("get", "pods", "-o", "name").split() == ["pod/logs", "pod/static"]
+    server.kubectl("delete", "pods", "--all", "--force")
+    server.kubectl("delete", "clusterrolebinding", "beehive-drain")
+    wait_until(lambda: server.kubectl_result(*may_evict).returncode != 0, 30, "The end of the permission")
 
 
 @covers(
