@@ -2313,6 +2313,8 @@ data:
         port: 10002
       websocket:
         port: 10000
+    etcdmanager:
+      report: kubeedge/beehive-etcd
     informer:
       namespace: kubeedge
     runtime:
@@ -2563,7 +2565,7 @@ spec:
         app.kubernetes.io/instance: beehive
         app.kubernetes.io/version: "0.1.0"
       annotations:
-        checksum/config: 55621d2853b7e708b3902fd2ee64ff3204a3b35cf47286a144364391f7724cdd
+        checksum/config: 4d439f88abd55a63ea0e31eabf684944a7c8183acda4a9fa9cd1e512da7c4399
     spec:
       serviceAccountName: beehive
       terminationGracePeriodSeconds: 60

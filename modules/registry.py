@@ -2,7 +2,8 @@
 
 Modules stop in reverse order. `informer` starts first because the other cloud modules send it requests. The hubs start
 after the task manager, so that no message arrives before its handler is running. `admission` does not wait for
-`informer`, because the API server needs the conversion webhook to list a job that is stored as v1alpha1.
+`informer`, because the API server needs the conversion webhook to list a job that is stored as v1alpha1. Nor does
+`etcdmanager`, which must probe etcd even if the API server is down.
 """
 
 from beehive.module import ModuleSpec
@@ -10,7 +11,7 @@ from modules import admission, cloudhub, control, digests, edgehub, etcdmanager,
 
 MODULES = (
     ModuleSpec("informer", informer.Config, cloud=informer.make, inbox=1024),
-    ModuleSpec("etcdmanager", etcdmanager.Config, cloud=etcdmanager.make, inbox=64, optional=True),
+    ModuleSpec("etcdmanager", etcdmanager.Config, cloud=etcdmanager.make, inbox=64, optional=True, early=True),
     ModuleSpec("admission", admission.Config, cloud=admission.make, inbox=64, optional=True, early=True),
     ModuleSpec("digests", digests.Config, cloud=digests.make, inbox=64, optional=True),
     ModuleSpec("upgrader", upgrader.Config, edge=upgrader.make, inbox=64),

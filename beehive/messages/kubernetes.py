@@ -206,6 +206,17 @@ class PatchNodeCondition(Request[WriteResult], frozen=True, kw_only=True, gc=Fal
 
     name: str
     condition: NodeCondition
+    remove: bool = False
+    """If true, the condition of that type is removed instead."""
+
+
+class GetConfigMap(
+    Request[dict[str, str] | Unreachable], frozen=True, kw_only=True, gc=False, tag="objects.get-config-map"
+):
+    """A request from etcdmanager for a ConfigMap's data, which is empty if the ConfigMap does not exist."""
+
+    namespace: str
+    name: str
 
 
 class PatchObject(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="objects.patch-object"):

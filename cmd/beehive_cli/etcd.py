@@ -6,10 +6,13 @@ import click
 import msgspec
 
 from beehive.environment import Environment
-from beehive.errors import EXIT_FAILED, EXIT_OK
+from beehive.errors import EXIT_FAILED, EXIT_OK, UnavailableError
 from beehive_cli.job_options import Cluster, show, where
-from modules.console.etcd import fetch, healthy, lines, stale
+from modules.console.etcd import fetch, healthy, lines, probe, stale
 from modules.console.output import columns
+from modules.etcdmanager.config import Config
+from modules.etcdmanager.report import Report
+from modules.informer.config import Config as ApiConfig
 
 
 @click.group()
@@ -20,13 +23,39 @@ def etcd() -> None:
 @etcd.command()
 @where
 @click.option("-o", "--output", type=click.Choice(["json", "yaml"]), help="Print machine-readable output.")
-def status(where: Cluster, output: str | None) -> int:
-    """Print the cloud's latest report on the members. Exit with 1 if it is unhealthy or stale."""
+@click.option("--direct", is_flag=True, help="Ask etcd itself, by default with this server's certificates.")
+@click.option("--endpoints", default="", metavar="URL,…", help="The members to ask. It implies --direct.")
+@click.option("--cacert", "ca_file", default="", metavar="FILE", help="The CA of the members' certificates.")
+@click.option("--cert", "cert_file", default="", metavar="FILE", help="A client certificate for etcd.")
+@click.option("--key", "key_file", default="", metavar="FILE", help="The key of that certificate.")
+def status(where: Cluster, output: str | None, direct: bool, endpoints: str, **files: str) -> int:
+    """Print the latest report on the members. Exit with 1 if it is unhealthy or stale.
+
+    If the API server is down and the --config file has endpoints, etcd is asked directly.
+    """
     settings = where.settings()
-    report = asyncio.run(fetch(settings["informer"], settings["etcdmanager"].report))
+    given: dict[str, object] = {name: path for name, path in files.items() if path}
+    if endpoints:
+        given["endpoints"] = tuple(url.strip() for url in endpoints.split(","))
+    config = msgspec.structs.replace(settings["etcdmanager"], **given)
+    if direct or given:
+        report = asyncio.run(probe(config, Environment().now()))
+    else:
+        report = asyncio.run(_stored_or_probed(settings["informer"], config))
     now = Environment().now()
     if output:
         show({**msgspec.to_builtins(report), "stale": stale(report, now)}, output)
     else:
         click.echo("\n".join(lines(report, now, columns())))
     return EXIT_OK if healthy(report, now) else EXIT_FAILED
+
+
+async def _stored_or_probed(api: ApiConfig, config: Config) -> Report:
+    try:
+        return await fetch(api, config.report)
+    except UnavailableError as error:
+        if not config.endpoints:
+            advice = "If etcd has lost its quorum, run beehive etcd status --direct as root on a server."
+            raise UnavailableError(f"{error.reason.rstrip('.')}. {advice}") from None
+        click.echo(f"Asking etcd directly, because the report cannot be read. {error.reason}", err=True)
+    return await probe(config, Environment().now())

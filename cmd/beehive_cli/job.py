@@ -144,7 +144,8 @@ def plan(output: str | None, at: float | None, where: Cluster, **flags: Any) -> 
 
 def _previews(where: Cluster, manifests: list[build.Manifest], at: float | None = None) -> list[job_plan.Preview]:
     async def preview(jobs: Jobs) -> list[job_plan.Preview]:
-        return [await actions.preview(jobs, manifest, now() if at is None else at) for manifest in manifests]
+        quorum = await jobs.quorum(where.settings()["etcdmanager"], now())
+        return [await actions.preview(jobs, manifest, now() if at is None else at, quorum) for manifest in manifests]
 
     return where.do(preview)
 

@@ -166,15 +166,15 @@ groups:
 - name: beehive-etcd
   rules:
   - alert: BeehiveEtcdWithoutQuorum
-    expr: beehive_etcd_has_quorum == 0
+    expr: max(beehive_etcd_has_quorum) == 0
     for: 1m
     labels: {severity: critical}
     annotations:
-      summary: etcd has no quorum.
-      action: "beehive etcd status shows the unresponsive members. Restore one of them, and do not remove members now."
+      summary: No Beehive process sees a quorum in etcd.
+      action: "beehive etcd status --direct, run on a server, shows the unresponsive members. Restore one of them, and do not remove members now."
       runbook: docs/operations.md#beehiveetcdwithoutquorum
   - alert: BeehiveEtcdNoMemberToSpare
-    expr: beehive_etcd_voters_living == on (instance) beehive_etcd_voters_needed and on (instance) beehive_etcd_voters > 2
+    expr: max(beehive_etcd_voters_living) == max(beehive_etcd_voters_needed) and max(beehive_etcd_voters) > 2
     for: 5m
     labels: {severity: warning}
     annotations:
@@ -185,6 +185,6 @@ groups:
     expr: time() - beehive_etcd_last_success_timestamp_seconds > 120
     labels: {severity: warning}
     annotations:
-      summary: "The etcd members have not been probed for two minutes, so the Nodes' conditions are stale."
+      summary: "{{ $labels.instance }} has not reached any etcd member for two minutes."
       action: "Check the endpoints and the client certificate in the etcdmanager settings. The log and /readyz?verbose show the last error."
       runbook: docs/operations.md#beehiveetcdblind

@@ -163,6 +163,8 @@ tests:
   input_series:
   - {series: 'up{job="beehive",instance="a"}', values: '1x200'}
   - {series: 'beehive_etcd_has_quorum{instance="a"}', values: '1x19 0x20'}
+  - {series: 'beehive_etcd_has_quorum{instance="cut-off"}', values: '0x39'}
+  - {series: 'beehive_etcd_voters_living{instance="cut-off"}', values: '0x39'}
   - {series: 'beehive_etcd_voters{instance="a"}', values: '3x39'}
   - {series: 'beehive_etcd_voters_needed{instance="a"}', values: '2x39'}
   - {series: 'beehive_etcd_voters_living{instance="a"}', values: '3x9 2x9 1x20'}

@@ -1,4 +1,4 @@
-"""`beehive etcd status`: show the report that etcdmanager stored in its ConfigMap. No access to etcd is needed."""
+"""`beehive etcd status`: show the report that etcdmanager stored in its ConfigMap, or ask etcd directly."""
 
 import re
 
@@ -7,9 +7,14 @@ from msgspec import Struct
 
 from beehive.environment import from_rfc3339
 from beehive.errors import RejectedError, UnavailableError
+from beehive.messages.etcd import QuorumEvaluated
 from modules.console.kube_client import reached
 from modules.console.output import table, wrapped
-from modules.etcdmanager.report import KEY, MemberLine, Report
+from modules.etcdmanager.config import Config, effective
+from modules.etcdmanager.reader import NOBODY_PROBES
+from modules.etcdmanager.report import MemberLine, Report
+from modules.etcdmanager.verdict import decode, lifetime, no_verdict, verdict
+from modules.informer.client import Client
 from modules.informer.config import Config as ApiConfig
 from modules.informer.responses import error_message, succeeded
 
@@ -27,9 +32,8 @@ async def fetch(api: ApiConfig, where: str) -> Report:
         raise RejectedError(
             "etcdmanager.report is empty, so no report is stored; set it to a ConfigMap's NAMESPACE/NAME"
         )
-    namespace, _, name = where.partition("/")
     async with reached(api) as client:
-        reply = await client.get(f"/api/v1/namespaces/{namespace}/configmaps/{name}")
+        reply = await client.get(_path(where))
     if reply.status == 404:
         raise RejectedError(f"there is no ConfigMap {where}; kubectl apply -f configs/rbac.yaml creates it")
     if not succeeded(reply):
@@ -37,17 +41,59 @@ async def fetch(api: ApiConfig, where: str) -> Report:
     return read(reply.body, where)
 
 
+def _path(where: str) -> str:
+    namespace, _, name = where.partition("/")
+    return f"/api/v1/namespaces/{namespace}/configmaps/{name}"
+
+
 def read(body: bytes, where: str) -> Report:
     """Decode the report from a ConfigMap's JSON. Raise RejectedError if it is missing or invalid."""
+    report = _decoded(body, where)
+    if report is None:
+        raise RejectedError(
+            f"ConfigMap {where} has no report yet; set the chart value etcd.distribution, or run the cloud with "
+            "etcdmanager.endpoints set"
+        )
+    return report
+
+
+def _decoded(body: bytes, where: str) -> Report | None:
     try:
-        text = (msgspec.json.decode(body, type=_ConfigMap).data or {}).get(KEY)
-        if text is None:
-            raise RejectedError(
-                f"ConfigMap {where} has no report yet; run the cloud with etcdmanager.endpoints set"
-            )  # fmt: skip
-        return msgspec.json.decode(text, type=Report)
-    except (msgspec.MsgspecError, RecursionError) as error:
+        return decode(msgspec.json.decode(body, type=_ConfigMap).data or {}, where)
+    except msgspec.MsgspecError as error:
         raise RejectedError(f"ConfigMap {where} contains no valid etcd report: {error}") from None
+
+
+async def stored_verdict(client: Client, config: Config, now: float) -> QuorumEvaluated:
+    """Return the verdict that the controller would derive from the stored report, for `beehive job plan`."""
+    selector, where = effective(config).node_selector, config.report
+    reply = await client.get(_path(where)) if where else None
+    if reply is None or reply.status == 404:
+        return no_verdict(NOBODY_PROBES, selector, ())
+    if not succeeded(reply):
+        return no_verdict(f"this command cannot read ConfigMap {where}: {error_message(reply)}", selector, ())
+    try:
+        report = _decoded(reply.body, where)
+    except RejectedError as error:
+        return no_verdict(error.reason, selector, ())
+    if report is None:
+        return no_verdict(NOBODY_PROBES, selector, ())
+    found = verdict(report, selector, now)
+    is_fresh = now < (found.valid_until or 0)  # a plan for a later time assumes that the observers keep running
+    return msgspec.structs.replace(found, valid_until=None) if is_fresh else found
+
+
+async def probe(config: Config, now: float) -> Report:
+    """Ask etcd itself. Raise RejectedError if it is not known how, or UnavailableError if no endpoint responds."""
+    from modules.etcdmanager import direct  # noqa: PLC0415 - grpc is imported only when it is needed
+
+    try:
+        return await direct.probe_once(direct.with_local_defaults(config), now)
+    except UnavailableError as error:
+        raise UnavailableError(
+            f"No etcd member responds: {error.reason}. Run the command on another server, or list more members with "
+            "--endpoints."
+        ) from None
 
 
 def age(report: Report, now: float) -> float:
@@ -64,7 +110,8 @@ def _since(timestamp: str, now: float) -> float:
 
 def stale(report: Report, now: float) -> str:
     """Return a warning if the report is too old to be trusted, otherwise an empty string."""
-    if age(report, now) <= report.heartbeat + 3 * report.period:
+    limit = report.heartbeat + 3 * report.period if report.nodes is None else lifetime(report)
+    if age(report, now) <= limit:
         return ""
     return (
         f"ObserverStale: this report is {format_age(age(report, now))} old; check that the cloud is running and can "
@@ -83,9 +130,12 @@ def lines(report: Report, now: float, screen: int | None = None) -> list[str]:
     members = table([[_plain(text) for text in row] for row in rows], screen=screen, gap=2)
     notes = [f"Alarm: {one}" for one in report.alarms]
     notes += [f"Error: {one}" for one in report.troubles]
+    if report.observing:
+        notes.append(f"Beehive only observes: {report.observing}.")
     if why := stale(report, now):
         notes.append(why)
-    notes.append(f"May a node go down now?  {report.may_go_down}")
+    answer = "Unknown, because the report is stale." if why else report.may_go_down
+    notes.append(f"May a node go down now?  {answer}")
     notes.append(f"May a member be added?   {'Yes.' if report.may_add == 'yes' else f'No: {report.may_add}.'}")
     summary = wrapped([_plain(_summary(report, now))], screen, 10)
     return [*summary, *members, *wrapped([_plain(one) for one in notes], screen)]

@@ -8,15 +8,15 @@ from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.module import Module
 from modules.etcdmanager.config import Config, checked
-from modules.etcdmanager.disabled import DisabledEtcdManager
+from modules.etcdmanager.reader import ReportReader
 
 __all__ = ["Config", "make"]
 
 
 def make(config: Config, world: Environment, journal: Journal) -> Module:
-    """Create the module, or an idle one if no endpoints are set. The journal is unused, as state is on the Nodes."""
+    """Create the module. Without endpoints it only reads the stored report. The journal is unused."""
     if not checked(config).endpoints:
-        return DisabledEtcdManager()
+        return ReportReader(config, world)
     from modules.etcdmanager.module import EtcdManager  # noqa: PLC0415 - grpc is imported only when it is needed
 
     return EtcdManager(config, world)

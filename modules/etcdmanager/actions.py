@@ -68,7 +68,7 @@ def choose_action(
     plan = evaluate_removals(observed, known)
     if leaving or not known.has_quorum:
         return None, plan
-    learners = [one for one in observed.members if one.is_learner]
+    learners = [one for one in observed.members if one.is_learner and limits.managed]
     unwanted = {observed.nodes[node] for node in observed.removals & observed.nodes.keys()}
     for one in learners:
         if one.name not in unwanted and not why_not_promoted(one, observed, known, limits):

@@ -67,11 +67,16 @@ def due(state: MemberState, old: NodeCondition | None, now: float, heartbeat: fl
     )
 
 
-def foreign_writer(nodes: Mapping[str, ObservedCondition], written: Mapping[str, NodeCondition], now: float) -> str:
-    """Return a Node whose condition another controller wrote within `FOREIGN` seconds, or an empty string."""
+def foreign_writer(
+    nodes: Mapping[str, ObservedCondition], written: Mapping[str, NodeCondition], now: float, outage_at: float = 0.0
+) -> str:
+    """Return a Node whose condition another controller wrote within `FOREIGN` seconds, or an empty string.
+
+    No controller can write during an outage, so the time counts from `outage_at`, when one was last seen, if later.
+    """
     for name, one in sorted(nodes.items()):
         # K3s never writes Unknown, so that status comes from another Beehive process.
-        if one.condition is None or one.condition.status == "Unknown" or now - one.heartbeat > FOREIGN:
+        if one.condition is None or one.condition.status == "Unknown" or now - max(one.heartbeat, outage_at) > FOREIGN:
             continue
         ours = written.get(name)
         if ours is None:

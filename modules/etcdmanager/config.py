@@ -2,23 +2,34 @@
 
 import re
 from collections.abc import Iterator
-from typing import ClassVar
+from typing import ClassVar, Literal
 from urllib.parse import urlsplit
+
+import msgspec
 
 from beehive.config import Duration, Settings
 from beehive.config import checked as validated
+from modules.etcdmanager.distributions import DISTRIBUTIONS, ETCD_ROLE, OWN_NAME
 
 
 class Config(Settings, frozen=True, kw_only=True):
-    """The etcd cluster to manage. Without `endpoints`, the module is disabled.
+    """The etcd cluster to observe or manage. Without `endpoints`, the process reads the report that another one stores.
 
-    Inside a cluster, only the holder of the Lease changes anything. On K3s, where each server's etcd listens on its own
-    address, run one process per server with `informer.leaderElection` false; a process then acts while the member at
-    its `localEndpoint` is the etcd leader.
+    Every replica probes the members, and only the holder of the Lease changes anything. With one process per server,
+    set `informer.leaderElection` to false; a process then acts while the member at its `localEndpoint` is the etcd
+    leader.
     """
 
     FORMER_NAMES: ClassVar = {"stall": "learner_stall_timeout"}
 
+    distribution: Literal["", "k3s", "rke2", "kubeadm"] = ""
+    """`k3s`, `rke2` or `kubeadm` sets the defaults of `nodeSelector`, `annotations`, `nameAnnotation` and
+    `progressKey`.
+    """
+    node_selector: dict[str, str] = msgspec.field(default_factory=dict)
+    """Labels of the Nodes that run a member. If empty, it is `node-role.kubernetes.io/etcd: "true"`, or on kubeadm
+    `node-role.kubernetes.io/control-plane: ""`.
+    """
     endpoints: tuple[str, ...] = ()
     """Client URLs, such as `https://10.0.0.1:2379` or `https://[fd00::1]:2379`. Each is asked for the member list."""
     local_endpoint: str = ""
@@ -47,9 +58,17 @@ class Config(Settings, frozen=True, kw_only=True):
     """Key of the learner progress record that K3s reads and writes. On RKE2: `rke2/etcd/learnerProgress`."""
     observe_only: bool = False
     """If true, the module only reports. It never promotes or removes a member, or writes a Node condition."""
+    take_over: bool = False
+    """K3s and RKE2 manage their members themselves, so Beehive only observes there. If true, Beehive manages them
+    once their own manager has not written the Node condition for 10 minutes.
+    """
+    promote_learners: bool | None = None
+    """Whether learners are promoted, and removed when they stall. By default they are, except on kubeadm (or with
+    `nameAnnotation: metadata.name`), where `kubeadm join` promotes its own learner.
+    """
     report: str = "kubeedge/beehive-etcd"
-    """Namespace and name of the ConfigMap with the report that `beehive etcd status` reads. If empty, none is
-    written.
+    """Namespace and name of the ConfigMap with the report that the quorum gate and `beehive etcd status` read. If
+    empty, none is written or read.
     """
     period: Duration = Duration(15)
     """Interval between the starts of two probe cycles."""
@@ -90,7 +109,12 @@ class Config(Settings, frozen=True, kw_only=True):
             yield "learnerStallTimeout", "must not be less than period"
         if self.promotion_lag < 1:
             yield "promotionLag", "must be at least 1"
-        if self.report and self.report.count("/") != 1:
+        if self.take_over and self.observe_only:
+            yield "takeOver", "contradicts observeOnly; set only one of them"
+        for key, value in self.node_selector.items():
+            if not _LABEL_KEY.fullmatch(key) or not _LABEL_VALUE.fullmatch(value):
+                yield "nodeSelector", f'"{key}: {value}" is not a label; write one like example.org/etcd: "true"'
+        if self.report and not _CONFIG_MAP.fullmatch(self.report):
             yield "report", f'"{self.report}" is not NAMESPACE/NAME; write one like kubeedge/beehive-etcd'
 
 
@@ -102,10 +126,33 @@ def _is_http(url: str) -> bool:
         return False
 
 
+_CONFIG_MAP = re.compile(r"[^/]+/[^/]+")
+_LABEL_KEY = re.compile(r"([a-z0-9.-]+/)?[A-Za-z0-9._-]+")
+_LABEL_VALUE = re.compile(r"[A-Za-z0-9._-]*")
 _HOST = re.compile(r"[A-Za-z0-9._:-]+")
-OWN_NAME = "metadata.name"
 
 
 def checked(config: Config) -> Config:
     """Return the validated settings. Raises ConfigError listing every problem."""
     return validated(config, "etcdmanager")
+
+
+def effective(config: Config) -> Config:
+    """Return the validated settings, with those that were left at their defaults set for the distribution."""
+    config, defaults = checked(config), Config()
+    preset = DISTRIBUTIONS.get(config.distribution)
+    annotations, progress_key = config.annotations, config.progress_key
+    if preset and preset.program and annotations == defaults.annotations:
+        annotations = f"etcd.{preset.program}.cattle.io"
+    if preset and preset.program and progress_key == defaults.progress_key:
+        progress_key = f"{preset.program}/etcd/learnerProgress"
+    name_annotation = config.name_annotation or (preset.name_annotation if preset else "")
+    like_kubeadm = config.distribution == "kubeadm" or name_annotation == OWN_NAME
+    return msgspec.structs.replace(
+        config,
+        node_selector=config.node_selector or (preset.node_selector if preset else {}) or ETCD_ROLE,
+        annotations=annotations,
+        progress_key=progress_key,
+        name_annotation=name_annotation,
+        promote_learners=not like_kubeadm if config.promote_learners is None else config.promote_learners,
+    )

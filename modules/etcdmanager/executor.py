@@ -44,7 +44,9 @@ class Executor:
         self._environment = environment
         self._etcd = etcd
         self._changes = Changes(config, etcd.channels)
-        self.limits = LearnerLimits(float(config.learner_stall_timeout), config.promotion_lag)
+        self.limits = LearnerLimits(
+            float(config.learner_stall_timeout), config.promotion_lag, config.promote_learners is not False
+        )
         self.memory = Memory()
 
     async def probe_cluster(
@@ -102,6 +104,8 @@ class Executor:
 
     async def _save_progress(self, probed: ProbeResult, evaluation: Evaluation) -> str:
         leader = next((one for one in probed.observed.members if one.id == evaluation.facts.leader), None)
+        if not self.limits.managed:
+            return ""
         if leader is None or not leader.client_urls or not probed.listing.fenced or not evaluation.facts.has_quorum:
             return ""
         return await self._changes.keep(evaluation.memory.clocks, probed.listing, leader)

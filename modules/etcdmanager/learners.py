@@ -36,6 +36,8 @@ class LearnerLimits(Struct, frozen=True):
     """Seconds without progress after which a learner is removed."""
     lag: int = 1000
     """The number of log entries by which a learner may lag and still be promoted."""
+    managed: bool = True
+    """False if promoting and removing learners is left to another program."""
 
 
 class LearnerClock(Struct, frozen=True):

@@ -23,7 +23,7 @@ _HELP = {
     "etcd_last_success_timestamp_seconds": "Unix time of the last successful probe cycle",
 }
 METRICS = {name: Metric(f"beehive_{name}", GAUGE, text) for name, text in _HELP.items()}
-"""The gauges, keyed as in the result of `gauge_values`. Only the leader exports them, and only if it probes etcd."""
+"""The gauges, keyed as in the result of `gauge_values`. Every process that has endpoints exports them."""
 ALL = tuple(METRICS.values())
 
 
@@ -46,4 +46,19 @@ def gauge_values(observed: ClusterSnapshot, evaluation: Evaluation, now: float) 
         "etcd_critical_nodes": len(evaluation.quorum.critical),
         "etcd_term": evaluation.facts.term,
         "etcd_last_success_timestamp_seconds": now,
+    }
+
+
+def without_nodes(values: dict[str, float]) -> dict[str, float]:
+    """Return the values that are meaningful before the Nodes have been listed."""
+    return {name: value for name, value in values.items() if name not in ("etcd_ghosts", "etcd_critical_nodes")}
+
+
+def unreachable_values(before: dict[str, float], now: float) -> dict[str, float]:
+    """Return the gauge values of a cycle in which no endpoint responded. `before` holds those of the previous one."""
+    kept = ("etcd_voters", "etcd_voters_needed", "etcd_last_success_timestamp_seconds")
+    return {
+        "etcd_last_success_timestamp_seconds": now,  # without any success, the age counts from the first attempt
+        **{name: before[name] for name in kept if name in before},
+        **dict.fromkeys(("etcd_voters_living", "etcd_has_quorum", "etcd_may_add_member"), 0.0),
     }

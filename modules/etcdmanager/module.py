@@ -1,19 +1,20 @@
-"""The etcdmanager's I/O layer. It runs one cycle per period and writes only what has changed."""
+"""The etcdmanager's I/O layer. It runs one cycle per period.
+
+Every replica probes the members and exports the result, with or without the Lease. The API server usually stores its
+data in the same etcd, so it is down exactly when the result matters most. Only the leader writes.
+"""
 
 import functools
 import logging
 from collections.abc import Mapping
 
 import anyio
+import msgspec
 
-from beehive.api.node import ETCD_LABEL, Node
+from beehive.api.node import Node
 from beehive.environment import Environment
-from beehive.errors import PeerFailedError, RequestTimeoutError, UnavailableError
-from beehive.messages.etcd import QuorumEvaluated
-from beehive.messages.kubernetes import (
-    LeadershipChanged,
-    ListNodes,
-)
+from beehive.errors import PeerFailedError, RejectedError, RequestTimeoutError, UnavailableError
+from beehive.messages.kubernetes import LeadershipChanged, ListNodes
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics, Values
 from modules.etcdmanager.client import EtcdClient
@@ -26,15 +27,38 @@ from modules.etcdmanager.conditions import (
     is_stale,
     states,
 )
-from modules.etcdmanager.config import OWN_NAME, Config, checked
-from modules.etcdmanager.disabled import ACCEPTS, ASKS, SENDS
+from modules.etcdmanager.config import Config, effective
+from modules.etcdmanager.distributions import OWN_NAME, own_manager
 from modules.etcdmanager.executor import Executor, Result
 from modules.etcdmanager.members import LEADER_MISSING, OBSERVER_STALE, Evaluation, MemberState, recall
-from modules.etcdmanager.metrics import METRICS, gauge_values
+from modules.etcdmanager.metrics import METRICS, gauge_values, unreachable_values, without_nodes
 from modules.etcdmanager.node_writer import NodeWriter
-from modules.etcdmanager.report import ReportContext, report
+from modules.etcdmanager.reader import ACCEPTS, ASKS, SENDS, stored_report
+from modules.etcdmanager.report import Report, ReportContext, report
+from modules.etcdmanager.verdict import no_verdict, probed_at, verdict
+
+_LIST_TIMEOUT = 2.0
+"""Seconds to wait for the informer's cache, which stays empty if the process starts while the API server is down."""
+_PERIODS_UNTIL_OVERDUE = 2
 
 _log = logging.getLogger("beehive.etcdmanager")
+
+
+class _Cycle(msgspec.Struct, frozen=True):
+    """What one cycle knows before it probes."""
+
+    began: float
+    listed: bool
+    """Whether the Nodes are known. Otherwise the cycle only updates the gauges."""
+    nodes: Mapping[str, Node]
+    """The etcd Nodes."""
+    former: tuple[Node, ...]
+    """The other Nodes to which Beehive has written."""
+    observing: str
+    """Why no condition is written and no membership is changed. Empty if they are."""
+
+    def conditions(self) -> dict[str, ObservedCondition]:
+        return {name: condition_of(node) for name, node in self.nodes.items()}
 
 
 class EtcdManager:
@@ -45,12 +69,14 @@ class EtcdManager:
     asks = ASKS
 
     def __init__(self, config: Config, environment: Environment) -> None:
-        self.config = checked(config)
+        self.config = config = effective(config)
         self.counters: dict[str, int] = dict.fromkeys(
             ("passes", "passes_failed", "conditions_written", "reports_written"), 0
         )
         self.gauges: dict[str, float] = {}
-        """The gauge values of the last cycle. Empty while this process is not the leader."""
+        """The gauge values of the last cycle."""
+        self.warning = ""
+        """Why a standby cannot probe. It stays ready, because it serves the webhooks."""
         self.metrics = ModuleMetrics(*METRICS.values())
         for name, metric in METRICS.items():
             self.metrics.derived(metric, functools.partial(self._gauge, name))
@@ -60,9 +86,12 @@ class EtcdManager:
         self._writer = NodeWriter(config, environment, self.counters)
         self._next = environment.now()
         self._leader_until = 0.0
-        self._last_success: float | None = None
-        """The event loop time of the last successful probe, or of the first attempt. None while not the leader."""
+        self._last_success = 0.0
+        """The event loop time of the last successful probe, or of the start."""
+        self._outage_at = 0.0
+        """The wall-clock time of the last cycle that found no quorum."""
         self._leaderless = 0
+        self._observing = ""
         self._logged: frozenset[str] = frozenset()
 
     def _gauge(self, name: str) -> Values:
@@ -72,163 +101,185 @@ class EtcdManager:
     async def run(self, endpoint: Endpoint) -> None:
         """Run cycles until the inbox closes."""
         endpoint.ready()
+        self._last_success = anyio.current_time()
+        endpoint.publish(no_verdict("the members have not been probed yet", self.config.node_selector, None))
         try:
-            async for envelope in endpoint.messages(until=self._next_cycle):
+            async for envelope in endpoint.messages(until=lambda: self._next):
                 if envelope is None:
                     self._next = self._environment.now() + float(self.config.period)
-                    await self._cycle(endpoint)
+                    await self._run_cycle(endpoint)
                 elif isinstance(envelope.body, LeadershipChanged):
-                    if not self._is_leader():
+                    if not self._is_leader() and envelope.body.until:
                         self._writer.forget()  # another Beehive process may have written in the meantime
                         self._next = self._environment.now()  # upgrades of etcd nodes wait for this evaluation
                     self._leader_until = envelope.body.until
         finally:
             await self._etcd.close()
 
-    def _next_cycle(self) -> float | None:
-        return self._next if self.config.endpoints else None
-
     def _is_leader(self) -> bool:
         return anyio.current_time() < self._leader_until
 
-    async def _cycle(self, endpoint: Endpoint) -> None:
-        if not self._is_leader():
-            self._last_success, self.gauges = None, {}
-            self._writer.forget()
-            return
-        now = anyio.current_time()
-        if self._last_success is None:
-            self._last_success = now
+    # ---- one cycle --------------------------------------------------------------------------------------------------
+
+    async def _run_cycle(self, endpoint: Endpoint) -> None:
         self.counters["passes"] += 1
+        if not self._is_leader():
+            self._writer.forget()
+        cycle = await self._begin(endpoint)
         try:
-            nodes = {one.metadata.name: one for one in (await endpoint.ask(ListNodes())).items if _has_role(one)}
             try:
-                result = await self._reconcile(endpoint, nodes)
+                result, acts = await self._probe_and_act(cycle)
             except UnavailableError as error:
-                await self._on_unreachable(endpoint, nodes, error)
+                await self._on_unreachable(endpoint, cycle, error)
                 return
-            self._last_success = now
-            await self._publish(endpoint, nodes, result)
+            cluster_report = self._announce(endpoint, cycle, result)
+            if cycle.listed and self._is_leader():
+                await self._write(endpoint, cycle, result.evaluation, cluster_report, acts)
         except (RequestTimeoutError, PeerFailedError) as error:
             self._failed(endpoint, f"a Kubernetes request failed: {error}")
 
+    async def _begin(self, endpoint: Endpoint) -> _Cycle:
+        try:
+            listed = (await endpoint.ask(ListNodes(), _LIST_TIMEOUT)).items
+        except (RequestTimeoutError, PeerFailedError):
+            self._outage_at = self._environment.now()
+            return _Cycle(self._environment.now(), False, {}, (), "the Nodes have not been listed yet")
+        wanted = self.config.node_selector.items()
+        nodes = {one.metadata.name: one for one in listed if wanted <= (one.metadata.labels or {}).items()}
+        marked = (one for one in listed if OBSERVER_ANNOTATION in (one.metadata.annotations or {}))
+        former = tuple(one for one in marked if one.metadata.name not in nodes)
+        observing = self._why_only_observe(nodes)
+        if observing and observing != self._observing:
+            _log.info("only observing: %s", observing)
+        self._observing = observing
+        return _Cycle(self._environment.now(), True, nodes, former, observing)
+
+    def _why_only_observe(self, nodes: Mapping[str, Node]) -> str:
+        if self.config.observe_only:
+            return "etcdmanager.observeOnly is set"
+        if not self.config.take_over and (manager := own_manager(nodes.values(), self.config.distribution)):
+            return f"{manager} manages the members"
+        on_nodes = {name: condition_of(node) for name, node in nodes.items()}
+        foreign = foreign_writer(on_nodes, self._writer.written, self._environment.now(), self._outage_at)
+        return foreign and f"another manager writes the condition of {foreign}"
+
+    async def _probe_and_act(self, cycle: _Cycle) -> tuple[Result, bool]:
+        """Probe, and apply a membership change if one is due. Also return whether this is the process that acts."""
+        executor = self._executor
+        executor.memory = recall(executor.memory, states(cycle.conditions()))
+        managed = bool(self.config.promote_learners) and not cycle.observing
+        executor.limits = msgspec.structs.replace(executor.limits, managed=managed)
+        names = {name: self._member_of(node) for name, node in cycle.nodes.items()}
+        removals = frozenset(name for name, node in cycle.nodes.items() if self._requests_removal(node))
+        probed, evaluation, problems = await executor.probe_cluster(names, removals)
+        acts = await self._may_act(evaluation)
+        if acts and not cycle.observing:
+            return await executor.act(probed, evaluation, problems, self._is_leader), acts
+        return await executor.observe(probed, evaluation, problems), acts
+
+    async def _may_act(self, evaluation: Evaluation) -> bool:
+        """Return whether this process may act. With `localEndpoint`, its own member must be the etcd leader."""
+        if not self._is_leader() or not self.config.local_endpoint:
+            return self._is_leader()
+        return bool(evaluation.facts.leader) and await self._etcd.local_member() == evaluation.facts.leader
+
+    def _announce(self, endpoint: Endpoint, cycle: _Cycle, result: Result) -> Report:
+        """Update the gauges and publish the verdict. This precedes the writes, which an outage delays."""
+        config, now = self.config, self._environment.now()
+        self._last_success, self.warning = anyio.current_time(), ""
+        endpoint.ready()
+        if not result.evaluation.facts.has_quorum:
+            self._outage_at = now
+        gauges = gauge_values(result.observed, result.evaluation, now)
+        self.gauges = gauges if cycle.listed else without_nodes(gauges)
+        self._count(result)
+        context = ReportContext(
+            cycle.began,
+            config.local_endpoint or "the holder of the Lease",
+            result.problems,
+            float(config.period),
+            self._executor.limits,
+            config.node_selector if cycle.listed else {},
+            cycle.observing,
+        )
+        made = report(result.observed, result.evaluation, context)
+        if cycle.listed:
+            endpoint.publish(verdict(made, config.node_selector))
+        lost = () if result.evaluation.facts.has_quorum else (f"etcd has no quorum: {result.evaluation.quorum.reason}",)
+        unwritten = (self._writer.problem,) if self._writer.problem else ()
+        self._log_new_problems((*lost, *made.troubles, *made.alarms, *unwritten))
+        return made
+
     def _failed(self, endpoint: Endpoint, why: str) -> None:
         self.counters["passes_failed"] += 1
-        endpoint.waiting_for(f"etcd: {why}")
+        if self._is_leader():
+            endpoint.waiting_for(f"etcd: {why}")
+        else:
+            endpoint.ready()
+        self.warning = "" if self._is_leader() else f"cannot probe etcd: {why}"
         self._log_new_problems((f"probe cycle failed: {why}",))
 
-    async def _on_unreachable(self, endpoint: Endpoint, nodes: Mapping[str, Node], error: UnavailableError) -> None:
+    async def _on_unreachable(self, endpoint: Endpoint, cycle: _Cycle, error: UnavailableError) -> None:
         """Handle a cycle in which no endpoint responded.
 
         The problem may be local, so the conditions are marked stale only after three periods.
         """
         self._failed(endpoint, str(error))
-        assert self._last_success is not None
-        age = anyio.current_time() - self._last_success
-        if age < PERIODS_UNTIL_STALE * float(self.config.period):
-            return
-        on_nodes = {name: condition_of(node) for name, node in nodes.items()}
-        if self._may_write(on_nodes) and (not self.config.local_endpoint or self._is_old(on_nodes)):
-            await self._writer.conditions(endpoint, nodes.values(), dict.fromkeys(nodes, OBSERVER_STALE))
-        message = f"the etcd cluster has been unreachable for {age:.0f} s: {error}"
-        endpoint.publish(QuorumEvaluated(critical_nodes=tuple(sorted(nodes)), reason=message))
+        self._outage_at = self._environment.now()
+        self.gauges = unreachable_values(self.gauges, self._outage_at)
+        nodes = tuple(sorted(cycle.nodes)) if cycle.listed else None
+        endpoint.publish(no_verdict("no etcd endpoint responds", self.config.node_selector, nodes))
+        overdue = anyio.current_time() - self._last_success >= PERIODS_UNTIL_STALE * float(self.config.period)
+        may_write = self._is_leader() and not cycle.observing
+        if overdue and may_write and (not self.config.local_endpoint or self._is_old(cycle)):
+            await self._writer.conditions(endpoint, cycle.nodes.values(), dict.fromkeys(cycle.nodes, OBSERVER_STALE))
 
-    # ---- one cycle --------------------------------------------------------------------------------------------------
-
-    async def _reconcile(self, endpoint: Endpoint, nodes: Mapping[str, Node]) -> Result:
-        on_nodes = {name: condition_of(node) for name, node in nodes.items()}
-        self._executor.memory = recall(self._executor.memory, states(on_nodes))
-        names = {name: self._member_of(node) for name, node in nodes.items()}
-        probed, evaluation, problems = await self._executor.probe_cluster(
-            names,
-            frozenset(
-                filter(
-                    lambda name: self._requests_removal(nodes[name]),
-                    nodes,
-                )
-            ),
-        )
-        acts = await self._may_act(evaluation)
-        foreign = foreign_writer(on_nodes, self._writer.written, self._environment.now())
-        if foreign:
-            text = f"another manager (K3s?) writes the condition of {foreign}: only observing"
-            problems = (*problems, text)
-            await self._remove_annotations(endpoint, nodes)
-        if not acts or foreign or self.config.observe_only:
-            result = await self._executor.observe(probed, evaluation, problems)
-        else:
-            result = await self._executor.act(probed, evaluation, problems, self._is_leader)
-            await self._writer.removals(endpoint, nodes, result.evaluation.removals)
-        if not foreign and not self.config.observe_only:
-            await self._write(endpoint, nodes, on_nodes, result.evaluation, acts)
-        return result
-
-    async def _may_act(self, evaluation: Evaluation) -> bool:
-        """Return whether this process may act. With `localEndpoint`, its own member must be the etcd leader."""
-        if not self.config.local_endpoint:
-            return True
-        return bool(evaluation.facts.leader) and await self._etcd.local_member() == evaluation.facts.leader
+    # ---- writes -----------------------------------------------------------------------------------------------------
 
     async def _write(
-        self,
-        endpoint: Endpoint,
-        nodes: Mapping[str, Node],
-        on_nodes: Mapping[str, ObservedCondition],
-        evaluation: Evaluation,
-        acts: bool,
+        self, endpoint: Endpoint, cycle: _Cycle, evaluation: Evaluation, cluster_report: Report, acts: bool
     ) -> None:
-        self._leaderless = 0 if evaluation.facts.leader else self._leaderless + 1
-        states_to_write: dict[str, MemberState] | None = dict(evaluation.states) if acts else None
-        if not acts:
-            # Another server's process is responsible. Write only if etcd has no leader or the conditions are stale.
-            self._writer.forget()
-            if self._leaderless >= PERIODS_UNTIL_STALE:
-                states_to_write = dict.fromkeys(nodes, LEADER_MISSING)
-            elif evaluation.facts.leader and self._is_old(on_nodes):
-                states_to_write = dict.fromkeys(nodes, OBSERVER_STALE)
-        if states_to_write is not None:
-            await self._writer.conditions(endpoint, nodes.values(), states_to_write)
-
-    def _may_write(self, on_nodes: Mapping[str, ObservedCondition]) -> bool:
-        return not self.config.observe_only and not foreign_writer(
-            on_nodes, self._writer.written, self._environment.now()
-        )
-
-    def _is_old(self, on_nodes: Mapping[str, ObservedCondition]) -> bool:
-        heartbeat, period = float(self.config.heartbeat), float(self.config.period)
-        return is_stale(on_nodes.values(), self._environment.now(), heartbeat, period)
-
-    async def _remove_annotations(self, endpoint: Endpoint, nodes: Mapping[str, Node]) -> None:
-        self._writer.written.clear()
-        for node in nodes.values():
-            await self._writer.annotate(endpoint, node, {OBSERVER_ANNOTATION: None})
-
-    async def _publish(self, endpoint: Endpoint, nodes: Mapping[str, Node], result: Result) -> None:
-        endpoint.ready()
-        quorum = result.evaluation.quorum
-        endpoint.publish(QuorumEvaluated(critical_nodes=quorum.critical, reason=quorum.reason))
-        now, config = self._environment.now(), self.config
-        problems = (*result.problems, *((self._writer.problem,) if self._writer.problem else ()))
-        context = ReportContext(
-            now,
-            config.local_endpoint or "the holder of the Lease",
-            problems,
-            float(config.heartbeat),
-            float(config.period),
-            self._executor.limits,
-        )
-        cluster_report = report(result.observed, result.evaluation, context)
-        if not config.local_endpoint or await self._may_act(result.evaluation):
+        if acts or await self._stands_in(endpoint):
             await self._writer.report(endpoint, cluster_report)
-        self.gauges = gauge_values(result.observed, result.evaluation, now)
-        self._count(result)
-        self._log_new_problems(
-            (
-                *cluster_report.troubles,
-                *cluster_report.alarms,
-                *([self._writer.problem] if self._writer.problem else []),
-            )
-        )
+        if self.config.observe_only:
+            return
+        if cycle.observing:
+            self._writer.forget()
+            for node in cycle.nodes.values():  # the conditions are the other manager's now
+                await self._writer.annotate(endpoint, node, {OBSERVER_ANNOTATION: None})
+        else:
+            if acts:
+                await self._writer.removals(endpoint, cycle.nodes, evaluation.removals)
+            if (wanted := self._states_to_write(cycle, evaluation, acts)) is not None:
+                await self._writer.conditions(endpoint, cycle.nodes.values(), wanted)
+        for node in cycle.former if acts else ():
+            await self._writer.clean(endpoint, node)
+
+    async def _stands_in(self, endpoint: Endpoint) -> bool:
+        """Return whether this process must write the report, because the one on the etcd leader's server does not."""
+        try:
+            stored = await stored_report(endpoint, self.config.report)
+        except UnavailableError:
+            return False
+        except RejectedError:
+            return True
+        if stored is None or stored == self._writer.reported:
+            return True
+        return self._environment.now() - probed_at(stored) > _PERIODS_UNTIL_OVERDUE * stored.period + 1
+
+    def _states_to_write(self, cycle: _Cycle, evaluation: Evaluation, acts: bool) -> Mapping[str, MemberState] | None:
+        self._leaderless = 0 if evaluation.facts.leader else self._leaderless + 1
+        if acts:
+            return evaluation.states
+        # Another server's process is responsible. Write only if etcd has no leader or the conditions are stale.
+        self._writer.forget()
+        if self._leaderless >= PERIODS_UNTIL_STALE:
+            return dict.fromkeys(cycle.nodes, LEADER_MISSING)
+        return dict.fromkeys(cycle.nodes, OBSERVER_STALE) if evaluation.facts.leader and self._is_old(cycle) else None
+
+    def _is_old(self, cycle: _Cycle) -> bool:
+        heartbeat, period = float(self.config.heartbeat), float(self.config.period)
+        return is_stale(cycle.conditions().values(), self._environment.now(), heartbeat, period)
 
     def _count(self, result: Result) -> None:
         if result.action and result.outcome:
@@ -256,7 +307,3 @@ class EtcdManager:
         values, prefix = node.metadata.annotations or {}, self.config.annotations
         done = values.get(f"{prefix}/removed-node-name", "")
         return values.get(f"{prefix}/remove", "").lower() == "true" and (not done or done != self._member_of(node))
-
-
-def _has_role(node: Node) -> bool:
-    return (node.metadata.labels or {}).get(ETCD_LABEL) == "true"

@@ -9,6 +9,7 @@ import msgspec
 from beehive.api.node import Node, NodeCondition
 from beehive.environment import Environment
 from beehive.messages.kubernetes import (
+    Conflict,
     NotFound,
     Patched,
     PatchNode,
@@ -16,16 +17,20 @@ from beehive.messages.kubernetes import (
     PatchObject,
     PatchOperation,
     RecordEvent,
+    Unreachable,
+    WriteResult,
 )
 from beehive.module import Endpoint
 from modules.etcdmanager.actions import RemovalPlan
-from modules.etcdmanager.conditions import OBSERVER_ANNOTATION, condition_of, due
+from modules.etcdmanager.conditions import CONDITION, OBSERVER_ANNOTATION, condition_of, due
 from modules.etcdmanager.config import Config
 from modules.etcdmanager.members import MemberState
-from modules.etcdmanager.report import KEY, Report, volatile
+from modules.etcdmanager.report import KEY, Report
 
 REFUSED = "beehive/etcd-removal-refused"
 """The annotation that says why a requested removal has not been carried out."""
+
+_ATTEMPTS = 3
 
 _log = logging.getLogger("beehive.etcdmanager")
 
@@ -37,8 +42,8 @@ class NodeWriter:
         self._config = config
         self._environment = environment
         self._counters = counters
-        self._reported: object = None
-        self._reported_at = 0.0
+        self.reported: Report | None = None
+        """The last report that this process wrote."""
         self.written: dict[str, NodeCondition] = {}
         """The last condition that this process wrote, by Node name."""
         self.problem = ""
@@ -47,7 +52,6 @@ class NodeWriter:
     def forget(self) -> None:
         """Forget the previous writes, because another process may have overwritten them."""
         self.written.clear()
-        self._reported = None
 
     async def conditions(self, endpoint: Endpoint, nodes: Iterable[Node], states: Mapping[str, MemberState]) -> None:
         """Write the conditions that have changed or are due for a heartbeat."""
@@ -57,14 +61,30 @@ class NodeWriter:
             new = due(states[name], self.written.get(name) or current.condition, now, heartbeat)
             if new is None:
                 continue
-            if not current.marked:
-                await self.annotate(endpoint, node, {OBSERVER_ANNOTATION: "true"})
+            # Without the annotation, the condition would later be taken for another manager's and never be removed.
+            if not await self.annotate(endpoint, node, {OBSERVER_ANNOTATION: "true"}):
+                continue
             response = await endpoint.ask(PatchNodeCondition(name=name, condition=new))
             if isinstance(response, Patched):
                 self.written[name] = new
                 self._counters["conditions_written"] += 1
-            else:
-                _log.warning("condition not written", extra={"node": name, "reason": str(response)})
+                continue
+            _log.warning("condition not written", extra={"node": name, "reason": _why(response)})
+            if isinstance(response, Unreachable):
+                return  # each further write would delay the next probe by its timeout
+
+    async def clean(self, endpoint: Endpoint, node: Node) -> None:
+        """Remove the condition and the annotations that Beehive wrote to a Node which no longer runs a member."""
+        name = node.metadata.name
+        self.written.pop(name, None)
+        if condition_of(node).condition:
+            blank = NodeCondition(type=CONDITION, status="Unknown")
+            response = await endpoint.ask(PatchNodeCondition(name=name, condition=blank, remove=True))
+            if not isinstance(response, Patched):
+                _log.warning("condition not removed", extra={"node": name, "reason": _why(response)})
+                return
+            node = response.object if isinstance(response.object, Node) else node
+        await self.annotate(endpoint, node, {OBSERVER_ANNOTATION: None, REFUSED: None})
 
     async def removals(self, endpoint: Endpoint, nodes: Mapping[str, Node], removals: RemovalPlan) -> None:
         """Record the result of each removal request in the Node's annotations and in an Event."""
@@ -81,34 +101,38 @@ class NodeWriter:
                     note = f"etcd member not removed: {why}"
                     await self._event(endpoint, node, "EtcdRemovalRefused", note, warning=True)
 
-    async def annotate(self, endpoint: Endpoint, node: Node, values: Mapping[str, str | None]) -> None:
-        """Set or delete annotations."""
-        operations = annotating(node, values)
-        if not operations:
-            return
-        meta = node.metadata
-        response = await endpoint.ask(
-            PatchNode(name=meta.name, uid=meta.uid, resource_version=meta.resource_version, operations=operations)
-        )
+    async def annotate(self, endpoint: Endpoint, node: Node, values: Mapping[str, str | None]) -> bool:
+        """Set or delete annotations, and return whether the Node has these values now. A conflict is retried."""
+        response: WriteResult = Conflict(node)
+        for _ in range(_ATTEMPTS):
+            if not isinstance(response, Conflict) or not isinstance(response.object, Node):
+                break
+            meta, operations = response.object.metadata, annotating(response.object, values)
+            if not operations:
+                return True
+            response = await endpoint.ask(
+                PatchNode(name=meta.name, uid=meta.uid, resource_version=meta.resource_version, operations=operations)
+            )
         if not isinstance(response, Patched | NotFound):
-            _log.warning("annotations not written", extra={"node": meta.name, "reason": str(response)})
+            _log.warning("annotations not written", extra={"node": node.metadata.name, "reason": _why(response)})
+        return isinstance(response, Patched)
 
     async def report(self, endpoint: Endpoint, report: Report) -> None:
-        """Write the report to the ConfigMap if it has changed, a learner exists or a heartbeat is due."""
-        now, plain = self._environment.now(), volatile(report)
-        old = now - self._reported_at >= float(self._config.heartbeat)
-        if not self._config.report or (plain == self._reported and not old and not report.learners):
+        """Write the report, even if nothing has changed, because the quorum gate needs a fresh one."""
+        if not self._config.report:
             return
         namespace, name = self._config.report.split("/")
         text = msgspec.json.encode(report).decode()
         path = f"/api/v1/namespaces/{namespace}/configmaps/{name}"
         response = await endpoint.ask(PatchObject(path=path, patch={"data": {KEY: text}}))
         if isinstance(response, Patched):
-            self._reported, self._reported_at, self.problem = plain, now, ""
+            self.reported, self.problem = report, ""
             self._counters["reports_written"] += 1
             return
         missing = f"there is no ConfigMap {self._config.report}; kubectl apply -f configs/rbac.yaml creates it"
-        self.problem = missing if isinstance(response, NotFound) else f"ConfigMap {self._config.report}: {response}"
+        self.problem = (
+            missing if isinstance(response, NotFound) else f"ConfigMap {self._config.report}: {_why(response)}"
+        )
 
     @staticmethod
     async def _event(endpoint: Endpoint, node: Node, reason: str, note: str, *, warning: bool = False) -> None:
@@ -116,6 +140,13 @@ class NodeWriter:
         await endpoint.send(
             RecordEvent(kind="Node", name=meta.name, uid=meta.uid, warning=warning, reason=reason, note=note)
         )
+
+
+def _why(response: WriteResult) -> str:
+    """Describe a failed write in one line."""
+    if isinstance(response, Conflict):
+        return "another writer changed it at the same time; the next cycle tries again"
+    return "it does not exist" if isinstance(response, NotFound | Patched) else response.reason
 
 
 def annotating(node: Node, values: Mapping[str, str | None]) -> tuple[PatchOperation, ...]:

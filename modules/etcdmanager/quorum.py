@@ -8,7 +8,16 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from modules.etcdmanager.snapshot import ClusterSnapshot, Facts, Member, alarms, label, majority
+from modules.etcdmanager.snapshot import (
+    ClusterSnapshot,
+    Facts,
+    Member,
+    alarms,
+    label,
+    majority,
+    own_errors,
+    probe_problem,
+)
 
 _TWO_VOTERS = (
     "neither can be removed safely, because the request would hang and take effect later; restore the dead one first"
@@ -21,8 +30,11 @@ class Quorum(Struct, frozen=True):
     voters: int
     living: int
     needed: int
+    spare: bool
+    """Whether the quorum survives the loss of any one voter."""
     critical: tuple[str, ...]
     """The Nodes whose loss would break the quorum."""
+    critical_members: frozenset[int]
     reason: str
     """A description of the state for users."""
     why_not_add: str
@@ -30,30 +42,53 @@ class Quorum(Struct, frozen=True):
 
 
 def quorum(observed: ClusterSnapshot, known: Facts, silent_before: frozenset[int]) -> Quorum:
-    """Evaluate the quorum. `silent_before` holds the members that did not respond in the previous cycle."""
-    nodes = nodes_of(observed)
-    spare = known.has_quorum and known.living_voters - 1 >= known.needed
-    losable = [one for one in known.voters if one.id in known.alive or not known.has_quorum]
-    critical = () if spare else sorted(node for one in losable for node in nodes.get(one.name, ()))
+    """Evaluate the quorum. `silent_before` holds the members that did not respond in the previous cycle.
+
+    A member may go down only if the other voters that are certainly healthy form a majority. A Node that matches no
+    member may be the one that runs a voter which no Node claims.
+    """
+    healthy = {one.id for one in known.voters if _is_certainly_healthy(one, observed)}
+    critical = [one for one in observed.members if not known.has_quorum or len(healthy - {one.id}) < known.needed]
+    critical_names, names = {one.name for one in critical}, {one.name for one in observed.members if one.name}
+    unmatched_are_critical = not known.has_quorum or any(one in critical for one in orphans(observed))
+    nodes = [
+        node
+        for node, name in sorted(observed.nodes.items())
+        if (name in critical_names if name in names else unmatched_are_critical)
+    ]
     return Quorum(
         len(known.voters),
         known.living_voters,
         known.needed,
-        tuple(critical),
-        _describe(known, spare),
+        not critical,
+        tuple(nodes),
+        frozenset(one.id for one in critical),
+        _describe(known, healthy, spare=not critical),
         why_not_add(observed, known, silent_before),
     )
 
 
-def _describe(known: Facts, spare: bool) -> str:
+def _is_certainly_healthy(member: Member, observed: ClusterSnapshot) -> bool:
+    """Return whether the member responds as a voter, follows a leader, has no errors and cannot be mistaken."""
+    if not member.name or probe_problem(member, observed):
+        return False
+    probe = observed.probes[member.id]
+    namesakes = sum(one.name == member.name for one in observed.members)
+    ambiguous = namesakes > 1 or len(nodes_of(observed).get(member.name, ())) > 1
+    return bool(probe.leader) and not (probe.is_learner or ambiguous or own_errors(member.id, probe.errors))
+
+
+def _describe(known: Facts, healthy: set[int], *, spare: bool) -> str:
     state = f"{known.living_voters} of {len(known.voters)} voters respond, {known.needed} are needed"
-    silent = ", ".join(sorted(label(one) for one in known.voters if one.id not in known.alive))
-    with_silent = f" (unresponsive: {silent})" if silent else ""
+    if silent := ", ".join(sorted(label(one) for one in known.voters if one.id not in known.alive)):
+        state += f" (unresponsive: {silent})"
     if not known.leader:
-        return f"{state}{with_silent}; no majority of them agrees on a leader"
+        return f"{state}; no majority of them agrees on a leader"
     if known.leader not in known.alive:
-        return f"{state}{with_silent}; their leader does not respond, and they have not elected another"
-    return f"{state}{with_silent}" + ("" if spare else ": losing another one would lose the quorum")
+        return f"{state}; their leader does not respond, and they have not elected another"
+    if doubtful := ", ".join(sorted(label(one) for one in known.voters if one.id in known.alive - healthy)):
+        state += f" (not certainly healthy: {doubtful})"
+    return state if spare else f"{state}: losing another one would lose the quorum"
 
 
 def why_not_add(observed: ClusterSnapshot, known: Facts, silent_before: frozenset[int]) -> str:

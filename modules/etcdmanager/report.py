@@ -1,8 +1,5 @@
 """Build the cluster report, which is stored in a ConfigMap and shown by `beehive etcd status`."""
 
-from collections.abc import Mapping
-
-import msgspec
 from msgspec import Struct
 
 from beehive.environment import rfc3339
@@ -43,7 +40,7 @@ class Report(Struct, frozen=True, rename="camel"):
     """The state of the cluster in one cycle."""
 
     as_of: str
-    """The time of the cycle in RFC 3339 format."""
+    """When the probe began, in RFC 3339 format."""
     observer: str
     healthy: bool
     """True if all members are healthy, there is a quorum, and there are no alarms or orphan members."""
@@ -60,11 +57,17 @@ class Report(Struct, frozen=True, rename="camel"):
     """`yes`, or the reason why a member cannot be added."""
     alarms: tuple[str, ...] = ()
     troubles: tuple[str, ...] = ()
-    """Other problems: failing endpoints, corrupt records, rejected changes or another writer."""
+    """Other problems: failing endpoints, corrupt records or rejected changes."""
     heartbeat: float = 300.0
     """Seconds after which an unchanged report is written again."""
     period: float = 15.0
     """Seconds between cycles."""
+    nodes: tuple[str, ...] | None = None
+    """The etcd Nodes. None in a report of version 0.1.0, which was written only on a change or as a heartbeat."""
+    critical_nodes: tuple[str, ...] = ()
+    node_selector: dict[str, str] = {}
+    observing: str = ""
+    """Why Beehive writes no conditions and changes no membership. Empty if it does."""
 
 
 class ReportContext(Struct, frozen=True):
@@ -73,9 +76,10 @@ class ReportContext(Struct, frozen=True):
     now: float
     observer: str
     problems: tuple[str, ...] = ()
-    heartbeat: float = 300.0
     period: float = 15.0
     limits: LearnerLimits = LearnerLimits()
+    node_selector: dict[str, str] = {}
+    observing: str = ""
 
 
 def report(observed: ClusterSnapshot, evaluation: Evaluation, context: ReportContext) -> Report:
@@ -90,6 +94,9 @@ def report(observed: ClusterSnapshot, evaluation: Evaluation, context: ReportCon
     raised = tuple(_describe_alarm(one.kind, one.member_id, observed) for one in alarms(observed))
     lines.sort(key=lambda one: (one.node == "-", one.node, one.id))
     problems = (*context.problems, *(f"{url}: {why}" for url, why in sorted(observed.endpoint_problems.items())))
+    if context.node_selector and not observed.nodes:
+        labels = ", ".join(f"{key}={value}" for key, value in context.node_selector.items())
+        problems = (*problems, f"no Node has the labels {labels}; set etcdmanager.distribution or nodeSelector")
     leads = next((label(one) for one in observed.members if one.id == evaluation.facts.leader), "")
     return Report(
         rfc3339(context.now),
@@ -106,14 +113,18 @@ def report(observed: ClusterSnapshot, evaluation: Evaluation, context: ReportCon
         evaluation.quorum.why_not_add or "yes",
         raised,
         problems,
-        context.heartbeat,
-        context.period,
+        heartbeat=context.period,
+        period=context.period,
+        nodes=tuple(sorted(observed.nodes)),
+        critical_nodes=evaluation.quorum.critical,
+        node_selector=context.node_selector,
+        observing=context.observing,
     )
 
 
 def may_go_down(evaluation: Evaluation) -> str:
     """Return a sentence that says whether a node may go down now."""
-    if not evaluation.facts.has_quorum or evaluation.quorum.living - 1 < evaluation.quorum.needed:
+    if not evaluation.quorum.spare:
         return f"No: {evaluation.quorum.reason}."
     return f"Yes, one of them: {evaluation.quorum.reason}."
 
@@ -157,7 +168,7 @@ def _line(member: Member, observed: ClusterSnapshot, evaluation: Evaluation, con
         probe.version if answered and probe else "",
         rfc3339(silent.last_seen) if silent and silent.last_seen else None,
         removable or "yes",
-        "no" if node in evaluation.quorum.critical else "yes",
+        "no" if member.id in evaluation.quorum.critical_members else "yes",
     )
 
 
@@ -170,6 +181,8 @@ def _describe_problem(
     if silent and member.client_urls:
         passes = f" ({silent.passes} probes)" if silent.passes > 1 else ""
         return f"{probe_problem(member, observed)}{passes}"
+    if member.is_learner and not context.limits.managed:
+        return "its promotion is not up to Beehive"
     if member.is_learner:
         waits = why_not_promoted(member, observed, evaluation.facts, context.limits) or "about to be promoted"
         clock = evaluation.memory.clocks[member.id]
@@ -186,20 +199,3 @@ def _describe_alarm(kind: str, member_id: int, observed: ClusterSnapshot) -> str
         return f"{kind}: etcd does not name the member"
     owner = next((label(one) for one in observed.members if one.id == member_id), None)
     return f"{kind} of {owner}" if owner else f"{kind} of {member_id:x}, a removed member; it remains until disarmed"
-
-
-def volatile(one: Report) -> object:
-    """Return the report without its volatile fields, for deciding whether to write it before the next heartbeat."""
-    plain: dict[str, object] = msgspec.to_builtins(one)
-    plain.pop("asOf")
-    for line in _member_rows(plain):
-        for name in ("dbSize", "lag", "lastSeen", "why"):
-            line.pop(name)
-    return plain
-
-
-def _member_rows(plain: Mapping[str, object]) -> list[dict[str, object]]:
-    """Return the member rows of a report that has been converted to built-in types."""
-    lines = plain["members"]
-    assert isinstance(lines, list | tuple)
-    return list(lines)

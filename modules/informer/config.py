@@ -61,6 +61,8 @@ class Config(Settings, frozen=True, kw_only=True):
     """
     leader_election: bool = True
     """If false, this process leads without a Lease. Use that only where no second process can exist."""
+    nodes_only: bool = False
+    """If true, jobs and Secrets are not read. Use it in a process that runs only `informer` and `etcdmanager`."""
     lease: Lease = Lease()
     request_timeout: Duration = Duration(8)
     """Timeout for one request to kube-apiserver."""

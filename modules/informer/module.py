@@ -18,6 +18,7 @@ from beehive.messages.drain import CheckDrainAccess, EvictPod, ListNodePods
 from beehive.messages.kubernetes import (
     ApiReachabilityChanged,
     DeleteJob,
+    GetConfigMap,
     GetNodeLease,
     GetSecret,
     JobChanged,
@@ -78,6 +79,7 @@ class Informer:
         PatchNode,
         PatchNodeCondition,
         PatchObject,
+        GetConfigMap,
         GetSecret,
         PutSecret,
         GetNodeLease,
@@ -155,6 +157,9 @@ class _Run:
         self._jobs = Reflector(recording, client, config, environment, self._publish_jobs, self._on_restored)
         self._nodes = Reflector(NODES, client, config, environment, self._publish_nodes, self._on_restored)
         self._secrets = Reflector(secrets_in(config.namespace), client, config, environment, self._publish_secrets)
+        self._required: tuple[Reflector[Any], ...] = (self._nodes,) if config.nodes_only else (self._nodes, self._jobs)
+        """The reflectors whose first lists the module needs to be ready."""
+        self._reflectors = self._required if config.nodes_only else (self._jobs, self._nodes, self._secrets)
         self._elector = LeaderElector(client, config, environment, self._publish_leadership)
         leader_until = self._elector.leader_until
         self._leader_label = LeaderLabel(client, config.namespace, config.pod, leader_until) if config.pod else None
@@ -175,6 +180,7 @@ class _Run:
             PatchNode: lambda request, wanted: nodes.patch(request, "", wanted),
             PatchNodeCondition: nodes.condition,
             PatchObject: lambda request, _: others.patch_object(request),
+            GetConfigMap: lambda request, _: others.get_config_map(request),
             GetSecret: lambda request, _: others.get_secret(request),
             PutSecret: lambda request, _: others.put_secret(request),
             GetNodeLease: lambda request, _: get_node_lease(client, request),
@@ -188,7 +194,7 @@ class _Run:
 
     async def run(self) -> None:
         async with anyio.create_task_group() as background:
-            for reflector in (self._jobs, self._nodes, self._secrets):
+            for reflector in self._reflectors:
                 background.start_soon(reflector.run, self._report_status)
             background.start_soon(self._recorder.run)
             background.start_soon(self._lead)
@@ -210,12 +216,15 @@ class _Run:
         await self._elector.run(self._report_status)
 
     async def _synced(self) -> None:
-        await self._jobs.synced.wait()
-        await self._nodes.synced.wait()
+        for reflector in self._required:
+            await reflector.synced.wait()
+
+    def _is_synced(self) -> bool:
+        return all(reflector.synced.is_set() for reflector in self._required)
 
     async def _report_until_synced(self) -> None:
         """Report progress until the caches are synced, so that a startup that keeps retrying is not considered hung."""
-        while not (self._jobs.synced.is_set() and self._nodes.synced.is_set()):
+        while not self._is_synced():
             self._report_status()
             await anyio.sleep(_PROGRESS_INTERVAL)
 
@@ -223,17 +232,16 @@ class _Run:
         """Report readiness, or what the module is waiting for."""
         errors = (self._nodes.last_error, self._jobs.last_error, self._elector.last_error)
         error = next((one for one in errors if one), "")
-        synced = self._jobs.synced.is_set() and self._nodes.synced.is_set()
         reachable = not (self._nodes.last_error or self._elector.last_error)
         if reachable != self._reachable:
             self._reachable = reachable
             self._endpoint.publish(ApiReachabilityChanged(reachable=reachable))
         if error:
             self._endpoint.waiting_for(error)
-        elif synced:
+        elif self._is_synced():
             self._endpoint.ready()
         else:
-            missing = [one.kind.title for one in (self._nodes, self._jobs) if not one.synced.is_set()]
+            missing = [one.kind.title for one in self._required if not one.synced.is_set()]
             self._endpoint.waiting_for(f"the first list of {' and '.join(missing)} from {self._client.where}")
 
     # ---- requests ---------------------------------------------------------------------------------------------------
@@ -281,7 +289,7 @@ class _Run:
 
     def _on_restored(self) -> None:
         self._endpoint.publish(StoreRestored())
-        for reflector in (self._jobs, self._nodes, self._secrets):
+        for reflector in self._reflectors:
             reflector.relist()
 
     def _publish_secrets(self, changes: list[Change[SecretDigest]]) -> None:
@@ -296,7 +304,8 @@ class _Run:
 
     def _publish_leadership(self, until: float) -> None:
         self._endpoint.publish(LeadershipChanged(until=until))
-        self._metrics.set(declared.LEASE, float(until > 0))
+        if self._jobs in self._required:  # a process that reads only Nodes does not compete for the jobs
+            self._metrics.set(declared.LEASE, float(until > 0))
         self._recorder.wake()
         if self._leader_label:
             self._leader_label.set_leader(until > 0)

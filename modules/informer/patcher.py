@@ -92,8 +92,9 @@ class Patcher(Generic[T]):
                 self._in_flight -= 1
 
     async def condition(self, request: PatchNodeCondition, wanted: Callable[[], bool]) -> WriteResult:
-        """Write one condition of a Node and leave its other conditions unchanged."""
-        body = msgspec.json.encode({"status": {"conditions": [request.condition]}})
+        """Write or remove one condition of a Node and leave its other conditions unchanged."""
+        change = {"type": request.condition.type, "$patch": "delete"} if request.remove else request.condition
+        body = msgspec.json.encode({"status": {"conditions": [change]}})
         async with self._slots:
             if not wanted():
                 return Unreachable("the requester is no longer waiting for this write")

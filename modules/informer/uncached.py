@@ -10,6 +10,7 @@ from msgspec import Struct
 from beehive.api.meta import ObjectMeta
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import (
+    GetConfigMap,
     GetSecret,
     Patched,
     PatchObject,
@@ -29,7 +30,12 @@ class _SecretBody(Struct, frozen=True):
     data: dict[str, str] | None = None
 
 
+class _ConfigMapBody(Struct, frozen=True):
+    data: dict[str, str] | None = None
+
+
 _read_secret = msgspec.json.Decoder(_SecretBody).decode
+_read_config_map = msgspec.json.Decoder(_ConfigMapBody).decode
 
 
 class UncachedObjects:
@@ -56,6 +62,22 @@ class UncachedObjects:
             return Unreachable(error.reason)
         except (msgspec.MsgspecError, binascii.Error) as error:
             return Unreachable(f"Secret {self._namespace}/{request.name} cannot be read: {error}")
+
+    async def get_config_map(self, request: GetConfigMap) -> dict[str, str] | Unreachable:
+        """Read a ConfigMap's data."""
+        where = f"ConfigMap {request.namespace}/{request.name}"
+        path = f"/api/v1/namespaces/{quote(request.namespace, safe='')}/configmaps/{quote(request.name, safe='')}"
+        try:
+            reply = await self._client.get(path)
+            if reply.status == 404:
+                return {}
+            if not succeeded(reply):
+                return Unreachable(f"{where}: {error_message(reply)}")
+            return _read_config_map(reply.body).data or {}
+        except UnavailableError as error:
+            return Unreachable(error.reason)
+        except msgspec.MsgspecError as error:
+            return Unreachable(f"{where} cannot be read: {error}")
 
     async def put_secret(self, request: PutSecret) -> WriteResult:
         """Create a Secret, or replace its data if the version still matches. Its labels and type are preserved."""

@@ -1,19 +1,14 @@
-# Beehive in the cluster, one replica (or several, of which the holder of the Lease acts), with client certificates
-# for etcd mounted from a Secret. They are read again when they change.
+# Beehive's replicas probe the members over the network, with a client certificate from a Secret. With the chart, put
+# the section etcdmanager under the value `config`, and set secretMounts: { etcd-client: /etc/beehive-etcd }.
 informer:
   namespace: kubeedge
 
 etcdmanager:
+  distribution: kubeadm # or k3s or rke2; for other clusters, set nodeSelector and nameAnnotation instead
   endpoints:
     - https://10.0.0.1:2379
     - https://10.0.0.2:2379
     - https://[fd00::3]:2379
-  caFile: /etc/beehive/etcd/ca.crt
-  certFile: /etc/beehive/etcd/tls.crt
-  keyFile: /etc/beehive/etcd/tls.key
-  learnerStallTimeout: 5m # a learner that makes no progress for longer is removed
-  promotionLag: 1000 # log entries that it may lag behind and still be promoted
-  # kubeadm names members after their Nodes:
-  # nameAnnotation: metadata.name
-  # To report only, without writing conditions or changing members:
-  # observeOnly: true
+  caFile: /etc/beehive-etcd/ca.crt
+  certFile: /etc/beehive-etcd/tls.crt
+  keyFile: /etc/beehive-etcd/tls.key

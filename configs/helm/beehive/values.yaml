@@ -41,6 +41,21 @@ webhook:
   # While no replica responds, Fail rejects jobs, and Ignore leaves validation to the CRD and the controller.
   failurePolicy: Ignore
 
+# A DaemonSet on the etcd Nodes that probes the members. Jobs need its verdict to upgrade those Nodes; see docs/etcd.md.
+etcd:
+  # k3s, rke2 or kubeadm. If empty, there is no DaemonSet.
+  distribution: ""
+  # Labels of the Nodes that run a member. If empty, the distribution's are used.
+  nodeSelector: {}
+  # The hosts' directory with etcd's certificates. If empty, the distribution's is used.
+  certificates: ""
+  # Port for metrics and health probes, on the host network.
+  port: 10361
+  # Additional settings for the DaemonSet's section etcdmanager, such as promoteLearners.
+  config: {}
+  # Requests and limits of each Pod.
+  resources: { requests: { cpu: 10m, memory: 128Mi }, limits: { memory: 512Mi } }
+
 # Additional settings for cloud.yaml, merged over the chart's own; `beehive config show` lists everything.
 config: {}
 

@@ -9,10 +9,12 @@ from rich.console import Console
 
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, SKIPPED, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
 from beehive.errors import RejectedError
+from beehive.messages.etcd import QuorumEvaluated
 from modules.console.job import plan
 from modules.console.job.build import Manifest, job_of
 from modules.console.job.client import Jobs
 from modules.console.job.explain import ended
+from modules.console.job.plan_etcd import with_verdict
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.summary import some
 from modules.taskmanager.codes import nodes
@@ -110,11 +112,11 @@ def _must_not_be_aborted(job: NodeUpgradeJob) -> None:
         )
 
 
-async def preview(jobs: Jobs, manifest: Manifest, now: float) -> plan.Preview:
+async def preview(jobs: Jobs, manifest: Manifest, now: float, quorum: QuorumEvaluated) -> plan.Preview:
     """Preview what the job would do. Raise RejectedError, listing all problems, if it is invalid."""
     job = job_of(manifest)
     others, known = await asyncio.gather(jobs.all(), jobs.nodes())
-    return plan.preview(job, [one.job for one in others], known, now)
+    return with_verdict(plan.preview(job, [one.job for one in others], known, now), known, quorum, now)
 
 
 async def watch(jobs: Jobs, name: str, timeout: float | None, *, require_all: bool = False) -> bool:

@@ -14,8 +14,11 @@ from beehive.api.node import Node
 from beehive.api.nodeupgradejob import API_VERSION, PLURAL, NodeUpgradeJob
 from beehive.api.validate import is_text, printable
 from beehive.errors import RejectedError, UnavailableError
+from beehive.messages.etcd import QuorumEvaluated
+from modules.console.etcd import stored_verdict
 from modules.console.job.errors import error_for
 from modules.console.kube_client import reached
+from modules.etcdmanager.config import Config as EtcdConfig
 from modules.informer.client import MERGE_PATCH, Client
 from modules.informer.config import Config as ApiConfig
 from modules.informer.responses import Reply, is_missing, succeeded
@@ -76,6 +79,10 @@ class Jobs:
         """Return all Nodes, keyed by name."""
         nodes = [_decoded(item, Node) for item in await self._items(NODES, "list", "nodes")]
         return {node.metadata.name: node for node in nodes}
+
+    async def quorum(self, config: EtcdConfig, now: float) -> QuorumEvaluated:
+        """Return the stored verdict on etcd's quorum."""
+        return await stored_verdict(self._client, config, now)
 
     async def lacks_node(self, name: str) -> bool:
         """Return whether the Node is known not to exist. A user who may not read Nodes gets False."""

@@ -35,7 +35,7 @@ async def judged(peers: Peers, node: str, reason: str) -> str:
 
 async def stale(peers: Peers) -> str:
     """Wait for the next evaluation which says that the cluster is unreachable."""
-    while "has been unreachable" not in (reason := (await peers.heard(QuorumEvaluated)).reason):
+    while "no etcd endpoint responds" not in (reason := (await peers.heard(QuorumEvaluated)).reason):
         pass
     return reason
 
@@ -47,7 +47,9 @@ async def test_each_state_is_distinguished_and_written_once(etcd_cluster: EtcdCl
     module = EtcdManager(config(etcd_cluster, period=Duration(0.5)), Environment())
     async with alone(module) as peers:
         side = await begin(peers)
-        await peers.heard(QuorumEvaluated)
+        await judged(peers, "nobody", "NotAMember")
+        while module.counters["conditions_written"] < 5:
+            await peers.heard(QuorumEvaluated)
         assert side.reasons() == {
             "node-of-server-1": "MemberNotLearner", "node-of-server-2": "MemberNotLearner",
             "node-of-server-3": "MemberNotLearner", "node-of-server-4": "MemberIsLearner",
@@ -93,5 +95,5 @@ async def test_conditions_become_unknown_without_quorum_or_reachable_member(
         assert await judged(peers, "server-1", "LeaderMissing") == "no majority of the etcd voters agrees on a leader"
         etcd_cluster.members[0].process.kill()
         while set(side.reasons().values()) != {"ObserverStale"}:
-            assert "the etcd cluster has been unreachable" in await stale(peers)
+            await stale(peers)
         assert "connection refused" in peers.module.waits_for

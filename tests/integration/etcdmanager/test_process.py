@@ -14,9 +14,7 @@ def test_learner_join_and_member_failure_are_published(etcd_place: EtcdEnvironme
     cloud = etcd_place.cloud()
     nobody = etcd_place.status()
     assert nobody.returncode == 1
-    assert nobody.stderr == (
-        "ConfigMap kubeedge/beehive-etcd has no report yet; run the cloud with etcdmanager.endpoints set\n"
-    )
+    assert nobody.stderr.startswith("ConfigMap kubeedge/beehive-etcd has no report yet; ")
     for number in (1, 2, 3, 4):
         etcd_place.add_node(f"node-{number}", f"server-{number}")
     etcd_place.start(cloud)

@@ -9,8 +9,6 @@ import re
 import socket
 import ssl
 import subprocess
-import urllib.parse
-import urllib.request
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -27,43 +25,14 @@ from modules.demo.scenarios import NEWEST_SCHEMA, HostPlan, Scenario
 from modules.registry import MODULES
 from tests import TOP
 from tests.support.servers.etcd import EtcdCluster
-from tests.support.servers.processes import Daemon, wait_until, with_free_ports
+from tests.support.servers.processes import wait_until, with_free_ports
+from tests.support.servers.prometheus import Prometheus
 
 ALERTS = TOP / "configs" / "prometheus" / "alerts.yaml"
 DASHBOARD = json.loads((TOP / "configs" / "grafana" / "beehive.json").read_text(encoding="utf-8"))
 SCENARIO = Scenario(
     "one goes well, one is rolled back", (HostPlan("edge-1"), HostPlan("edge-2", schema=NEWEST_SCHEMA + 1))
 )
-
-
-class Prometheus:
-    """A real Prometheus with the shipped rules, which scrapes a cloud and an edge."""
-
-    def __init__(self, folder: Path, port: int, targets: dict[str, str]) -> None:
-        self.url = f"http://127.0.0.1:{port}"
-        scrapes = [
-            {"job_name": name, "scrape_interval": "1s", "static_configs": [{"targets": [target]}]}
-            for name, target in targets.items()
-        ]
-        config = {"global": {"evaluation_interval": "1s"}, "rule_files": [str(ALERTS)], "scrape_configs": scrapes}
-        (folder / "prometheus.yml").write_text(yaml.safe_dump(config))
-        flags = (f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/data",
-                 f"--web.listen-address=127.0.0.1:{port}")  # fmt: skip
-        self.process = Daemon("prometheus", ["/usr/bin/prometheus", *flags], folder)
-        self.process.start(lambda: urllib.request.urlopen(f"{self.url}/-/ready", timeout=5).status == 200)
-
-    def ask(self, path: str, **query: str) -> Any:
-        url = f"{self.url}/api/v1/{path}?{urllib.parse.urlencode(query)}"
-        with urllib.request.urlopen(url, timeout=10) as answer:
-            return json.load(answer)["data"]
-
-    def query(self, text: str) -> Any:
-        return self.ask("query", query=text)["result"]
-
-    def value(self, text: str) -> float:
-        found = self.query(text)
-        assert len(found) == 1, (text, found)
-        return float(found[0]["value"][1])
 
 
 def admin(data: Path) -> str:
@@ -97,8 +66,8 @@ def prometheus(runner: ScenarioRunner, tmp_path_factory: pytest.TempPathFactory)
     """A Prometheus that has scraped the scenario from start to end."""
     folder = tmp_path_factory.mktemp("prometheus")
     edge = runner.hosts["edge-1"].directory / "var/lib/beehive"
-    targets = {"beehive": admin(runner.cluster.cloud.directory / "data"), "beehive-edge": admin(edge)}
-    server = with_free_ports(lambda ports: Prometheus(folder, ports[0], targets), 1)
+    targets = {"beehive": [admin(runner.cluster.cloud.directory / "data")], "beehive-edge": [admin(edge)]}
+    server = with_free_ports(lambda ports: Prometheus(folder, ports[0], targets, ALERTS), 1)
     try:
         wait_until(lambda: server.query("beehive_lease_held == 1"), 20, "a scrape")
         runner.run(lambda job, seconds: None)

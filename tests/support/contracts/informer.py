@@ -274,6 +274,8 @@ class InformerContract:
             assert {one.type for one in node.status.conditions or ()} == {"Ready", "EtcdIsVoter"}
             assert voter in (node.status.conditions or ())
             assert await peers.ask(PatchNodeCondition(name=fresh("none"), condition=voter)) == NotFound()
+            node = node_of(await peers.ask(PatchNodeCondition(name=name, condition=voter, remove=True)))
+            assert [one.type for one in node.status.conditions or ()] == ["Ready"]
 
     async def test_many_writes_at_once_are_all_answered(self, kube: ApiFixture) -> None:
         nodes = [await kube.node() for _ in range(60)]

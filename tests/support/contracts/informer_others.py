@@ -9,6 +9,7 @@ from beehive.message import Request
 from beehive.messages.kubernetes import (
     Conflict,
     DeleteJob,
+    GetConfigMap,
     GetSecret,
     LeadershipChanged,
     NotFound,
@@ -70,16 +71,17 @@ class InformerOthersContract:
             await receive(peers, SecretChanged, lambda said: said.name == name)
             assert [said.name for said in peers.all_of(SecretChanged)].count(name) == 3
 
-    async def test_single_objects_are_merge_patched(self, kube: ApiFixture) -> None:
+    async def test_single_objects_are_merge_patched_and_read(self, kube: ApiFixture) -> None:
         path, name = f"/api/v1/namespaces/{kube.namespace}/configmaps", "beehive-etcd"  # named in the RBAC rules
         await kube.client.delete(f"{path}/{name}")
         async with alone(kube.informer()) as peers:
             change = {"data": {"a": None, "c": "3"}}
             here = PatchObject(path=f"{path}/{name}", patch=change)
-            assert await peers.ask(here) == NotFound()
+            read = GetConfigMap(namespace=kube.namespace, name=name)
+            assert (await peers.ask(here), await peers.ask(read)) == (NotFound(), {})
             await kube.make(path, {"metadata": {"name": name}, "data": {"a": "1", "b": "2"}})
             assert await peers.ask(here) == Patched()
-            assert (await kube.get(f"{path}/{name}"))["data"] == {"b": "2", "c": "3"}
+            assert (await kube.get(f"{path}/{name}"))["data"] == await peers.ask(read) == {"b": "2", "c": "3"}
             elsewhere = PatchObject(path=f"{path}/../secrets/{name}", patch=change)
             refused = await peers.ask(elsewhere)
             assert isinstance(refused, Rejected)

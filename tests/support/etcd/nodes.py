@@ -9,6 +9,7 @@ import msgspec
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import ETCD_LABEL, Node, NodeCondition, NodeStatus
 from beehive.messages.kubernetes import (
+    GetConfigMap,
     ListNodes,
     Nodes,
     NotFound,
@@ -47,6 +48,7 @@ class FakeInformer:
         peers.answer(PatchNodeCondition, self._condition)
         peers.answer(PatchNode, self._patch)
         peers.answer(PatchObject, self._object)
+        peers.answer(GetConfigMap, lambda _: {KEY: msgspec.json.encode(self.report).decode()} if self.report else {})
 
     def condition(self, name: str) -> NodeCondition:
         (found,) = (one for one in self.nodes[name].status.conditions or () if one.type == "EtcdIsVoter")
@@ -67,7 +69,7 @@ class FakeInformer:
             return answer
         old = self.nodes[patch.name]
         rest = tuple(one for one in old.status.conditions or () if one.type != patch.condition.type)
-        status = msgspec.structs.replace(old.status, conditions=(*rest, patch.condition))
+        status = msgspec.structs.replace(old.status, conditions=rest if patch.remove else (*rest, patch.condition))
         self.nodes[patch.name] = msgspec.structs.replace(old, status=status)
         return Patched()
 

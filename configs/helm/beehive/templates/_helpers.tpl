@@ -46,6 +46,7 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
   "runtime" (dict "data" "/var/lib/beehive" "logFormat" "json" "admin" (dict "address" "0.0.0.0" "port" 10350))
   "informer" (dict "namespace" .Release.Namespace)
   "cloudhub" (dict "websocket" (dict "port" 10000) "https" (dict "port" 10002) "advertise" .Values.hub.advertise)
+  "etcdmanager" (include "beehive.etcd.shared" . | fromYaml)
   "admission" (dict "port" 9443 "register" $register)
 -}}
 {{- toYaml (mergeOverwrite $known (deepCopy .Values.config)) -}}

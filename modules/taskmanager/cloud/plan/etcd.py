@@ -30,6 +30,8 @@ def runs_etcd(node: Node, verdict: QuorumEvaluated) -> bool:
 
 def objection(name: str, spec: NodeUpgradeJobSpec, verdict: QuorumEvaluated, now: float) -> Wait | None:
     """Return why the verdict does not let this etcd Node go down, or None if it does."""
+    if spec.allow_quorum_loss:
+        return None
     if not verdict.known:
         return _unknown(verdict.reason)
     if verdict.valid_until is not None and now >= verdict.valid_until:
@@ -61,7 +63,7 @@ def one_etcd_node_at_a_time(_job: NodeUpgradeJob, entry: NodeEntry, context: Pla
 def keeps_etcd_quorum(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Make an etcd node wait until a recent enough verdict says that the quorum survives without it."""
     verdict = context.updates.quorum
-    if not runs_etcd(context.nodes[entry.node_name], verdict):
+    if job.spec.allow_quorum_loss or not runs_etcd(context.nodes[entry.node_name], verdict):
         return ALLOW
     if wait := objection(entry.node_name, job.spec, verdict, context.now):
         return wait

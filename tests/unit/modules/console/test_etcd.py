@@ -68,6 +68,16 @@ def test_unhealthy_cluster_output() -> None:
     ]
 
 
+def test_observing_is_not_an_error() -> None:
+    one = report_of(observing="K3s manages the members")
+    assert (healthy(one, NOW), lines(one, NOW)[5]) == (True, "Beehive only observes: K3s manages the members.")
+
+
+def test_selector_that_matches_no_node_is_named() -> None:
+    said = lines(report_of(THREE, WELL, {}, node_selector={"a": "b"}), NOW)
+    assert "Error: no Node has the labels a=b; set etcdmanager.distribution or nodeSelector" in said
+
+
 def test_output_without_leader() -> None:
     one = report_of(THREE, {n: answer(n, leads=0) for n in (1, 2, 3)})
     assert not healthy(one, NOW)
@@ -80,9 +90,12 @@ def test_output_without_leader() -> None:
 
 def test_old_report_is_stale() -> None:
     one = report_of()
-    assert stale(one, NOW + 345) == ""
-    assert "this report is 6m old" in stale(one, NOW + 346)
-    assert not healthy(one, NOW + 346)
+    assert stale(one, NOW + 55) == ""
+    assert "this report is 56 s old" in stale(one, NOW + 56)
+    assert not healthy(one, NOW + 56)
+    assert "May a node go down now?  Unknown, because the report is stale." in lines(one, NOW + 56)
+    released = msgspec.structs.replace(one, nodes=None, heartbeat=300)
+    assert (stale(released, NOW + 345), healthy(released, NOW + 346)) == ("", False)
     assert stale(msgspec.structs.replace(one, as_of="yesterday"), NOW).startswith("ObserverStale")
 
 
@@ -102,7 +115,7 @@ def test_report_round_trips_through_config_map() -> None:
 @pytest.mark.parametrize(
     ("body", "text"),
     [
-        (b"{}", "ConfigMap a/b has no report yet; run the cloud with etcdmanager.endpoints set"),
+        (b"{}", "ConfigMap a/b has no report yet; set the chart value etcd.distribution"),
         (b'{"data":{}}', "has no report yet"),
         (b"garbage", "ConfigMap a/b contains no valid etcd report: "),
         (json.dumps({"data": {KEY: "{}"}}).encode(), "ConfigMap a/b contains no valid etcd report: "),

@@ -1,33 +1,44 @@
-"""The shipped example configurations are valid and cover both deployment modes."""
+"""The shipped example configurations are valid, and the presets of the distributions fill in the right settings."""
 
 import pytest
 
 from beehive.config import Source, load
 from beehive.runtime import sections
-from modules.etcdmanager.config import OWN_NAME, checked
+from modules.etcdmanager.config import Config, effective
+from modules.etcdmanager.distributions import DISTRIBUTIONS, OWN_NAME
 from modules.registry import MODULES
 from tests import TOP
 
 EXAMPLES = TOP / "configs" / "examples" / "etcd"
 
 
-@pytest.mark.parametrize("name", ["k3s", "cluster"])
-@pytest.mark.parametrize("hints", [False, True])
-def test_example_loads_with_and_without_commented_settings(name: str, hints: bool) -> None:
-    text = (EXAMPLES / f"{name}.yaml").read_text(encoding="utf-8")
-    if hints:
-        text = "\n".join(
-            line.replace("# ", "", 1) if line.startswith("  # ") and not line.endswith(":") and ": " in line else line
-            for line in text.splitlines() if not line.startswith("  # Only")
-        )  # fmt: skip
-    settings = load(sections(MODULES), Source(f"{name}.yaml", text))
-    etcd = checked(settings["etcdmanager"])
-    assert etcd.endpoints
-    assert bool(etcd.local_endpoint) == (not settings["informer"].leader_election)
-    if hints:
-        assert (etcd.observe_only, etcd.name_annotation == OWN_NAME) == (name == "cluster", name == "cluster")
-        assert etcd.annotations.startswith("etcd.rke2") == (name == "k3s")
+def loaded(text):
+    return load(sections(MODULES), Source("example.yaml", text))
 
 
-def test_all_examples_are_covered() -> None:
+@pytest.mark.parametrize("program", ["k3s", "rke2"])
+def test_server_example_has_a_kubeconfig_and_avoids_the_agent(program):
+    settings = loaded((EXAMPLES / "k3s.yaml").read_text().replace("k3s", program))
+    assert settings["informer"].kubeconfig == f"/etc/rancher/{program}/{program}.yaml"
+    etcd = effective(settings["etcdmanager"])
+    assert etcd.ca_file == f"{DISTRIBUTIONS[program].certificates}/{DISTRIBUTIONS[program].ca}"
+    assert (etcd.annotations, etcd.progress_key) == (f"etcd.{program}.cattle.io", f"{program}/etcd/learnerProgress")
+    for agent in (loaded("{}"), loaded((TOP / "configs" / "edge.yaml").read_text())):
+        assert settings["runtime"].admin.port != agent["runtime"].admin.port
+        assert settings["runtime"].data != agent["runtime"].data
+
+
+def test_cluster_example_fits_kubeadm():
+    etcd = effective(loaded((EXAMPLES / "cluster.yaml").read_text())["etcdmanager"])
+    assert etcd.node_selector == {"node-role.kubernetes.io/control-plane": ""}
+    assert (etcd.name_annotation, etcd.promote_learners) == (OWN_NAME, False)
+
+
+def test_explicit_settings_override_the_preset():
+    given = {"node_selector": {"a": "b"}, "name_annotation": "example.org/member", "promote_learners": True}
+    etcd = effective(Config(distribution="kubeadm", **given))
+    assert {name: getattr(etcd, name) for name in given} == given
+
+
+def test_all_examples_are_covered():
     assert {file.name for file in EXAMPLES.iterdir()} == {"k3s.yaml", "cluster.yaml"}

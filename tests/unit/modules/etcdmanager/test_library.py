@@ -1,25 +1,17 @@
 """The parts of aetcd 1.0.0 that Beehive relies on, and the module's behavior without etcd."""
 
-import asyncio
 import importlib.metadata
 import subprocess
 import sys
-from pathlib import Path
 
 import pytest
 from aetcd import rpc
 
-from beehive.environment import Environment
-from beehive.journal import Journal
-from beehive.messages.etcd import QuorumEvaluated
-from beehive.messages.kubernetes import LeadershipChanged
-from modules import etcdmanager
 from modules.etcdmanager.channels import Channels, EtcdError
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.disabled import DisabledEtcdManager
 from modules.etcdmanager.module import EtcdManager
+from modules.etcdmanager.reader import ReportReader
 from tests import TOP
-from tests.support.fakes.peers import alone
 
 FIELDS = {
     "StatusResponse": {"header", "version", "dbSize", "leader", "raftIndex", "raftTerm", "raftAppliedIndex", "errors",
@@ -74,22 +66,10 @@ def test_grpc_is_not_imported_without_endpoints() -> None:
     assert told.stdout == "[]\n"
 
 
-def test_idle_and_active_module_declare_same_messages() -> None:
-    assert DisabledEtcdManager.accepts == EtcdManager.accepts
-    assert DisabledEtcdManager.sends == EtcdManager.sends
-    assert DisabledEtcdManager.asks == EtcdManager.asks
-
-
-@pytest.mark.virtual_time
-async def test_idle_module_publishes_only_empty_evaluation(environment: Environment, tmp_path: Path) -> None:
-    async with alone(etcdmanager.make(Config(), environment, Journal(tmp_path)), environment=environment) as peers:
-        peers.publish(LeadershipChanged(until=0.0))
-        await asyncio.sleep(60)
-        assert peers.said == []
-        for _ in range(2):  # the first event may have been dropped
-            peers.publish(LeadershipChanged(until=1e9))
-            assert (await peers.heard(QuorumEvaluated)).critical_nodes == ()
-        assert len(peers.said) == 2
+def test_reading_and_probing_module_declare_same_messages() -> None:
+    assert ReportReader.accepts == EtcdManager.accepts
+    assert ReportReader.sends == EtcdManager.sends
+    assert ReportReader.asks == EtcdManager.asks
 
 
 @pytest.mark.parametrize(

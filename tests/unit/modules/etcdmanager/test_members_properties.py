@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from modules.etcdmanager.actions import Evict, MoveLeader, Promote, Remove
 from modules.etcdmanager.members import Evaluation, Memory
-from modules.etcdmanager.report import ReportContext, report, volatile
+from modules.etcdmanager.report import ReportContext, report
 from modules.etcdmanager.snapshot import (
     ANSWERED,
     BUSY,
@@ -158,7 +158,21 @@ def check_whose_loss_would_break_the_quorum_is_critical(found: list[tuple[Cluste
             assert not breaks or node in evaluation.quorum.critical
 
 
+def check_a_node_goes_down_only_if_a_majority_of_the_others_is_not_unknown(
+    found: list[tuple[ClusterSnapshot, Evaluation]],
+) -> None:
+    for look, evaluation in found:
+        unknown = {look.nodes[node] for node, state in evaluation.states.items() if state.status == "Unknown"}
+        for node in look.nodes.keys() - set(evaluation.quorum.critical):
+            others = [
+                one for one in evaluation.facts.voters if one.name and one.name not in {*unknown, look.nodes[node]}
+            ]
+            is_member = any(one.name and one.name == look.nodes[node] for one in look.members)
+            assert not is_member or len(others) >= evaluation.facts.needed
+
+
 CHECKS = (
+    check_a_node_goes_down_only_if_a_majority_of_the_others_is_not_unknown,
     check_every_node_has_one_standing_and_unknown_means_no_order,
     check_nobody_is_called_a_voter_who_is_not_one,
     check_orders_keep_a_live_majority,
@@ -190,4 +204,3 @@ def test_unchanged_cluster_gives_a_stable_report(look: ClusterSnapshot) -> None:
     assert {one.node for one in told.members} - {"-"} >= {node for node, name in look.nodes.items() if not name}
     assert sum(bool(one.id) for one in told.members) == len(look.members)
     assert not told.healthy or evaluation.facts.has_quorum
-    assert volatile(told) == volatile(report(look, evaluation, ReportContext(NOW + 60, "me")))

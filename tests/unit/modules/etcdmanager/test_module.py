@@ -3,17 +3,27 @@
 import asyncio
 
 import pytest
+from msgspec.structs import replace
 
+from beehive.api.node import NodeCondition
 from beehive.config import Duration
 from beehive.environment import Environment
 from beehive.errors import ConfigError
 from beehive.messages.etcd import QuorumEvaluated
-from beehive.messages.kubernetes import LeadershipChanged, PatchNode, PatchNodeCondition, Unreachable
+from beehive.messages.kubernetes import (
+    Conflict,
+    LeadershipChanged,
+    ListNodes,
+    PatchNode,
+    PatchNodeCondition,
+    Unreachable,
+)
 from modules.etcdmanager.config import Config, checked
 from modules.etcdmanager.module import EtcdManager
-from tests.support.etcd.nodes import FakeInformer, node
+from tests.support.etcd.nodes import NAME, FakeInformer, node
 from tests.support.etcd.scripted_cluster import ScriptedCluster, cluster
 from tests.support.fakes.peers import Peers, alone
+from tests.support.fakes.virtual_time import START
 
 __all__ = ["cluster"]
 
@@ -31,15 +41,77 @@ def written(peers: Peers) -> list[tuple[str, str, str]]:
     return [(one.name, one.condition.status, one.condition.reason) for one in peers.all_of(PatchNodeCondition)]
 
 
-async def test_only_lease_holder_probes(environment: Environment, cluster: ScriptedCluster) -> None:
-    async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
+async def test_standby_probes_and_exports_but_writes_nothing(
+    environment: Environment, cluster: ScriptedCluster
+) -> None:
+    cluster.add(4, learner=True)
+    module = EtcdManager(CONFIG, environment)
+    async with alone(module, environment=environment) as peers:
         FakeInformer(*NODES).behind(peers)
-        await asyncio.sleep(60)
-        assert (peers.said, cluster.looks) == ([], 0)
-        lead(peers, asyncio.get_running_loop().time() + 20)
-        await peers.heard(QuorumEvaluated)
-        await asyncio.sleep(100)
-        assert len(peers.all_of(QuorumEvaluated)) <= 2
+        await asyncio.sleep(20)
+        assert (module.gauges["etcd_has_quorum"], peers.all_of(QuorumEvaluated)[-1].known) == (1, True)
+        cluster.leader = 0
+        await asyncio.sleep(15)
+        assert module.gauges["etcd_has_quorum"] == 0
+        assert ({type(one) for one in peers.said}, cluster.actions) == ({ListNodes, QuorumEvaluated}, [])
+
+
+async def test_standby_that_reaches_no_member_stays_ready_and_exports_that(
+    environment: Environment, cluster: ScriptedCluster
+) -> None:
+    module = EtcdManager(CONFIG, environment)
+    async with alone(module, environment=environment) as peers:
+        FakeInformer(*NODES).behind(peers)
+        await asyncio.sleep(1)
+        cluster.problem = "connection refused"
+        await asyncio.sleep(200)
+        assert (module.gauges["etcd_has_quorum"], module.gauges["etcd_voters_living"]) == (0, 0)
+        assert module.gauges["etcd_last_success_timestamp_seconds"] == START
+        assert (peers.module.waits_for, module.warning) == ("", "cannot probe etcd: connection refused")
+
+
+async def test_process_that_starts_without_an_api_server_exports_the_quorum(
+    environment: Environment, cluster: ScriptedCluster
+) -> None:
+    cluster.leader = 0
+    module = EtcdManager(CONFIG, environment)
+    async with alone(module, environment=environment) as peers:
+        peers.answer(ListNodes, lambda _: asyncio.sleep(5))
+        lead(peers)
+        await asyncio.sleep(20)
+        assert (module.gauges["etcd_has_quorum"], "etcd_ghosts" in module.gauges) == (0, False)
+        assert {(one.known, one.nodes) for one in peers.all_of(QuorumEvaluated)} == {(False, None)}
+
+
+async def test_condition_is_removed_when_a_node_stops_being_an_etcd_node(
+    environment: Environment, cluster: ScriptedCluster
+) -> None:
+    theirs = NodeCondition(type="EtcdIsVoter", status="True")
+    async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
+        side = FakeInformer(*NODES, node("other", "", theirs, role="false"))
+        side.behind(peers)
+        lead(peers)
+        await asyncio.sleep(1)
+        assert side.condition("server-3").status == "True"
+        former = side.nodes["server-3"]
+        side.nodes["server-3"] = replace(former, metadata=replace(former.metadata, labels={}))
+        await asyncio.sleep(15)
+        assert (side.nodes["server-3"].status.conditions, list(side.annotations("server-3"))) == ((), [NAME])
+        assert side.condition("other") == theirs
+
+
+async def test_write_conflict_is_logged_in_one_line(
+    environment: Environment, cluster: ScriptedCluster, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
+        FakeInformer(NODES[0]).behind(peers)
+        peers.answer(PatchNode, lambda _: Conflict(NODES[0]))
+        lead(peers)
+        await asyncio.sleep(1)
+        assert written(peers) == [], "a condition without the annotation would never be removed"
+    assert [vars(one)["reason"] for one in caplog.records if one.message == "annotations not written"] == [
+        "another writer changed it at the same time; the next cycle tries again"
+    ]
 
 
 async def test_unchanged_conditions_are_rewritten_only_as_heartbeat(
@@ -87,18 +159,11 @@ async def test_etcd_outage_marks_conditions_stale_after_three_periods(
         assert set(side.reasons().values()) == {"ObserverStale"}
         assert {side.condition(name).status for name in side.nodes} == {"Unknown"}
         evaluation = peers.all_of(QuorumEvaluated)[-1]
-        assert evaluation.critical_nodes == ("server-1", "server-2", "server-3")
+        assert (evaluation.known, evaluation.nodes) == (False, ("server-1", "server-2", "server-3"))
         cluster.problem = ""
         await asyncio.sleep(15)
         assert set(side.reasons().values()) == {"MemberNotLearner"}
         assert peers.module.waits_for == ""
-
-
-async def test_idle_without_endpoints(environment: Environment) -> None:
-    async with alone(EtcdManager(Config(), environment), environment=environment) as peers:
-        lead(peers)
-        await asyncio.sleep(1000)
-        assert peers.said == []
 
 
 async def test_new_leader_evaluates_immediately(environment: Environment, cluster: ScriptedCluster) -> None:
@@ -107,7 +172,9 @@ async def test_new_leader_evaluates_immediately(environment: Environment, cluste
         for _ in range(3):
             await asyncio.sleep(16)
             lead(peers, asyncio.get_running_loop().time() + 10)
-            await peers.heard(QuorumEvaluated, timeout=1)
+            await asyncio.sleep(0.5)
+            assert peers.all_of(QuorumEvaluated)[-1].observed_at == environment.now() - 0.5
+            await asyncio.sleep(0.5)
 
 
 async def test_lost_etcd_leader_is_reported_in_first_cycle(environment: Environment, cluster: ScriptedCluster) -> None:
@@ -140,7 +207,7 @@ async def test_stable_cluster_causes_only_heartbeat_writes(
         await asyncio.sleep(seconds)
         beats = 1 + (seconds - 1) // 300
         assert module.counters["passes"] == 1 + (seconds - 1) // 15
-        assert (len(written(peers)), side.reports, len(peers.all_of(PatchNode))) == (beats, beats, 1)
+        assert (len(written(peers)), len(peers.all_of(PatchNode))) == (beats, 1)
         assert cluster.actions == []
 
 
@@ -159,6 +226,7 @@ async def test_expired_lease_stops_writes(environment: Environment, cluster: Scr
         ({"local_endpoint": "https://x:1"}, "localEndpoint"), ({"probe_timeout": Duration(6)}, "probeTimeout"),
         ({"period": Duration(0)}, "period"), ({"heartbeat": Duration(1)}, "heartbeat"),
         ({"learner_stall_timeout": Duration(1)}, "learnerStallTimeout"),
+        ({"node_selector": {"a=b": ""}}, "nodeSelector"), ({"take_over": True, "observe_only": True}, "takeOver"),
         ({"promotion_lag": 0}, "promotionLag"), ({"report": "x"}, "report"),
         ({"http_url": "https://{foo}:1"}, "httpUrl"), ({"http_url": "https://h:99999"}, "httpUrl"),
         ({"http_url": "127.0.0.1:2382"}, "httpUrl"),

@@ -4,16 +4,17 @@ import asyncio
 import logging
 
 import pytest
+from msgspec.structs import replace
 
-from beehive.api.node import NodeCondition
+from beehive.api.node import NodeCondition, NodeInfo
 from beehive.environment import Environment, rfc3339
-from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.kubernetes import LeadershipChanged, PatchNodeCondition
 from modules.etcdmanager.actions import Promote
 from modules.etcdmanager.conditions import OBSERVER_ANNOTATION
 from modules.etcdmanager.config import OWN_NAME, Config
 from modules.etcdmanager.module import EtcdManager
 from modules.etcdmanager.snapshot import SILENT, Probe
+from tests.support.console.etcd import report_of
 from tests.support.etcd.nodes import FakeInformer, node
 from tests.support.etcd.scripted_cluster import ScriptedCluster, cluster
 from tests.support.fakes.peers import Peers, alone
@@ -41,10 +42,10 @@ def theirs(now: float, reason: str = "MemberNotLearner") -> NodeCondition:
 
 
 class TestBesideK3s:
-    async def test_observes_only_until_k3s_is_silent_for_ten_minutes(
+    async def test_observes_only_until_an_unknown_manager_is_silent_for_ten_minutes(
         self, environment: Environment, cluster: ScriptedCluster, caplog: pytest.LogCaptureFixture
     ) -> None:
-        caplog.set_level(logging.WARNING, logger="beehive.etcdmanager")
+        caplog.set_level(logging.INFO, logger="beehive.etcdmanager")
         cluster.add(4, learner=True)
         async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             side = FakeInformer(*(node(f"server-{n}", f"m-{n}", theirs(START)) for n in range(1, 5)))
@@ -53,14 +54,66 @@ class TestBesideK3s:
             await asyncio.sleep(590)
             assert peers.all_of(PatchNodeCondition) == []
             assert cluster.actions == []
-            assert len(peers.all_of(QuorumEvaluated)) == 40
             said = [one.message for one in caplog.records if "only observing" in one.message]
-            assert said == ["another manager (K3s?) writes the condition of server-1: only observing"]
+            assert said == ["only observing: another manager writes the condition of server-1"]
             assert side.report is not None
-            assert side.report.troubles == tuple(said)
+            assert side.report.troubles == ()
             await asyncio.sleep(30)
             assert len(peers.all_of(PatchNodeCondition)) == 4
             assert cluster.actions == [Promote(4, "m-4")]
+
+    async def test_an_outage_does_not_count_as_the_other_managers_silence(
+        self, environment: Environment, cluster: ScriptedCluster
+    ) -> None:
+        async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
+            FakeInformer(*(node(f"server-{n}", f"m-{n}", theirs(START)) for n in range(1, 4))).behind(peers)
+            lead(peers)
+            await asyncio.sleep(290)
+            cluster.leader = 0
+            await asyncio.sleep(360)
+            cluster.leader = 1
+            await asyncio.sleep(60)
+            assert peers.all_of(PatchNodeCondition) == []
+
+    @pytest.mark.parametrize(
+        ("settings", "version", "annotations", "observing"),
+        [
+            ({}, "v1.34.1+k3s1", {}, "K3s manages the members"),
+            ({}, "v1.34.1+rke2r1", {}, "RKE2 manages the members"),
+            ({}, "", {"k3s.io/node-args": "[]"}, "K3s manages the members"),
+            ({"distribution": "k3s"}, "", {}, "K3s manages the members"),
+            ({"take_over": True}, "v1.34.1+k3s1", {}, ""),
+            ({}, "v1.34.1", {}, ""),
+        ],
+    )
+    async def test_never_acts_against_k3s_or_rke2_unless_configured(
+        self, environment, cluster, settings, version, annotations, observing
+    ):
+        cluster.add(4, learner=True)
+        first = node("server-1", "m-1", theirs(START))
+        first.metadata.annotations.update(annotations)
+        first = replace(first, status=replace(first.status, node_info=NodeInfo(kubelet_version=version)))
+        async with alone(EtcdManager(replace(CONFIG, **settings), environment), environment=environment) as peers:
+            side = FakeInformer(first, *THREE[1:])
+            side.behind(peers)
+            lead(peers)
+            await asyncio.sleep(700)
+            assert (side.report.observing, side.report.troubles) == (observing, ())
+            assert bool(cluster.actions) == bool(peers.all_of(PatchNodeCondition)) == (not observing)
+
+    @pytest.mark.parametrize("promote", [None, True])
+    async def test_learners_are_left_to_kubeadm_unless_configured(self, environment, cluster, promote):
+        cluster.add(4, learner=True)
+        config = replace(CONFIG, distribution="kubeadm", promote_learners=promote)
+        made = node("m-4", "")
+        made = replace(made, metadata=replace(made.metadata, labels={"node-role.kubernetes.io/control-plane": ""}))
+        async with alone(EtcdManager(config, environment), environment=environment) as peers:
+            side = FakeInformer(made)
+            side.behind(peers)
+            lead(peers)
+            await asyncio.sleep(400)
+            assert cluster.actions == ([Promote(4, "m-4")] if promote else [])
+            assert side.reasons() == {"m-4": "MemberNotLearner" if promote else "MemberIsLearner"}
 
     async def test_stops_writing_when_k3s_starts(self, environment: Environment, cluster: ScriptedCluster) -> None:
         async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
@@ -138,7 +191,7 @@ class TestOnePerServer:
             assert side.report.observer == "https://127.0.0.1:1"
 
     @pytest.mark.parametrize("local", [2, 0])
-    async def test_only_publishes_when_local_member_follows(
+    async def test_follower_writes_the_report_only_while_nobody_else_does(
         self, environment: Environment, cluster: ScriptedCluster, local: int
     ) -> None:
         cluster.local = local
@@ -147,9 +200,13 @@ class TestOnePerServer:
             side = FakeInformer(*THREE)
             side.behind(peers)
             lead(peers)
-            await asyncio.sleep(1_000)
-            assert (cluster.actions, peers.all_of(PatchNodeCondition), side.reports) == ([], [], 0)
-            assert len(peers.all_of(QuorumEvaluated)) == 67
+            for _ in range(10):
+                side.report = report_of(now=environment.now())
+                await asyncio.sleep(15)
+            assert side.reports == 0
+            await asyncio.sleep(100)
+            assert side.reports == 5
+            assert (cluster.actions, peers.all_of(PatchNodeCondition)) == ([], [])
 
     async def test_follower_reports_missing_leader_after_three_cycles(
         self, environment: Environment, cluster: ScriptedCluster
@@ -218,19 +275,19 @@ class TestNames:
 
 
 class TestReport:
-    async def test_report_is_written_on_change(self, environment: Environment, cluster: ScriptedCluster) -> None:
+    async def test_report_is_written_in_every_cycle(self, environment: Environment, cluster: ScriptedCluster) -> None:
         async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             side = FakeInformer(*THREE)
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(100)
-            assert side.reports == 1
+            assert side.reports == 7
             assert side.report is not None
             first = side.report
             assert first.healthy
             cluster.probes[3] = DEAD
             await asyncio.sleep(15)
-            assert side.reports == 2
+            assert side.reports == 8
             assert side.report.healthy != first.healthy
             assert side.report.may_go_down.startswith("No: 2 of 3 voters respond")
             assert [one.why for one in side.report.members] == ["", "", "it is dead"]
@@ -269,7 +326,7 @@ class TestReport:
             }  # fmt: skip
             peers.publish(LeadershipChanged(until=0.0))
             await asyncio.sleep(15)
-            assert module.gauges == {}
+            assert module.gauges["etcd_last_success_timestamp_seconds"] == START + 30
 
     async def test_bad_endpoint_is_logged_once_and_reported(
         self, environment: Environment, cluster: ScriptedCluster, caplog: pytest.LogCaptureFixture

@@ -4,7 +4,7 @@ import pytest
 
 from modules.etcdmanager.members import Memory, Unresponsive
 from modules.etcdmanager.quorum import orphans
-from modules.etcdmanager.snapshot import Alarm, ClusterSnapshot, alarms, majority
+from modules.etcdmanager.snapshot import BUSY, Alarm, ClusterSnapshot, Probe, alarms, majority
 from tests.support.etcd.members import DEAD, HUNG, NODES, THREE, WELL, answer, evaluated, member, observed
 
 FIVE = tuple(member(number) for number in range(1, 6))
@@ -32,6 +32,20 @@ def test_majority(voters: int, needed: int) -> None:
                      id="no quorum: nobody may touch anything"),
         pytest.param(observed((*THREE, member(4, learner=True)), {**WELL, 3: DEAD, 4: answer(4, learner=True)},
                           {**NODES, "server-4": "m-4"}), ("server-1", "server-2"), id="a learner may go"),
+        pytest.param(observed(probes={**WELL, 3: answer(3, learner=True)}), ("server-1", "server-2"),
+                     id="a listed voter that says it is a learner"),
+        pytest.param(observed(probes={**WELL, 3: answer(3, leads=0)}), ("server-1", "server-2"),
+                     id="a voter that is cut off from the leader"),
+        pytest.param(observed(probes={**WELL, 3: answer(3, errors=("memberID:3 alarm:CORRUPT ",))}),
+                     ("server-1", "server-2"), id="a voter with an alarm"),
+        pytest.param(observed(probes={**WELL, 3: Probe(problem="it is busy", state=BUSY)}), ("server-1", "server-2"),
+                     id="a busy voter"),
+        pytest.param(observed(nodes={**NODES, "copy": "m-3"}), ("server-1", "server-2"),
+                     id="a voter that two Nodes claim"),
+        pytest.param(observed((*THREE[:2], member(3, name="m-2"))), ("server-1", "server-2"),
+                     id="two voters of one name"),
+        pytest.param(observed(probes={**WELL, 1: answer(1), 2: DEAD}, nodes={**NODES, "server-3": ""}),
+                     ("server-1", "server-3"), id="a Node without a member name may run the orphan"),
     ],
 )  # fmt: skip
 def test_critical_nodes(look: ClusterSnapshot, critical: tuple[str, ...]) -> None:
@@ -39,6 +53,8 @@ def test_critical_nodes(look: ClusterSnapshot, critical: tuple[str, ...]) -> Non
 
 
 def test_reason_names_the_unresponsive_members() -> None:
+    doubtful = evaluated(observed(probes={**WELL, 3: answer(3, learner=True)})).quorum
+    assert "(not certainly healthy: m-3): losing another one would lose the quorum" in doubtful.reason
     assert evaluated(observed(probes={**WELL, 3: DEAD})).quorum.reason == (
         "2 of 3 voters respond, 2 are needed (unresponsive: m-3): losing another one would lose the quorum"
     )

@@ -284,13 +284,15 @@ def test_missing_kubeconfig_and_unreachable_server(
     nobody = tmp_path / "cloud.yaml"
     nobody.write_text("informer: {server: 'http://127.0.0.1:1'}\n")
     for words in (["job", "list"], ["job", "create", "--version", "v1.23.0", "--nodes", "a", "--yes"],
-                  ["token", "create"], ["edge", "revoke", "a"], ["etcd", "status"]):  # fmt: skip
+                  ["token", "create"], ["edge", "revoke", "a"]):  # fmt: skip
         assert run([*words, "--config", str(nobody)]) == 70
         assert capsys.readouterr() == (
             "",
             "The API server at http://127.0.0.1:1: connection refused. Check that it is running, "
             "and that the kubeconfig or --config FILE names the right server.\n",
         )
+    assert run(["etcd", "status", "--config", str(nobody)]) == 70
+    assert "right server. If etcd has lost its quorum, run beehive etcd status --direct" in capsys.readouterr().err
 
 
 @pytest.mark.long

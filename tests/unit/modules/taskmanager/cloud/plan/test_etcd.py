@@ -95,3 +95,9 @@ def test_fresh_verdict_lets_the_node_start():
 
 def test_plan_is_repeated_when_the_verdict_expires():
     assert planned(pending(), nodes=MEMBERS, quorum=verdict("a"), at=10).requeue_at == START + 65
+
+
+@pytest.mark.parametrize("quorum", [NO_VERDICT, verdict("a", "b", voters=2), verdict(at=-600)])
+def test_allow_quorum_loss_overrides_the_verdict_but_not_one_at_a_time(quorum):
+    job = begun(a_job("a", "b", concurrency=2, allow_quorum_loss=True), MEMBERS, quorum=quorum)
+    assert phases(job.status) == {"a": "InProgress", "b": "Pending"}

@@ -1,0 +1,28 @@
+"""Apply the verdict on etcd's quorum to the preview of `beehive job plan`. No I/O is performed."""
+
+from collections import defaultdict
+from collections.abc import Mapping
+
+import msgspec
+
+from beehive.api.node import Node
+from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING
+from beehive.messages.etcd import QuorumEvaluated
+from modules.console.job.plan import Group, Preview
+from modules.taskmanager.cloud.plan.etcd import objection, runs_etcd
+
+
+def with_verdict(expected: Preview, nodes: Mapping[str, Node], verdict: QuorumEvaluated, now: float) -> Preview:
+    """Return the preview, in which the etcd Nodes that the verdict holds back wait instead of being upgraded."""
+    spec = expected.job.spec
+    pace = "one at a time, " + ("even if etcd loses its quorum" if spec.allow_quorum_loss else "when etcd can spare it")
+    regrouped: dict[tuple[str, str], list[str]] = defaultdict(list)
+    for group in expected.groups:
+        for name in group.nodes:
+            outcome = group.phase, group.why
+            if group.phase == IN_PROGRESS and runs_etcd(nodes[name], verdict):
+                wait = objection(name, spec, verdict, now)
+                outcome = (PENDING, wait.reason) if wait else (IN_PROGRESS, pace)
+            regrouped[outcome].append(name)
+    ordered = sorted(regrouped.items(), key=lambda item: item[0][0] != IN_PROGRESS)
+    return msgspec.structs.replace(expected, groups=tuple(Group(*key, tuple(names)) for key, names in ordered))

@@ -1,0 +1,53 @@
+"""Probe etcd once without the API server, for `beehive etcd status`."""
+
+import os
+
+import msgspec
+
+from beehive.errors import RejectedError
+from modules.etcdmanager.client import EtcdClient
+from modules.etcdmanager.config import Config, checked
+from modules.etcdmanager.distributions import DISTRIBUTIONS, LOCAL_ENDPOINT
+from modules.etcdmanager.learners import LearnerLimits
+from modules.etcdmanager.members import Memory, evaluate
+from modules.etcdmanager.report import Report, ReportContext, report
+
+_replace = msgspec.structs.replace
+
+
+def with_local_defaults(config: Config) -> Config:
+    """Fill in the endpoint and certificates of the server that this runs on. Raise RejectedError if it is none."""
+    if config.endpoints and (config.ca_file or all(url.startswith("http://") for url in config.endpoints)):
+        return config
+    for one in DISTRIBUTIONS.values():
+        ca, client = f"{one.certificates}/{one.ca}", f"{one.certificates}/{one.client}"
+        if os.access(ca, os.R_OK):
+            return _replace(
+                config,
+                endpoints=config.endpoints or (LOCAL_ENDPOINT,),
+                ca_file=config.ca_file or ca,
+                cert_file=config.cert_file or f"{client}.crt",
+                key_file=config.key_file or f"{client}.key",
+            )
+    if config.endpoints:
+        return config
+    raise RejectedError(
+        "This host has no readable etcd certificates of K3s, RKE2 or kubeadm. Run the command as root on a server, or "
+        "give --endpoints, --cacert, --cert and --key."
+    )
+
+
+async def probe_once(config: Config, now: float) -> Report:
+    """Return a report that names no Nodes. Raise UnavailableError if no endpoint responds."""
+    etcd = EtcdClient(checked(config))
+    try:
+        observed = (await etcd.probe_cluster({}, frozenset(), frozenset())).observed
+    finally:
+        await etcd.close()
+    # The Nodes are unknown, so each member stands for its own Node and none counts as an orphan.
+    observed = _replace(observed, nodes={one.name: one.name for one in observed.members if one.name})
+    limits = LearnerLimits(managed=False)
+    context = ReportContext(now, "this command", period=float(config.period), limits=limits)
+    made = report(observed, evaluate(observed, Memory(), now, limits), context)
+    rows = tuple(_replace(one, node="-") for one in made.members)
+    return _replace(made, members=rows, nodes=(), critical_nodes=())

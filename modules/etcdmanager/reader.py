@@ -1,0 +1,98 @@
+"""The etcdmanager of a process without endpoints. It publishes the verdict of the stored report and needs no gRPC."""
+
+import anyio
+
+from beehive.environment import Environment
+from beehive.errors import PeerFailedError, RejectedError, RequestTimeoutError, UnavailableError
+from beehive.message import Lagged
+from beehive.messages.etcd import QuorumEvaluated
+from beehive.messages.kubernetes import (
+    GetConfigMap,
+    LeadershipChanged,
+    ListNodes,
+    PatchNode,
+    PatchNodeCondition,
+    PatchObject,
+    RecordEvent,
+    Unreachable,
+)
+from beehive.module import Endpoint
+from modules.etcdmanager.config import Config, effective
+from modules.etcdmanager.report import Report
+from modules.etcdmanager.verdict import decode, no_verdict, verdict
+
+ACCEPTS = (LeadershipChanged, Lagged)
+SENDS = (QuorumEvaluated, RecordEvent)
+ASKS = (ListNodes, GetConfigMap, PatchNodeCondition, PatchNode, PatchObject)
+NOBODY_PROBES = "no process probes the members; set the chart value etcd.distribution"
+
+_READS_PER_PERIOD = 3
+_MIN_INTERVAL = 0.1
+
+
+async def stored_report(endpoint: Endpoint, where: str) -> Report | None:
+    """Return the report in the ConfigMap NAMESPACE/NAME, if any. Raise UnavailableError or RejectedError."""
+    if not where:
+        return None
+    namespace, name = where.split("/")
+    try:
+        data = await endpoint.ask(GetConfigMap(namespace=namespace, name=name))
+    except (RequestTimeoutError, PeerFailedError):
+        raise UnavailableError(f"ConfigMap {where} could not be read") from None
+    if isinstance(data, Unreachable):
+        raise UnavailableError(data.reason)
+    return decode(data, where)
+
+
+class ReportReader:
+    """The module that reads the report of whichever process probes etcd, in every replica."""
+
+    accepts = ACCEPTS
+    sends = SENDS
+    asks = ASKS
+
+    def __init__(self, config: Config, environment: Environment) -> None:
+        self._config = effective(config)
+        self._environment = environment
+        self._report: Report | None = None
+        self._verdict = no_verdict("the report has not been read yet", self._config.node_selector, None)
+        self._next = environment.now()
+        self._leader_until = 0.0
+
+    async def run(self, endpoint: Endpoint) -> None:
+        """Read the report periodically, and at once when this process becomes the leader, until the inbox closes."""
+        endpoint.ready()
+        endpoint.publish(self._verdict)
+        async for envelope in endpoint.messages(until=lambda: self._next):
+            if envelope is None:
+                await self._read(endpoint)
+                endpoint.publish(self._verdict)
+                self._next = self._environment.now() + self._interval()
+            elif isinstance(envelope.body, LeadershipChanged):
+                if not self._is_leader() and envelope.body.until:
+                    self._next = self._environment.now()
+                self._leader_until = envelope.body.until
+
+    def _is_leader(self) -> bool:
+        return anyio.current_time() < self._leader_until
+
+    def _interval(self) -> float:
+        period = float(self._config.period)
+        if self._report is None or not self._is_leader():
+            return period
+        return max(_MIN_INTERVAL, min(period, self._report.period) / _READS_PER_PERIOD)
+
+    async def _read(self, endpoint: Endpoint) -> None:
+        """Update the verdict. The Nodes of earlier reports remain etcd Nodes until another report says otherwise."""
+        selector, nodes = self._verdict.node_selector or {}, self._verdict.nodes
+        try:
+            report = await stored_report(endpoint, self._config.report)
+        except (UnavailableError, RejectedError) as error:
+            self._verdict = no_verdict(error.reason, selector, nodes)
+            self._report = None
+            return
+        if report is None:
+            self._verdict = no_verdict(NOBODY_PROBES, selector, nodes or ())
+        elif report != self._report:
+            self._verdict = verdict(report, self._config.node_selector, self._environment.now())
+        self._report = report

@@ -1,0 +1,68 @@
+"""Derive the planner's verdict from a report, whichever process wrote it. No I/O is performed."""
+
+import math
+from collections.abc import Mapping
+
+import msgspec
+
+from beehive.environment import from_rfc3339
+from beehive.errors import RejectedError
+from beehive.messages.etcd import QuorumEvaluated
+from modules.etcdmanager.conditions import PERIODS_UNTIL_STALE
+from modules.etcdmanager.report import KEY, Report
+
+_SLACK = 10.0
+"""Seconds that a cycle may take in addition to its period."""
+_MAX_CLOCK_DIFFERENCE = 30.0
+
+
+def decode(data: Mapping[str, str], where: str) -> Report | None:
+    """Return the report in a ConfigMap's data, or None if there is none. Raise RejectedError if it is invalid."""
+    try:
+        return msgspec.json.decode(data[KEY], type=Report) if KEY in data else None
+    except (msgspec.MsgspecError, RecursionError) as error:
+        raise RejectedError(f"ConfigMap {where} contains no valid etcd report: {error}") from None
+
+
+def probed_at(report: Report) -> float:
+    """Return when the report's probe began, in seconds since the epoch, or 0.0 if its timestamp is invalid."""
+    try:
+        return from_rfc3339(report.as_of)
+    except (ValueError, OverflowError):
+        return 0.0
+
+
+def lifetime(report: Report) -> float:
+    """Return for how many seconds after its probe the report may let an upgrade begin."""
+    return PERIODS_UNTIL_STALE * report.period + _SLACK
+
+
+def no_verdict(why: str, node_selector: Mapping[str, str], nodes: tuple[str, ...] | None) -> QuorumEvaluated:
+    """Return the message that makes all etcd Nodes wait."""
+    return QuorumEvaluated(critical_nodes=(), reason=why, known=False, nodes=nodes, node_selector=dict(node_selector))
+
+
+def verdict(report: Report, node_selector: Mapping[str, str], read_at: float = math.inf) -> QuorumEvaluated:
+    """Return the report's verdict. `read_at` is when it was first read, which its probe must have preceded.
+
+    A member that no Node claims is attributed to the Node of the same name. That keeps the gate closed on a kubeadm
+    cluster whose Nodes the observer does not select.
+    """
+    rows = {(one.member if one.node == "-" else one.node): one for one in report.members}
+    nodes = tuple(sorted({*rows, *(report.nodes or ())}))
+    selector = report.node_selector or dict(node_selector)
+    if probed_at(report) > read_at + _MAX_CLOCK_DIFFERENCE:
+        return no_verdict(
+            f"the report is dated {report.as_of}, which is in the future; check the clocks", selector, nodes
+        )
+    at = min(probed_at(report), read_at)
+    critical = {*report.critical_nodes, *(name for name, one in rows.items() if one.may_go_down == "no")}
+    return QuorumEvaluated(
+        critical_nodes=tuple(sorted(critical)),
+        reason=report.may_go_down,
+        nodes=nodes,
+        node_selector=selector,
+        voters=report.voters,
+        observed_at=at,
+        valid_until=at + lifetime(report),
+    )
