@@ -6,13 +6,16 @@ cd "$(dirname "$0")"
 
 usage() {
     cat <<'TEXT'
-sudo ./install.sh [--cloud URL --token-file FILE [--node NAME] [--hub HOST:PORT]] [--no-start] [--root DIR]
+sudo ./install.sh [--cloud URL --token-file FILE [--node NAME] [--hub HOST:PORT]] [--allow TARGET=REPOSITORY]...
+                  [--no-start] [--root DIR]
 
   --cloud URL        join this cloud: https://cloud.example:10002
   --hub HOST:PORT    the address that the agent connects to; default: the same host, port 10000
   --token-file FILE  file with the join token; or set BEEHIVE_JOIN_TOKEN
   --token TOKEN      the token itself; other processes can read it, so prefer --token-file
   --node NAME        name of this host's Node object; default: the host's name
+  --allow TARGET=REPOSITORY
+                     let jobs install this target from this image repository: kubelet=registry.example/kubelet
   --no-start         install, but start nothing
   --root DIR         install below DIR, for images; implies --no-start
 TEXT
@@ -33,15 +36,20 @@ sync_all() { # make the installation durable before reporting success
     sync -f "$lib" "$bin" "$units" "$root/etc/beehive" "$root/var/lib/beehive" 2>/dev/null || sync
 }
 
-cloud='' hub='' token_file='' node='' root='' start=1
+cloud='' hub='' token_file='' node='' allow='' root='' start=1
 while [ $# -gt 0 ]; do
     case $1 in
         --no-start) start=0; shift; continue ;;
         -h | --help) usage; exit 0 ;;
-        --cloud | --hub | --token | --token-file | --node | --root) [ $# -ge 2 ] || bad "$1 needs a value." ;;
+        --allow | --cloud | --hub | --token | --token-file | --node | --root) [ $# -ge 2 ] || bad "$1 needs a value." ;;
         *) bad "$1 is not an option." ;;
     esac
     case $1 in
+        --allow) case $2 in
+                *[!A-Za-z0-9._:/*=-]* | =* | *=) bad "$2 is not TARGET=REPOSITORY, such as kubelet=registry.example/kubelet." ;;
+                *=*) allow="$allow --allow=$2" ;;
+                *) bad "$2 is not TARGET=REPOSITORY, such as kubelet=registry.example/kubelet." ;;
+            esac ;;
         --cloud) cloud=$2 ;;
         --hub) hub=$2 ;;
         --token) BEEHIVE_JOIN_TOKEN=$2; export BEEHIVE_JOIN_TOKEN
@@ -139,6 +147,20 @@ for unit in units/*; do
     fi
 done
 if [ "$changed" = 1 ]; then log "version $version is installed${was:+ (previously $was)}"; else log "version $version is already installed"; fi
+
+# ---- Targets: the presets whose units are in use, and Beehive itself ----------------------------------------------
+enabled() { cat "$root/etc/beehive/targets.yaml" 2>/dev/null || true; }
+before=$(enabled)
+log "jobs can upgrade these targets:"
+set -f # $allow is split into words, and its patterns must not match files
+# shellcheck disable=SC2086
+if ! "$lib/current/beehive" keadm targets --detect --quiet --settings "$settings" ${root:+--root "$root"} $allow; then
+    [ -n "$root" ] && [ -z "$allow" ] || # the machine that builds an image may be unable to run the program
+        die "the program is installed, but its targets are not enabled. Correct the error above, then run this again."
+    log "none is enabled yet. On the host, run: beehive keadm targets --detect"
+fi
+set +f
+[ "$(enabled)" = "$before" ] || changed=1
 
 # ---- joining and starting ----------------------------------------------------------------------------------------
 joined=0

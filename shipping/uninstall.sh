@@ -24,6 +24,8 @@ fi
 for unit in beehive-edge.service beehive-recover.service beehive-recover-again.service beehive-tool@.service; do
     rm -f "$root/etc/systemd/system/$unit"
 done
+rm -f "$root"/etc/systemd/system/beehive-recover.service.d/before-*.conf
+rmdir "$root/etc/systemd/system/beehive-recover.service.d" 2>/dev/null || true
 [ "$live" = 0 ] || systemctl daemon-reload
 for name in beehive kubectl-beehive kubectl-nuj kubectl_complete-beehive kubectl_complete-nuj; do
     link=$root/usr/local/bin/$name

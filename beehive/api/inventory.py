@@ -9,12 +9,14 @@ from functools import lru_cache
 import msgspec
 from msgspec import Struct
 
-from beehive.api.node import Node, NodeCondition, version_of
+from beehive.api.node import HISTORY, Node, NodeCondition, version_of
 
 INVENTORY = "beehive/inventory"
 """The annotation whose value is an `Inventory` as JSON."""
 AGENT_CONNECTED = "BeehiveAgentConnected"
 """The type of the condition that is True while the agent has a session, and False after `offlineAfter` without one."""
+TARGET_HISTORY = "history.beehive/"
+"""The prefix of the annotations like `HISTORY` for the targets other than the default one. The name follows it."""
 AGENT_TARGET = "beehive"
 """The name of the target that is the agent itself."""
 
@@ -103,6 +105,18 @@ def running_version(node: Node, name: str | None) -> str:
     if target is None:
         return "" if name else version_of(node)
     return version_of(node) if target.shown_by_node else target.version
+
+
+def history_key(node: Node, name: str | None) -> str:
+    """Return the annotation with the upgrades of the target that a job with this `spec.target` upgrades."""
+    inventory = inventory_of(node)
+    return HISTORY if not name or (inventory and inventory.default_target == name) else f"{TARGET_HISTORY}{name}"
+
+
+def is_disruptive(node: Node, name: str | None) -> bool:
+    """Return whether upgrading this target may affect the node's Pods or its etcd member. The agent's does not."""
+    target = target_of(node, name)
+    return not (target and target.agent)
 
 
 _DECODER = msgspec.json.Decoder(Inventory)

@@ -54,6 +54,14 @@ REASONS: dict[str, Reason] = {
         SKIPPED, "The Node's labels changed, and the job's selector no longer selected it when it was due to start.",
         f"To include it again, restore its labels and {_RETRY}",
     ),
+    "NoSuchTarget": Reason(
+        SKIPPED, "The host does not have the target that the job names. Nothing was changed.",
+        f"Run `beehive keadm targets --detect` on the host and restart beehive-edge, then {_RETRY}",
+    ),
+    "AgentTooOld": Reason(
+        SKIPPED, "The host's agent would ignore a field of the job, such as `target`, so it was not sent the task.",
+        f"Run the current release's install.sh on the host, then {_RETRY}",
+    ),
     "VersionSkew": Reason(
         SKIPPED, "The upgrade would skip a Kubernetes minor version, or take the node beyond the oldest API server.",
         f"Upgrade the control plane, then {_RETRY} Go up one minor version per job, or set `allowVersionSkew: true`.",
@@ -68,7 +76,7 @@ REASONS: dict[str, Reason] = {
         "Create a job with the correct name, or retry once `kubectl get node {node}` shows the Node.",
     ),
     "NotAnEdgeNode": Reason(
-        FAILURE, "The job names a Node that lacks the label node-role.kubernetes.io/edge.",
+        FAILURE, "The job has no `target`, and names a Node that lacks the label node-role.kubernetes.io/edge.",
         f"If it is an edge node, run `kubectl label node {{node}} node-role.kubernetes.io/edge=`, then {_RETRY}",
     ),
     "CheckFailed": Reason(

@@ -2,19 +2,25 @@
 
 from collections.abc import Mapping
 
+from beehive.api.inventory import target_of
 from beehive.api.meta import Strings
 from beehive.api.node import Node, is_edge
 from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec, SelectorRequirement
 
 
 def selected(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node]) -> tuple[str, ...]:
-    """Return the listed names in order without duplicates, or else the edge nodes that the selector matches.
+    """Return the listed names in order without duplicates, or else the candidates that the selector matches.
 
     Other nodes are left out, so that they neither use up the failure budget nor enlarge it.
     """
     if spec.node_names:
         return tuple(dict.fromkeys(spec.node_names))
-    return tuple(name for name in matched(spec, nodes) if is_edge(nodes[name]))
+    return tuple(name for name in matched(spec, nodes) if is_candidate(spec, nodes[name]))
+
+
+def is_candidate(spec: NodeUpgradeJobSpec, node: Node) -> bool:
+    """Return whether a selector may select the node: it is an edge node, or its agent reports the job's target."""
+    return is_edge(node) or bool(spec.target and target_of(node, spec.target))
 
 
 def matched(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node]) -> tuple[str, ...]:

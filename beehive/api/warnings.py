@@ -3,9 +3,9 @@
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
-from beehive.api.node import EDGE_LABEL, Node, is_edge
+from beehive.api.node import EDGE_LABEL, Node
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
-from beehive.api.selection import matched
+from beehive.api.selection import is_candidate, matched
 from beehive.api.version import normalised
 
 _MAX_NAMES = 3
@@ -36,15 +36,17 @@ def selector_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node] | None
     if selector is None:
         return
     names = matched(spec, nodes or {})
-    others = [name for name in names if nodes and not is_edge(nodes[name])]
-    edge_nodes = sum(map(is_edge, (nodes or {}).values()))
+    others = [name for name in names if nodes and not is_candidate(spec, nodes[name])]
+    edge_nodes = sum(is_candidate(spec, node) for node in (nodes or {}).values())
+    every = f"every edge node and every node with target {spec.target}" if spec.target else "every edge node"
+    lacking = f"target {spec.target} or the label" if spec.target else "the label"
     if not selector.match_labels and not selector.match_expressions:
         count = "" if nodes is None else f" ({edge_nodes:,} now)"
-        yield f"spec.labelSelector: it is empty, so it selects every edge node{count}"
+        yield f"spec.labelSelector: it is empty, so it selects {every}{count}"
     elif len(names) - len(others) == edge_nodes > 1:
-        yield f"spec.labelSelector: it selects every edge node ({edge_nodes:,} now)"
+        yield f"spec.labelSelector: it selects {every} ({edge_nodes:,} now)"
     if others:
-        yield f"spec.labelSelector: {listed(others)} matched but left out, without the label {EDGE_LABEL}"
+        yield f"spec.labelSelector: {listed(others)} matched but left out, without {lacking} {EDGE_LABEL}"
 
 
 def listed(names: Sequence[str]) -> str:

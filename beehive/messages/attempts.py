@@ -20,6 +20,8 @@ class CurrentAttempt(Struct, frozen=True, gc=False, omit_defaults=True):
     """A message about the attempt's state. It is usually empty."""
     owner_left: float = 0.0
     """Seconds left for the host administrator to confirm, while the attempt waits for a confirmation."""
+    target: str = ""
+    """The target that the job names, if any."""
 
 
 class Attempts(Struct, frozen=True, gc=False, omit_defaults=True):

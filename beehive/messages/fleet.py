@@ -30,6 +30,15 @@ class NodeOffline(Event, frozen=True, kw_only=True, gc=False, tag="fleet.node-of
     epoch: int
 
 
+class InventoryReported(Event, frozen=True, kw_only=True, gc=False, tag="fleet.inventory-reported"):
+    """Published by cloudhub when an agent reports a new inventory. If it is lost, request ListOnline."""
+
+    node: str
+    epoch: int
+    inventory: str
+    """The sanitised inventory, encoded as it is stored on the Node."""
+
+
 class SendToNode(Command, frozen=True, kw_only=True, gc=False, tag="fleet.tell"):
     """A message from taskmanager for cloudhub to send to a node.
 
@@ -76,6 +85,8 @@ class Session(Struct, frozen=True, gc=False):
     legacy: bool = False
     features: tuple[str, ...] = ()
     duplicate: bool = False
+    inventory: str = ""
+    """As in `InventoryReported`, or empty if the agent has not reported one in this session."""
 
 
 class Online(Struct, frozen=True, gc=False):
@@ -89,4 +100,4 @@ class Online(Struct, frozen=True, gc=False):
 
 
 class ListOnline(Request[Online], frozen=True, kw_only=True, gc=False, tag="fleet.list-online"):
-    """A request from taskmanager for all sessions, after a start, a restart or missed events."""
+    """A request for all sessions, after a start, a restart or missed events."""

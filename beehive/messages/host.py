@@ -2,6 +2,7 @@
 
 from msgspec import Struct
 
+from beehive.api.inventory import TargetInfo
 from beehive.message import Command, Event, Request
 from beehive.messages.tasks import TaskSpec
 
@@ -118,7 +119,21 @@ class Inspect(Request[ObservedState], frozen=True, kw_only=True, gc=False, tag="
     uid: str
     attempt: int
     version: str
-    """The attempt's target version."""
+    """The version that the attempt installs."""
+    target: str = ""
+    """The name of the attempt's target, or empty for the default one."""
+
+
+class HostDescribed(Event, frozen=True, kw_only=True, gc=False, tag="host.host-described"):
+    """Published by upgrader when a session with the cloud starts, and when a target changes.
+
+    If it is lost, the cloud's inventory is outdated until the next of these.
+    """
+
+    architecture: str
+    os: str
+    targets: tuple[TargetInfo, ...]
+    default_target: str
 
 
 class Waiting(Struct, frozen=True, kw_only=True, gc=False):
@@ -130,6 +145,8 @@ class Waiting(Struct, frozen=True, kw_only=True, gc=False):
     version: str
     since: float
     """When the wait began, in seconds since the epoch."""
+    target: str = ""
+    """The target that the job names, if any."""
 
 
 class LastAttempt(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
@@ -137,6 +154,8 @@ class LastAttempt(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=Tru
 
     job: str = ""
     """The job's name. It is empty if a person ran keadm directly."""
+    target: str = ""
+    """The target's name. It is empty for `upgrader.target`."""
     event: str
     """The requested operation: `Upgrade` or `Rollback`."""
     from_version: str
@@ -152,8 +171,18 @@ class LastAttempt(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=Tru
     """How long the attempt took."""
 
 
+class TargetState(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
+    """The current state of one target."""
+
+    name: str
+    service: str
+    active: bool = False
+    pid: int = 0
+    version: str = ""
+
+
 class HostState(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
-    """The current state of the host."""
+    """The current state of the host. The service and its version are those of the default target."""
 
     service: str
     active: bool = False
@@ -165,6 +194,8 @@ class HostState(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True)
     holder: str = ""
     """A description of the operation that holds the host, if any."""
     last: LastAttempt | None = None
+    targets: tuple[TargetState, ...] = ()
+    """All installed targets."""
 
 
 class GetHostState(Request[HostState], frozen=True, kw_only=True, gc=False, tag="host.look-at-host"):

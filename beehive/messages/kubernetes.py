@@ -190,7 +190,7 @@ class DeleteJob(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="
 
 
 class PatchNode(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="objects.patch-node"):
-    """A request from taskmanager to cordon or uncordon a Node or to update its history annotation.
+    """A request to cordon or uncordon a Node, or to update its annotations.
 
     The informer prepends tests of UID and resourceVersion. The response Missing means that nothing is left to do.
     """
@@ -202,7 +202,7 @@ class PatchNode(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="
 
 
 class PatchNodeCondition(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="objects.patch-node-condition"):
-    """A request from etcdmanager to write one Node condition, as a strategic merge patch of `/status`."""
+    """A request to write one Node condition, as a strategic merge patch of `/status`."""
 
     name: str
     condition: NodeCondition

@@ -12,8 +12,10 @@ from beehive.message import Command
 
 ROLLBACK_FEATURE = "rollback"
 """The feature of an agent that understands `RollBackTask` and `TaskSpec.rollback`. No other agent may be sent them."""
-FEATURES = (ROLLBACK_FEATURE,)
-"""The features that this release's agent announces when it connects."""
+TARGETS_FEATURE = "targets"
+"""The feature of an agent that understands `TaskSpec.target` and reports an inventory."""
+FEATURES = (ROLLBACK_FEATURE, TARGETS_FEATURE)
+"""The features that this release's agent and hub announce to each other when they connect."""
 
 
 class TaskSpec(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
@@ -30,6 +32,17 @@ class TaskSpec(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
     timeout_seconds: int = 300
     rollback: bool = False
     """Whether the host returns to `version` from its local backup, instead of installing it from the image."""
+    target: str = ""
+    """The name of the program to upgrade, or empty for the host's default target."""
+
+
+def required_features(spec: TaskSpec) -> tuple[str, ...]:
+    """Return the features that an agent needs for this task. An agent ignores the fields that it does not know.
+
+    Every new field of `TaskSpec` needs a feature here, unless ignoring it is harmless.
+    """
+    needs = ((ROLLBACK_FEATURE, spec.rollback), (TARGETS_FEATURE, spec.target))
+    return tuple(feature for feature, used in needs if used)
 
 
 class StartTask(Command, frozen=True, kw_only=True, gc=False, tag="tasks.start-task"):

@@ -3,7 +3,8 @@
 from collections.abc import Iterator, Mapping, Sequence
 
 from beehive.api import v1alpha1
-from beehive.api.node import Node, is_ready, version_of
+from beehive.api.inventory import running_version
+from beehive.api.node import Node, is_ready
 from beehive.api.nodeupgradejob import GROUP, NodeUpgradeJobSpec
 from beehive.api.selection import selected
 from beehive.api.version import is_newer, normalised, numbers
@@ -29,7 +30,8 @@ def warnings_for(spec: NodeUpgradeJobSpec, view: ClusterView, client_version: st
 def _nodes(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node], held: Mapping[str, str]) -> Iterator[str]:
     names = selected(spec, nodes)
     if not names:
-        yield "spec.labelSelector: no edge node has these labels now, and nodes that get them later are not added"
+        kind = f"node with target {spec.target}" if spec.target else "edge node"
+        yield f"spec.labelSelector: no {kind} has these labels now, and nodes that get them later are not added"
     if unknown := [name for name in names if name not in nodes]:
         yield f"spec.nodeNames: there is no Node {listed(unknown)}; the job will count them as failed"
     if shared := [name for name in names if name in held]:
@@ -37,7 +39,7 @@ def _nodes(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node], held: Mapping[st
         yield f"unfinished job {job} also selects {listed(shared)}; this job will wait for it"
     if spec.rollback is None:  # in a rollback, and if the Node is not Ready, only the host knows its version
         ready = [name for name in names if name in nodes and is_ready(nodes[name])]
-        yield from _versions(spec, [(name, version_of(nodes[name])) for name in ready])
+        yield from _versions(spec, [(name, running_version(nodes[name], spec.target)) for name in ready])
 
 
 def _versions(spec: NodeUpgradeJobSpec, running: Sequence[tuple[str, str]]) -> Iterator[str]:

@@ -15,6 +15,7 @@ from picows.picows import WSProtocol  # type: ignore[attr-defined]  # the protoc
 
 from beehive.errors import RejectedError
 from beehive.messages import wire
+from beehive.messages.tasks import FEATURES
 from modules.cloudhub import identity
 from modules.cloudhub.cert_store import CertStore
 from modules.cloudhub.connection import NodeConnection
@@ -105,7 +106,11 @@ class HandshakeHandler:
             self._registry.counters["throttled"] += 1
             return _refusal(429, "this node has exceeded cloudhub.messagesPerSecond; connect again later")
         peer.begins, peer.ends = holder.begins, holder.ends
-        own = {wire.PROTOCOL_HEADER: wire.PROTOCOL, wire.CA_HEADER: self._cert_store.generation()}
+        own = {
+            wire.PROTOCOL_HEADER: wire.PROTOCOL,
+            wire.FEATURES_HEADER: ",".join(FEATURES),
+            wire.CA_HEADER: self._cert_store.generation(),
+        }
         return WSUpgradeResponseWithListener(WSUpgradeResponse.create_101_response(own), peer)
 
 

@@ -10,7 +10,16 @@ from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RequestTimeoutError, RuntimeFailedError
 from beehive.journal import Journal
 from beehive.message import Envelope, Lagged
-from beehive.messages.fleet import ListOnline, NodeMessage, NodeOffline, NodeOnline, Online, PostResult, SendToNode
+from beehive.messages.fleet import (
+    InventoryReported,
+    ListOnline,
+    NodeMessage,
+    NodeOffline,
+    NodeOnline,
+    Online,
+    PostResult,
+    SendToNode,
+)
 from beehive.messages.kubernetes import GetSecret, LeadershipChanged, ListNodes, PutSecret, RecordEvent, SecretChanged
 from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
@@ -46,7 +55,7 @@ class CloudHub:
     """The module that owns the websocket and HTTPS ports for nodes."""
 
     accepts = (SendToNode, PostResult, ListOnline, LeadershipChanged, SecretChanged, Lagged, Draining)
-    sends = (NodeMessage, NodeOnline, NodeOffline, RecordEvent)
+    sends = (NodeMessage, NodeOnline, NodeOffline, InventoryReported, RecordEvent)
     asks = (GetSecret, PutSecret, ListNodes)
 
     def __init__(self, config: Config, environment: Environment, journal: Journal) -> None:

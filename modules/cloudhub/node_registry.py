@@ -12,13 +12,14 @@ import msgspec
 from msgspec import Struct
 from picows import WSCloseCode
 
+from beehive.api.inventory import encoded
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import InboxFullError, RejectedError, UndeliverableError
 from beehive.messages import wire
-from beehive.messages.fleet import NodeMessage, NodeOffline, NodeOnline, SendToNode, Session
+from beehive.messages.fleet import InventoryReported, NodeMessage, NodeOffline, NodeOnline, SendToNode, Session
 from beehive.messages.kubernetes import RecordEvent
-from beehive.messages.tasks import RollBackTask, StartTask
+from beehive.messages.tasks import RollBackTask, StartTask, required_features
 from beehive.module import Endpoint
 from modules.cloudhub import identity
 from modules.cloudhub.connection import MAX_INVALID_FRAMES, NodeConnection
@@ -258,8 +259,13 @@ class NodeRegistry:
             self._drop_frame(peer, None, "failed", f"internal error {self._boundary.record_failure(error, node=node)}")
 
     def _other(self, peer: NodeConnection, read: wire.FromEdge, other: wire.Other) -> None:
-        """Handle a non-task frame: ignore keepalives, acknowledge control operations, and reject the rest."""
+        """Handle a non-task frame: ignore keepalives, keep inventories, acknowledge control, and reject the rest."""
         if other.operation == wire.KEEPALIVE:
+            return
+        if other.operation == wire.INVENTORY and not peer.legacy:
+            inventory = encoded(wire.inventory_in(other))
+            if self.sessions.set_inventory(peer.node, peer.epoch, inventory):
+                self._endpoint.publish(InventoryReported(node=peer.node, epoch=peer.epoch, inventory=inventory))
             return
         if other.operation in wire.CONTROL:
             self._answer(peer, read, wire.RESPONSE, "ack")
@@ -301,6 +307,8 @@ class NodeRegistry:
             self.counters["tell_without_leadership"] += 1
         elif peer is None:
             self.counters["tell_without_session"] += 1
+        elif isinstance(command.body, StartTask | RollBackTask) and not _understands(peer, command.body):
+            self.counters["kept_from_old_agent"] += 1  # The agent was replaced after the node had been assigned.
         elif isinstance(command.body, StartTask | RollBackTask) and self.duplicates.holds(command):
             self.counters["held_for_duplicate"] += 1
         else:
@@ -355,3 +363,7 @@ class NodeRegistry:
         if peer_name not in self._logged_at and len(self._logged_at) < 1000:
             self._logged_at[peer_name] = now
             log.warning("%s", text)
+
+
+def _understands(peer: NodeConnection, task: StartTask | RollBackTask) -> bool:
+    return all(feature in peer.features for feature in required_features(task.spec))

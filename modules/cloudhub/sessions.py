@@ -48,6 +48,14 @@ class Sessions:
         session = self._newest[node] = replace(session, duplicate=duplicate)
         return session
 
+    def set_inventory(self, node: str, epoch: int, inventory: str) -> bool:
+        """Keep the inventory with the node's session. Return whether that is the newest session and has changed."""
+        session = self._newest.get(node)
+        if session is None or session.epoch != epoch or session.inventory == inventory:
+            return False
+        self._newest[node] = replace(session, inventory=inventory)
+        return True
+
     def end(self, node: str, epoch: int) -> bool:
         """End a session. Return True if it was the node's newest, so that the node is now offline."""
         newest = self._newest.get(node)

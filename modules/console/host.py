@@ -36,7 +36,7 @@ def lines(status: HostStatus, now: float) -> Iterator[str]:
         yield _row("node", status.link.node or "has not joined", _certificate(status.link, now))
         yield _row("cloud", *_cloud(status.link, now))
     if status.node:
-        yield _row("version", status.node.version or "no answer", _service(status.node))
+        yield from _targets(status.node)
     yield from _upgrade(status, now)
     if status.node and status.node.last:
         yield _row("last", _last(status.node.last))
@@ -78,6 +78,16 @@ def _cloud(link: Link, now: float) -> tuple[str, str]:
     return "not connected", f"{link.trouble}{since}"
 
 
+def _targets(node: HostState) -> Iterator[str]:
+    """Yield a row for the default target, unless the host has only others, and one for each further target."""
+    others = [one for one in node.targets if one.service != node.service]
+    if not others or len(others) < len(node.targets):
+        yield _row("version", node.version or "no answer", _service(node))
+    for one in others:
+        runs = f"active, pid {one.pid}" if one.active else "not active"
+        yield _row("target", f"{one.name} ", f"{one.version or 'no answer'}, {one.service}.service {runs}")
+
+
 def _service(node: HostState) -> str:
     runs = f"active, pid {node.pid}" if node.active else "not active"
     digest = node.digest.removeprefix("sha256:")
@@ -90,7 +100,9 @@ def _upgrade(status: HostStatus, now: float) -> Iterator[str]:
     if waiting:
         expires = f", expires in {format_duration(in_hand.owner_left)}" if in_hand and in_hand.owner_left else ""
         asked = f"asked {format_duration(now - waiting.since)} ago{expires}"
-        yield _row("upgrade", f"waiting for you: job {waiting.job} wants {waiting.version} ({asked})")
+        yield _row(
+            "upgrade", f"waiting for you: job {waiting.job} wants {_named(waiting.target)}{waiting.version} ({asked})"
+        )
         yield _row(
             "", f'beehive edge confirm {waiting.job}      or      beehive edge reject {waiting.job} --reason "…"'
         )
@@ -106,13 +118,17 @@ def _current_attempt(one: CurrentAttempt) -> str:
     step = f"{'in' if one.begun else 'before'} {one.step}"
     before = f"{one.from_version} → " if one.from_version else ""
     reason = f"; {one.reason}" if one.reason else ""
-    return f"job {one.job}, attempt {one.attempt}: {before}{one.version}, {step}{reason}"
+    return f"job {one.job}, attempt {one.attempt}: {_named(one.target)}{before}{one.version}, {step}{reason}"
+
+
+def _named(target: str) -> str:
+    return f"{target} " if target else ""
 
 
 def _last(last: LastAttempt) -> str:
     when = rfc3339(last.at)
     reason = f": {last.reason}" if last.reason else ""
     return (
-        f"{last.from_version} → {last.to_version}, {last.result}, {when[:10]} {when[11:16]} UTC, "
+        f"{_named(last.target)}{last.from_version} → {last.to_version}, {last.result}, {when[:10]} {when[11:16]} UTC, "
         f"{format_duration(last.seconds)}{reason}"
     )

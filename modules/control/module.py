@@ -26,6 +26,7 @@ from modules.control.requests import (
     ControlRequest,
     ControlResponse,
     Decide,
+    GetLink,
     Hello,
     Logs,
     Status,
@@ -142,6 +143,9 @@ class Control:
         match request:
             case Hello():
                 return ControlResponse(version=_version(), nonce=request.nonce)
+            case GetLink():
+                link = await self._ask(endpoint, LinkState(), "the connection to the cloud")
+                return ControlResponse(problem=link) if isinstance(link, str) else ControlResponse(link=link)
             case Status():
                 return await self._status(endpoint)
             case Logs():

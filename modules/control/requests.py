@@ -38,7 +38,11 @@ class Hello(Struct, frozen=True, kw_only=True, tag="hello", tag_field="ask", for
     nonce: str
 
 
-ControlRequest: TypeAlias = Status | Decide | Logs | Hello
+class GetLink(Struct, frozen=True, kw_only=True, tag="link", tag_field="ask", forbid_unknown_fields=True):
+    """The request by which keadm checks that a newly started agent has connected to the cloud."""
+
+
+ControlRequest: TypeAlias = Status | Decide | Logs | Hello | GetLink
 _decoder: msgspec.json.Decoder[ControlRequest] = msgspec.json.Decoder(ControlRequest)
 
 

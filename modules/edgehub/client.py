@@ -47,6 +47,8 @@ class Connection(Protocol):
     """The hex SHA-256 digest of the CA that the cloud announced, or empty if it announced none."""
     legacy: bool
     """Whether the peer is KubeEdge's CloudCore, which does not acknowledge reports."""
+    features: tuple[str, ...]
+    """What the cloud understands beyond the first release's protocol."""
 
     async def send(self, data: bytes) -> None:
         """Send one message. Raises UnavailableError if the connection is closed."""
@@ -128,6 +130,7 @@ class Uplink:
         response = websocket.response
         self.legacy = response is None or response.headers.get(wire.PROTOCOL_HEADER) != wire.PROTOCOL
         self.ca = "" if response is None else response.headers.get(wire.CA_HEADER, "")
+        self.features = () if response is None else tuple(response.headers.get(wire.FEATURES_HEADER, "").split(","))
         self._end: ConnectionClosed | None = None
 
     async def send(self, data: bytes) -> None:

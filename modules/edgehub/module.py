@@ -12,6 +12,7 @@ from beehive.error_boundary import ErrorBoundary
 from beehive.errors import UnavailableError
 from beehive.journal import Journal
 from beehive.messages import wire
+from beehive.messages.host import HostDescribed
 from beehive.messages.tasks import CancelTask, RejectTask, ReportAck, RollBackTask, StartTask, TaskReport
 from beehive.messages.uplink import CloudLost, CloudReached, Link, LinkState, SendToCloud
 from beehive.module import Endpoint
@@ -20,6 +21,7 @@ from modules.edgehub import identity, metrics, reconnect
 from modules.edgehub.cert_renewer import CertificateRenewer
 from modules.edgehub.client import Connection, Dial, dial
 from modules.edgehub.config import Config
+from modules.edgehub.inventory import inventory_of
 from modules.edgehub.netlink import Routes
 from modules.edgehub.outbox import Outbox
 from modules.edgehub.outbox_store import OutboxStore
@@ -37,7 +39,7 @@ _log = logging.getLogger("beehive.edgehub")
 class EdgeHub:
     """The module that connects this host to the cloud. Tests can replace the network through `dialling`."""
 
-    accepts = (SendToCloud, LinkState)
+    accepts = (SendToCloud, LinkState, HostDescribed)
     sends = (StartTask, CancelTask, RollBackTask, RejectTask, ReportAck, CloudReached, CloudLost)
     asks = ()
 
@@ -82,6 +84,8 @@ class EdgeHub:
                 await self._send_to_cloud(envelope.body)
             elif isinstance(envelope.body, LinkState):
                 endpoint.reply(envelope, self._state())
+            elif isinstance(envelope.body, HostDescribed) and self._session is not None:  # It follows every connect.
+                await self._session.send_inventory(inventory_of(envelope.body, self._config))
         if self._session is not None:
             await self._session.end()
 

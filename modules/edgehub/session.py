@@ -13,11 +13,12 @@ import logging
 from collections import Counter
 from collections.abc import Callable
 
+from beehive.api.inventory import Inventory
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import InboxFullError, RejectedError, UnavailableError, UndeliverableError
 from beehive.messages import wire
-from beehive.messages.tasks import Downstream, RejectTask, ReportAck, SendSnapshot, Upstream
+from beehive.messages.tasks import TARGETS_FEATURE, Downstream, RejectTask, ReportAck, SendSnapshot, Upstream
 from beehive.module import Endpoint
 from modules.edgehub import outbox, unsupported_tasks
 from modules.edgehub.client import Connection
@@ -102,6 +103,11 @@ class Session:
             return
         self._more.set()
         await self._send(wire.to_cloud(body, self._node, self._environment.new_id(), self._environment.now()))
+
+    async def send_inventory(self, inventory: Inventory) -> None:
+        """Send the inventory, if the cloud understands it."""
+        if TARGETS_FEATURE in self._connection.features:
+            await self._send(wire.inventory_frame(inventory, self._environment.new_id(), self._environment.now()))
 
     async def _send(self, data: bytes) -> bool:
         try:

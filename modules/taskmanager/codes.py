@@ -16,6 +16,7 @@ BUDGET_EXCEEDED, CORDON_FAILED, TIMED_OUT = "BudgetExceeded", "CordonFailed", "T
 WAITING, QUORUM_AT_RISK = "WaitingConfirmation", "QuorumAtRisk"
 DUPLICATE_IDENTITY, NO_LONGER_SELECTED = "DuplicateIdentity", "NoLongerSelected"
 DRAIN_FAILED, VERSION_SKEW = "DrainFailed", "VersionSkew"
+NO_SUCH_TARGET, AGENT_TOO_OLD = "NoSuchTarget", "AgentTooOld"
 BUSY = "Busy"
 """The code of a Pending entry whose node is busy with another attempt. The entry's `reason` names that attempt."""
 CANCELLING = "Cancelling"
@@ -28,10 +29,12 @@ AFTER_SUCCESS = frozenset({VERIFYING, ROLLBACK_REQUESTED, ROLLING_BACK})
 NODE_UNHEALTHY, ROLLBACK_UNSUPPORTED = "NodeUnhealthy", "RollbackUnsupported"
 INVALID, NOTHING_SELECTED = "Invalid", "NothingSelected"
 
-RETRIED = frozenset({BUDGET_EXCEEDED, NOT_CONNECTED, NOT_READY, VERSION_SKEW, NO_LONGER_SELECTED})
+RETRIED = frozenset(
+    {BUDGET_EXCEEDED, NOT_CONNECTED, NOT_READY, VERSION_SKEW, NO_LONGER_SELECTED, NO_SUCH_TARGET, AGENT_TOO_OLD}
+)
 """The codes of the Skipped entries that `spec.retry` runs again. Failure and Unknown entries are always retried."""
 
-_SKIPS = frozenset({ABORTED, ALREADY_AT_VERSION, NEWER, REJECTED})
+_SKIPS = frozenset({ABORTED, ALREADY_AT_VERSION, NEWER, REJECTED, NO_SUCH_TARGET})
 _FAILURES = frozenset(
     {
         "CheckFailed", "WaitingConfirmationFailed", "BackUpFailed", "UpgradeFailed", "ConfirmationExpired",
@@ -52,6 +55,7 @@ _CONTROLLERS = frozenset(
         TIMED_OUT,
         DUPLICATE_IDENTITY,
         ROLLBACK_UNSUPPORTED,
+        AGENT_TOO_OLD,
     }
 )
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff\ud800-\udfff]+")
@@ -117,6 +121,8 @@ _MESSAGES = {
     REJECTED: "the host administrator rejected the upgrade",
     NOT_FOUND: "the Node does not exist",
     NOT_AN_EDGE_NODE: "the node is not an edge node (label node-role.kubernetes.io/edge)",
+    NO_SUCH_TARGET: "its host does not have the job's target",
+    AGENT_TOO_OLD: "its agent is too old for this job",
     NO_LONGER_SELECTED: "its labels no longer matched the selector when it was due to start",
     NOT_CONNECTED: "not connected when it was due to start",
     NOT_READY: "not Ready when it was due to start",

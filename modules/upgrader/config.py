@@ -1,6 +1,7 @@
 """The `upgrader` settings: the host's paths and its administrator's policy. keadm reads the same section."""
 
-from collections.abc import Iterator
+import re
+from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar, Literal
 from urllib.parse import urlsplit
 
@@ -8,6 +9,10 @@ import msgspec
 from msgspec import Struct
 
 from beehive.config import Duration, Settings, Source, text_of
+
+PRESET_NAMES = ("edgecore", "kubelet", "k3s", "k3s-agent", "rke2-server", "rke2-agent", "beehive")
+_TARGET_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
+_NAME_RULE = "use at most 63 lower-case letters, digits and '-'"
 
 
 class Probe(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -65,6 +70,11 @@ class Probing(Struct, frozen=True, kw_only=True, rename="camel"):
 class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     """The program that is upgraded. All paths are below `upgrader.root`. The defaults match KubeEdge's EdgeCore."""
 
+    name: str = ""
+    """The name by which a job's `target` refers to it. If empty, it is named after its service, and its backups are in
+    KubeEdge's `/etc/kubeedge/backup`; otherwise they are in `/etc/kubeedge/targets/NAME/backup`."""
+    preset: str = ""
+    """The preset whose default probes and path discovery apply. It supplies other values only in `upgrader.targets`."""
     executable: str = ""
     """The program that the service starts. It is the file that is replaced, unless `link` is set. If empty, it is the
     program of the service's unit if that is named `edgecore`, and otherwise `/usr/local/bin/edgecore`."""
@@ -86,6 +96,14 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     database: str = "/var/lib/kubeedge/edgecore.db"
     """The program's database (SQLite or any other file). It is backed up, and only a rollback restores it. Empty if
     there is none."""
+    files: tuple[str, ...] = ()
+    """Further files that are backed up and that a rollback restores, if they exist. `*` matches within a name."""
+    data_dir: str = ""
+    """The data directory of K3s or RKE2, which `{dataDir}` stands for in `runsFrom` and `snapshot`."""
+    snapshot: tuple[str, ...] = ()
+    """A command that saves the datastore before an upgrade, and must succeed. `{executable}`, `{dataDir}` and `{root}`
+    are substituted. With `dataDir`, it runs only if that holds an etcd member; an SQLite datastore is copied
+    instead."""
     service: str = "edgecore"
     """The name of the service, without `.service`."""
     start: tuple[str, ...] = ("{executable}", "--config", "{config}")
@@ -93,8 +111,8 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     are substituted. With systemd, the unit defines the command."""
     control: str = ""
     """The agent's control socket (`control.socket`), if the target is Beehive itself. The running process must then
-    respond there with its version at the start and the end of the soak. If empty, the version is read from the running
-    executable."""
+    respond there with its version at the start and the end of the soak, and must reconnect to the cloud. If empty, the
+    version is read from the running executable."""
     format: Literal["elf", "any"] = "elf"
     """`elf` requires an executable for this machine's architecture; `any` also accepts scripts."""
     probes: tuple[Probe, ...] | None = None
@@ -102,10 +120,63 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     to CloudCore are checked, or a kubelet's `/healthz`. `[]` turns probes off."""
 
     def problems(self) -> Iterator[tuple[str, str]]:
-        """Yield the invalid probes."""
-        for number, probe in enumerate(self.probes or (), 1):
-            if problem := probe.problem():
-                yield "probes", f"probe {number} {problem}"
+        """Yield the invalid settings."""
+        if self.name and not _TARGET_NAME.fullmatch(self.name):
+            yield "name", f"is not a valid name; {_NAME_RULE}"
+        yield from _common_problems(self)
+
+
+class NamedTarget(Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True, omit_defaults=True):
+    """An entry of `upgrader.targets`. A value that is not set comes from the preset. See `Target` for most fields."""
+
+    preset: str | None = None
+    """The preset to start from. By default it is the one with the entry's name, if there is one."""
+    enabled: bool | None = None
+    """`false` turns off a target that the installer has enabled."""
+    allow: tuple[str, ...] | None = None
+    """The repositories from which a job may install this target, written as in `upgrader.images.allow`."""
+    soak: Duration | None = None
+    start_timeout: Duration | None = None
+    stop_timeout: Duration | None = None
+    executable: str | None = None
+    runs_from: tuple[str, ...] | None = None
+    link: str | None = None
+    tool_link: str | None = None
+    image_path: str | None = None
+    config: str | None = None
+    database: str | None = None
+    files: tuple[str, ...] | None = None
+    data_dir: str | None = None
+    snapshot: tuple[str, ...] | None = None
+    service: str | None = None
+    start: tuple[str, ...] | None = None
+    control: str | None = None
+    format: Literal["elf", "any"] | None = None
+    probes: tuple[Probe, ...] | None = None
+
+
+def _common_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
+    if target.preset and target.preset not in PRESET_NAMES:
+        yield "preset", f"{target.preset!r} is not one of {', '.join(PRESET_NAMES)}"
+    for path in target.files or ():
+        if not path.startswith("/") or path.endswith("/") or "**" in path:
+            yield "files", f"{path!r} is not the absolute path of a file; write one like /etc/default/kubelet"
+    for number, probe in enumerate(target.probes or (), 1):
+        if problem := probe.problem():
+            yield "probes", f"probe {number} {problem}"
+
+
+def target_problems(targets: Mapping[str, NamedTarget], known: tuple[str, ...] = ()) -> Iterator[tuple[str, str]]:
+    """Yield the problems of the entries. Those that `known` names need neither a preset nor a program."""
+    for name, entry in targets.items():
+        if not _TARGET_NAME.fullmatch(name):
+            yield "targets", f"{name!r} is not a valid name; {_NAME_RULE}"
+        elif not (name in (*PRESET_NAMES, *known) or entry.preset or entry.executable or entry.enabled is False):
+            yield "targets", f"{name} is not a preset ({', '.join(PRESET_NAMES)}), so it needs `preset` or `executable`"
+        for key, timeout in (("startTimeout", entry.start_timeout), ("stopTimeout", entry.stop_timeout)):
+            if timeout is not None and timeout <= 0:
+                yield "targets", f"{name}.{key}: must be more than 0"
+        yield from (("targets", f"{name}.{key}: {problem}") for key, problem in _common_problems(entry))
 
 
 class Mirror(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -146,8 +217,8 @@ class Images(Struct, frozen=True, kw_only=True, rename="camel"):
     """A file with logins for private registries, in the format of Docker's `config.json`. A login is sent only to its
     registry and that registry's token server. Credential helpers are not run."""
     allow: tuple[str, ...] = ("docker.io/kubeedge/installation-package",)
-    """The repositories from which a job may install. `*` matches within one path component, and `**` any number of
-    components."""
+    """The repositories from which a job may install `upgrader.target`; each of `upgrader.targets` has its own `allow`.
+    `*` matches within one path component, and `**` any number of components."""
     require_digest: bool = False
     """Install only images whose digest the job pins."""
     attempts: int = 5
@@ -215,7 +286,15 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     logs: str = "/var/log/kubeedge"
     """The directory below `root` for keadm's log and, with the `process` manager, the services' logs."""
     target: Target = Target()
-    """The program that is upgraded."""
+    """The program that is upgraded by a job that names no target."""
+    targets: dict[str, NamedTarget] = {}
+    """Further programs by name, such as `kubelet: {allow: [registry.example/kubelet]}`. An entry can have any setting
+    of `upgrader.target`, and `enabled`, `allow`, `soak`, `startTimeout` and `stopTimeout`. docs/targets.md lists the
+    presets."""
+    targets_file: str = "/etc/beehive/targets.yaml"
+    """The file below `root` in which the installer lists the targets that it found. `targets` outranks it."""
+    default_target: str = ""
+    """The name of the target that a job without `target` upgrades. If empty, it is `upgrader.target`."""
     providers: dict[str, Provider] = {}
     """The values that a job's `upgradeTool` may have besides `keadm` (Beehive's) and `image-keadm` (the image's)."""
     service_manager: Literal["systemd", "process"] = "systemd"
@@ -241,6 +320,13 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     """How long a service may take to stop before it is killed, unless its unit raises `TimeoutStopSec`."""
     version_timeout: Duration = Duration(10)
     """How long a program may take to print its version, if it has to be run for that."""
+
+    def problems(self) -> Iterator[tuple[str, str]]:
+        """Yield the invalid targets."""
+        yield from target_problems(self.targets, (self.target.name, self.target.service))
+        known = ("", *PRESET_NAMES, *self.targets, self.target.name, self.target.service)
+        if self.default_target not in known:
+            yield "defaultTarget", f"{self.default_target!r} is neither a preset nor in upgrader.targets"
 
 
 def to_json(config: Config) -> bytes:

@@ -1,5 +1,6 @@
 """The upgrader's message loop. It runs one step at a time in a separate task, so it can always answer requests."""
 
+import logging
 from collections.abc import Callable
 
 import anyio
@@ -8,13 +9,16 @@ import anyio.to_thread
 
 from beehive.api.nodeupgradejob import ROLL_BACK
 from beehive.environment import Environment
+from beehive.error_boundary import ErrorBoundary
 from beehive.message import Envelope
 from beehive.messages.host import (
     ConfirmationGiven,
     ConfirmationResult,
     GetHostState,
     GiveConfirmation,
+    HostDescribed,
     Inspect,
+    ObservedState,
     ReadLogs,
     RunStep,
     StepDone,
@@ -22,23 +26,36 @@ from beehive.messages.host import (
     StopStep,
     WatchStep,
 )
+from beehive.messages.uplink import CloudReached
 from beehive.module import Endpoint
 from modules.upgrader import inspection, status
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.hosts import Hosts
+from modules.upgrader.inventory import Describer
 from modules.upgrader.steps import STOPPABLE, Steps, Task
+from modules.upgrader.targets import NoSuchTargetError
+
+_DESCRIBE_INTERVAL = 15.0
+"""Seconds between two checks for a target that was changed by hand."""
 
 
 class Upgrader:
     """The module that runs the steps requested by taskmanager and reports the observed state of this host."""
 
-    accepts = (RunStep, WatchStep, StopStep, Inspect, GetHostState, ReadLogs, GiveConfirmation)
-    sends = (StepDone, StepProgress, ConfirmationGiven)
+    accepts = (RunStep, WatchStep, StopStep, Inspect, GetHostState, ReadLogs, GiveConfirmation, CloudReached)
+    sends = (StepDone, StepProgress, ConfirmationGiven, HostDescribed)
     asks = ()
 
     def __init__(self, config: Config, environment: Environment, host: Host | None = None) -> None:
         self._environment = environment
-        self._host = host or Host(config)
+        self._hosts = Hosts(config, host)
+        self._describer = Describer(self._hosts)
+        self._boundary = ErrorBoundary("the inventory", environment, logging.getLogger(__name__))
+        self._has_connected = False
+        """Whether there has been a session with the cloud. Until then, nobody needs a description of the host."""
+        self._described: HostDescribed | None = None
+        self._running: Steps | None = None
         self._task: Task | None = None
         """The running step."""
         self._scope: anyio.CancelScope | None = None
@@ -46,34 +63,62 @@ class Upgrader:
         """A rollback that is queued behind the running step, because the host's state is transient until that ends."""
 
     async def run(self, endpoint: Endpoint) -> None:
-        steps = Steps(self._host, endpoint.publish, self._environment.now)
+        self._describing, watching = anyio.Lock(), anyio.CancelScope()
         async with anyio.create_task_group() as group:
+            group.start_soon(self._watch_targets, endpoint, watching)
             endpoint.ready()
             async for envelope in endpoint.messages():
                 match envelope.body:
                     case RunStep() | WatchStep() as task:
-                        self._begin(group, endpoint, steps, task)
+                        self._begin(group, endpoint, task)
                     case StopStep() as stop:
                         self._stop(stop)
-                    case Inspect(uid=uid, attempt=attempt, version=version):
-                        arguments = (self._host, uid, attempt, version, self._environment.now())
-                        group.start_soon(_reply, endpoint, envelope, inspection.observe, *arguments)
+                    case Inspect() as request:
+                        group.start_soon(_reply, endpoint, envelope, self._observe, request)
                     case GetHostState():
                         group.start_soon(
-                            _reply, endpoint, envelope, status.host_state, self._host, self._environment.now()
+                            _reply, endpoint, envelope, status.state_of_all, self._hosts, self._environment.now()
                         )
                     case ReadLogs(lines=lines):
-                        group.start_soon(_reply, endpoint, envelope, status.recent_logs, self._host, lines)
+                        group.start_soon(_reply, endpoint, envelope, status.latest_logs, self._hosts, lines)
                     case GiveConfirmation() as decision:
-                        group.start_soon(self._decide, endpoint, envelope, steps, decision)
+                        group.start_soon(self._decide, endpoint, envelope, decision)
+                    case CloudReached():
+                        self._has_connected, self._described = True, None
+                        group.start_soon(self._describe, endpoint)
+            watching.cancel()
             if self._scope:
                 self._scope.cancel()  # A keadm process that was already started keeps running.
 
-    def _begin(self, group: anyio.abc.TaskGroup, endpoint: Endpoint, steps: Steps, task: Task) -> None:
+    def _observe(self, request: Inspect) -> ObservedState:
+        try:
+            host = self._hosts.of_attempt(request.target, request.uid, request.attempt)
+        except NoSuchTargetError:  # keadm has not begun, so nothing was changed. The repeated step says why it ends.
+            return ObservedState(installed="", healthy=True, complete=True, unit_runs=False)
+        return inspection.observe(host, request.uid, request.attempt, request.version, self._environment.now())
+
+    async def _watch_targets(self, endpoint: Endpoint, scope: anyio.CancelScope) -> None:
+        with scope:
+            while True:
+                await anyio.sleep(_DESCRIBE_INTERVAL)
+                await self._describe(endpoint)
+
+    async def _describe(self, endpoint: Endpoint) -> None:
+        """Publish the description of this host if it has changed."""
+        if not self._has_connected:
+            return
+        async with self._describing:
+            with self._boundary.guarding():
+                found = await anyio.to_thread.run_sync(self._describer.describe, abandon_on_cancel=True)
+                if found != self._described:
+                    self._described = found
+                    endpoint.publish(found)
+
+    def _begin(self, group: anyio.abc.TaskGroup, endpoint: Endpoint, task: Task) -> None:
         current = self._task
         if current is None:
             self._task, self._scope = task, anyio.CancelScope()
-            group.start_soon(self._steps, endpoint, steps, task, self._scope)
+            group.start_soon(self._steps, endpoint, task, self._scope)
         elif (current.uid, current.attempt, current.step) == (task.uid, task.attempt, task.step) and (
             current.revert or not task.revert
         ):
@@ -84,24 +129,34 @@ class Upgrader:
             reason = f"job {current.job}, attempt {current.attempt}, step {current.step}"
             endpoint.publish(_done(task, code="Busy", reason=reason))
 
-    async def _steps(self, endpoint: Endpoint, steps: Steps, task: Task, scope: anyio.CancelScope) -> None:
-        await self._step(endpoint, steps, task, scope)
+    async def _steps(self, endpoint: Endpoint, task: Task, scope: anyio.CancelScope) -> None:
+        await self._step(endpoint, task, scope)
         while self._next and not endpoint.inbox.closed:
             self._task, self._next, self._scope = self._next, None, anyio.CancelScope()
-            await self._step(endpoint, steps, self._task, self._scope)
+            await self._step(endpoint, self._task, self._scope)
 
-    async def _step(self, endpoint: Endpoint, steps: Steps, task: Task, scope: anyio.CancelScope) -> None:
-        done = None
+    async def _step(self, endpoint: Endpoint, task: Task, scope: anyio.CancelScope) -> None:
+        done = steps = None
         try:
+            steps = self._running = Steps(await self._host_of(task), endpoint.publish, self._environment.now)
             with scope:
                 done = await steps.run(task)
+                if task.step not in STOPPABLE:  # The next job should find the new version in the inventory.
+                    await self._describe(endpoint)
+        except NoSuchTargetError as error:
+            done = _done(task, code="NoSuchTarget", reason=error.reason)
         finally:
-            self._task = None
-        if done is None and not endpoint.inbox.closed:
+            self._task = self._running = None
+        if done is None and steps and not endpoint.inbox.closed:
             steps.stopped(task)
             done = _done(task, code="Aborted", reason="stopped because the job was cancelled")
         if done is not None:
             endpoint.publish(done)
+
+    async def _host_of(self, task: Task) -> Host:
+        if known := self._hosts.known(task.spec.target):
+            return known
+        return await anyio.to_thread.run_sync(self._hosts.of_attempt, task.spec.target, task.uid, task.attempt)
 
     def _stop(self, stop: StopStep) -> None:
         current = self._task
@@ -109,12 +164,13 @@ class Upgrader:
         if same and self._scope and current and current.step in STOPPABLE:
             self._scope.cancel()
 
-    async def _decide(self, endpoint: Endpoint, envelope: Envelope, steps: Steps, decision: GiveConfirmation) -> None:
+    async def _decide(self, endpoint: Endpoint, envelope: Envelope, decision: GiveConfirmation) -> None:
         try:
-            decided = await anyio.to_thread.run_sync(status.decide, self._host, decision)
+            decided = await anyio.to_thread.run_sync(lambda: status.decide(self._hosts.any(), decision))
         except OSError as error:
             decided = ConfirmationResult(problem=f"the decision cannot be saved: {error.strerror or error}")
-        steps.notify_decision()
+        if self._running:
+            self._running.notify_decision()
         endpoint.reply(envelope, decided)
 
 

@@ -74,9 +74,9 @@ def image_request(image: str, version: str, pins: dict[str, str] | None) -> Imag
     return ImageRequest(image=image, version=version, architecture=architecture, pin=pin)
 
 
-def check_policy(images: Images, request: ImageRequest) -> None:
-    """Raise RejectedError if the host's policy does not allow a job to install this image."""
-    check_image(request.image, request.pin, allow=images.allow, require_digest=images.require_digest)
+def check_policy(images: Images, request: ImageRequest, target: str = "") -> None:
+    """Raise RejectedError if the host's policy does not allow a job to install this image as the named target."""
+    check_image(request.image, request.pin, allow=images.allow, require_digest=images.require_digest, target=target)
 
 
 async def resolve_image(host: Host, request: ImageRequest, access: Access | None = None) -> Resolved:
@@ -155,7 +155,8 @@ def _wanted(host: Host, program: Path) -> tuple[WantedFile, ...]:
 
 def _make_readable(layout: Layout, program: Path) -> None:
     """Make an extracted directory accessible to the unprivileged user that runs the version query."""
-    for directory in (layout.upgrades, program.parent):
+    above = (layout.home.parent, layout.home) if layout.target else ()
+    for directory in (*above, layout.upgrades, program.parent):
         directory.chmod(0o711)
     for directory in (program, *(path for path in walk(program) if path.is_dir())):
         directory.chmod(0o755)
@@ -229,7 +230,7 @@ def disk_space(host: Host, version: str, image: int) -> list[DiskSpace]:
     times = 2 if image else 1  # The extracted copy, and a temporary one while the binary is replaced.
     image = max(0, image - _downloaded(host.layout.download(version)))
     layout, reserve = host.layout, host.config.limits.reserve_bytes
-    keadm = layout.keadm.stat().st_size if is_upstream_keadm(layout.keadm) else 0
+    keadm = layout.keadm.stat().st_size if layout.is_kubeedge and is_upstream_keadm(layout.keadm) else 0
     needs = {"backup": size_of_installed(layout), "program": times * (host.program.size() + keadm)}
     # One copy is taken after the old version stops, and a temporary one is needed to restore it.
     database = 2 * size_of_data(layout)
@@ -266,7 +267,7 @@ async def ensure_staged(host: Host, request: ImageRequest, access: Access | None
     An image is never fetched twice, because a retried job would repeat the download on every node. Raises RejectedError
     or UnavailableError.
     """
-    check_policy(host.config.images, request)
+    check_policy(host.config.images, request, host.layout.target)
     access = access or access_of(host.config)
     found = await find(host, request, access)
     size = 0 if isinstance(found, Extracted) else found.size

@@ -2,17 +2,44 @@
 
 import contextlib
 
+from msgspec.structs import replace
+
 from beehive.errors import BeehiveError
-from beehive.messages.host import ConfirmationResult, GiveConfirmation, HostState, LastAttempt, LogLines
+from beehive.messages.host import ConfirmationResult, GiveConfirmation, HostState, LastAttempt, LogLines, TargetState
 from modules.upgrader import confirmation
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.hosts import Hosts
 from modules.upgrader.host.lock import current_holder
 from modules.upgrader.host.service import Service, Status
 from modules.upgrader.redaction import one_line, without_secrets
-from modules.upgrader.tool.record import Record, all_records
+from modules.upgrader.targets import NoSuchTargetError
+from modules.upgrader.tool.record import Record, host_records
 
 _NOTHING_WAITING = "there are no valid upgrade tasks to execute"
 """The same message that KubeEdge returns in this case."""
+
+
+def state_of_all(hosts: Hosts, now: float) -> HostState:
+    """Return the state of the default target, together with a summary of each installed target. Blocks."""
+    targets = tuple(_target_state(name, host) for name, host in hosts.installed().items())
+    return replace(host_state(hosts.any(), now), targets=targets)
+
+
+def _target_state(name: str, host: Host) -> TargetState:
+    status = Status()
+    with contextlib.suppress(BeehiveError):
+        status = host.services.status(host.service)
+    version = host.installed_or_none()
+    return TargetState(name=name, service=host.service.name, active=status.active, pid=status.pid, version=version)
+
+
+def latest_logs(hosts: Hosts, lines: int) -> LogLines:
+    """Return the logs of the target that was changed last, or else those of the first installed one. Blocks."""
+    last = next(reversed(host_records(hosts.layout).values()), None)
+    with contextlib.suppress(NoSuchTargetError):
+        if last:
+            return recent_logs(hosts.get(last.target or hosts.targets.own), lines)
+    return recent_logs(next(iter(hosts.installed().values()), None) or hosts.any(), lines)
 
 
 def host_state(host: Host, now: float) -> HostState:
@@ -55,7 +82,7 @@ def decide(host: Host, decision: GiveConfirmation) -> ConfirmationResult:
 def recent_logs(host: Host, lines: int) -> LogLines:
     """Return the last log lines of the latest keadm run, followed by those of the target service. Blocks."""
     found: list[str] = []
-    records = list(all_records(host.layout).values())
+    records = list(host_records(host.layout).values())
     services = [host.service]
     if records:
         plan = records[-1].plan
@@ -74,7 +101,7 @@ def _tail(host: Host, service: Service, lines: int) -> list[str]:
 
 
 def _last(host: Host) -> LastAttempt | None:
-    ended = [(key, record) for key, record in all_records(host.layout).items() if record.result]
+    ended = [(key, record) for key, record in host_records(host.layout).items() if record.result]
     if not ended:
         return None
     key, record = ended[-1]
@@ -84,6 +111,7 @@ def _last(host: Host) -> LastAttempt | None:
         at = at or host.layout.record(key).stat().st_mtime
     return LastAttempt(
         job=record.plan.job,
+        target=record.target,
         event=record.plan.event,
         from_version=record.plan.from_version,
         to_version=record.plan.to_version,

@@ -226,7 +226,14 @@ class Steps:
         if not task.spec.require_confirmation or load_request(layout, task.uid, task.attempt):
             return Outcome()
         version = checked_version(task.spec.version)
-        waiting = Waiting(job=task.job, uid=task.uid, attempt=task.attempt, version=version, since=self._now())
+        waiting = Waiting(
+            job=task.job,
+            uid=task.uid,
+            attempt=task.attempt,
+            version=version,
+            since=self._now(),
+            target=task.spec.target,
+        )
         confirmation.wait_for(host.files, layout, waiting)
         while (decision := confirmation.load_decision(layout, task.uid, task.attempt)) is None:
             # Poll as well, because another process may write the decision.
@@ -298,7 +305,7 @@ class Steps:
         if outcome.code == ROLLBACK_FAILED or not (record and record.down):
             return outcome
         down = f"{self._host.service.name} was down for {record.down:.1f} s"
-        why = "; ".join(filter(None, (outcome.reason, ignored_probes(record))))
+        why = "; ".join(filter(None, (outcome.reason, ignored_probes(record), record.snapshot)))
         why = shortened(sanitised(why), MAX_REASON - len(down) - 2)
         return replace(outcome, reason=f"{why}; {down}" if why else down)
 

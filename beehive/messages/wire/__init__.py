@@ -14,6 +14,7 @@ needs a default, or a newer peer rejects an older peer's frames.
 | RollBackTask | the type's name | null; sent only to peers with `Beehive-Features: rollback` | yes |
 | LeaseRequest | `Hello` | null | yes |
 | none (handled by the hubs) | `CaChanged` | the digest of the cloud's new CA; also only to such peers | no |
+| none (handled by the hubs) | `Inventory` | the agent's inventory; only to a hub with the feature `targets` | no |
 
 An upstream KubeEdge peer, called "legacy" in the code, sends no `beehive` key. Its report decodes to a TaskReport with
 uid `""`, attempt -1 and revision 0. Its task decodes to a StartTask with the message's ID as uid, attempt -1 and a
@@ -51,6 +52,7 @@ from beehive.messages.wire.frame import (
     encode,
 )
 from beehive.messages.wire.http_reports import TOO_LARGE, Post, task_status, upgrade_result
+from beehive.messages.wire.inventory import INVENTORY, inventory_frame, inventory_in
 from beehive.messages.wire.kubeedge import (
     LEGACY_ATTEMPT,
     LEGACY_UID,
@@ -77,6 +79,7 @@ __all__ = [
     "CONTROL",
     "ERROR",
     "FEATURES_HEADER",
+    "INVENTORY",
     "KEEPALIVE",
     "LEGACY_ATTEMPT",
     "LEGACY_UID",
@@ -104,6 +107,8 @@ __all__ = [
     "encode",
     "from_cloud",
     "from_edge",
+    "inventory_frame",
+    "inventory_in",
     "is_legacy",
     "is_name",
     "keepalive",

@@ -6,6 +6,7 @@ from collections.abc import Iterator, Mapping, Sequence
 import msgspec
 from msgspec import Struct
 
+from beehive.api.inventory import inventory_of
 from beehive.api.limits import MAX_CONCURRENCY
 from beehive.api.meta import condition
 from beehive.api.node import ETCD_LABEL, Node, is_etcd, is_ready
@@ -25,11 +26,11 @@ from beehive.api.validate import problems
 from beehive.api.warnings import selector_warnings, spec_warnings
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
-from beehive.messages.tasks import FEATURES
 from modules.console.job.explain import tolerates
+from modules.console.job.plan_fleet import absence, fleet_of
 from modules.console.job.plan_rules import WindowPreview, rule_remarks, window_preview, with_rules, without_rules
 from modules.console.output import hanging_indent, wrapped
-from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, begins, plan
+from modules.taskmanager.cloud.plan import PendingUpdates, begins, plan
 from modules.taskmanager.cloud.plan.hold import is_copy
 from modules.taskmanager.cloud.plan.summary import ACCEPTED
 from modules.taskmanager.codes import nodes as count_of_nodes
@@ -69,7 +70,7 @@ def preview(
     now: float,
     api_server: str | None = None,
 ) -> Preview:
-    """Run the planner on the job, assuming that every node is connected, as only CloudHub knows which are.
+    """Run the planner on the job, with what the Nodes say about their agents.
 
     `api_server` is the API server's version, if known. Raise RejectedError if the planner would reject the job.
     """
@@ -98,7 +99,7 @@ def _all_at_once(
     meta = msgspec.structs.replace(job.metadata, uid=_UID, creation_timestamp=rfc3339(now))
     spec = msgspec.structs.replace(job.spec, concurrency=MAX_CONCURRENCY, suspend=False)
     jobs = {one.metadata.uid: one for one in (*others, NodeUpgradeJob(metadata=meta, spec=spec))}
-    fleet = Fleet(online=dict.fromkeys(nodes, False), open_since=1.0, features=dict.fromkeys(nodes, FEATURES))
+    fleet = fleet_of(nodes)
     updates = PendingUpdates(digests={_UID: {}}, pod_access={_UID: ""}, drain_access={_UID: ""})  # lookups succeed
     while status := plan(jobs, nodes, fleet, updates, now).statuses.get(_UID):
         # The selector may use the etcd label, so both are removed once Init has selected the nodes.
@@ -156,6 +157,10 @@ def _why(entry: NodeEntry, job: NodeUpgradeJob, before: Mapping[str, str], nodes
     name = entry.node_name
     if name in before:
         return f"job {before[name]} comes first"
+    if name in nodes and (absent := absence(nodes[name])):
+        return f"{absent} (onOffline: {job.spec.on_offline})"
+    if name in nodes and job.spec.target and inventory_of(nodes[name]) is None:
+        return "no agent has reported an inventory for it"
     ready = name not in nodes or is_ready(nodes[name])
     return entry.reason if ready else f"NotReady (onOffline: {job.spec.on_offline})"
 
@@ -173,7 +178,7 @@ def lines(expected: Preview, *, everything: bool = False, screen: int | None = N
     pace = f"{spec.concurrency:,} at a time"
     result = [
         f"Would upgrade {expected.upgraded:,} of {count_of_nodes(expected.selected)} "
-        f"selected to {spec.version}, {pace}.",
+        f"selected to {f'{spec.target} ' if spec.target else ''}{spec.version}, {pace}.",
         f"{tolerates(tolerated)}.",
     ]
     for group in expected.groups:
@@ -195,6 +200,7 @@ def plain(expected: Preview) -> dict[str, object]:
     """Return the preview as built-in types, for JSON or YAML output."""
     return {
         "version": expected.job.spec.version,
+        **({"target": expected.job.spec.target} if expected.job.spec.target else {}),
         "selected": expected.selected,
         "upgraded": expected.upgraded,
         "groups": [

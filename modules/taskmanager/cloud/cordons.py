@@ -7,7 +7,8 @@ from itertools import takewhile
 
 import msgspec
 
-from beehive.api.node import HISTORY, Node, version_of
+from beehive.api.inventory import history_key, running_version
+from beehive.api.node import Node
 from beehive.api.nodeupgradejob import SUCCESSFUL, NodeEntry
 from beehive.backoff import doubling
 from beehive.environment import Environment
@@ -190,7 +191,7 @@ class CordonReconciler:
 
     def succeeded_late(self, state: JobState, entry: NodeEntry) -> None:
         """Queue a history line for a late success. It gets its own patch unless a pending uncordon includes it."""
-        self.late[entry.node_name] = Change(entry.historic_version, _new_version(entry, state))
+        self.late[entry.node_name] = Change(entry.historic_version, _new_version(entry, state), state.job.spec.target)
 
     def is_in_history(self, entry: NodeEntry, state: JobState) -> bool:
         """Return whether the node's history annotation needs no line for this success.
@@ -200,7 +201,7 @@ class CordonReconciler:
         node = self._cache.nodes.get(entry.node_name)
         if node is None or not entry.attempt or (node.metadata.creation_timestamp or "") > entry.since:
             return True
-        lines = (node.metadata.annotations or {}).get(HISTORY, "").split(";")
+        lines = (node.metadata.annotations or {}).get(history_key(node, state.job.spec.target), "").split(";")
         return any(one.endswith(f"->{_new_version(entry, state)}") for one in lines)
 
     def _success(self, node: Node) -> Change | None:
@@ -213,8 +214,9 @@ class CordonReconciler:
         unverified = state.deleting and entry.reason_code == codes.VERIFYING
         if not (entry.phase == SUCCESSFUL or unverified) or entry.attempt != cordon.attempt:
             return None
-        old = entry.historic_version or cordon.from_version or codes.clean_version(version_of(node))
-        return Change(old, _new_version(entry, state))
+        target = state.job.spec.target
+        old = entry.historic_version or cordon.from_version or codes.clean_version(running_version(node, target))
+        return Change(old, _new_version(entry, state), target)
 
     def handle_response(self, name: str, response: WriteResult) -> None:
         """Handle the response to a Node patch."""

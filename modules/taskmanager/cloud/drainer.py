@@ -184,9 +184,9 @@ class Drainer:
         return _described(refused or [(pod, "is terminating") for pod in pods])
 
     def _assignment(self, node: str, owner: Owner) -> tuple[Drain, NodeEntry] | None:
-        """Return the job's drain settings and the node's entry, or None if the job does not drain."""
+        """Return the job's drain settings and the node's entry, or None if this node is not drained."""
         state = self._cache.states.get(owner.uid)
-        drain = state.job.spec.drain if state else None
+        drain = state.job.spec.drain if state and owner.disruptive else None
         entry = state.entry(node) if state and drain else None
         return (drain, entry) if drain and entry else None
 

@@ -7,6 +7,7 @@ import math
 from collections.abc import Container, Mapping, Sequence
 from typing import Protocol
 
+from beehive.api.inventory import is_disruptive
 from beehive.environment import Environment
 from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.plan.cordon import Owner, cordon_of
@@ -54,7 +55,11 @@ class Preparations:
         held = {uid for uid, state in states.items() if is_on_hold(state.job) or needs_hold(state.job, now)}
         self.owners = {
             entry.node_name: Owner(
-                state.job.metadata.name, state.uid, attempt_of(entry, state.job.status), entry.historic_version
+                state.job.metadata.name,
+                state.uid,
+                attempt_of(entry, state.job.status),
+                entry.historic_version,
+                self._is_disruptive(entry.node_name, state.job.spec.target),
             )
             for state, entry in self._cache.in_flight()
             if not state.deleting
@@ -64,6 +69,10 @@ class Preparations:
         for name, owner in self.owners.items():
             if former.get(name) != owner and not self.is_ready(name):
                 self.prepared_at[name] = math.inf
+
+    def _is_disruptive(self, name: str, target: str | None) -> bool:
+        node = self._cache.nodes.get(name)
+        return node is None or is_disruptive(node, target)
 
     def _is_cordoned_for(self, name: str, uid: str) -> bool:
         """Return whether the node is cordoned for this job.

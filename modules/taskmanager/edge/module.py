@@ -33,7 +33,7 @@ from modules.taskmanager.edge.fallback import encoding_problem, without_journal,
 from modules.taskmanager.edge.handlers import pause, step
 from modules.taskmanager.edge.recovery import resume
 from modules.taskmanager.edge.reports import summarize
-from modules.taskmanager.edge.state import SCHEMA, Decision, Moment, Policy, Record
+from modules.taskmanager.edge.state import Decision, Moment, Policy, Record, stamped
 from modules.taskmanager.edge.state_machine import REPLACING_STEPS
 
 RECORD = "attempt"
@@ -93,7 +93,7 @@ class EdgeTaskManager:
     def _load(self) -> Record:
         """Load the record. An unusable one is quarantined, and the next attempt reports that to the cloud."""
         record = self._journal.load(RECORD, Record)
-        if record and record.schema > SCHEMA:
+        if record and record.schema > stamped(record).schema:
             where = f"{RECORD}.json in {self._journal.directory}"
             self._journal.quarantine(RECORD, f"{where} was written by a newer version (schema {record.schema})")
             record = None
@@ -107,7 +107,8 @@ class EdgeTaskManager:
     async def _resume(self, endpoint: Endpoint, restarted: bool) -> None:
         observed: ObservedState | None = None
         if attempt := self._record.attempt:
-            request = Inspect(uid=attempt.uid, attempt=attempt.attempt, version=attempt.spec.version)
+            spec = attempt.spec
+            request = Inspect(uid=attempt.uid, attempt=attempt.attempt, version=spec.version, target=spec.target)
             observed = await endpoint.ask(request, timeout=self._config.inspect_timeout)
         await self._apply(endpoint, resume(self._record, observed, self._now(), self._policy, restarted))
 
@@ -132,7 +133,7 @@ class EdgeTaskManager:
         if record == self._saved:
             return ""
         try:
-            self._journal.save(RECORD, record)
+            self._journal.save(RECORD, stamped(record))
         except OSError as error:
             problem = f"the journal in {self._journal.directory} cannot be written: {error.strerror or error}"
             if problem != self.warning:

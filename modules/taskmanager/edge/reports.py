@@ -144,6 +144,7 @@ def summarize(record: Record, now: Moment) -> Attempts:
         begun=attempt.begun,
         from_version=attempt.from_version,
         reason=_progress(attempt),
+        target=attempt.spec.target,
         owner_left=attempt.owner.left(now) if attempt.owner else 0.0,
     )
     return Attempts(current, unacknowledged, record.fault)

@@ -5,12 +5,15 @@ older agent must be able to read the record after a rollback.
 """
 
 from msgspec import Struct
+from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import CHECK, ActionResult
+from beehive.api.nodeupgradejob import CHECK, ROLL_BACK, UPGRADE, ActionResult
 from beehive.message import Command
 from beehive.messages.tasks import TaskReport, TaskSpec
 
 SCHEMA = 1
+TARGET_SCHEMA = 2
+"""The schema of a record that the first release must not resume, because it would upgrade its default target."""
 MAX_KEPT = 20
 """The number of finished attempts whose report is kept. The same limit applies to refused attempts."""
 
@@ -100,6 +103,16 @@ class Record(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The attempts that were refused as Busy or given up before any change, oldest first. They are kept so that their
     revisions never decrease, and so that the cloud is told when the node is free.
     """
+
+
+def stamped(record: Record) -> Record:
+    """Return the record with the schema under which it is saved.
+
+    Once keadm has the attempt, its request names the target, and any release can wait for the result and report it.
+    """
+    attempt = record.attempt
+    is_preparing = attempt and attempt.spec.target and not (attempt.step in (UPGRADE, ROLL_BACK) and attempt.begun)
+    return replace(record, schema=TARGET_SCHEMA if is_preparing else SCHEMA)
 
 
 class Decision(Struct, frozen=True):

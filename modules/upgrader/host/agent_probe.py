@@ -1,8 +1,9 @@
-"""Queries a running Beehive agent for its version over its control socket.
+"""Queries a running Beehive agent for its version and its connection to the cloud, over its control socket.
 
 An echoed nonce proves that the response is fresh, and the socket's peer credentials identify the responding process.
 """
 
+import contextlib
 import secrets
 import time
 from pathlib import Path
@@ -11,6 +12,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError, UnavailableError
+from beehive.messages.uplink import Link
 from beehive.unix_socket import Peer, ask
 from modules.upgrader.host.version_probe import version_in
 
@@ -21,6 +23,17 @@ _REQUEST_TIMEOUT = 2.0
 class _Response(Struct):
     version: str = ""
     nonce: str = ""
+    link: Link | None = None
+
+
+def agent_link(path: Path, timeout: float) -> Link:
+    """Return the state of the agent's connection to the cloud. Raises UnavailableError."""
+    for question in ("link", "status"):  # The first release knows only the second, which takes longer.
+        line, _ = ask(path, msgspec.json.encode({"ask": question}), timeout)
+        with contextlib.suppress(msgspec.MsgspecError):
+            if link := msgspec.json.decode(line, type=_Response).link:
+                return link
+    raise UnavailableError(f"{path} does not report the connection to the cloud")
 
 
 def agent_version(path: Path, pid: int, timeout: float) -> str:

@@ -18,7 +18,7 @@ from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.host.database import copy_database, is_intact
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.layout import MANIFEST, Layout
-from modules.upgrader.host.names import KEADM_COMMAND
+from modules.upgrader.host.names import keadm_command
 from modules.upgrader.host.sequence import next_number
 from modules.upgrader.host.service import Unit
 from modules.upgrader.host.target import program_of
@@ -54,6 +54,8 @@ class Backup(Struct, frozen=True):
     """A sequence number that increases with each backup. It is 0 in backups that predate the numbering."""
     replaced: bool = False
     """Whether a rollback made this backup of the version it removed. If so, it is restored only when named."""
+    further: tuple[SavedFile, ...] = ()
+    """The target's `files`. They are listed apart, because the first release cannot read another role."""
 
     def file(self, role: Role) -> SavedFile | None:
         """Return the saved file with this role, or None if the target had none."""
@@ -68,7 +70,7 @@ class Backup(Struct, frozen=True):
 
     def summary(self) -> str:
         """Return a summary such as `3 files, 41.0 MB`."""
-        kept = [file for file in self.files if file.name]
+        kept = [file for file in (*self.files, *self.further) if file.name]
         return f"{len(kept)} files, {sum(file.size for file in kept) / 1_000_000:.1f} MB"
 
 
@@ -97,7 +99,8 @@ def make_backup(
         saved = [_save(files, layout, temporary, role, source) for role in _roles(layout)]
         saved += [_save_unit(files, layout, temporary, origin) for origin in unit.files]
         number = next_number(layout.backups.glob(f"[!.]*/{MANIFEST}"))
-        backup = Backup(version, tuple(saved), unit.enablement, number, replaced)
+        further = tuple(_save_further(files, layout, temporary, *one) for one in enumerate(further_files(layout), 1))
+        backup = Backup(version, tuple(saved), unit.enablement, number, replaced, further)
         files.write(temporary / MANIFEST, msgspec.json.format(msgspec.json.encode(backup), indent=1) + b"\n", 0o600)
         files.sync(temporary)
         files.remove_tree(path)
@@ -133,15 +136,18 @@ def load_backup(layout: Layout, version: str, path: Path | None = None) -> Backu
         raise RejectedError(f"There is no backup of {version} in {layout.backups}") from error
     except msgspec.MsgspecError as error:
         raise RejectedError(
-            f"Backup {path} has no readable {MANIFEST}; create it again: {KEADM_COMMAND} backup edge"
+            f"Backup {path} has no readable {MANIFEST}; create it again: {keadm_command('backup', layout.target)}"
         ) from error
     if not same(backup.version, version):
         raise RejectedError(f"Backup {path} holds {backup.version}, not {version}")
-    for file in backup.files:
+    for file in (*backup.files, *backup.further):
         if Path(file.name).name != file.name:
             raise RejectedError(f"Backup {path} names a file outside itself: {file.name!r}")
     if backup.file("executable") is None:
         raise RejectedError(f"Backup {path} contains no program")
+    for file in backup.further:
+        if digest_of(path / file.name) != file.sha256:
+            raise RejectedError(f"Backup {path} is damaged: {file.name} does not match the digest in the manifest")
     return replace(backup, files=tuple(_verified(layout, path, backup, file) for file in backup.files))
 
 
@@ -180,6 +186,23 @@ def restore_ownership(files: Files, layout: Layout, backup: Backup) -> None:
         file = backup.file(role)
         if file and file.access and path.is_file() and _access(path) != file.access:
             files.give(path, *file.access)
+
+
+def further_files(layout: Layout) -> list[Path]:
+    """Return the existing files that the target's `files` name."""
+    found = (path for pattern in layout.file_patterns for path in sorted(layout.root.glob(pattern.lstrip("/"))))
+    return [path for path in dict.fromkeys(found) if path.is_file()]
+
+
+def restore_further(files: Files, layout: Layout, backup: Backup, source: Path) -> None:
+    """Restore the target's `files` from the backup at `source`. Files that were added since are left alone."""
+    for file in backup.further:
+        origin = layout.below(file.origin)
+        if digest_of(origin) != file.sha256:
+            files.directory(origin.parent)
+            files.install(source / file.name, origin)
+        if file.access and not origin.is_symlink() and _access(origin) != file.access:
+            files.give(origin, *file.access)
 
 
 def backup_digests(layout: Layout) -> set[str]:
@@ -246,7 +269,15 @@ def _access(path: Path) -> tuple[int, int, int]:
 
 def _has_tool(layout: Layout) -> bool:
     """Return whether keadm is a separate regular file. A symlink belongs to the installation that it points to."""
-    return layout.keadm.is_file() and not layout.keadm.is_symlink() and layout.keadm != layout.executable
+    keadm = layout.keadm
+    return layout.is_kubeedge and keadm.is_file() and not keadm.is_symlink() and keadm != layout.executable
+
+
+def _save_further(files: Files, layout: Layout, directory: Path, number: int, path: Path) -> SavedFile:
+    """Save one of the target's `files`. It is numbered, because several may have the same name."""
+    copy, origin = directory / f"file-{number}-{path.name}", f"/{path.relative_to(layout.root)}"
+    files.copy(path, copy)
+    return SavedFile("config", copy.name, origin, copy.stat().st_size, digest_of(copy), _access(path))
 
 
 def _save_unit(files: Files, layout: Layout, directory: Path, origin: str) -> SavedFile:

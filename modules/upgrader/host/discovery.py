@@ -1,4 +1,4 @@
-"""Derives defaults from the host's own configuration: the target's unit, `edgecore.yaml` and the kubelet's settings."""
+"""Derives defaults from the host's own configuration: the target's unit and the program's own settings."""
 
 import contextlib
 import re
@@ -11,29 +11,32 @@ import yaml
 from msgspec.structs import replace
 
 from beehive.errors import UnavailableError
+from modules.upgrader import presets
 from modules.upgrader.config import Config, Target
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.host.probes import HTTP, LEASE, ProbeSpec, spec_of
+from modules.upgrader.host.probes import CONNECTED, HTTP, LEASE, ProbeSpec, spec_of
 from modules.upgrader.host.service import Service, ServiceManager, Unit
 
 _EDGECORE, _KUBELET = "edgecore", "kubelet"
 _EDGECORE_PORT, _KUBELET_PORT, _LEASE_DURATION = 10350, 10248, 40
+_AGENT_TIMEOUT = 15.0
 _LEASE_AGE = 0.625
 """The share of a Lease's duration after which it is stale. It is renewed every quarter, so two renewals are missing."""
 
 
 def resolved(config: Config, services: ServiceManager) -> Config:
-    """Replace the default paths of the target with those that EdgeCore really uses. Other values are kept."""
+    """Replace the default paths of the target with those that it really uses. Other values are kept."""
+    if config.target.preset == presets.BEEHIVE:
+        return replace(config, target=_agent(config))
+    if config.target.preset not in ("", _EDGECORE):
+        return replace(config, target=_of_preset(config, services))
     target, default = config.target, Target()
     unit = Unit()
     if not target.executable or (_is(target, _EDGECORE) and target.config == default.config):
         with contextlib.suppress(UnavailableError):
             unit = services.unit(Service(target.service))
-    if not target.executable:  # A wrapper such as `sh -c` has the program among its arguments.
-        paths = [PurePosixPath(word) for word in (unit.starts, *unit.argv) if word.startswith("/")]
-        programs = [str(path) for path in paths if path.name == _EDGECORE]
-        found = [path for path in programs if path == unit.starts or Layout(config).below(path).is_file()]
-        target = replace(target, executable=found[0] if found else "")
+    if not target.executable:
+        target = replace(target, executable=_program(config, unit, _EDGECORE))
     if not _is(target, _EDGECORE):
         return replace(config, target=target)
     if target.config == default.config and (path := _flag(unit.argv, "--config")).startswith("/"):
@@ -42,6 +45,58 @@ def resolved(config: Config, services: ServiceManager) -> Config:
         source = _setting(_load(Layout(config).below(target.config)), "database.dataSource", "")
         target = replace(target, database=source.removeprefix("file:").partition("?")[0] or default.database)
     return replace(config, target=target)
+
+
+def _program(config: Config, unit: Unit, name: str) -> str:
+    """Return the path of the unit's program with this name. A wrapper such as `sh -c` has it among its arguments."""
+    paths = [word for word in (unit.starts, *unit.argv) if word.startswith("/") and PurePosixPath(word).name == name]
+    return next((path for path in paths if path == unit.starts or Layout(config).below(path).is_file()), "")
+
+
+def _of_preset(config: Config, services: ServiceManager) -> Target:
+    """Complete the target of a kubelet, K3s or RKE2 from its unit."""
+    target, unit, layout = config.target, Unit(), Layout(config)
+    preset = presets.PRESETS.get(target.preset)
+    if preset is None:  # A later release wrote the request, whose paths are already resolved.
+        return target
+    with contextlib.suppress(UnavailableError):
+        unit = services.unit(Service(target.service))
+    if not target.executable:
+        program = _program(config, unit, PurePosixPath(preset.executable).name)
+        target = replace(target, executable=program or preset.executable)
+    if target.config == preset.target.config and (path := _flag(unit.argv, "--config")).startswith("/"):
+        target = replace(target, config=path)
+    if preset.data_dir and not target.data_dir:
+        target = replace(target, data_dir=_data_dir(target, layout, unit).rstrip("/") or preset.data_dir)
+    return target
+
+
+def _data_dir(target: Target, layout: Layout, unit: Unit) -> str:
+    """Return the data directory that K3s or RKE2 was given. Flags outrank the environment, and that the files."""
+    found = [""]
+    if target.config:
+        main = layout.below(target.config)
+        files = (main, *sorted(main.with_name(f"{main.name}.d").glob("*.yaml")))
+        found += [_setting(_load(file), "data-dir", "") for file in files]
+    for pattern in target.files:
+        with contextlib.suppress(OSError):
+            text = layout.below(pattern).read_text(encoding="utf-8", errors="replace")
+            found += re.findall(r"""^(?:K3S|RKE2)_DATA_DIR=["']?([^"'\n]*)""", text, re.MULTILINE)
+    found += [_flag(unit.argv, "-d"), _flag(unit.argv, "--data-dir")]
+    return next((path for path in reversed(found) if path.startswith("/")), "")
+
+
+def _agent(config: Config) -> Target:
+    """Complete the agent's own target with the control socket that its settings name."""
+    target, layout = config.target, Layout(config)
+    if target.control:
+        return target
+    settings = _load(layout.config)
+    default = f"{_setting(settings, 'runtime.data', '') or '/var/lib/beehive'}/control.sock"
+    path = Path(_setting(settings, "control.socket", "") or default)  # These settings include the root.
+    return replace(
+        target, control=f"/{path.relative_to(layout.root)}" if path.is_relative_to(layout.root) else str(path)
+    )
 
 
 def probes_of(config: Config, argv: Sequence[str]) -> tuple[ProbeSpec, ...]:
@@ -81,15 +136,20 @@ def kubelet_probes(layout: Layout, argv: Sequence[str]) -> tuple[ProbeSpec, ...]
 
 def _defaults(config: Config, argv: Sequence[str]) -> tuple[ProbeSpec, ...]:
     layout = Layout(config)
+    if layout.control:
+        return (ProbeSpec("cloud", CONNECTED, (str(layout.control),), _AGENT_TIMEOUT),)
     if layout.root != Path("/"):  # A directory that simulates a host does not own this machine's ports.
         return ()
     if _is(config.target, _KUBELET):
         return kubelet_probes(layout, argv)
-    return edgecore_probes(layout) if _is(config.target, _EDGECORE) else ()
+    if _is(config.target, _EDGECORE):
+        return edgecore_probes(layout)
+    preset = presets.PRESETS.get(config.target.preset)
+    return tuple(ProbeSpec(name, HTTP, (url,)) for name, url in preset.health) if preset else ()
 
 
 def _is(target: Target, program: str) -> bool:
-    return program in (target.service, PurePosixPath(target.executable).name)
+    return program in (target.preset, target.service, PurePosixPath(target.executable).name)
 
 
 def _healthz(address: str, port: int) -> tuple[ProbeSpec, ...]:

@@ -52,6 +52,10 @@ class Host:
         self.program = program_of(self.files, self.layout)
         self.service = Service(config.target.service, _start_command(config, self.layout))
 
+    def is_installed(self) -> bool:
+        """Return whether the target's program exists. A service that runs a deleted one still counts."""
+        return self.layout.executable.exists() or bool(self._status().pid)
+
     def tool_unit(self, uid: str, attempt: int) -> Service:
         """Return the service definition that runs keadm for one attempt."""
         key = unit_key(uid, attempt)

@@ -17,16 +17,24 @@ class Layout:
     def __init__(self, config: Config) -> None:
         self.root = Path(config.root)
         self.etc = self.below("/etc/kubeedge")
-        self.report = self.etc / "upgrade_report.json"
+        # The name under which the target's files and records are kept. It is empty for those in KubeEdge's layout.
+        self.target = config.target.name
+        self.home = self.etc / "targets" / checked_name(self.target) if self.target else self.etc
+        # Only EdgeCore may find a report at KubeEdge's path, and only its backups include KubeEdge's keadm.
+        self.is_kubeedge = not self.target or config.target.preset == "edgecore"
+        self.report = (self.etc if self.is_kubeedge else self.home) / "upgrade_report.json"
         self.lock = self.etc / "idempotency_record"
-        self.backups = self.etc / "backup"
+        self.backups = self.home / "backup"
         # The files replaced by the last rollback to the already installed version. Hidden, as it is no rollback target.
         self.replaced = self.backups / ".replaced"
         # The binary, copied in advance for the next backup.
         self.precopied = self.backups / ".program.new"
-        self.upgrades = self.etc / "upgrade"
+        self.upgrades = self.home / "upgrade"
         self.executable = self.below(config.target.executable or EXECUTABLE)
-        self.runs_from = tuple(str(self.below(pattern)) for pattern in config.target.runs_from)
+        self.data_dir = self.below(config.target.data_dir) if config.target.data_dir else None
+        patterns = (pattern.replace("{dataDir}", config.target.data_dir) for pattern in config.target.runs_from)
+        self.runs_from = tuple(str(self.below(pattern)) for pattern in patterns)
+        self.file_patterns = config.target.files
         self.keadm = self.below("/usr/local/bin/keadm")
         self.link = self.below(config.target.link) if config.target.link else None
         self.tool_link = self.below(config.target.tool_link) if config.target.tool_link else None
@@ -39,7 +47,7 @@ class Layout:
         self.records = self.state / "records"
         self.requests = self.state / "requests"
         self.confirmations = self.state / "owner"
-        self.downloads = self.state / "downloads"
+        self.downloads = (self.state / "targets" / self.target if self.target else self.state) / "downloads"
         self.identity = self.below(config.cloud.identity)
         self.running = self.state / "running"
         self.logs = self.below(config.logs)

@@ -14,6 +14,11 @@ KEADM_COMMAND = "keadm" if getattr(sys, "frozen", False) and Path(sys.executable
 """The command in advice to users. A bare `keadm` is KubeEdge's, except where the single-file build has replaced it."""
 
 
+def keadm_command(action: str, target: str) -> str:
+    """Return the command for an action such as `rollback`, for advice to users. `target` may be empty."""
+    return f"{KEADM_COMMAND} {action} edge" + (f" --target {target}" if target else "")
+
+
 def checked_name(text: str) -> str:
     """Return the text if it is safe as a path component and in a unit name. Raises RejectedError otherwise."""
     if not _NAME.fullmatch(text):

@@ -1,4 +1,4 @@
-"""Runs health probes against the target: HTTP, TCP, a command, or EdgeCore's Node Lease."""
+"""Runs health probes against the target: HTTP, TCP, a command, EdgeCore's Node Lease, or the agent's session."""
 
 import contextlib
 import os
@@ -15,10 +15,11 @@ from msgspec import Struct
 
 from beehive.errors import UnavailableError
 from modules.upgrader.config import Probe
+from modules.upgrader.host.agent_probe import agent_link
 from modules.upgrader.host.service import COMMAND_ENVIRONMENT, signal_name
 from modules.upgrader.redaction import describe_error, one_line, with_last_log_line
 
-HTTP, TCP, COMMAND, LEASE = "http", "tcp", "command", "lease"
+HTTP, TCP, COMMAND, LEASE, CONNECTED = "http", "tcp", "command", "lease", "connected"
 _MAX_OUTPUT = 4096
 
 
@@ -27,16 +28,20 @@ class ProbeSpec(Struct, frozen=True):
 
     name: str
     kind: str
-    """`http`, `tcp`, `command` or `lease`."""
+    """`http`, `tcp`, `command`, `lease` or `connected`."""
     arguments: tuple[str, ...]
-    """The URL, the address, the command line, or the database's path and the Node's name."""
+    """The URL, the address, the command line, the database's path and the Node's name, or the control socket."""
     timeout: float = 3.0
     max_age: float = 0.0
     """For a Lease, how long ago it may last have been renewed."""
 
 
-class NoLeaseError(UnavailableError):
-    """EdgeCore has never stored a Lease, so waiting for a renewal is pointless before an upgrade."""
+class NotApplicableError(UnavailableError):
+    """The probe has never passed on this host, so waiting for it is pointless before an upgrade."""
+
+
+class NoLeaseError(NotApplicableError):
+    """EdgeCore has never stored a Lease."""
 
 
 def spec_of(probe: Probe) -> ProbeSpec:
@@ -57,10 +62,11 @@ class Prober:
         self._started = time.monotonic() - age
         self._leases: dict[ProbeSpec, tuple[datetime, float | None]] = {}
         """Each Lease's last `renewTime`, and when this run renewed it by the monotonic clock."""
+        self._has_connected = False
 
     def __call__(self, probe: ProbeSpec) -> None:
         """Run the probe once. Raises UnavailableError with the cause if it fails."""
-        runners = {HTTP: _get, TCP: _connect, COMMAND: _execute, LEASE: self._check_lease}
+        runners = {HTTP: _get, TCP: _connect, COMMAND: _execute, LEASE: self._check_lease, CONNECTED: self._check_link}
         if probe.kind not in runners:  # A later release wrote the record.
             raise UnavailableError(f"this release cannot run a probe of kind {probe.kind}")
         try:
@@ -69,6 +75,17 @@ class Prober:
             raise UnavailableError(f"no response within {probe.timeout:g} s") from None
         except (OSError, ValueError) as error:
             raise UnavailableError(describe_error(error)) from error
+
+    def _check_link(self, probe: ProbeSpec) -> None:
+        """Require that the agent has had a session. It may lose it again, as at a leader change, through no fault."""
+        if self._has_connected:
+            return
+        link = agent_link(Path(probe.arguments[0]), probe.timeout)
+        if not link.node:
+            raise NotApplicableError("this host has not joined a cloud")
+        if not link.connected:
+            raise UnavailableError(f"the agent is not connected: {link.trouble}")
+        self._has_connected = True
 
     def _check_lease(self, probe: ProbeSpec) -> None:
         """Require a recent renewal by this run. EdgeCore stores its Lease only when CloudCore has answered.

@@ -3,7 +3,7 @@
 from pathlib import Path, PurePosixPath
 
 from beehive.errors import RejectedError
-from modules.upgrader.host.backup import Backup, SavedFile
+from modules.upgrader.host.backup import Backup, SavedFile, further_files
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.service import Service, ServiceManager
@@ -76,6 +76,9 @@ def is_current(layout: Layout, backup: Backup, unit_files: tuple[str, ...]) -> b
         return False
     if layout.database and layout.database.is_file() and not backup.file("database"):
         return False  # The agent's sandbox hides some directories, such as /home.
+    further = {layout.below(file.origin): file.sha256 for file in backup.further}
+    if further != {path: digest_of(path) for path in further_files(layout)}:
+        return False
     saved = {file.origin: file.sha256 for file in _units(backup)}
     return saved == {origin: digest_of(layout.below(origin)) for origin in unit_files}
 

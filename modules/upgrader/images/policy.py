@@ -13,7 +13,7 @@ KUBEEDGE_ONLY = ("docker.io/kubeedge/installation-package",)
 """The repositories that are allowed by default."""
 
 
-def check_image(image: str, pin: str, *, allow: Sequence[str], require_digest: bool) -> Repository:
+def check_image(image: str, pin: str, *, allow: Sequence[str], require_digest: bool, target: str = "") -> Repository:
     """Return the repository that a job's `image` names. Raises RejectedError if the host's policy forbids it.
 
     A pattern matches a fully qualified repository. `*` matches within one path component and `**` across components.
@@ -21,9 +21,8 @@ def check_image(image: str, pin: str, *, allow: Sequence[str], require_digest: b
     repository = parse_repository(image)
     if not any(_matches(pattern, repository.name) for pattern in allow):
         allowed = ", ".join(allow) or "none"
-        raise RejectedError(
-            f"This host does not allow images from {repository.name}; allowed: {allowed} (upgrader.images.allow)."
-        )
+        setting = f"upgrader.targets.{target}.allow" if target else "upgrader.images.allow"
+        raise RejectedError(f"This host does not allow images from {repository.name}; allowed: {allowed} ({setting}).")
     if require_digest and not pin:
         raise RejectedError(
             f"This host installs {repository.name} only by digest (upgrader.images.requireDigest), and the job pins"

@@ -5,10 +5,11 @@ import logging
 
 from msgspec.structs import replace
 
-from beehive.errors import ConfigError
+from beehive.errors import ConfigError, RejectedError
 from beehive.messages.host import AttemptResult
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.names import attempt_key, unit_key
+from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, unit_key
+from modules.upgrader.targets import NoSuchTargetError, Targets
 from modules.upgrader.tool import logfile
 from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.planning import record_for
@@ -40,13 +41,23 @@ def finish_interrupted(host: Host, *, excluding: str = "") -> None:
 
 
 def host_of(host: Host, record: Record) -> Host:
-    """Return the host with the settings under which the attempt started, since the target may have changed."""
+    """Return the host with the settings under which the attempt started, since the target may have changed.
+
+    Raises RejectedError if those are lost and the attempt is that of another target.
+    """
     plan = record.plan
     with contextlib.suppress(ConfigError):
         _, config = read_request(host.layout.request(unit_key(plan.uid, plan.attempt)))
         if config.root == host.config.root and config != host.config:
             return Host(config, files=host.files, services=None)
-    return host
+    if record.target == host.layout.target:
+        return host
+    targets = Targets(host.config)
+    with contextlib.suppress(NoSuchTargetError):
+        config = targets.settings(record.target or targets.own)
+        if config.target.name == record.target:
+            return Host(config, files=host.files)
+    raise RejectedError(f"an attempt for another target is unfinished; run: {KEADM_COMMAND} recover edge")
 
 
 def run_attempt(host: Host, plan: Plan, *, undo: bool = False) -> AttemptResult:

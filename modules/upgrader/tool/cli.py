@@ -6,6 +6,8 @@ import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from beehive import config as configuration
 from beehive.errors import (
     EXIT_BUSY,
@@ -18,7 +20,8 @@ from beehive.errors import (
 )
 from modules.upgrader.config import Config, with_agent_proxy
 from modules.upgrader.host.lock import Busy
-from modules.upgrader.tool import commands, recovery
+from modules.upgrader.targets import Targets
+from modules.upgrader.tool import commands, enabling, recovery
 
 _SETTINGS = Path("/etc/beehive/edge.yaml")
 _IMAGE = "kubeedge/installation-package"
@@ -68,11 +71,11 @@ def _settings(arguments: argparse.Namespace) -> Config:
     path: Path = arguments.settings or _SETTINGS
     text = configuration.read_file(path) if path.exists() or arguments.settings is not None else ""
     flags = {"upgrader.root": arguments.root} if arguments.root else {}
-    if arguments.config:
-        flags["upgrader.target.config"] = arguments.config
     source = configuration.Source(name=str(path), text=text, flags=flags)
     loaded: Config = configuration.load({"upgrader": Config}, with_agent_proxy(source), others=True)["upgrader"]
-    return loaded
+    if "target" in arguments:  # The other commands concern all targets.
+        loaded = Targets(loaded).settings(arguments.target)
+    return replace(loaded, target=replace(loaded.target, config=arguments.config)) if arguments.config else loaded
 
 
 def _parser() -> argparse.ArgumentParser:
@@ -87,7 +90,7 @@ def _parser() -> argparse.ArgumentParser:
     upgrade = _action(actions, "upgrade", "install another version, and roll back automatically if it fails")
     upgrade.set_defaults(command=commands.upgrade)
     upgrade.add_argument("--toVersion", dest="to_version", default="", metavar="VERSION", help="for example v1.23.0")
-    upgrade.add_argument("--image", default=_IMAGE, help=f"repository of the installation package (default {_IMAGE})")
+    upgrade.add_argument("--image", default="", help=f"repository (default {_IMAGE}, or the one that --target allows)")
     upgrade.add_argument("--image-digest", default="", metavar="sha256:…", help="require this image digest")
     upgrade.add_argument("--force", action="store_true", help="do not ask for confirmation")
     upgrade.add_argument("--request", type=Path, metavar="FILE", help="run the request that the agent wrote")
@@ -104,7 +107,19 @@ def _parser() -> argparse.ArgumentParser:
     control.add_argument("--reason", default="", help="the reason for a rejection")
     _common(control)
     control.set_defaults(command=commands.control)
+    _targets(actions.add_parser("targets", help="list the programs that can be upgraded", allow_abbrev=False))
     return parser
+
+
+def _targets(targets: argparse.ArgumentParser) -> None:
+    targets.add_argument("--detect", action="store_true", help="first enable the presets whose units are in use")
+    targets.add_argument(
+        "--allow", action="append", default=[], type=enabling.allowance, metavar="TARGET=REPOSITORY",
+        help="enable a preset and set the repositories from which it may be installed; can be repeated",
+    )  # fmt: skip
+    targets.add_argument("--quiet", action="store_true", help=argparse.SUPPRESS)  # The installer restarts the agent.
+    _common(targets)
+    targets.set_defaults(command=enabling.command)
 
 
 def _action(
@@ -113,6 +128,7 @@ def _action(
     action = actions.add_parser(name, help=text, description=text, allow_abbrev=False)
     action.add_argument("what", choices=("edge",), metavar="edge", help="this host")
     _common(action)
+    action.add_argument("--target", default="", metavar="NAME", help="the program, if it is not the default target")
     action.add_argument("--dry-run", action="store_true", help="print what would be done, and change nothing")
     action.add_argument("--pre-run", type=Path, metavar="PROGRAM", help="run this program first; it must succeed")
     action.add_argument("--post-run", type=Path, metavar="PROGRAM", help="run this program after success")

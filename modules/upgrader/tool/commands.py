@@ -12,6 +12,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from beehive.api.nodeupgradejob import DEFAULT_IMAGE
 from beehive.api.version import is_newer, same
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE, BeehiveError, RejectedError, RuntimeFailedError
 from beehive.messages.host import AttemptResult, GiveConfirmation
@@ -49,6 +50,7 @@ def upgrade(arguments: argparse.Namespace, config: Config | None) -> int:
         return EXIT_USAGE
     version = checked_version(arguments.to_version)
     host = Host(config)
+    arguments.image = arguments.image or _default_image(host)
     if arguments.dry_run:
         return _print_dry_run(dry_run.upgrade(host, version, arguments.image, arguments.image_digest))
     if not (arguments.force or arguments.upgradeID or _confirmed(host, version)):
@@ -123,6 +125,16 @@ def control(arguments: argparse.Namespace, config: Config | None) -> int:
         raise RejectedError(decided.problem)
     print(f"{'Confirmed' if confirmed else 'Rejected'}: job {decided.job}, to {decided.version}.")
     return EXIT_OK
+
+
+def _default_image(host: Host) -> str:
+    """Return KubeEdge's image, or for a named target the one repository that it allows."""
+    allowed = host.config.images.allow
+    if not host.layout.target:
+        return DEFAULT_IMAGE
+    if len(allowed) != 1 or "*" in allowed[0]:
+        raise RejectedError(f"Specify the image of target {host.layout.target} with --image REPOSITORY")
+    return allowed[0]
 
 
 def _print_dry_run(steps: list[str]) -> int:
@@ -218,9 +230,11 @@ def _finish(host: Host, arguments: argparse.Namespace, result: AttemptResult, pl
     if record and record.data_since:
         more += (
             f" The restored data are {describe_copy(record.data_since)}."
-            f" To restore the backup's data, run: {rollback_to(plan.backup)}"
+            f" To restore the backup's data, run: {rollback_to(plan.backup, host.layout.target)}"
         )
     code = _print_result(result, host, more)
+    if record and record.snapshot:
+        print(f"Before the upgrade, {record.snapshot}.")
     if record and record.ignored_probes:
         print(f"Warning: {ignored_probes(record)}.", file=sys.stderr)
     return _post_run(arguments) if code == EXIT_OK else code

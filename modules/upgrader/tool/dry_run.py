@@ -41,7 +41,7 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
     preflight.check_replaceable(host)
     request = staging.image_request(image, version, None)
     request = replace(request, pin=check_digest(pin) if pin else "")
-    staging.check_policy(host.config.images, request)
+    staging.check_policy(host.config.images, request, host.layout.target)
     found = asyncio.run(staging.find(host, request))
     if isinstance(found, staging.Extracted):
         staged, image_size = f"use the program already staged from {found.image}", 0
@@ -55,6 +55,7 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
         *_interrupted(host),
         staged,
         f"save {installed}: {_size(host)} to {host.layout.backup(installed)}",
+        *(["take a snapshot of the datastore, if it is on this host"] if host.config.target.snapshot else []),
         *_swapped(host, f"replace {_place(host)} with {version}"),
         f"if any step fails, restore {installed} with its configuration, database and unit",
     ]
@@ -68,7 +69,7 @@ def rollback(host: Host, to: str) -> list[str]:
     changed = [saved.executable.origin] if host.program.digest() != saved.executable.sha256 else []
     changed += [
         file.origin
-        for file in saved.files
+        for file in (*saved.files, *saved.further)
         if file.role in ("config", "unit", "tool") and file.name and digest_of(_below(host, file.origin)) != file.sha256
     ]
     left = unrestored_copy(host.layout, to)

@@ -13,10 +13,12 @@ from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from beehive.messages.host import AttemptResult
 from modules.upgrader.host import preflight
 from modules.upgrader.host.backup import load_backup, precopy_program
+from modules.upgrader.host.boot_order import order_recovery
 from modules.upgrader.host.database import copy_database
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.keadm import is_upstream_keadm, update_keadm
+from modules.upgrader.host.probes import CONNECTED
 from modules.upgrader.host.process import boot_id, uptime
 from modules.upgrader.host.service import Service, Status
 from modules.upgrader.host.units import is_current
@@ -30,6 +32,7 @@ from modules.upgrader.tool.record import Record, numbered, save_record
 from modules.upgrader.tool.report_file import announced
 from modules.upgrader.tool.restore import adopt_database_copy, prune_database_copies, restore
 from modules.upgrader.tool.result import result_of, rollback_reason
+from modules.upgrader.tool.snapshot import take_snapshot
 from modules.upgrader.tool.verify import baseline, verify
 
 _log = logging.getLogger("beehive.tool")
@@ -227,13 +230,16 @@ class UpgradeExecutor:
 
     def _prepare(self) -> None:
         """Do everything that is slow or may fail while the service still runs."""
-        requested = self.record.plan.event == "Rollback"
+        plan = self.record.plan
+        requested = plan.event == "Rollback"
         if requested:
             self._prepare_rollback()
         else:
             self._prepare_upgrade()
-        probes, ignored = baseline(self.host, wait=not requested)
-        self.record = replace(self.record, probes=probes, ignored_probes=ignored)
+        order_recovery(self.host)
+        probes, ignored = baseline(self.host, wait=not requested, by_job=bool(plan.job) and not requested)
+        snapshot = "" if requested else take_snapshot(self.host, plan.timeout or _MANUAL_LIMIT)
+        self.record = replace(self.record, probes=probes, ignored_probes=ignored, snapshot=snapshot)
 
     def _prepare_upgrade(self) -> None:
         plan = self.record.plan
@@ -385,7 +391,8 @@ class UpgradeExecutor:
         either verifies again or restores the backup.
         """
         plan = self.record.plan
-        extracted = load_extracted(self.layout, plan.to_version) if is_upstream_keadm(self.layout.keadm) else None
+        follows = self.layout.is_kubeedge and is_upstream_keadm(self.layout.keadm)
+        extracted = load_extracted(self.layout, plan.to_version) if follows else None
         if extracted and extracted.keadm and extracted.program == plan.new_digest:
             update_keadm(self.host, plan.to_version, extracted.keadm, load_backup(self.layout, plan.backup))
 
@@ -413,7 +420,10 @@ class UpgradeExecutor:
 
     def _verify_old(self) -> None:
         self._note_downtime()
-        verify(self.host, self.record.plan.backup, self.record.probes, self._start_dependents)
+        plan, probes = self.record.plan, self.record.probes
+        if plan.event == "Upgrade" or plan.reverting:  # The agent that ran before is right even if the cloud is down.
+            probes = tuple(probe for probe in probes if probe.kind != CONNECTED)
+        verify(self.host, plan.backup, probes, self._start_dependents)
 
 
 def _unwritable(error: OSError) -> str:

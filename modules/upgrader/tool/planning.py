@@ -10,7 +10,7 @@ from modules.upgrader.host import preflight
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import MANIFEST
-from modules.upgrader.host.names import KEADM_COMMAND, attempt_key
+from modules.upgrader.host.names import attempt_key, keadm_command
 from modules.upgrader.host.sequence import sort_key
 from modules.upgrader.tool.manual_rollback import is_reverted, replaced_backup, reverted
 from modules.upgrader.tool.phases import Phase
@@ -159,9 +159,10 @@ def rollback(host: Host, uid: str, from_version: str, backup: str, *, job: str =
 def repair_command(host: Host, backup: str) -> str:
     """Return the command that repairs a failed rollback: restore this backup or the newest one, or reinstall."""
     whole = [version for _, version, _ in _backups(host)]
+    target = host.layout.target
     if not backup or backup in whole:
-        return rollback_to(backup)
-    return rollback_to(whole[-1]) if whole else f"{KEADM_COMMAND} upgrade edge --toVersion {backup}"
+        return rollback_to(backup, target)
+    return rollback_to(whole[-1], target) if whole else f"{keadm_command('upgrade', target)} --toVersion {backup}"
 
 
 def restart_command(host: Host) -> str:

@@ -97,22 +97,22 @@ def argv_of(provider: Provider, values: Mapping[str, str]) -> tuple[str, ...]:
     """Return the provider's arguments with placeholders substituted. A flag whose value is empty is omitted."""
     arguments: list[str] = []
     for argument in provider.run:
-        filled = _filled(argument, values)
-        if filled or not argument:
-            arguments.append(filled)
+        value = filled(argument, values)
+        if value or not argument:
+            arguments.append(value)
         elif arguments and arguments[-1].startswith("--"):
             arguments.pop()
     return tuple(arguments)
 
 
-def _filled(argument: str, values: Mapping[str, str]) -> str:
+def filled(argument: str, values: Mapping[str, str]) -> str:
     """Substitute placeholders in a single pass, so that values from a job are never treated as templates."""
     parts = argument.split("{")
-    filled = [parts[0]]
+    pieces = [parts[0]]
     for part in parts[1:]:
         name, closed, rest = part.partition("}")
-        filled.append(f"{values[name]}{rest}" if closed and name in values else f"{{{part}")
-    return "".join(filled)
+        pieces.append(f"{values[name]}{rest}" if closed and name in values else f"{{{part}")
+    return "".join(pieces)
 
 
 def _placeholders(host: Host, version: str, image: str) -> dict[str, str]:

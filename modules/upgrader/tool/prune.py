@@ -9,7 +9,7 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import MANIFEST, Layout
 from modules.upgrader.host.names import checked_version
 from modules.upgrader.host.sequence import sort_key
-from modules.upgrader.tool.record import Plan, all_records, open_records
+from modules.upgrader.tool.record import Plan, all_records
 
 KEPT_VERSIONS = 2
 """The number of staged versions to keep, and also the number of backups."""
@@ -57,7 +57,7 @@ def sweep(host: Host, version: str) -> None:
 
 def _needed(host: Host) -> set[str]:
     """Return the versions that unfinished attempts need."""
-    orders = [record.plan for record in open_records(host.layout).values()]
+    orders = [record.plan for record in all_records(host.layout).values() if record.result is None]
     return {version for plan in orders for version in (plan.from_version, plan.to_version, plan.backup)}
 
 

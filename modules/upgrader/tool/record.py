@@ -101,6 +101,10 @@ class Record(Struct, frozen=True, kw_only=True):
     """The names of the probes that already failed before the service was stopped."""
     dependents: tuple[str, ...] = ()
     """The running units that stopping the service also stopped. They are started again with it."""
+    target: str = ""
+    """The `Layout.target` of the attempt. All targets share one directory of records, as they share the lock."""
+    snapshot: str = ""
+    """A note on the snapshot of the datastore, if the target takes one."""
 
 
 def load_record(layout: Layout, key: str) -> Record | None:
@@ -116,36 +120,43 @@ def save_record(files: Files, layout: Layout, key: str, record: Record) -> None:
 
 
 def all_records(layout: Layout) -> dict[str, Record]:
-    """Return all readable records by key, oldest first."""
+    """Return the records of the layout's target by key, oldest first."""
+    return {key: record for key, record in host_records(layout).items() if record.target == layout.target}
+
+
+def host_records(layout: Layout) -> dict[str, Record]:
+    """Return the readable records of all targets by key, oldest first."""
     found = {path.stem: record for path in layout.records.glob("*.json") if (record := _read(path))}
     return dict(sorted(found.items(), key=lambda item: (item[1].number, item[1].began)))
 
 
 def numbered(layout: Layout, record: Record) -> Record:
-    """Return the record with the next sequence number assigned, unless it already has one."""
-    return record if record.number else replace(record, number=next_number(layout.records.glob("*.json")))
+    """Return the record with the next sequence number and the layout's target, unless it already has a number."""
+    if record.number:
+        return record
+    return replace(record, number=next_number(layout.records.glob("*.json")), target=layout.target)
 
 
 def open_records(layout: Layout) -> dict[str, Record]:
-    """Return the records of attempts that have no result yet."""
-    return {key: record for key, record in all_records(layout).items() if record.result is None}
+    """Return the records of attempts that have no result yet, for all targets."""
+    return {key: record for key, record in host_records(layout).items() if record.result is None}
 
 
 def unreported_records(layout: Layout) -> dict[str, Record]:
-    """Return the records whose result has not been written to the report file."""
-    return {key: record for key, record in all_records(layout).items() if record.result and not record.reported}
+    """Return the records whose result has not been written to the report file, for all targets."""
+    return {key: record for key, record in host_records(layout).items() if record.result and not record.reported}
 
 
 def unacknowledged(layout: Layout) -> Record | None:
     """Return the record of the latest job attempt if the cloud has not yet responded to the POST of its result."""
-    last = next((one for one in reversed(all_records(layout).values()) if one.plan.job), None)
+    last = next((one for one in reversed(host_records(layout).values()) if one.plan.job), None)
     return last if last and last.plan.is_posted and last.result and last.reported and not last.acknowledged else None
 
 
 def prune_records(files: Files, layout: Layout, keep: int) -> None:
-    """Delete the records, database copies and requests of all but the last `keep` finished attempts."""
-    records = all_records(layout)
-    ended = [key for key, record in records.items() if record.result]
+    """Delete the records, database copies and requests of all but the target's last `keep` finished attempts."""
+    records = host_records(layout)
+    ended = [key for key, record in records.items() if record.result and record.target == layout.target]
     forgotten = ended[: max(0, len(ended) - keep)]
     needed = {_unit(record) for key, record in records.items() if key not in forgotten}
     for key in forgotten:

@@ -16,6 +16,7 @@ from modules.upgrader.host.lock import Busy, Holder, Lock, current_holder
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, unit_key
 from modules.upgrader.host.service import ended
 from modules.upgrader.host.systemd import has_unit
+from modules.upgrader.targets import Targets
 from modules.upgrader.tool.attempts import run_attempt
 from modules.upgrader.tool.record import Plan, load_record
 from modules.upgrader.tool.request import Request, settings_of, write_request
@@ -28,6 +29,8 @@ _RESUME_TIMEOUT = 15.0
 def run_in_unit(host: Host, plan: Plan, lock: Lock) -> AttemptResult:
     """Run the attempt, in its own unit if possible, and return its result. Raises Busy, UnavailableError or OSError."""
     if not _has_own_unit(host):
+        if len(Targets(host.config).names()) > 1 or host.layout.target:  # Another target's keadm may have to finish it.
+            write_request(host.files, host.layout, request_of(plan, host.config))
         return run_attempt(host, plan)
     unit = host.tool_unit(plan.uid, plan.attempt)
     write_request(host.files, host.layout, request_of(plan, host.config))

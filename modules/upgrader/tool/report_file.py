@@ -59,7 +59,7 @@ def encode(what: Report) -> bytes:
 
 def write_report(files: Files, layout: Layout, what: Report) -> None:
     """Replace the report file atomically. Only root can read it, whereas KubeEdge uses mode 0755."""
-    files.directory(layout.etc)
+    files.directory(layout.report.parent)
     files.replace(layout.report, encode(what))
 
 

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from beehive.api.version import same
 from beehive.environment import rfc3339
-from modules.upgrader.host.backup import Backup, load_backup, restore_ownership
+from modules.upgrader.host.backup import Backup, load_backup, restore_further, restore_ownership
 from modules.upgrader.host.database import restore_database, set_aside
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.host import Host
@@ -38,6 +38,7 @@ def restore(host: Host, record: Record, saved: Path) -> None:
     if config and layout.config and digest_of(origin := layout.below(config.origin)) != config.sha256:
         files.directory(origin.parent)
         files.install(path / config.name, origin)
+    restore_further(files, layout, backup, path)
     if tool:
         sweep_keadm(host)
         restore_keadm(host, path / tool.name, tool.sha256)

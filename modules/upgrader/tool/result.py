@@ -2,7 +2,7 @@
 
 from beehive.messages.host import AttemptResult
 from beehive.text import shortened
-from modules.upgrader.host.names import KEADM_COMMAND
+from modules.upgrader.host.names import keadm_command
 from modules.upgrader.redaction import MAX_REASON, sanitised
 from modules.upgrader.tool.phases import UNDO, Phase
 from modules.upgrader.tool.record import Record
@@ -46,7 +46,7 @@ def rollback_reason(record: Record, starts: int) -> str:
 
 def _explained(record: Record, installed: str, running: str, repair: str) -> str:
     """Explain why the upgrade and the rollback failed. Each cause is shortened separately, so both remain visible."""
-    advice = _advice(installed, running, repair or rollback_to(record.plan.backup))
+    advice = _advice(installed, running, repair or rollback_to(record.plan.backup, record.target))
     first, undo = sanitised(record.reason), sanitised(record.rollback_error or "unknown")
     label = "; rollback failed: " if first else "rollback failed: "
     budget = MAX_REASON - len(label) - len(advice)
@@ -54,9 +54,9 @@ def _explained(record: Record, installed: str, running: str, repair: str) -> str
     return f"{first}{label}{shortened(undo, budget - len(first))}{advice}"
 
 
-def rollback_to(backup: str) -> str:
+def rollback_to(backup: str, target: str = "") -> str:
     """Return the command that restores a backup."""
-    return f"{KEADM_COMMAND} rollback edge" + (f" --historical-version {backup}" if backup else "")
+    return keadm_command("rollback", target) + (f" --historical-version {backup}" if backup else "")
 
 
 def with_repair_advice(problem: str, installed: str, running: str, command: str) -> str:

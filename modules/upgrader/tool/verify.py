@@ -7,7 +7,7 @@ from collections.abc import Callable, Sequence
 from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.probes import NoLeaseError, ProbeSpec
+from modules.upgrader.host.probes import CONNECTED, NotApplicableError, ProbeSpec
 from modules.upgrader.host.service import Status, ended
 from modules.upgrader.redaction import with_last_log_line
 
@@ -17,11 +17,12 @@ _POLL = 0.2
 _LINES = 20
 
 
-def baseline(host: Host, *, wait: bool) -> tuple[tuple[ProbeSpec, ...], tuple[str, ...]]:
+def baseline(host: Host, *, wait: bool, by_job: bool = False) -> tuple[tuple[ProbeSpec, ...], tuple[str, ...]]:
     """Probe the service before it is stopped. Return the probes that pass, and the names of those that fail.
 
     With `wait`, a service that has only just started, as after a power cut, gets as long as a new version would.
-    Otherwise its probes would be ignored, and a broken version accepted.
+    Otherwise its probes would be ignored, and a broken version accepted. A job does not replace an agent that has lost
+    its connection, because nothing could then show that the new one can connect; that raises RejectedError.
     """
     probing = host.config.probing
     deadline = time.monotonic() + (probing.timeout if wait else 0)
@@ -35,7 +36,7 @@ def baseline(host: Host, *, wait: bool) -> tuple[tuple[ProbeSpec, ...], tuple[st
     while True:
         tries += 1
         failed = {probe: error for probe in failed if (error := _failure(run, probe))}
-        if all(isinstance(error, NoLeaseError) for error in failed.values()):
+        if all(isinstance(error, NotApplicableError) for error in failed.values()):
             break
         if tries >= probing.failure_threshold and (
             time.monotonic() > deadline or host.services.status(host.service).pid != status.pid
@@ -43,6 +44,8 @@ def baseline(host: Host, *, wait: bool) -> tuple[tuple[ProbeSpec, ...], tuple[st
             break
         time.sleep(min(_POLL, probing.period))
     for probe, error in failed.items():
+        if by_job and probe.kind == CONNECTED and not isinstance(error, NotApplicableError):
+            raise RejectedError(error.reason)
         _log.warning("probe %s already fails and is ignored: %s", probe.name, error.reason)
     return tuple(probe for probe in probes if probe not in failed), tuple(probe.name for probe in failed)
 

@@ -19,6 +19,7 @@ class Wire:
 
     def __init__(self, legacy: bool = False) -> None:
         self.legacy = legacy
+        self.features: tuple[str, ...] = ()
         self.ca = ""
         self.up: list[tuple[float, bytes]] = []
         self.answers_pings = True

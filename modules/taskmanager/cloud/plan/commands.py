@@ -1,13 +1,12 @@
 """Build the commands for a node from the job's stored status."""
 
 import math
-from collections.abc import Mapping
 
 from beehive.api.node import Node
-from beehive.api.nodeupgradejob import DEFAULT_IMAGE, DEFAULT_TIMEOUT, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
-from beehive.api.version import canonical
-from beehive.messages.tasks import CancelTask, RollBackTask, StartTask, TaskSpec
+from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
+from beehive.messages.tasks import CancelTask, RollBackTask, StartTask
 from modules.taskmanager.cloud.plan.deadline import deadline
+from modules.taskmanager.cloud.plan.task_spec import task_spec
 from modules.taskmanager.cloud.plan.windows import seconds_left
 
 
@@ -47,23 +46,3 @@ def cancel_task(job: str, uid: str, attempt: int, reason: str) -> CancelTask:
 def lease(job: NodeUpgradeJob, entry: NodeEntry, now: float, node: Node | None = None) -> float:
     """Return the seconds in which the node may still begin `Upgrade`: until its deadline or the end of its window."""
     return max(0.0, min(deadline(entry, job.spec) - now, seconds_left(job, node, now)))
-
-
-def task_spec(spec: NodeUpgradeJobSpec, digests: Mapping[str, str] | None = None, node: str = "") -> TaskSpec:
-    """Return the part of the spec that a node needs. It never includes the node list or a registry's host or token.
-
-    `digests` are those that the cloud looked up for the job. Digests in the spec take precedence.
-    """
-    pins = spec.image_digest_gatter.by_architecture() if spec.image_digest_gatter else {}
-    pins = pins or dict(digests or {})
-    return TaskSpec(
-        version=canonical(spec.version_for(node)),
-        image=spec.image or DEFAULT_IMAGE,
-        digests=pins or None,
-        check_items=spec.check_items or (),
-        require_confirmation=spec.require_confirmation,
-        allow_downgrade=spec.allow_downgrade or spec.rollback is not None,
-        upgrade_tool=spec.upgrade_tool,
-        timeout_seconds=spec.timeout_seconds or DEFAULT_TIMEOUT,
-        rollback=spec.rollback is not None,
-    )

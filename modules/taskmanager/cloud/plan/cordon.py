@@ -3,7 +3,7 @@
 The cordon annotation holds the state, so the rule also covers restarts. While the annotation names the InProgress
 entry, the cordon counts as applied, and Beehive respects it if someone uncordons the node. Once the job is gone or the
 entry has left InProgress, the node's previous state is restored, unless someone changed that state meanwhile or asked
-for the node to stay cordoned.
+for the node to stay cordoned. An upgrade of the agent itself gets the annotation, but leaves the node schedulable.
 """
 
 from collections.abc import Sequence
@@ -12,7 +12,8 @@ from functools import lru_cache
 import msgspec
 from msgspec import Struct
 
-from beehive.api.node import CORDON, HISTORY, KEEP_CORDONED, READY_PODS, Cordon, Node, with_history
+from beehive.api.inventory import history_key
+from beehive.api.node import CORDON, KEEP_CORDONED, READY_PODS, Cordon, Node, with_history
 from beehive.messages.kubernetes import PatchOperation
 
 Patch = tuple[PatchOperation, ...]
@@ -28,6 +29,8 @@ class Owner(Struct, frozen=True):
     uid: str
     attempt: int
     from_version: str = ""
+    disruptive: bool = True
+    """False if the upgrade cannot affect the node's Pods, so that the node stays schedulable."""
 
 
 class Change(Struct, frozen=True):
@@ -35,6 +38,7 @@ class Change(Struct, frozen=True):
 
     old: str
     new: str
+    target: str | None = None
 
 
 def has_cordon(node: Node) -> bool:
@@ -80,17 +84,24 @@ def patch_of(node: Node, owner: Owner | None, success: Change | None, ready_pods
 
 def late_history(node: Node, change: Change) -> Patch:
     """Return the patch that records a success reported after the uncordon, unless the history already ends with it."""
-    recorded = (node.metadata.annotations or {}).get(HISTORY, "").endswith(f"{change.old}->{change.new}")
-    return () if recorded else (*_annotations(node), *_history(node, change))
+    history = (node.metadata.annotations or {}).get(history_key(node, change.target), "")
+    return () if history.endswith(f"{change.old}->{change.new}") else (*_annotations(node), *_history(node, change))
 
 
 def _cordoned(node: Node, owner: Owner) -> Patch:
     cordon, now = cordon_of(node), node.spec.unschedulable
     was = now and not _owns_flag(cordon)
     value = Cordon(
-        job=owner.job, uid=owner.uid, attempt=owner.attempt, was_unschedulable=was, from_version=owner.from_version
+        job=owner.job,
+        uid=owner.uid,
+        attempt=owner.attempt,
+        was_unschedulable=was,
+        from_version=owner.from_version,
+        lifted=not owner.disruptive,
     )
     annotation = _annotate(CORDON, msgspec.json.encode(value).decode())
+    if not owner.disruptive:  # The cordon of the node's previous attempt may still have to be lifted.
+        return (*_annotations(node), annotation, *_released_flag(node))
     flag = () if now else (PatchOperation(op="add", path="/spec/unschedulable", value=True),)
     return (*_annotations(node), annotation, *flag)
 
@@ -108,12 +119,14 @@ def _owns_flag(cordon: Cordon | None) -> bool:
 
 
 def _uncordoned(node: Node) -> Patch:
-    cordon = cordon_of(node)
-    annotation = PatchOperation(op="remove", path=_path(CORDON))
+    return (PatchOperation(op="remove", path=_path(CORDON)), *_released_flag(node))
+
+
+def _released_flag(node: Node) -> Patch:
     kept = KEEP_CORDONED in (node.metadata.annotations or {})
-    if not _owns_flag(cordon) or kept or not node.spec.unschedulable:
-        return (annotation,)
-    return (annotation, PatchOperation(op="remove", path="/spec/unschedulable"))
+    if not _owns_flag(cordon_of(node)) or kept or not node.spec.unschedulable:
+        return ()
+    return (PatchOperation(op="remove", path="/spec/unschedulable"),)
 
 
 def _pods(node: Node, ready_pods: Sequence[str]) -> Patch:
@@ -126,8 +139,9 @@ def _pods(node: Node, ready_pods: Sequence[str]) -> Patch:
 def _history(node: Node, success: Change | None) -> Patch:
     if success is None:
         return ()
-    before = (node.metadata.annotations or {}).get(HISTORY, "")
-    return (_annotate(HISTORY, with_history(before, success.old, success.new)),)
+    key = history_key(node, success.target)
+    before = (node.metadata.annotations or {}).get(key, "")
+    return (_annotate(key, with_history(before, success.old, success.new)),)
 
 
 def _annotations(node: Node) -> Patch:

@@ -19,6 +19,7 @@ from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.entries import moved, since
 from modules.taskmanager.cloud.plan.gates import ended, offline, on_offline, supports_rollback
 from modules.taskmanager.cloud.plan.model import End, PlanContext
+from modules.taskmanager.cloud.plan.targets import outdated_agent
 from modules.taskmanager.cloud.plan.windows import window_of
 
 DEFAULT_CONFIRMATION_SECONDS = 3600
@@ -45,6 +46,9 @@ def expire(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
             continue
         if not entry.revision and isinstance(decision := supports_rollback(job, entry, context), End):
             entries[index] = ended(entry, decision, context.now)  # an older agent has connected since the assignment
+            continue
+        if not entry.revision and (skip := outdated_agent(job, entry.node_name, fleet)):
+            entries[index] = ended(entry, skip, context.now)
             continue
         entries[index] = _failed_drain(job, entry, context) or _expired(job, entry, context)
 

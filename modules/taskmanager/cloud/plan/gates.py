@@ -7,6 +7,7 @@ and the first one that does not allow the node decides. To add a rule, write its
 from collections.abc import Iterable
 from functools import lru_cache
 
+from beehive.api.inventory import INVENTORY, is_connected, is_disruptive, running_version, target_of
 from beehive.api.limits import MAX_VERSION_LENGTH
 from beehive.api.node import Node, is_edge, is_ready, ready_changed_at, version_of
 from beehive.api.nodeupgradejob import (
@@ -18,7 +19,7 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJob,
     NodeUpgradeJobSpec,
 )
-from beehive.api.selection import matches
+from beehive.api.selection import is_candidate, matches
 from beehive.api.version import is_newer, same
 from beehive.environment import rfc3339
 from modules.taskmanager import codes
@@ -26,6 +27,7 @@ from modules.taskmanager.cloud.plan.disruption import within_disruption_budget
 from modules.taskmanager.cloud.plan.entries import moved, since
 from modules.taskmanager.cloud.plan.etcd import keeps_etcd_quorum, one_etcd_node_at_a_time
 from modules.taskmanager.cloud.plan.model import ALLOW, Decision, End, Gate, PlanContext, Wait
+from modules.taskmanager.cloud.plan.targets import agent_understands, lacks_target
 from modules.taskmanager.cloud.plan.version_skew import keeps_version_skew
 from modules.taskmanager.cloud.plan.windows import in_window
 
@@ -56,24 +58,34 @@ def not_backing_off(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
 def still_selected(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Skip a node that the job's selector no longer selects, so that a node can opt out by changing a label."""
     selector, node = job.spec.label_selector, context.nodes.get(entry.node_name)
-    if selector is None or node is None or (is_edge(node) and matches(selector, node.metadata.labels or {})):
+    if (
+        selector is None
+        or node is None
+        or (is_candidate(job.spec, node) and matches(selector, node.metadata.labels or {}))
+    ):
         return ALLOW
     return End(SKIPPED, codes.NO_LONGER_SELECTED, codes.explain(SKIPPED, codes.NO_LONGER_SELECTED, ""))
 
 
 def eligible(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
-    """End a node that does not exist, is not an edge node, or needs no upgrade. This gate also runs at Init.
+    """End a node that does not exist, cannot be upgraded by this job, or needs no upgrade. This also runs at Init.
 
     The version that counts is the one running on the host. A Node that is not Ready may show an outdated one, and so
     may a Node whose kubelet has just been broken by an upgrade, so in those cases and in a rollback the host decides.
+    It also decides if the version comes from the inventory of an agent that is not connected.
     """
     node = context.nodes.get(entry.node_name)
-    if node is None or not is_edge(node):
+    if node is None or not (job.spec.target or is_edge(node)):
         code = codes.NOT_FOUND if node is None else codes.NOT_AN_EDGE_NODE
         return End(FAILURE, code, codes.explain(FAILURE, code, ""))
-    if job.spec.rollback is not None or not is_ready(node):
+    if skip := lacks_target(job, node):
+        return skip
+    target = target_of(node, job.spec.target)
+    is_current = is_ready(node) if target is None or target.shown_by_node else is_connected(node)
+    if job.spec.rollback is not None or not is_current:
         return ALLOW
-    return _by_version(version_of(node)[:_MAX_COMPARED_LENGTH], job.spec.version, job.spec.allow_downgrade)
+    version = running_version(node, job.spec.target)
+    return _by_version(version[:_MAX_COMPARED_LENGTH], job.spec.version, job.spec.allow_downgrade)
 
 
 @lru_cache(maxsize=64)  # a fleet has few versions, and each node is checked twice
@@ -123,6 +135,7 @@ GATES: tuple[Gate, ...] = (
     reachable,
     one_host,
     supports_rollback,
+    agent_understands,
     not_wanted_by_older_job,
     keeps_version_skew,
     within_disruption_budget,
@@ -130,13 +143,17 @@ GATES: tuple[Gate, ...] = (
     keeps_etcd_quorum,
 )
 """The gates in the order in which they run. Those after `eligible` may assume that the Node exists."""
+_FOR_RESTARTS = (within_disruption_budget, one_etcd_node_at_a_time, keeps_etcd_quorum)
+"""The gates that do not apply to an upgrade of the agent, which leaves the node's Pods and its etcd member running."""
 
 
 def evaluate(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Return the decision of the first gate that does not allow the node, or `Allow` if all do."""
     for gate in GATES:
         decision = gate(job, entry, context)
-        if isinstance(decision, Wait | End):
+        if not isinstance(decision, Wait | End):
+            continue
+        if gate not in _FOR_RESTARTS or is_disruptive(context.nodes[entry.node_name], job.spec.target):
             return decision
     return ALLOW
 
@@ -186,9 +203,13 @@ def offline(name: str, spec: NodeUpgradeJobSpec, context: PlanContext) -> tuple[
 
 def eligibility_changed(before: Node, now: Node) -> bool:
     """Return whether the node changed in a way that can affect its eligibility or its verification."""
-    if before.metadata.labels != now.metadata.labels:
+    if before.metadata.labels != now.metadata.labels or _inventory_text(before) != _inventory_text(now):
         return True
     return before.status != now.status and _eligibility_inputs(before) != _eligibility_inputs(now)
+
+
+def _inventory_text(node: Node) -> str | None:
+    return (node.metadata.annotations or {}).get(INVENTORY)
 
 
 def _eligibility_inputs(node: Node) -> tuple[bool, str, str]:

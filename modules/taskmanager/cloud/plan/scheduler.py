@@ -2,7 +2,7 @@
 
 import msgspec
 
-from beehive.api.node import version_of
+from beehive.api.inventory import running_version
 from beehive.api.nodeupgradejob import (
     IN_PROGRESS,
     INIT,
@@ -52,7 +52,7 @@ def assign(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
             entries[index] = _waiting(entry, decision, context)
             notes.append(Note(entry.node_name, decision.reason))
         else:
-            entries[index] = _assigned(entry, context)
+            entries[index] = _assigned(job, entry, context)
             context.taken[entry.node_name] = Holder(job.metadata.uid, job.metadata.name)
             slots -= 1
     return notes
@@ -66,8 +66,8 @@ def _waiting(entry: NodeEntry, decision: Wait, context: PlanContext) -> NodeEntr
     return moved(entry, context.now, PENDING, decision.code, decision.reason)
 
 
-def _assigned(entry: NodeEntry, context: PlanContext) -> NodeEntry:
-    version = version_of(context.nodes[entry.node_name])
+def _assigned(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> NodeEntry:
+    version = running_version(context.nodes[entry.node_name], job.spec.target)
     begun = msgspec.structs.replace(
         entry, historic_version=codes.clean_version(version), current_version="", action_flow=None
     )

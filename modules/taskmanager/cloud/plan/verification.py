@@ -14,6 +14,7 @@ import math
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from beehive.api.inventory import target_of
 from beehive.api.node import READY_PODS, Node, is_ready, ready_changed_at, version_of
 from beehive.api.nodeupgradejob import DEFAULT_TIMEOUT, FAILURE, IN_PROGRESS, SUCCESSFUL, NodeEntry, NodeUpgradeJob
 from beehive.api.version import image_tag
@@ -82,7 +83,7 @@ def node_problem(job: NodeUpgradeJob, entry: NodeEntry, node: Node | None, has_l
     auto = job.spec.verification().node == "Auto"
     if node is None:
         return None if auto else Problem("the Node does not exist")
-    shown, wanted = version_of(node), job.spec.version_for(entry.node_name)
+    shown, wanted = _shown_version(job, node), job.spec.version_for(entry.node_name)
     has_version, ready = image_tag(shown) == image_tag(wanted), is_ready(node)
     if ready and (has_version or not _reports_target(entry, shown)):
         return None
@@ -94,6 +95,16 @@ def node_problem(job: NodeUpgradeJob, entry: NodeEntry, node: Node | None, has_l
     if not ready:
         return Problem("the Node is not Ready")
     return Problem(f"the Node shows {codes.clean_version(shown)} instead of {wanted}")
+
+
+def _shown_version(job: NodeUpgradeJob, node: Node) -> str:
+    """Return the Node's version, or an empty string if the inventory says that it is not that of the job's target.
+
+    An unknown program that is a host's default target may still be what the Node shows.
+    """
+    target = target_of(node, job.spec.target)
+    is_other = target is not None and not target.shown_by_node and (target.agent or job.spec.target is not None)
+    return "" if is_other else version_of(node)
 
 
 def _reports_target(entry: NodeEntry, shown: str) -> bool:

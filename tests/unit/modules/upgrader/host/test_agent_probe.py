@@ -12,12 +12,13 @@ import pytest
 
 from beehive.config import Duration
 from beehive.errors import RejectedError
+from beehive.messages.uplink import Link
 from beehive.unix_socket import listen
-from modules.upgrader.config import Config, Target
+from modules.upgrader.config import Config, Probing, Target
 from modules.upgrader.host.agent_probe import agent_version
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.service import Service, Status
-from modules.upgrader.tool.verify import verify
+from modules.upgrader.tool.verify import baseline, verify
 
 Answerer = Callable[[dict[str, str]], bytes]
 
@@ -144,3 +145,54 @@ def test_verify_fails_if_the_socket_never_opens(tmp_path: Path) -> None:
 
 def test_default_target_has_no_control_socket() -> None:
     assert Host(msgspec.structs.replace(Config(), service_manager="process")).layout.control is None
+
+
+# ---- The connection to the cloud ------------------------------------------------------------------------------------
+
+
+def linked(*states: bool, node: str = "edge-1", knows: str = "link") -> Answerer:
+    """Answer with these states of the connection in turn, and then keep the last one."""
+    left = list(states)
+
+    def answer(question: dict[str, str]) -> bytes:
+        if question["ask"] == "hello":
+            return honest(question)
+        if question["ask"] != knows:
+            return b'{"problem": "invalid request"}\n'
+        link = Link(left.pop(0) if len(left) > 1 else left[0], 0.0, "", 0, "connection refused", node)
+        return msgspec.json.encode({"link": link}) + b"\n"
+
+    return answer
+
+
+def impatient(tmp_path: Path, timeout: float = 0.1) -> Host:
+    made = host(tmp_path)
+    probing = Probing(timeout=Duration(timeout), period=Duration(0.01))
+    target = msgspec.structs.replace(made.config.target, control=str(tmp_path / "control.sock"))
+    return Host(msgspec.structs.replace(made.config, probing=probing, target=target), services=made.services)
+
+
+def test_agent_that_does_not_reconnect_fails(tmp_path: Path, speaking: Callable[..., Path]) -> None:
+    speaking(linked(True, False))
+    probes, _ = baseline(impatient(tmp_path), wait=True, by_job=True)
+    with pytest.raises(RejectedError, match=r"did not pass probe cloud .* not connected: connection refused"):
+        verify(impatient(tmp_path), "v0.2.0", probes)
+
+
+@pytest.mark.parametrize("knows", ["link", "status"], ids=["current", "released"])
+def test_agent_may_lose_its_session_again(tmp_path: Path, speaking: Callable[..., Path], knows: str) -> None:
+    speaking(linked(False, True, False, knows=knows))
+    made = impatient(tmp_path, timeout=30)
+    verify(made, "v0.2.0", made.probes(Status()))
+
+
+def test_job_does_not_replace_a_disconnected_agent(tmp_path: Path, speaking: Callable[..., Path]) -> None:
+    speaking(linked(False))
+    with pytest.raises(RejectedError, match="the agent is not connected"):
+        baseline(impatient(tmp_path), wait=True, by_job=True)
+    assert baseline(impatient(tmp_path), wait=True) == ((), ("cloud",))
+
+
+def test_host_that_has_not_joined_needs_no_connection(tmp_path: Path, speaking: Callable[..., Path]) -> None:
+    speaking(linked(False, node=""))
+    assert baseline(impatient(tmp_path), wait=True, by_job=True) == ((), ("cloud",))

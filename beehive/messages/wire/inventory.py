@@ -1,0 +1,51 @@
+"""The frame in which an agent reports its inventory. It is sent only to a hub that announces the feature `targets`."""
+
+import re
+
+import msgspec
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from beehive.api.inventory import Inventory, TargetInfo
+from beehive.errors import RejectedError
+from beehive.messages.wire.frame import Header, Other, Outgoing, Route, decoded, encode
+
+INVENTORY = "Inventory"
+"""The operation. The content is the `Inventory`."""
+_MAX_BYTES = 16 * 1024
+_MAX_TARGETS, _MAX_LISTED, _MAX_TEXT = 32, 16, 63
+_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
+_DIGEST = re.compile(r"[0-9a-f]{64}")
+_DECODER = msgspec.json.Decoder(Inventory)
+
+
+def inventory_frame(inventory: Inventory, message_id: str, now: float) -> bytes:
+    """Encode an agent's inventory."""
+    route = Route("websocket", "", "hub", INVENTORY, "node")
+    return encode(Outgoing(Header(message_id, UNSET, int(now * 1000)), route, inventory))
+
+
+def inventory_in(message: Other) -> Inventory:
+    """Decode an inventory, and make it safe to store on a Node and to print. Raise RejectedError if it is invalid."""
+    if len(message.frame.content) > _MAX_BYTES:
+        raise RejectedError(f"an inventory may have at most {_MAX_BYTES} bytes")
+    found = decoded(message.frame.content, _DECODER, "an inventory")
+    targets = {one.name: _target(one) for one in found.targets[:_MAX_TARGETS] if _NAME.fullmatch(one.name)}
+    return Inventory(
+        agent_version=_text(found.agent_version),
+        architecture=_text(found.architecture),
+        os=_text(found.os),
+        capabilities=tuple(filter(_NAME.fullmatch, found.capabilities[:_MAX_LISTED])),
+        targets=tuple(targets.values()),
+        default_target=found.default_target if found.default_target in targets else "",
+        trusted_cas=tuple(filter(_DIGEST.fullmatch, found.trusted_cas[:_MAX_LISTED])),
+        certificate_ends=_text(found.certificate_ends),
+    )
+
+
+def _target(target: TargetInfo) -> TargetInfo:
+    return replace(target, version=_text(target.version))
+
+
+def _text(text: str) -> str:
+    return "".join(character if character.isprintable() else " " for character in text[:_MAX_TEXT]).strip()

@@ -1,0 +1,38 @@
+"""Derive the sessions for a preview from the Nodes, since only the hub knows the real ones."""
+
+import contextlib
+from collections.abc import Mapping
+from datetime import datetime
+
+from beehive.api.inventory import connection_of, inventory_of, is_connected
+from beehive.api.node import Node
+from beehive.messages.tasks import FEATURES
+from modules.taskmanager.cloud.plan import Fleet
+
+
+def fleet_of(nodes: Mapping[str, Node]) -> Fleet:
+    """Return the fleet that the Nodes describe. A node about which nothing is recorded counts as connected."""
+    lost = {name: _last_seen(node) for name, node in nodes.items() if absence(node)}
+    features = {name: _features(node) for name, node in nodes.items() if name not in lost}
+    return Fleet(online=dict.fromkeys(features, False), lost=lost, open_since=1.0, offline_after=0.0, features=features)
+
+
+def absence(node: Node) -> str:
+    """Describe the absence of the node's agent, or return an empty string unless the Node says that it is absent."""
+    found = connection_of(node)
+    if found is None or found.status != "False":
+        return ""
+    return f"not connected since {found.last_transition_time}" if found.last_transition_time else "not connected"
+
+
+def _last_seen(node: Node) -> float:
+    found = connection_of(node)
+    with contextlib.suppress(ValueError):
+        return datetime.fromisoformat((found and found.last_transition_time) or "").timestamp()
+    return 0.0
+
+
+def _features(node: Node) -> tuple[str, ...]:
+    if inventory := inventory_of(node):
+        return inventory.capabilities
+    return () if is_connected(node) else FEATURES  # Only the first release's agent connects without an inventory.

@@ -1,0 +1,50 @@
+"""Builds the inventory that the agent reports, from the upgrader's description of the host and the node's identity."""
+
+import contextlib
+import hashlib
+import re
+import ssl
+from importlib.metadata import PackageNotFoundError, version
+from pathlib import Path
+
+from beehive.api.inventory import Inventory
+from beehive.api.version import normalised
+from beehive.environment import rfc3339
+from beehive.messages.host import HostDescribed
+from beehive.messages.tasks import FEATURES
+from modules.edgehub import identity
+from modules.edgehub.config import Config
+
+_CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", re.DOTALL)
+
+
+def inventory_of(host: HostDescribed, config: Config) -> Inventory:
+    """Return the inventory. The identity is read from disk, since a renewal replaces it."""
+    directory = Path(config.identity)
+    ends = identity.read_or_none(directory).ends
+    trusted = (directory / identity.CA, *([Path(config.ca_file)] if config.ca_file else ()))
+    return Inventory(
+        agent_version=_agent_version(),
+        architecture=host.architecture,
+        os=host.os,
+        capabilities=FEATURES,
+        targets=host.targets,
+        default_target=host.default_target,
+        trusted_cas=tuple(dict.fromkeys(digest for path in trusted for digest in _digests(path)))[:16],
+        certificate_ends=rfc3339(ends) if ends else "",
+    )
+
+
+def _digests(path: Path) -> list[str]:
+    """Return the hex SHA-256 digest of each certificate in a PEM file, or none if it cannot be read."""
+    with contextlib.suppress(OSError, ValueError):
+        blocks = _CERTIFICATE.findall(path.read_text(encoding="ascii", errors="replace"))
+        return [hashlib.sha256(ssl.PEM_cert_to_DER_cert(block)).hexdigest() for block in blocks]
+    return []
+
+
+def _agent_version() -> str:
+    try:
+        return normalised(version("beehive"))
+    except PackageNotFoundError:
+        return ""

@@ -1,0 +1,263 @@
+"""The inventory module's loop, which follows the sessions and the Nodes while this process leads, and patches Nodes."""
+
+import asyncio
+import contextlib
+import heapq
+import logging
+from collections import Counter
+
+from msgspec.structs import replace
+
+from beehive.api.inventory import is_connected
+from beehive.api.node import Node
+from beehive.environment import Environment
+from beehive.errors import PeerFailedError, RequestTimeoutError, UndeliverableError
+from beehive.message import Lagged, Message
+from beehive.messages.fleet import InventoryReported, ListOnline, NodeOffline, NodeOnline, Online, Session
+from beehive.messages.kubernetes import (
+    Conflict,
+    LeadershipChanged,
+    ListNodes,
+    NodeChanged,
+    NodeGone,
+    Nodes,
+    NotFound,
+    Patched,
+    PatchNode,
+    PatchNodeCondition,
+    StoreRestored,
+    Unreachable,
+    WriteResult,
+)
+from beehive.module import Endpoint
+from beehive.router import Kinds
+from modules.inventory.changes import connected_patch, disconnected_patch, inventory_patch
+from modules.inventory.config import Config
+
+log = logging.getLogger(__name__)
+_NO_ANSWER = (RequestTimeoutError, PeerFailedError, UndeliverableError)
+_REQUEST_TIMEOUT, _LIST_RETRY_DELAY, _MAX_DELAY = 30.0, 0.5, 60.0
+_YIELD_EVERY = 200
+
+
+class InventoryKeeper:
+    """The module that keeps the inventories and the condition `BeehiveAgentConnected` on the Nodes."""
+
+    accepts: Kinds = (
+        LeadershipChanged, NodeChanged, NodeGone, NodeOnline, NodeOffline, InventoryReported, StoreRestored, Lagged,
+    )  # fmt: skip
+    sends: Kinds = ()
+    asks: Kinds = (ListNodes, ListOnline, PatchNode, PatchNodeCondition)
+
+    def __init__(self, config: Config, environment: Environment) -> None:
+        self._config, self._environment = config, environment
+        self.counters: Counter[str] = Counter()
+        self._until = 0.0
+        """The end of the leader lease, on the event loop's clock."""
+        self._term: _Term | None = None
+
+    @property
+    def warning(self) -> str:
+        """For `/readyz?verbose`: why a Node cannot be written, or an empty string."""
+        errors = self._term.errors.copy() if self._term else {}
+        return next((f"the inventory of node {name} cannot be written: {why}" for name, why in errors.items()), "")
+
+    async def run(self, endpoint: Endpoint) -> None:
+        """Run until the inbox is closed."""
+        clock = asyncio.get_running_loop().time
+        endpoint.ready()
+        async with asyncio.TaskGroup() as group:
+            task: asyncio.Task[None] | None = None
+            async for envelope in endpoint.messages():
+                body = envelope.body
+                if isinstance(body, LeadershipChanged):
+                    led, self._until = self._until > clock(), body.until
+                    if task and not (led and self._until > clock()):
+                        task.cancel()
+                        task = self._term = None
+                    if task is None and self._until > clock():
+                        self._term = _Term(self, endpoint)
+                        task = group.create_task(self._term.run())
+                elif self._term:
+                    self._term.handle(body)
+            if task:
+                task.cancel()
+
+
+class _Term:
+    """What one leader term knows. The informer refuses a write once the lease has ended."""
+
+    def __init__(self, keeper: InventoryKeeper, endpoint: Endpoint) -> None:
+        self._config, self._now, self._counters = keeper._config, keeper._environment.now, keeper.counters
+        self._endpoint = endpoint
+        self._clock = asyncio.get_running_loop().time
+        self._nodes: dict[str, Node] = {}
+        self._sessions: dict[str, Session] = {}
+        self._lost: dict[str, tuple[float, float]] = {}
+        """When this leader first saw each node without a session, on the event loop's clock and on the wall clock."""
+        self._stale = True
+        """Whether events may have been missed, so that everything must be listed."""
+        self._missed: list[Message] | None = None
+        """The events that arrive during a list. They may be newer than it, so they are applied again afterwards."""
+        self._due: dict[str, None] = {}
+        self._timers: list[tuple[float, str]] = []
+        self._timer_at: dict[str, float] = {}
+        self._held: dict[str, float] = {}
+        """By node that is being written or just was, when it may be written again."""
+        self._failures: Counter[str] = Counter()
+        self.errors: dict[str, str] = {}
+        self._wake = asyncio.Event()
+
+    def handle(self, body: Message) -> None:
+        """Apply an event."""
+        if isinstance(body, Lagged | StoreRestored):
+            self._stale = True
+        elif self._missed is not None:
+            self._missed.append(body)
+        elif not self._stale:
+            self._due[self._apply(body)] = None
+        self._wake.set()
+
+    def _apply(self, body: Message) -> str:
+        """Update the cache, and return the name of the node that the event is about."""
+        if isinstance(body, NodeChanged):
+            self._adopt(body.node)
+            return body.node.metadata.name
+        if isinstance(body, NodeGone):
+            if body.name in self._nodes and self._nodes[body.name].metadata.uid == body.uid:
+                del self._nodes[body.name]
+            return body.name
+        assert isinstance(body, NodeOnline | NodeOffline | InventoryReported)
+        known = self._sessions.get(body.node)
+        if known and known.epoch == body.epoch:
+            if isinstance(body, NodeOffline):
+                del self._sessions[body.node]
+            elif isinstance(body, NodeOnline):
+                self._sessions[body.node] = replace(known, duplicate=body.duplicate)
+            else:
+                self._sessions[body.node] = replace(known, inventory=body.inventory)
+        elif isinstance(body, NodeOnline) and (known is None or known.epoch < body.epoch):
+            session = Session(body.node, body.epoch, self._now(), body.legacy, body.features, body.duplicate)
+            self._sessions[body.node] = session
+            if not body.legacy:
+                self._lost.pop(body.node, None)
+        return body.node
+
+    def _adopt(self, node: Node) -> None:
+        known, meta = self._nodes.get(node.metadata.name), node.metadata
+        if not known or known.metadata.uid != meta.uid or _version(known) <= _version(node):
+            self._nodes[meta.name] = node
+
+    async def run(self) -> None:
+        """Check each node that has changed or whose timer has fired, until the task is cancelled."""
+        slots = asyncio.Semaphore(self._config.max_concurrent_writes)
+        async with asyncio.TaskGroup() as group:
+            while True:
+                self._wake.clear()
+                while self._stale:
+                    await self._list()
+                self._fire_timers()
+                names, self._due = self._due, {}
+                for nth, name in enumerate(names, 1):
+                    if self._needs_write(name):
+                        self._held[name] = float("inf")
+                        group.create_task(self._update(name, slots))
+                    if nth % _YIELD_EVERY == 0:
+                        await asyncio.sleep(0)
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout_at(self._timers[0][0] if self._timers else None):
+                        await self._wake.wait()
+
+    async def _list(self) -> None:
+        """List the Nodes and the sessions. Nothing is known about absent agents until the hub accepts connections."""
+        self._stale, self._missed = False, []
+        listed: tuple[Nodes, Online] | None = None
+        with contextlib.suppress(*_NO_ANSWER):
+            if (found := await self._endpoint.ask(ListOnline(), _REQUEST_TIMEOUT)).open_since:
+                listed = await self._endpoint.ask(ListNodes(), _REQUEST_TIMEOUT), found
+        missed, self._missed = self._missed, None
+        if listed is None:
+            self._stale = True
+            await asyncio.sleep(_LIST_RETRY_DELAY)
+            return
+        nodes, online = listed
+        self._nodes = {node.metadata.name: node for node in nodes.items}
+        self._sessions = {session.node: session for session in online.sessions}
+        for body in missed:
+            self._apply(body)
+        self._due = dict.fromkeys((*self._nodes, *self.errors))
+
+    def _fire_timers(self) -> None:
+        while self._timers and self._timers[0][0] <= self._clock():
+            at, name = heapq.heappop(self._timers)
+            if self._timer_at.get(name) == at:
+                del self._timer_at[name]
+                self._due[name] = None
+
+    def _check_at(self, at: float, name: str) -> None:
+        if at < self._timer_at.get(name, float("inf")):
+            self._timer_at[name] = at
+            heapq.heappush(self._timers, (at, name))
+            self._wake.set()
+
+    def _needs_write(self, name: str) -> bool:
+        request, held = self._request(name), self._held.get(name, 0.0)
+        if held > self._clock():
+            self._check_at(held, name)
+            return False
+        self._held.pop(name, None)
+        if request is None:
+            self.errors.pop(name, None)
+            del self._failures[name]
+        return request is not None
+
+    def _request(self, name: str) -> PatchNode | PatchNodeCondition | None:
+        """Return the next write that the Node needs. The inventory is first, so that a connected Node's is current."""
+        node, session = self._nodes.get(name), self._sessions.get(name)
+        if session and session.legacy:  # KubeEdge's EdgeCore is not Beehive's agent.
+            session = None
+        if node is None or session or not is_connected(node):
+            self._lost.pop(name, None)
+            return (inventory_patch(node, session) or connected_patch(node, session)) if node and session else None
+        at, since = self._lost.setdefault(name, (self._clock(), self._now()))
+        if self._clock() < at + self._config.offline_after:
+            self._check_at(at + self._config.offline_after, name)
+            return None
+        return disconnected_patch(node, since)
+
+    async def _update(self, name: str, slots: asyncio.Semaphore) -> None:
+        """Write what the Node lacks by the time that a slot is free, and then leave it alone for a while."""
+        async with slots:
+            for _ in range(2):  # the inventory and the condition
+                request = None if self._stale else self._request(name)
+                if request is None or not self._handle_result(name, await self._write(request)):
+                    break
+        delay = self._config.min_interval * 2 ** min(self._failures[name], 16)
+        self._held[name] = self._clock() + min(delay, max(_MAX_DELAY, self._config.min_interval))
+        self._check_at(self._held[name], name)
+
+    async def _write(self, request: PatchNode | PatchNodeCondition) -> WriteResult:
+        try:
+            return await self._endpoint.ask(request, _REQUEST_TIMEOUT)
+        except _NO_ANSWER as error:
+            return Unreachable(str(error))
+
+    def _handle_result(self, name: str, result: WriteResult) -> bool:
+        """Learn from the result of a write, and return whether another may follow at once."""
+        if isinstance(result, Patched | Conflict):
+            if isinstance(result.object, Node):
+                self._adopt(result.object)
+            self._counters["written" if isinstance(result, Patched) else "conflicts"] += 1
+            self.errors.pop(name, None)
+            del self._failures[name]
+            return True
+        self._failures[name] += 1
+        if not isinstance(result, NotFound):
+            if not self.errors:
+                log.warning("the inventory of node %s cannot be written, and will be retried: %s", name, result.reason)
+            self.errors[name] = result.reason
+        return False
+
+
+def _version(node: Node) -> int:
+    return int(node.metadata.resource_version or 0)

@@ -1,0 +1,28 @@
+"""Reduce a job's spec to the part that one node is sent."""
+
+from collections.abc import Mapping
+
+from beehive.api.nodeupgradejob import DEFAULT_IMAGE, DEFAULT_TIMEOUT, NodeUpgradeJobSpec
+from beehive.api.version import canonical
+from beehive.messages.tasks import TaskSpec
+
+
+def task_spec(spec: NodeUpgradeJobSpec, digests: Mapping[str, str] | None = None, node: str = "") -> TaskSpec:
+    """Return the part of the spec that a node needs. It never includes the node list or a registry's host or token.
+
+    `digests` are those that the cloud looked up for the job. Digests in the spec take precedence.
+    """
+    pins = spec.image_digest_gatter.by_architecture() if spec.image_digest_gatter else {}
+    pins = pins or dict(digests or {})
+    return TaskSpec(
+        version=canonical(spec.version_for(node)),
+        image=spec.image or DEFAULT_IMAGE,
+        digests=pins or None,
+        check_items=spec.check_items or (),
+        require_confirmation=spec.require_confirmation,
+        allow_downgrade=spec.allow_downgrade or spec.rollback is not None,
+        upgrade_tool=spec.upgrade_tool,
+        timeout_seconds=spec.timeout_seconds or DEFAULT_TIMEOUT,
+        rollback=spec.rollback is not None,
+        target=spec.target or "",
+    )

@@ -1,0 +1,81 @@
+"""Describes this host and its targets for the cloud's inventory."""
+
+import contextlib
+import platform
+from pathlib import Path
+
+from beehive.api.inventory import TargetInfo
+from beehive.errors import UnavailableError
+from beehive.messages.host import HostDescribed
+from modules.upgrader import presets
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.hosts import Hosts
+from modules.upgrader.host.process_supervisor import start_ticks
+from modules.upgrader.images import host_architecture
+from modules.upgrader.tool.record import all_records
+
+
+class Describer:
+    """Determines the targets' versions. Most programs must be run for that, so it is done only after a change."""
+
+    def __init__(self, hosts: Hosts) -> None:
+        self._hosts = hosts
+        self._known: dict[str, tuple[int, object, str]] = {}
+        """By target, its process ID, its `_signature` and its version when it was last inspected."""
+
+    def describe(self) -> HostDescribed:
+        """Return the current description. Blocks."""
+        installed, default = self._hosts.installed(), self._hosts.targets.default
+        return HostDescribed(
+            architecture=host_architecture(),
+            os=_distribution(),
+            targets=tuple(_info(name, host, self._version(name, host)) for name, host in installed.items()),
+            default_target=default if default in installed else "",
+        )
+
+    def _version(self, name: str, host: Host) -> str:
+        pid, signature, version = self._known.get(name, (0, None, ""))
+        if version and signature == _signature(host, pid):
+            return version
+        pid = 0
+        with contextlib.suppress(UnavailableError):
+            pid = host.services.status(host.service).pid
+        signature, version = _signature(host, pid), verified_version(host)
+        self._known[name] = pid, signature, version
+        return version
+
+
+def verified_version(host: Host) -> str:
+    """Return the target's version. During an attempt that is the earlier one, since the new one may be rolled back."""
+    undecided = next((one for one in all_records(host.layout).values() if one.result is None), None)
+    return undecided.plan.from_version if undecided else host.current_or_none().version
+
+
+def _signature(host: Host, pid: int) -> object:
+    """Return a value that changes when the program's file, its process or keadm's records do."""
+    return _changed_at(host.layout.executable), _changed_at(host.layout.records), pid and start_ticks(pid)
+
+
+def _changed_at(path: Path) -> tuple[int, int] | None:
+    with contextlib.suppress(OSError):
+        found = path.stat()
+        return found.st_ino, found.st_ctime_ns
+    return None
+
+
+def _info(name: str, host: Host, version: str) -> TargetInfo:
+    kind = host.config.target.preset or presets.recognised(host.config.target)
+    preset = presets.PRESETS.get(kind)
+    return TargetInfo(
+        name=name,
+        version=version,
+        shown_by_node=bool(preset and preset.shown_by_node),
+        kubernetes=bool(preset and preset.kubernetes),
+        agent=kind == presets.BEEHIVE,
+    )
+
+
+def _distribution() -> str:
+    with contextlib.suppress(OSError, ValueError):
+        return platform.freedesktop_os_release()["PRETTY_NAME"]
+    return platform.system()

@@ -1,0 +1,197 @@
+"""The inventory module writes a Node only when it differs from what the hub knows."""
+
+import asyncio
+import contextlib
+
+import pytest
+from msgspec.structs import replace
+
+from beehive.api.inventory import INVENTORY, connection_of, is_connected
+from beehive.config import Source, load
+from beehive.environment import rfc3339
+from beehive.message import Lagged
+from beehive.messages.fleet import InventoryReported, ListOnline, NodeOffline, NodeOnline, Online, Session
+from beehive.messages.kubernetes import (
+    LeadershipChanged,
+    ListNodes,
+    NodeChanged,
+    Nodes,
+    Patched,
+    PatchNode,
+    PatchNodeCondition,
+    Rejected,
+)
+from beehive.messages.tasks import FEATURES
+from modules.inventory.config import Config, with_offline_after
+from modules.inventory.module import InventoryKeeper
+from tests.support.fakes.jobs import a_node
+from tests.support.fakes.peers import alone
+
+pytestmark = pytest.mark.virtual_time
+FIRST, SECOND = '{"agentVersion":"v1"}', '{"agentVersion":"v2"}'
+
+
+class Fleet:
+    """The Nodes and the hub's sessions. `leader` runs one leader term on them."""
+
+    def __init__(self, environment, *names):
+        self.environment = environment
+        self.nodes = {name: a_node(name) for name in names}
+        self.sessions, self.writes, self.refusal, self.is_open, self._epoch = {}, [], "", True, 0
+
+    @contextlib.asynccontextmanager
+    async def leader(self):
+        self.sessions, self.keeper = {}, InventoryKeeper(Config(), self.environment)
+        async with alone(self.keeper, environment=self.environment, inbox=100_000) as self.peers:
+            self.peers.answer(ListNodes, lambda _: Nodes(tuple(self.nodes.values())))
+            self.peers.answer(ListOnline, lambda _: Online(tuple(self.sessions.values()), float(self.is_open)))
+            self.peers.answer(PatchNode, self._patch)
+            self.peers.answer(PatchNodeCondition, self._patch)
+            self.peers.publish(LeadershipChanged(until=asyncio.get_running_loop().time() + 1e6))
+            await asyncio.sleep(1)
+            yield
+
+    def _patch(self, request):
+        self.writes.append(request)
+        if self.refusal:
+            return Rejected(self.refusal)
+        node = self.nodes[request.name]
+        if isinstance(request, PatchNodeCondition):
+            return Patched(self.store(replace(node, status=replace(node.status, conditions=(request.condition,)))))
+        (operation,) = request.operations
+        return Patched(self.annotate(request.name, {} if operation.op == "remove" else {INVENTORY: operation.value}))
+
+    def annotate(self, name, annotations):
+        node = self.nodes[name]
+        return self.store(replace(node, metadata=replace(node.metadata, annotations=annotations)))
+
+    def store(self, node):
+        meta = replace(node.metadata, resource_version=str(int(node.metadata.resource_version) + 1))
+        node = self.nodes[meta.name] = replace(node, metadata=meta)
+        self.peers.publish(NodeChanged(node=node))
+        return node
+
+    def connect(self, name, inventory=FIRST, features=FEATURES, legacy=False):
+        self._epoch += 1
+        self.sessions[name] = Session(name, self._epoch, self.environment.now(), legacy, features)
+        self.peers.publish(NodeOnline(node=name, epoch=self._epoch, features=features, legacy=legacy))
+        if inventory:
+            self.report(name, inventory)
+
+    def report(self, name, inventory):
+        session = self.sessions[name] = replace(self.sessions[name], inventory=inventory)
+        self.peers.publish(InventoryReported(node=name, epoch=session.epoch, inventory=inventory))
+
+    def disconnect(self, name):
+        self.peers.publish(NodeOffline(node=name, epoch=self.sessions.pop(name).epoch))
+
+    def state(self, name="a"):
+        return self.nodes[name].metadata.annotations.get(INVENTORY), is_connected(self.nodes[name])
+
+
+async def test_only_changes_are_written(environment):
+    fleet = Fleet(environment, "a", "without-agent")
+    async with fleet.leader():
+        fleet.connect("a")
+        await asyncio.sleep(600)
+        assert (fleet.state(), len(fleet.writes)) == ((FIRST, True), 2)
+        fleet.report("a", SECOND)
+        await asyncio.sleep(600)
+        assert (fleet.state(), len(fleet.writes)) == ((SECOND, True), 3)
+
+
+async def test_absence_counts_after_offline_after_and_is_dated_back(environment):
+    fleet = Fleet(environment, "a")
+    async with fleet.leader():
+        for _ in range(3):
+            fleet.connect("a")
+            await asyncio.sleep(10)
+            left = environment.now()
+            fleet.disconnect("a")
+            await asyncio.sleep(89)
+        assert len(fleet.writes) == 2
+        await asyncio.sleep(2)
+        assert fleet.state() == (FIRST, False)
+        assert connection_of(fleet.nodes["a"]).last_transition_time == rfc3339(left)
+        fleet.connect("a")
+        await asyncio.sleep(600)
+        assert (fleet.state(), len(fleet.writes)) == ((FIRST, True), 4)
+
+
+@pytest.mark.parametrize("count", [20, pytest.param(5000, marks=pytest.mark.long)])
+async def test_leader_change_writes_only_the_node_that_stays_away(environment, count):
+    names = [f"edge-{number}" for number in range(count)]
+    fleet = Fleet(environment, *names)
+    async with fleet.leader():
+        for name in names:
+            fleet.connect(name)
+        await asyncio.sleep(60)
+    assert len(fleet.writes) == 2 * count
+    fleet.writes, fleet.is_open = [], False
+    async with fleet.leader():
+        await asyncio.sleep(300)  # No agent can connect yet, so none counts as absent.
+        fleet.is_open = True
+        await asyncio.sleep(60)
+        for name in names[1:]:
+            fleet.connect(name, inventory="")
+        await asyncio.sleep(5)
+        for name in names[1:]:
+            fleet.report(name, FIRST)
+        await asyncio.sleep(600)
+    assert [(one.name, one.condition.status) for one in fleet.writes] == [("edge-0", "False")]
+
+
+async def test_older_agent_removes_the_inventory_and_edgecore_is_no_agent(environment):
+    fleet = Fleet(environment, "a", "b")
+    async with fleet.leader():
+        fleet.connect("a")
+        await asyncio.sleep(10)
+        fleet.connect("a", inventory="", features=())
+        fleet.connect("b", inventory="", features=(), legacy=True)
+        await asyncio.sleep(10)
+    assert (fleet.state("a"), fleet.state("b")) == ((None, True), (None, False))
+
+
+async def test_removed_inventory_returns_and_missed_events_are_listed(environment):
+    fleet = Fleet(environment, "a")
+    async with fleet.leader():
+        fleet.connect("a")
+        await asyncio.sleep(10)
+        fleet.annotate("a", {})
+        await asyncio.sleep(10)
+        assert fleet.state() == (FIRST, True)
+        fleet.sessions["a"] = replace(fleet.sessions["a"], inventory=SECOND)
+        fleet.keeper._term.handle(Lagged(missed=1))
+        await asyncio.sleep(10)
+        assert fleet.state() == (SECOND, True)
+
+
+async def test_agent_that_keeps_changing_its_inventory_is_written_once_a_second(environment):
+    fleet = Fleet(environment, "a")
+    async with fleet.leader():
+        fleet.connect("a")
+        for number in range(500):
+            fleet.report("a", f'{{"os":"{number}"}}')
+            await asyncio.sleep(0.01)
+        await asyncio.sleep(10)
+    assert fleet.state() == ('{"os":"499"}', True)
+    assert len(fleet.writes) <= 8
+
+
+async def test_rejected_write_is_reported_and_retried_with_backoff(environment):
+    fleet = Fleet(environment, "a")
+    fleet.refusal = "nodes is forbidden"
+    async with fleet.leader():
+        fleet.connect("a")
+        await asyncio.sleep(300)
+        assert fleet.keeper.warning == "the inventory of node a cannot be written: nodes is forbidden"
+        assert len(fleet.writes) < 12
+        fleet.refusal = ""
+        await asyncio.sleep(61)
+        assert (fleet.state(), fleet.keeper.warning) == ((FIRST, True), "")
+
+
+@pytest.mark.parametrize(("own", "seconds"), [("", 20), ("inventory: {offlineAfter: 5s}", 5)])
+async def test_offline_after_follows_the_task_manager(own, seconds):
+    source = with_offline_after(Source(text=f"taskmanager: {{cloud: {{offlineAfter: 20s}}}}\n{own}"))
+    assert load({"inventory": Config}, source, others=True)["inventory"].offline_after == seconds
