@@ -7,7 +7,18 @@ after the task manager, so that no message arrives before its handler is running
 """
 
 from beehive.module import ModuleSpec
-from modules import admission, cloudhub, control, digests, edgehub, etcdmanager, informer, taskmanager, upgrader
+from modules import (
+    admission,
+    cloudhub,
+    control,
+    digests,
+    edgehub,
+    etcdmanager,
+    informer,
+    inventory,
+    taskmanager,
+    upgrader,
+)
 
 MODULES = (
     ModuleSpec("informer", informer.Config, cloud=informer.make, inbox=1024),
@@ -16,6 +27,7 @@ MODULES = (
     ModuleSpec("digests", digests.Config, cloud=digests.make, inbox=64, optional=True),
     ModuleSpec("upgrader", upgrader.Config, edge=upgrader.make, inbox=64),
     ModuleSpec("taskmanager", taskmanager.Config, cloud=taskmanager.make_cloud, edge=taskmanager.make_edge, inbox=1024),
+    ModuleSpec("inventory", inventory.Config, cloud=inventory.make, inbox=1024, optional=True),
     ModuleSpec("cloudhub", cloudhub.Config, cloud=cloudhub.make, inbox=1024),
     ModuleSpec("edgehub", edgehub.Config, edge=edgehub.make, inbox=256),
     ModuleSpec("control", control.Config, edge=control.make, inbox=16, optional=True),

@@ -9,6 +9,7 @@ import click
 from beehive import runtime
 from beehive.config import Source, read_file
 from beehive_cli.admin_port import avoiding_edgecore
+from modules.inventory.config import with_offline_after
 from modules.registry import MODULES
 from modules.upgrader.config import with_agent_proxy
 
@@ -17,10 +18,9 @@ def read(file: str | None, flags: Mapping[str, str]) -> Source:
     """Return the configuration sources. Raise ConfigError if the file cannot be read."""
     if context := click.get_current_context(silent=True):
         flags = {**context.meta.get("--set", {}), **flags}  # given before the subcommand
-    if file is None:
-        return avoiding_edgecore(with_agent_proxy(Source("the configuration", "", os.environ, flags)))
-    text = read_file(Path(file))
-    return avoiding_edgecore(with_agent_proxy(Source(file, text, os.environ, flags)))
+    text = "" if file is None else read_file(Path(file))
+    source = Source("the configuration" if file is None else file, text, os.environ, flags)
+    return avoiding_edgecore(with_offline_after(with_agent_proxy(source)))
 
 
 def serve(mode: str, file: str | None, only: Sequence[str], flags: Mapping[str, str], trace: bool) -> None:

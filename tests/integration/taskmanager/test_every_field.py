@@ -24,7 +24,7 @@ from modules.demo.cloud import reserved_port
 from modules.demo.hosts import EXECUTABLE
 from modules.demo.hosts import Host as DemoHost
 from modules.upgrader.config import Config as UpgraderConfig
-from modules.upgrader.host.host import Host as UpgraderHost
+from modules.upgrader.host.hosts import Hosts
 from shipping.manifests import render
 from tests.support.fleet import NEW, OLD, REPOSITORY, TOP
 from tests.support.servers.apiserver import ApiServer, remove_folder
@@ -84,10 +84,10 @@ class Fleet:
         }
 
     def push(self, version, variant):
-        repository = "k3s/installation-package" if version == K3S else REPOSITORY
-        return self.registry.push(
-            repository, version.replace("+", "-"), installation_package(standin(version, variant))
-        )
+        if version == K3S:
+            layer = {"/opt/k3s": standin(K3S, Variant.UNPACKING)}
+            return self.registry.push("rancher/k3s-upgrade", K3S.replace("+", "-"), [layer])
+        return self.registry.push(REPOSITORY, version, installation_package(standin(version, variant)))
 
     def start(self):
         self.server.kubectl("apply", "-f", str(TOP / "configs/crd/nodeupgradejobs.yaml"))
@@ -190,14 +190,22 @@ class Host(DemoHost):
             "upgrader.images.mirrors": [{"host": fleet.registry.address}], "upgrader.images.registry": False,
             "upgrader.images.caFile": str(fleet.registry.ca_file),
             "upgrader.images.allow": [f"docker.io/{REPOSITORY}", "registry.example.org/**"],
+            "upgrader.targets": {"k3s-agent": {"start": ["{executable}", "--state={root}/var/lib/rancher/k3s"]}},
             **{f"upgrader.limits.{item}Percent": 100 for item in ("cpu", "mem", "disk")},
             "upgrader.providers": {"copy": {"run": ["install", "{program}", "{executable}"]}},
         }  # fmt: skip
 
-    def _upgrader_host(self):
+    def _upgrader_host(self, target=""):
         own = {path: json.dumps(value) for path, value in self._overrides.items() if path.startswith("upgrader.")}
         source = Source("edge.yaml", (TOP / "configs/edge.yaml").read_text(), {}, own)
-        return UpgraderHost(load({"upgrader": UpgraderConfig}, source, others=True)["upgrader"])
+        return Hosts(load({"upgrader": UpgraderConfig}, source, others=True)["upgrader"]).get(target)
+
+    def start_k3s_agent(self, version):
+        """Install and start a stand-in that unpacks itself as K3s does, and return its upgrader's host."""
+        host = self._upgrader_host("k3s-agent")
+        host.files.install(standin(version, Variant.UNPACKING), host.layout.executable)
+        host.services.start(host.service)
+        return host
 
     def start(self, token):
         self._write("etc/kubeedge/config/edgecore.yaml", "modules: {}\n")
@@ -293,12 +301,21 @@ def test_kubeedge_style_example(fleet):
     assert fleet.versions() == ["v1.23.1", OLD]
 
 
-@pytest.mark.exhaustive
-@covers("image", example="k3s-agents.yaml")
+@covers("target", "image", example="k3s-agents.yaml")
 def test_k3s_agents_example(fleet):
-    fleet.apply_example("k3s-agents.yaml")
-    fleet.wait_for(SUCCESSFUL)
-    assert fleet.versions() == [K3S, OLD]
+    def inventory():
+        return json.loads(fleet.server.kubectl("get", "node", "edge-1", "-o", "json"))["metadata"].get("annotations")
+
+    k3s = fleet.hosts["edge-1"].start_k3s_agent("v1.30.3+k3s1")
+    wait_until(lambda: "v1.30.3+k3s1" in str(inventory()), 90, "K3s in the inventory")
+    fleet.server.kubectl("label", "node", "edge-1", "node-role.kubernetes.io/edge-")
+    try:
+        fleet.apply_example("k3s-agents.yaml")
+        fleet.wait_for("Skipped NotConnected", SUCCESSFUL, "Skipped NoSuchTarget")
+    finally:
+        fleet.server.kubectl("label", "node", "edge-1", "node-role.kubernetes.io/edge=")
+    assert (k3s.running_or_none(), fleet.versions()) == (K3S, [OLD, OLD])
+    wait_until(lambda: K3S in inventory()["beehive/inventory"], 90, "The new version in the inventory")
 
 
 @covers(*SELECTOR, "requireConfirmation", "imageDigestGatter.amd64", "imageDigestGatter.arm64", example="careful.yaml")

@@ -45,6 +45,10 @@ def test_both_agents_work_with_both_clouds_and_read_each_others_files(fleet, rel
     fleet.apply_job("todays-cloud", "v1.24.0", concurrency=2, failureTolerate="1")
     assert fleet.outcome("todays-cloud") == [ROLLED_BACK] * 2
     assert fleet.outcome("released-cloud") == [SUCCESSFUL] * 2
+    # The released agent would ignore the target and upgrade EdgeCore.
+    fleet.apply_job("agents", "v1.25.0", target="beehive", concurrency=2)
+    assert fleet.outcome("agents") == [("Skipped", "AgentTooOld"), ("Skipped", "NoSuchTarget")]
+    assert (old.reported_version(), new.reported_version()) == (f"KubeEdge {NEW}",) * 2
 
     found = json.loads(released.run("tests.compat.formats", new.directory))
     assert found["problems"] == []
