@@ -6,9 +6,9 @@ from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.workstation import Workstation
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="package")
 def cluster(forge, tmp_path_factory):
-    """A running control plane without nodes. Its logs stay in the temporary directory."""
+    """A running control plane without nodes, shared by the files of a tier. Its logs stay in the temporary folder."""
     made = Cluster(tmp_path_factory.mktemp("cluster"), forge)
     try:
         made.start()
@@ -17,7 +17,7 @@ def cluster(forge, tmp_path_factory):
         made.close()
 
 
-@pytest.fixture(scope="module")
+@pytest.fixture(scope="package")
 def workstation(cluster):
     """The operator's machine, with a kubeconfig for `cluster`."""
     made = Workstation(cluster)

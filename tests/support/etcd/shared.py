@@ -104,7 +104,8 @@ class Servers(Fleet):
             server.join(token)
             server.start_agent()
         for member in self.etcd.members:
-            member.process.stop()
+            self._move_leader_from(member.name)
+            member.process.kill()
             self.revive(member.name)
         self.wait_until_connected()
 
@@ -135,13 +136,17 @@ class Servers(Fleet):
         self.wait_for_api()
 
     def stop(self, name: str) -> None:
-        """Stop one server. Leadership is moved away first, so that no election interrupts the test's own requests."""
-        members = {one.name: one for one in self.etcd.members}
-        other = next(one for one in NAMES if one != name and self.hosts[one].listens())
-        status = json.loads(self.etcd.ctl("endpoint", "status", "-w", "json", through=members[other]))[0]["Status"]
-        with contextlib.suppress(AssertionError):  # it is not the leader
-            self.etcd.ctl("move-leader", f"{status['header']['member_id']:x}", through=members[name])
+        """Stop one server of a healthy cluster."""
+        self._move_leader_from(name)
         self.hosts[name].stop_program()
+
+    def _move_leader_from(self, name: str) -> None:
+        """Make another member the leader, so that no election interrupts the test's own requests."""
+        members = {one.name: one for one in self.etcd.members}
+        other = next(one for one in NAMES if one != name)
+        with contextlib.suppress(AssertionError):  # it is not the leader
+            status = json.loads(self.etcd.ctl("endpoint", "status", "-w", "json", through=members[other]))[0]["Status"]
+            self.etcd.ctl("move-leader", f"{status['header']['member_id']:x}", through=members[name])
 
     def _is_healthy(self, member: Member) -> bool:
         try:
@@ -194,7 +199,7 @@ class Servers(Fleet):
             return
         self._deployed = ""
         self._end_beehive()
-        distribution = {"process-per-server": "k3s", "replicas-with-endpoints": "kubeadm"}.get(how, "k3s")
+        distribution = "kubeadm" if how == "replicas-with-endpoints" else "k3s"
         values, observer = (), None
         if how.startswith("chart-"):
             distribution = how.removeprefix("chart-")
@@ -268,6 +273,8 @@ class Servers(Fleet):
         self.cloud.end()
 
     def end(self) -> None:
+        if self.cloud.process:
+            self.cloud.process.kill()  # without a quorum, an orderly stop waits for its timeouts
         self._end_beehive()
         super().end()
 
