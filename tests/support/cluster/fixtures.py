@@ -6,9 +6,8 @@ from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.workstation import Workstation
 
 
-@pytest.fixture(scope="package")
-def cluster(forge, tmp_path_factory):
-    """A running control plane without nodes, shared by the files of a tier. Its logs stay in the temporary folder."""
+def running_cluster(forge, tmp_path_factory):
+    """A running control plane without nodes. Its logs stay in the temporary directory."""
     made = Cluster(tmp_path_factory.mktemp("cluster"), forge)
     try:
         made.start()
@@ -17,9 +16,12 @@ def cluster(forge, tmp_path_factory):
         made.close()
 
 
-@pytest.fixture(scope="package")
-def workstation(cluster):
+def workstation_of(cluster):
     """The operator's machine, with a kubeconfig for `cluster`."""
     made = Workstation(cluster)
     yield made
     made.close()
+
+
+cluster = pytest.fixture(running_cluster, scope="module", name="cluster")
+workstation = pytest.fixture(workstation_of, scope="module", name="workstation")
