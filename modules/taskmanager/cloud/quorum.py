@@ -1,8 +1,11 @@
 """What the controller knows about etcd's quorum: the latest verdict, and when an etcd Node was last in progress."""
 
+from collections.abc import Iterable
+
 from beehive.messages.etcd import QuorumEvaluated
 from modules.taskmanager.cloud.cache import ClusterCache
-from modules.taskmanager.cloud.plan.etcd import runs_etcd
+from modules.taskmanager.cloud.plan import Start
+from modules.taskmanager.cloud.plan.etcd import endangers_quorum, runs_etcd
 
 
 def no_verdict(*, expected: bool) -> QuorumEvaluated:
@@ -23,6 +26,12 @@ class QuorumTracker:
         """Store the verdict, and return whether it can change the plan."""
         before, self.verdict = self.verdict, verdict
         return verdict != before and any(state.active for state in self._cache.states.values())
+
+    def needed(self, assigned: Iterable[Start]) -> list[Start]:
+        """Return the assignments that must be cancelled, because etcd has come to need their nodes."""
+        states = self._cache.states
+        critical = (one for one in assigned if one.node in self.verdict.critical_nodes and one.uid in states)
+        return [one for one in critical if endangers_quorum(states[one.uid].job, one.node, self.verdict)]
 
     def idle_since(self, now: float) -> float:
         """Return since when no etcd Node has been InProgress, as far as this leader has seen. Call it for each plan."""

@@ -27,7 +27,7 @@ from modules.taskmanager.cloud.job_state import JobErrorBoundary, JobState, Pend
 from modules.taskmanager.cloud.job_writer import JobWriter, Written
 from modules.taskmanager.cloud.metrics import PENDING_REPORTS
 from modules.taskmanager.cloud.orphans import OrphanRecorder
-from modules.taskmanager.cloud.plan import PendingUpdates, Plan, Planner
+from modules.taskmanager.cloud.plan import PendingUpdates, Plan, Planner, Start
 from modules.taskmanager.cloud.plan.commands import start_task
 from modules.taskmanager.cloud.plan.gates import eligibility_changed
 from modules.taskmanager.cloud.plan.hold import needs_hold
@@ -338,7 +338,8 @@ class Reconciler:
         self._preparations.assign()
         await self._yielder.pause()
         self._preparations.reconcile()
-        self._startable = {one.node: (one.uid, one.attempt) for one in planned.start}
+        needed = self.quorum.needed(planned.start)
+        self._startable = {one.node: (one.uid, one.attempt) for one in planned.start if one not in needed}
         self.dispatcher.keep(self._startable)
         unstarted = [
             node for node, assignment in self._startable.items() if not self.dispatcher.has_started(node, *assignment)
@@ -348,13 +349,14 @@ class Reconciler:
         if resend_at := await self.dispatcher.request_rollbacks(self.timer.now):
             self.timer.soon(resend_at)
         await self._orphans.acknowledge_recorded()
-        await self._cancel(planned)
+        await self._cancel(planned, needed)
 
-    async def _cancel(self, planned: Plan) -> None:
-        """Cancel the nodes whose window has closed, and those of aborted and deleted jobs."""
-        for one in planned.outside_window:
+    async def _cancel(self, planned: Plan, needed: Iterable[Start]) -> None:
+        """Cancel the nodes whose window has closed or that etcd needs, and those of aborted and deleted jobs."""
+        withdrawn = dict.fromkeys(planned.outside_window, "the maintenance window has closed")
+        for one, reason in (withdrawn | dict.fromkeys(needed, "etcd needs this node for its quorum")).items():
             if (state := self.cache.states.get(one.uid)) and (entry := state.entry(one.node)):
-                await self.dispatcher.cancel(state, entry, "the maintenance window has closed")
+                await self.dispatcher.cancel(state, entry, reason)
         for state in list(self.cache.states.values()):
             if state.stopped:
                 why = "the job is being deleted" if state.deleting else "the job was aborted"

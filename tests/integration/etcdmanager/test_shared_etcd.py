@@ -19,6 +19,7 @@ pytestmark = pytest.mark.timeout(600)
 
 ALERTS = TOP / "configs" / "prometheus" / "alerts.yaml"
 LATER = "v1.24.0"
+VARIANTS = ("chart-rke2", "chart-kubeadm")
 
 
 @pytest.fixture(scope="module")
@@ -73,8 +74,9 @@ def test_etcd_nodes_wait_if_nothing_probes(servers):
     assert_job_starts_nothing(servers, "it is not known whether etcd needs it for its quorum (no process probes")
 
 
+# The cluster tier runs the kubeadm preset as Pods, and RKE2's differs from that of K3s only in its names.
 @pytest.mark.parametrize(
-    "how", [pytest.param(one, marks=[pytest.mark.exhaustive] * (one == "chart-rke2")) for one in DEPLOYMENTS]
+    "how", [pytest.param(one, marks=pytest.mark.exhaustive if one in VARIANTS else ()) for one in DEPLOYMENTS]
 )
 def test_no_job_stops_a_second_member(servers, how):
     with_third_server_dead(servers, how)
@@ -98,6 +100,25 @@ def test_condition_goes_away_with_the_role(servers):
     wait_until(lambda: "beehive/etcd-observer" not in annotations(), 120, "the annotation is removed")
     assert [one["type"] for one in servers.node(NAMES[2])["status"]["conditions"]] == ["Ready"]
     servers.server.kubectl("label", "node", NAMES[2], "node-role.kubernetes.io/control-plane=")
+
+
+@pytest.mark.exhaustive
+def test_started_server_is_withdrawn_when_another_member_dies(servers):
+    servers.revive(*NAMES)
+    servers.deploy("chart-k3s")
+    servers.wait_until_connected()
+    servers.push(LATER)
+    servers.apply_job("late", version=LATER, nodeNames=NAMES[:1], requireConfirmation=True, onOffline="Wait")
+
+    def codes():
+        return [one.get("reasonCode") for one in servers.job_status("late").get("nodeStatus", ())]
+
+    wait_until(lambda: codes() == ["WaitingConfirmation"], 120, "the host waits for its administrator")
+    servers.stop(NAMES[2])
+    wait_until(lambda: codes() == ["QuorumAtRisk"], 120, "the host has given the attempt up")
+    servers.revive(*NAMES)
+    wait_until(lambda: codes() == ["WaitingConfirmation"], 120, "it has started again")
+    servers.server.kubectl("delete", "nuj", "late")
 
 
 def test_healthy_servers_are_upgraded_one_at_a_time_and_keep_their_quorum(servers):

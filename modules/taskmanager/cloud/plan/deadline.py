@@ -17,6 +17,7 @@ from beehive.api.nodeupgradejob import (
 from beehive.api.version import same
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.entries import moved, since
+from modules.taskmanager.cloud.plan.etcd import endangers_quorum
 from modules.taskmanager.cloud.plan.gates import ended, offline, on_offline, supports_rollback
 from modules.taskmanager.cloud.plan.model import End, PlanContext
 from modules.taskmanager.cloud.plan.targets import outdated_agent
@@ -66,12 +67,15 @@ def _expired(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Nod
 
     A node whose window closed before it finished any action is requeued rather than failed: at once if it was still
     being prepared, and otherwise at its deadline, in case it does not respond to the cancel. So is a node whose drain
-    an abort has stopped.
+    an abort has stopped, and one that etcd has come to need.
     """
     name, at = entry.node_name, context.fleet.open_since + context.fleet.offline_after
     unprepared = context.updates.cordoned_at.get(name) == math.inf
     is_closed = not window_of(job, context.nodes.get(name), context.now).is_open
-    is_cut_short = not entry.action_flow and (is_closed or (unprepared and job.spec.abort and bool(job.spec.drain)))
+    is_needed = endangers_quorum(job, name, context.updates.quorum)
+    is_cut_short = not entry.action_flow and (
+        is_closed or is_needed or (unprepared and job.spec.abort and bool(job.spec.drain))
+    )
     if not (is_cut_short and unprepared):
         at = max(at, deadline(entry, job.spec))
         if at <= context.now:

@@ -3,6 +3,9 @@
 An etcd Node starts only while no other one is in progress, and only on a verdict that allows it. The verdict must come
 from a probe that began after the node became Pending and after the previous etcd Node had finished. An older one could
 count a member that has stopped since.
+
+If etcd comes to need a Node that has been assigned, its host is cancelled. Unless it has begun `Upgrade`, the host then
+reports that it is free, which requeues it.
 """
 
 from beehive.api.node import Node, is_etcd
@@ -15,7 +18,7 @@ from modules.taskmanager.cloud.plan.model import ALLOW, Decision, PlanContext, W
 
 _CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
 _SMALLEST_WITH_A_SPARE = 3
-_OVERRIDE = "set allowQuorumLoss"
+_OVERRIDE = "a job with allowQuorumLoss"
 
 
 def runs_etcd(node: Node, verdict: QuorumEvaluated) -> bool:
@@ -43,12 +46,12 @@ def objection(name: str, spec: NodeUpgradeJobSpec, verdict: QuorumEvaluated, now
     reason = codes.explain(PENDING, codes.QUORUM_AT_RISK, spec.version)
     if verdict.voters and verdict.voters < _SMALLEST_WITH_A_SPARE:
         size = "one voter" if verdict.voters == 1 else "two voters"
-        reason = f"etcd has only {size}, so it loses its quorum while this node restarts; {_OVERRIDE} to accept that"
+        reason = f"etcd has only {size}, so it loses its quorum while this node restarts; use {_OVERRIDE}"
     return Wait(reason, verdict.valid_until, codes.QUORUM_AT_RISK)
 
 
 def _unknown(why: str) -> Wait:
-    return Wait(f"it is not known whether etcd needs it for its quorum ({why}); run beehive etcd status or {_OVERRIDE}")
+    return Wait(f"it is not known whether etcd needs it for its quorum ({why}); {_OVERRIDE} does not wait")
 
 
 def one_etcd_node_at_a_time(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
@@ -78,6 +81,11 @@ def _due_at(entry: NodeEntry, context: PlanContext) -> float:
     if pending_since > context.now:  # the clock has gone back
         return context.updates.etcd_idle_since
     return max(context.updates.etcd_idle_since, pending_since + 1)  # the entry's time is rounded down to seconds
+
+
+def endangers_quorum(job: NodeUpgradeJob, name: str, verdict: QuorumEvaluated) -> bool:
+    """Return whether the latest verdict says that etcd needs this assigned node, so that it must not go on."""
+    return name in verdict.critical_nodes and not job.spec.allow_quorum_loss
 
 
 def clear_quorum_risk(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) -> None:

@@ -6,6 +6,7 @@ import pytest
 from beehive.api.node import EDGE_LABEL, ETCD_LABEL
 from beehive.environment import Environment
 from beehive.messages.etcd import QuorumEvaluated
+from beehive.messages.tasks import TaskReport
 from tests.support.fakes.jobs import phases, success
 from tests.support.taskmanager.controller import Cluster
 
@@ -106,3 +107,21 @@ async def test_next_etcd_node_needs_a_probe_after_the_previous_one_has_ended(env
         assert cluster.status().waiting == "b: waiting for the next probe of the etcd members"
         probed()
         await cluster.until(lambda: cluster.started() == ["a#1", "b#1"], "the second one starts")
+
+
+@pytest.mark.parametrize("allowed", [False, True])
+async def test_started_node_is_cancelled_when_etcd_comes_to_need_it(environment: Environment, allowed: bool) -> None:
+    cluster = with_member(environment)
+    async with cluster.planner():
+        judge(cluster)
+        job = cluster.apply("a", allow_quorum_loss=allowed)
+        await cluster.until(cluster.started, "it starts")
+        judge(cluster, "a")
+        await cluster.rest(5)
+        assert cluster.cancelled() == ([] if allowed else ["a#1"])
+        assert phases(cluster.status()) == {"a": "InProgress"}, "it keeps its slot, in case the cancel came too late"
+        if not allowed:
+            await cluster.say("a", TaskReport(job="north", uid=job.metadata.uid, attempt=1, revision=2, action=""))
+            await cluster.until(lambda: phases(cluster.status()) == {"a": "Pending/QuorumAtRisk"}, "it is requeued")
+            judge(cluster)
+            await cluster.until(lambda: cluster.started() == ["a#1", "a#1"], "it starts again")

@@ -1,5 +1,7 @@
 """The gates that protect etcd's quorum: which Nodes they cover, and which verdicts let a Node start."""
 
+import math
+
 import msgspec
 import pytest
 
@@ -80,7 +82,7 @@ def test_only_etcd_nodes_wait_for_a_verdict(labels, changes, covered):
         ({"quorum": verdict(at=0.5)}, "waiting for the next probe"),
         ({"quorum": verdict(), "etcd_idle_since": START + 6}, "waiting for the next probe"),
         ({"quorum": verdict("a", voters=1)}, "etcd has only one voter"),
-        ({"quorum": verdict("a", "b", voters=2)}, "set allowQuorumLoss to accept that"),
+        ({"quorum": verdict("a", "b", voters=2)}, "use a job with allowQuorumLoss"),
     ],
 )
 def test_waiting_node_says_why(more, why):
@@ -101,3 +103,9 @@ def test_plan_is_repeated_when_the_verdict_expires():
 def test_allow_quorum_loss_overrides_the_verdict_but_not_one_at_a_time(quorum):
     job = begun(a_job("a", "b", concurrency=2, allow_quorum_loss=True), MEMBERS, quorum=quorum)
     assert phases(job.status) == {"a": "InProgress", "b": "Pending"}
+
+
+def test_node_that_is_still_being_drained_is_requeued_when_etcd_comes_to_need_it():
+    job = begun(a_job("a"), MEMBERS)
+    after = settled(job, nodes=MEMBERS, quorum=verdict("a", "b"), at=10, cordoned_at={"a": math.inf})
+    assert phases(after.status) == {"a": "Pending/QuorumAtRisk"}
