@@ -9,7 +9,7 @@ from msgspec import Struct
 from beehive.api.inventory import inventory_of
 from beehive.api.limits import MAX_CONCURRENCY
 from beehive.api.meta import condition
-from beehive.api.node import ETCD_LABEL, Node, is_etcd, is_ready
+from beehive.api.node import ETCD_LABEL, Node, is_ready
 from beehive.api.nodeupgradejob import (
     COMPLETED,
     FAILURE,
@@ -151,7 +151,7 @@ def _open_nodes(job: NodeUpgradeJob, nodes: Mapping[str, Node]) -> Sequence[str]
 
 def _why(entry: NodeEntry, job: NodeUpgradeJob, before: Mapping[str, str], nodes: Mapping[str, Node]) -> str:
     if entry.phase == IN_PROGRESS:
-        return "one at a time, when etcd can spare it" if is_etcd(nodes[entry.node_name]) else ""
+        return ""
     if entry.phase != PENDING:
         return entry.reason
     name = entry.node_name

@@ -13,6 +13,8 @@ from beehive.api.crd import crd
 from beehive.config import Source, load
 from beehive.runtime import sections
 from modules.demo.cloud import Cloud
+from modules.etcdmanager.config import effective
+from modules.etcdmanager.distributions import DISTRIBUTIONS
 from modules.informer.leader_label import LABEL, LEADER
 from modules.registry import MODULES
 from shipping.manifests import CHART, INSTALL, install, render
@@ -36,6 +38,7 @@ VALUES: dict[str, Object] = {
         "replicas": 1, "webhook": {"enabled": False}, "networkPolicy": {"enabled": False},
         "hub": {"service": {"type": "NodePort", "websocketNodePort": 30100}, "advertise": ["hub.example", "10.0.0.7"]},
     },
+    "etcd observers": {"etcd": {"distribution": "kubeadm"}},
     "everything": {
         "replicas": 3, "image": {"digest": f"sha256:{'a' * 64}", "pullSecrets": [{"name": "registry"}]},
         "hub": {"service": {"annotations": {"a/b": "c"}}, "advertise": ["hub.example"]},
@@ -108,6 +111,7 @@ def test_plain_manifest_matches_chart(helm: Path) -> None:
 @pytest.mark.parametrize(
     "wrong",
     [
+        {"etcd": {"distribution": "k8s"}}, {"etcd": {"certificates": "relative"}},
         {"replicas": 0}, {"replicas": "two"}, {"replica": 3}, {"image": {"digest": "sha256:abc"}},
         {"hub": {"service": {"externalTrafficPolicy": "Global"}}},
         {"hub": {"service": {"type": "Ingress"}}}, {"hub": {"service": {"websocketPort": 70000}}},
@@ -146,6 +150,26 @@ def test_rendered_configuration_is_valid(rendered: Callable[..., list[Object]], 
     assert settings["admission"].register.service == ("" if name.startswith("one") else "beehive-admission")
     if name == "everything":
         assert settings["etcdmanager"].endpoints == ("https://10.0.0.1:2379",)
+
+
+@pytest.mark.parametrize("distribution", DISTRIBUTIONS)
+def test_etcd_presets_agree_with_etcdmanager(rendered: Callable[..., list[Object]], distribution: str) -> None:
+    documents = rendered({"etcd": {"distribution": distribution, "config": {"period": "5s"}}}, "--namespace", "other")
+    cloud, observer = (
+        effective(
+            load(sections(MODULES), Source(name, of(documents, "ConfigMap", name)["data"]["cloud.yaml"]))["etcdmanager"]
+        )
+        for name in ("beehive-config", "beehive-etcd-config")
+    )
+    pod, preset = of(documents, "DaemonSet", "beehive-etcd")["spec"]["template"]["spec"], DISTRIBUTIONS[distribution]
+    assert pod["nodeSelector"] == cloud.node_selector == observer.node_selector
+    assert (cloud.report, observer.report, observer.period) == ("other/beehive-etcd", "other/beehive-etcd", 5)
+    assert [one["hostPath"]["path"] for one in pod["volumes"] if "hostPath" in one] == [preset.certificates]
+    assert (Path(observer.ca_file).name, Path(observer.key_file).name) == (preset.ca, f"{preset.client}.key")
+
+
+def test_chart_renders_with_reused_values_that_lack_etcd(rendered: Callable[..., list[Object]]) -> None:
+    assert "DaemonSet" not in {one["kind"] for one in rendered({"etcd": None})}
 
 
 def test_rbac_and_webhooks_match_shipped_files_in_release_namespace(

@@ -16,11 +16,12 @@
 {{- toYaml $preset -}}
 {{- end -}}
 
-{{- /* The etcdmanager settings on which the Deployment and the DaemonSet must agree. */ -}}
+{{- /* The etcdmanager settings on which the Deployment and the DaemonSet must agree. After
+  `helm upgrade --reuse-values` from an older chart, .Values.etcd does not exist. */ -}}
 {{- define "beehive.etcd.shared" -}}
 {{- $shared := dict "report" (printf "%s/beehive-etcd" .Release.Namespace) -}}
-{{- with .Values.etcd.distribution }}{{ $_ := set $shared "distribution" . }}{{ end -}}
-{{- with .Values.etcd.nodeSelector }}{{ $_ := set $shared "nodeSelector" . }}{{ end -}}
+{{- with (.Values.etcd).distribution }}{{ $_ := set $shared "distribution" . }}{{ end -}}
+{{- with (.Values.etcd).nodeSelector }}{{ $_ := set $shared "nodeSelector" . }}{{ end -}}
 {{- toYaml $shared -}}
 {{- end -}}
 

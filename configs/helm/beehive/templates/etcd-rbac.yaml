@@ -1,4 +1,4 @@
-{{- if .Values.etcd.distribution }}
+{{- if (.Values.etcd).distribution }}
 # The permissions of the DaemonSet beehive-etcd. It reads no jobs and no Secrets.
 apiVersion: v1
 kind: ServiceAccount

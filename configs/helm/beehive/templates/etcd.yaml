@@ -1,4 +1,4 @@
-{{- if .Values.etcd.distribution }}
+{{- if (.Values.etcd).distribution }}
 {{- $preset := include "beehive.etcd.preset" . | fromYaml }}
 # One observer on each etcd Node. It probes the members and stores the report that the quorum gate reads.
 apiVersion: apps/v1

@@ -103,7 +103,7 @@ def test_selector_over_node_limit_is_rejected() -> None:
 def test_all_etcd_nodes_are_planned() -> None:
     member = {"labels": {ETCD_LABEL: "true"}}
     told = planned(a_job(label_selector=LabelSelector(match_labels=member["labels"])), a=member, b=member, c=member)
-    assert lines(told)[2] == "      3  will be upgraded   a, b, c: one at a time, when etcd can spare it"
+    assert lines(told)[2] == "      3  will be upgraded   a, b, c"
 
 
 def test_job_does_not_wait_for_itself() -> None:
