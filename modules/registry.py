@@ -16,6 +16,7 @@ from modules import (
     etcdmanager,
     informer,
     inventory,
+    rollout,
     taskmanager,
     upgrader,
 )
@@ -29,6 +30,7 @@ MODULES = (
     ModuleSpec("taskmanager", taskmanager.Config, cloud=taskmanager.make_cloud, edge=taskmanager.make_edge, inbox=1024),
     ModuleSpec("inventory", inventory.Config, cloud=inventory.make, inbox=1024, optional=True),
     ModuleSpec("cloudhub", cloudhub.Config, cloud=cloudhub.make, inbox=1024),
+    ModuleSpec("rollout", rollout.Config, cloud=rollout.make, inbox=1024, optional=True),
     ModuleSpec("edgehub", edgehub.Config, edge=edgehub.make, inbox=256),
     ModuleSpec("control", control.Config, edge=control.make, inbox=16, optional=True),
 )

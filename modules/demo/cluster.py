@@ -12,7 +12,10 @@ from typing import Any
 import httpx
 import msgspec
 
+from beehive.api import noderollout
 from beehive.api.crd import crd
+from beehive.api.noderollout import NodeRollout
+from beehive.api.noderollout_crd import rollout_crd
 from beehive.api.nodeupgradejob import API_VERSION, KIND, NodeUpgradeJob
 from beehive.errors import RuntimeFailedError
 from modules.demo.certificate import write_certificate
@@ -21,6 +24,7 @@ from modules.demo.cloud import Cloud
 
 NAMESPACE = "kubeedge"
 _JOBS = f"/apis/{API_VERSION}/nodeupgradejobs"
+_ROLLOUTS = f"/apis/{noderollout.API_VERSION}/{noderollout.PLURAL}"
 
 
 class Cluster:
@@ -31,6 +35,7 @@ class Cluster:
         self.token = secrets.token_urlsafe(24)
         self._write("token", self.token)
         self._write("crd.json", json.dumps(crd()))
+        self._write("rollout-crd.json", json.dumps(rollout_crd()))
         self.ca, key = directory / "api.crt", directory / "api.key"
         write_certificate(self.ca, key)
         headers = {"Authorization": f"Bearer {self.token}"}
@@ -50,6 +55,7 @@ class Cluster:
         arguments = (
             sys.executable, "-m", "modules.demo.apiserver", "--port", "0", "--namespace", NAMESPACE,
             "--token-file", str(self.directory / "token"), "--crd", str(self.directory / "crd.json"),
+            "--crd", str(self.directory / "rollout-crd.json"),
             "--certificate", str(self.ca), "--key", str(self.directory / "api.key"),
         )  # fmt: skip
         return Child("the API server", arguments, self.directory / "apiserver.log")
@@ -88,6 +94,19 @@ class Cluster:
     def job(self, name: str) -> NodeUpgradeJob:
         """Read the job from the API server."""
         return msgspec.json.decode(self._call("GET", f"{_JOBS}/{name}"), type=NodeUpgradeJob)
+
+    def create_rollout(self, name: str, spec: dict[str, Any]) -> None:
+        """Create the rollout, as `kubectl apply` would."""
+        kind = {"apiVersion": noderollout.API_VERSION, "kind": noderollout.KIND}
+        self._call("POST", _ROLLOUTS, {**kind, "metadata": {"name": name}, "spec": spec})
+
+    def change_rollout(self, name: str, patch: dict[str, Any]) -> None:
+        """Patch the rollout, as `beehive rollout approve` would."""
+        self._call("PATCH", f"{_ROLLOUTS}/{name}", patch, "application/merge-patch+json")
+
+    def rollout(self, name: str) -> NodeRollout:
+        """Read the rollout from the API server."""
+        return msgspec.json.decode(self._call("GET", f"{_ROLLOUTS}/{name}"), type=NodeRollout)
 
     def node(self, name: str) -> dict[str, Any]:
         """Read the Node from the API server."""

@@ -41,6 +41,7 @@ from beehive.messages.kubernetes import (
     SecretChanged,
     StoreRestored,
 )
+from beehive.messages.rollouts import CreateJob, ListRollouts, PutRolloutStatus, RolloutsChanged
 from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
@@ -59,6 +60,7 @@ from modules.informer.node_lookups import get_node_lease, list_pods
 from modules.informer.patcher import Patcher
 from modules.informer.recorder import Recorder
 from modules.informer.reflector import Reflector
+from modules.informer.rollouts import RolloutStore, create_job
 from modules.informer.server_version import get_server_version
 from modules.informer.uncached import UncachedObjects
 
@@ -88,6 +90,9 @@ class Informer:
         CheckDrainAccess,
         ListNodePods,
         EvictPod,
+        ListRollouts,
+        PutRolloutStatus,
+        CreateJob,
         RecordEvent,
         Draining,
     )
@@ -100,6 +105,7 @@ class Informer:
         SecretChanged,
         LeadershipChanged,
         ApiReachabilityChanged,
+        RolloutsChanged,
     )
     asks = ()
 
@@ -170,8 +176,15 @@ class _Run:
             metrics, foreign_writers, self._recorder, environment, lambda: leader_until() > anyio.current_time()
         )
         self._monitor.derive(client)
-        others = UncachedObjects(client, config.namespace)
-        self._handlers: dict[type, Callable[[Any, Callable[[], bool]], Awaitable[object]]] = {
+        self._rollouts = RolloutStore(client, config, environment, leader_until, self._publish_rollouts)
+        self._handlers = self._request_handlers(jobs, nodes, UncachedObjects(client, config.namespace))
+        self._reachable = True
+
+    def _request_handlers(
+        self, jobs: Patcher[NodeUpgradeJob], nodes: Patcher[Node], others: UncachedObjects
+    ) -> dict[type, Callable[[Any, Callable[[], bool]], Awaitable[object]]]:
+        client, leader_until = self._client, self._elector.leader_until
+        return {
             ListJobs: lambda request, _: self._list_jobs(request),
             ListNodes: lambda request, _: self._list_nodes(),
             PatchJobStatus: lambda request, wanted: jobs.patch(request, "/status", wanted),
@@ -189,13 +202,16 @@ class _Run:
             CheckDrainAccess: lambda request, _: check_drain_access(client),
             ListNodePods: lambda request, _: list_node_pods(client, request),
             EvictPod: lambda request, _: evict_pod(client, request, leader_until),
+            ListRollouts: lambda request, _: self._rollouts.rollouts(request),
+            PutRolloutStatus: lambda request, _: self._rollouts.put_status(request),
+            CreateJob: lambda request, _: create_job(request, client, leader_until, self._add_job),
         }
-        self._reachable = True
 
     async def run(self) -> None:
         async with anyio.create_task_group() as background:
             for reflector in self._reflectors:
                 background.start_soon(reflector.run, self._report_status)
+            background.start_soon(self._rollouts.run)
             background.start_soon(self._recorder.run)
             background.start_soon(self._lead)
             background.start_soon(self._report_until_synced)
@@ -284,6 +300,12 @@ class _Run:
         self._monitor.jobs_changed(self._jobs.cache.objects(), changes)
         self._publish(changes, lambda job: JobChanged(job=job), JobGone)
 
+    def _add_job(self, job: NodeUpgradeJob) -> None:
+        self._publish_jobs(self._jobs.cache.add(job))
+
+    def _publish_rollouts(self) -> None:
+        self._endpoint.publish(RolloutsChanged())
+
     def _publish_nodes(self, changes: list[Change[Node]]) -> None:
         self._publish(changes, lambda node: NodeChanged(node=node), NodeGone)
 
@@ -291,6 +313,7 @@ class _Run:
         self._endpoint.publish(StoreRestored())
         for reflector in self._reflectors:
             reflector.relist()
+        self._rollouts.relist()
 
     def _publish_secrets(self, changes: list[Change[SecretDigest]]) -> None:
         self._publish(changes, _secret_changed, lambda name, uid: SecretChanged(name=name))

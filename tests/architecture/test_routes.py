@@ -35,6 +35,6 @@ def test_diagram_matches_routing_table(mode: str) -> None:
 
 def test_module_start_order() -> None:
     assert [spec.name for spec in MODULES] == [
-        "informer", "etcdmanager", "admission", "digests", "upgrader", "taskmanager", "cloudhub", "edgehub",
-        "control",
+        "informer", "etcdmanager", "admission", "digests", "upgrader", "taskmanager", "inventory", "cloudhub",
+        "rollout", "edgehub", "control",
     ]  # fmt: skip

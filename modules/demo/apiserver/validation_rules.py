@@ -26,7 +26,7 @@ _TEMPLATES: Final = {
     "FieldValueDuplicate": "Duplicate value: {value}",
     "FieldValueInvalid": "Invalid value: {value}: {message}",
 }
-_FUNCTIONS: Final = {"contains", "double", "endsWith", "int", "matches", "size", "startsWith", "string"}
+_FUNCTIONS: Final = {"contains", "double", "endsWith", "int", "matches", "size", "startsWith", "string", "type"}
 _FIELD_USE: Final = re.compile(r"has\(self\.(?P<tested>\w+)\)|\bself\.(?P<read>\w+)\b(?!\()|\bself\b")
 _EVALUATION_ERRORS: Final = (ArithmeticError, LookupError, RuntimeError, TypeError, ValueError)
 

@@ -73,6 +73,9 @@ def prometheus(runner: ScenarioRunner, tmp_path_factory: pytest.TempPathFactory)
         runner.run(lambda job, seconds: None)
         suspended = {"version": "v1.24.0", "nodeNames": ["edge-1"], "suspend": True}
         runner.cluster.create_job("waits", suspended)
+        runner.cluster.create_rollout("waits", {"selector": {}, "template": {"version": "v1.24.0"}, "suspend": True})
+        wait_until(lambda: server.query('beehive_rollout_nodes{state="pending"} == 2'), 60, "the rollout is scraped")
+        wait_until(lambda: server.query('beehive_rollouts{phase="Suspended"} == 1'), 60, "its phase is scraped")
         wait_until(lambda: server.query('beehive_nodes{reason="RolledBack"} == 1'), 20, "the outcome is scraped")
         wait_until(lambda: server.query('beehive_job_budget_left{nodeupgradejob="waits"}'), 20, "an open job")
         yield server

@@ -134,6 +134,8 @@ class PlanContext:
         """By node, the job that has it InProgress: in the stored status, in an unanswered write or in this plan."""
         self.wanted: dict[str, Holder] = {}
         """By node, the oldest job that is waiting to start it."""
+        self.by_rollout: dict[str, list[NodeUpgradeJob]] = {}
+        """By UID of a rollout, its jobs, which share their limits."""
         self.merged: dict[str, Sequence[NodeEntry]] = {}
         """By UID of each job to be planned, its entries with the pending reports merged in."""
         self.requeue_times: list[float] = []

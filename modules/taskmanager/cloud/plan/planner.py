@@ -11,6 +11,7 @@ from modules.taskmanager.cloud.plan.entries import entries_of
 from modules.taskmanager.cloud.plan.model import Fleet, Holder, PendingUpdates, Plan, PlanContext, Start
 from modules.taskmanager.cloud.plan.phases import begins, next_status
 from modules.taskmanager.cloud.plan.reports import merged_entries
+from modules.taskmanager.cloud.plan.shared_limits import rollout_of
 from modules.taskmanager.cloud.plan.windows import window_of
 from modules.taskmanager.codes import AFTER_SUCCESS
 
@@ -42,6 +43,8 @@ class Planner:
         self._order = sorted(jobs.values(), key=lambda job: (job.metadata.uid in updates.stuck, *age(job)))
         self._updates = updates
         self._context = PlanContext(nodes, fleet, updates, now)
+        for job in filter(rollout_of, self._order):
+            self._context.by_rollout.setdefault(rollout_of(job), []).append(job)
         self._statuses: dict[str, JobStatus] = {}
         self._start: list[Start] = []
         self._outside_window: list[Start] = []

@@ -16,6 +16,7 @@ from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan import gates
 from modules.taskmanager.cloud.plan.entries import Budget, in_flight, moved
 from modules.taskmanager.cloud.plan.model import End, Holder, PlanContext, Wait
+from modules.taskmanager.cloud.plan.shared_limits import limits_of
 from modules.taskmanager.cloud.plan.summary import Note
 
 _LARGE_BATCH, _AHEAD = 500, 8
@@ -38,9 +39,14 @@ def assign(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
     """
     notes: list[Note] = []
     slots = (head_start(job.spec, job.status) or job.spec.concurrency) - in_flight(entries)
+    shared = limits_of(job, context)
+    if shared.concurrency is not None:
+        slots = min(slots, shared.concurrency - in_flight(entries))
     budget = Budget(job.spec.failure_tolerate, entries)
     for index, entry in enumerate(entries):
         if slots <= 0 or budget.exceeded:
+            break
+        if budget.failed > shared.failures:
             break
         if entry.phase != PENDING or entry.reason_code == codes.VERIFYING:
             continue

@@ -1,0 +1,229 @@
+"""`beehive rollout …`: the operator commands for NodeRollouts, also run as `kubectl beehive rollout …`."""
+
+import asyncio
+from typing import Any
+
+import click
+
+from beehive.api.noderollout import PASSED, NodeRollout
+from beehive.api.noderollout_validate import rollout_warnings
+from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE
+from beehive_cli.job_options import (
+    Cluster,
+    JobCommand,
+    client_dry_run,
+    confirmed,
+    dry_run,
+    lines,
+    now,
+    output,
+    print_warnings,
+    show,
+    where,
+    yes,
+)
+from beehive_cli.job_spec_options import duration
+from beehive_cli.rollout_options import do, manifest_of, name, print_result, printed, spec_options
+from modules.console.output import columns, wrapped
+from modules.console.rollout import actions, build, render
+from modules.console.rollout import plan as rollout_plan
+from modules.console.rollout import watch as rollout_watch
+from modules.console.rollout.client import Found, Rollouts
+from modules.rollout.plan.jobs import owned_jobs
+from modules.rollout.plan.rollback import changed_nodes
+
+
+@click.group()
+def rollout() -> None:
+    """Bring nodes to a version in stages, and keep them there."""
+
+
+rollout.command_class = JobCommand
+
+
+async def _read(rollouts: Rollouts) -> rollout_plan.Cluster:
+    found = await rollouts.all()
+    jobs, nodes = await asyncio.gather(rollouts.jobs.all(), rollouts.jobs.nodes())
+    return rollout_plan.Cluster([one.rollout for one in found], [one.job for one in jobs], nodes)
+
+
+def _stored(where: Cluster, name: str) -> NodeRollout:
+    return do(where, lambda rollouts: rollouts.get(name)).rollout
+
+
+# ---- read-only commands ---------------------------------------------------------------------------------------------
+
+
+@rollout.command("list")
+@where
+@output
+def list_(output: str | None, where: Cluster) -> None:
+    """List all rollouts."""
+    found = do(where, lambda rollouts: rollouts.all())
+    if output in ("json", "yaml"):
+        show({"apiVersion": "v1", "kind": "List", "items": [one.raw for one in found]}, output)
+    elif found or output == "name":
+        printed(found, output)
+    else:
+        click.echo(render.EMPTY, err=True)
+
+
+@rollout.command()
+@name
+@where
+@output
+@click.option("--all", "everything", is_flag=True, help="List all of its jobs, as -o wide does.")
+def describe(name: str, output: str | None, everything: bool, where: Cluster) -> None:
+    """Show a rollout's stages and jobs, what it is waiting for, and what to do."""
+    found = do(where, lambda rollouts: rollouts.get(name))
+    if output and output != "wide":
+        print_result(found, output, False, "")
+        return
+    owned = owned_jobs(found.rollout, (one.job for one in where.do(lambda jobs: jobs.all())))
+    jobs, wide = [one.job for one in owned], everything or output == "wide"
+    lines(render.described(found.rollout, jobs, now(), everything=wide, screen=columns()))
+
+
+@rollout.command()
+@name
+@where
+@click.option("--timeout", default="", callback=duration, metavar="T", help="Stop watching after this time.")
+def watch(name: str, timeout: float | None, where: Cluster) -> int:
+    """Watch a rollout until it ends. Exit with 0 if it is Completed, and with 1 otherwise."""
+    return EXIT_OK if do(where, lambda rollouts: rollout_watch.watch(rollouts, name, timeout)) else EXIT_FAILED
+
+
+@spec_options
+@rollout.command()
+@click.argument("name", default="")
+@where
+@click.option("-o", "--output", type=click.Choice(["wide", "json", "yaml"]), help="wide, json, yaml: name all nodes.")
+def plan(name: str, output: str | None, where: Cluster, **flags: Any) -> None:
+    """Show which nodes each stage would take, without changing anything.
+
+    With only a NAME, it shows what is left of that rollout. With a spec for an existing name, it previews the edit.
+    """
+    manifest = manifest_of(name, flags, required=not name)
+    wanted = build.rollout_of(manifest) if manifest else _stored(where, name)
+    expected = rollout_plan.preview(wanted, do(where, _read), now())
+    if output in ("json", "yaml"):
+        show(rollout_plan.plain(expected), output)
+    else:
+        lines([*rollout_plan.lines(expected, everything=bool(output), screen=columns()), "Nothing was changed."])
+
+
+# ---- commands that change rollouts ----------------------------------------------------------------------------------
+
+
+@spec_options
+@rollout.command()
+@click.argument("name", default="")
+@where
+@yes
+@dry_run
+@client_dry_run
+@output
+def create(name: str, yes: bool, dry: bool, offline: bool, output: str | None, where: Cluster, **flags: Any) -> int:
+    """Create a rollout, after showing which nodes each stage will take.
+
+    With --dry-run=client, it validates the rollout without a cluster and prints its manifest.
+    """
+    manifest = manifest_of(name, flags, required=True)
+    wanted = build.rollout_of(manifest)
+    if offline:
+        print_warnings(rollout_warnings(wanted.spec))
+        show(manifest, "json" if output == "json" else "yaml")
+        return EXIT_OK
+    if not yes and not dry:
+        do(where, lambda rollouts: rollouts.create(manifest, dry=True))
+        lines(rollout_plan.lines(rollout_plan.preview(wanted, do(where, _read), now()), screen=columns()), err=True)
+        if not confirmed("Create it?"):
+            return EXIT_USAGE
+    found = do(where, lambda rollouts: rollouts.create(manifest, dry=dry))
+    print_result(found, output, dry, f"Created rollout {wanted.metadata.name}. {_follow(found)}")
+    return EXIT_OK
+
+
+@rollout.command()
+@name
+@click.argument("stage")
+@click.option("--revision", type=int, metavar="N", help="Approve only if this is the current revision.")
+@where
+@dry_run
+@output
+def approve(name: str, stage: str, revision: int | None, dry: bool, output: str | None, where: Cluster) -> None:
+    """Let a stage with manual approval pass, in the current revision. Its soak and its checks still apply."""
+    found = do(where, lambda all_: all_.change(name, lambda one: actions.approve(one, stage, revision), dry=dry))
+    status, version = found.rollout.status, found.rollout.spec.template.version
+    passed = any(row.name == stage and row.phase == PASSED for row in status.stages or ())
+    more = "It has passed already." if passed else _follow(found)
+    print_result(found, output, dry, f"Stage {stage} is approved for revision {status.revision} ({version}). {more}")
+
+
+@rollout.command()
+@name
+@where
+@dry_run
+@output
+def suspend(name: str, dry: bool, output: str | None, where: Cluster) -> None:
+    """Pause a rollout. No further node starts, and nodes in progress finish."""
+    found = do(where, lambda rollouts: rollouts.change(name, actions.suspend, dry=dry))
+    print_result(found, output, dry, f"Rollout {name} is suspended. To continue, run: beehive rollout resume {name}")
+
+
+@rollout.command()
+@name
+@where
+@dry_run
+@output
+def resume(name: str, dry: bool, output: str | None, where: Cluster) -> None:
+    """Resume a suspended rollout."""
+    found = do(where, lambda rollouts: rollouts.change(name, actions.resume, dry=dry))
+    print_result(found, output, dry, f"Rollout {name} is resumed. {_follow(found)}")
+
+
+@rollout.command()
+@name
+@where
+@yes
+@dry_run
+@output
+def retry(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) -> int:
+    """Continue a rollout that has stopped, and try its failed nodes again."""
+    revision = None
+    if not yes and not dry:
+        stored = _stored(where, name)
+        revision = stored.status.revision
+        lines([*wrapped(actions.would_retry(stored), columns())], err=True)
+        if not confirmed("Retry it?"):
+            return EXIT_USAGE
+    found = do(where, lambda rollouts: rollouts.change(name, lambda one: actions.retry(one, revision), dry=dry))
+    print_result(found, output, dry, f"Rollout {name} is being retried. {_follow(found)}")
+    return EXIT_OK
+
+
+@rollout.command()
+@name
+@where
+@yes
+@dry_run
+@output
+def undo(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) -> int:
+    """Stop the current revision, and return the nodes that it upgraded to their local backups."""
+    revision = None
+    if not yes and not dry:
+        stored = _stored(where, name)
+        revision, (ledger, _) = stored.status.revision, rollout_plan.ledger_of(stored, do(where, _read), now())
+        lines([*wrapped(actions.would_undo(stored, changed_nodes(ledger)), columns())], err=True)
+        if not confirmed("Undo it?"):
+            return EXIT_USAGE
+    found = do(where, lambda rollouts: rollouts.change(name, lambda one: actions.undo(one, revision), dry=dry))
+    print_result(found, output, dry, f"Rollout {name} is being undone. {_follow(found)}")
+    return EXIT_OK
+
+
+def _follow(found: Found) -> str:
+    name = found.rollout.metadata.name
+    if found.rollout.spec.suspend:
+        return f"It is suspended; to continue, run: beehive rollout resume {name}"
+    return f"Follow it with: beehive rollout watch {name}"

@@ -1,0 +1,115 @@
+"""What the `beehive rollout` commands share: the client, the options of a spec, and the output formats."""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Sequence
+from typing import Any, BinaryIO, TypeVar, cast
+
+import click
+
+from beehive.api.noderollout import GROUP, KIND
+from beehive.api.noderollout_validate import ON_FAILURE
+from beehive.documents import DocumentError, read_text
+from beehive.errors import BeehiveError, RejectedError
+from beehive_cli import job_spec_options
+from beehive_cli.job_options import Cluster, Decorator, lines, now, print_warnings, show
+from modules.console.job.build import Manifest
+from modules.console.kube_client import reached
+from modules.console.output import columns
+from modules.console.rollout import build, render
+from modules.console.rollout.client import Found, Rollouts
+
+T = TypeVar("T")
+_COMPLETION_TIMEOUT = 3.0
+_QUALIFIER = f"{KIND.lower()}.{GROUP}/"
+_ONLY_FOR_JOBS = ("filename", "nodes", "nodes_file", "ttl", "suspend")
+
+
+def do(where: Cluster, work: Callable[[Rollouts], Awaitable[T]]) -> T:
+    """Connect to the cluster, run `work` with a rollout client and return its result."""
+    settings = where.settings()
+
+    async def go() -> T:
+        async with reached(settings["informer"]) as client:
+            return await work(Rollouts(client))
+
+    return asyncio.run(go())
+
+
+def _complete(context: click.Context, _: click.Parameter, prefix: str) -> list[str]:
+    """Return the rollout names with this prefix. On an error or timeout return none, as completion must be silent."""
+    where = Cluster(*(context.params.get(name) or "" for name in Cluster._fields))
+    try:
+        found = do(where, lambda rollouts: asyncio.wait_for(rollouts.all(), _COMPLETION_TIMEOUT))
+    except (BeehiveError, TimeoutError, OSError):
+        return []
+    return [one.rollout.metadata.name for one in found if one.rollout.metadata.name.startswith(prefix)]
+
+
+name: Decorator = click.argument(
+    "name", shell_complete=_complete, callback=lambda _, __, given: given and given.removeprefix(_QUALIFIER)
+)
+
+
+def _stages(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> list[dict[str, Any]] | None:
+    try:
+        return [build.stage(one) for one in given] or None
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+
+
+def spec_options(command: click.Command) -> click.Command:
+    """Add the options that specify a rollout to a finished command. Those of the template are a job's."""
+    of_jobs = job_spec_options.spec_options(click.Command("job")).params
+    own = (
+        click.Option(["-f", "--filename"], metavar="FILE", help="A rollout in YAML or JSON; - is stdin."),
+        click.Option(["--stage"], multiple=True, callback=_stages, metavar="STAGE",
+                     help='Such as "canary size=1 selector=a=b soak=1h approval=Manual". Repeat it for each stage; '
+                          'the last, such as "rest", takes all other nodes.'),
+        click.Option(["--on-failure"], type=click.Choice(ON_FAILURE), help="If a stage fails; default Halt."),
+        click.Option(["--suspend"], is_flag=True, help="Create the rollout suspended."),
+    )  # fmt: skip
+    command.params[:0] = [*own, *(one for one in reversed(of_jobs) if one.name not in _ONLY_FOR_JOBS)]
+    return command
+
+
+def manifest_of(name: str, flags: dict[str, Any], *, required: bool) -> Manifest:
+    """Return the rollout that `-f` or the other options describe, or nothing if none is given or required."""
+    file, version = flags.pop("filename"), flags.pop("version")
+    given = {key: value for key, value in flags.items() if value is not None and value is not False and value != ""}
+    if file and (version or given or name):
+        raise click.UsageError("give either -f FILE or a name and options, not both")
+    if file:
+        return _manifest_in(file)
+    if not (required or version or given):
+        return {}
+    if not (name and version and "selector" in given):
+        raise click.UsageError("a rollout needs a NAME, --version and --selector; or -f FILE")
+    return build.manifest(name, version, given)
+
+
+def _manifest_in(file: str) -> Manifest:
+    source = "stdin" if file == "-" else file
+    try:
+        with click.open_file(file, "rb") as opened:
+            return build.from_text(read_text(cast("BinaryIO", opened)), source)
+    except DocumentError as error:
+        raise RejectedError(f"{source} cannot be read: {error}.") from None
+
+
+def printed(found: Sequence[Found], output: str | None) -> None:
+    """Print the rollouts as a table, with more columns for `-o wide`, or only their names."""
+    if output == "name":
+        lines([_QUALIFIER + one.rollout.metadata.name for one in found])
+    else:
+        lines(render.listing([one.rollout for one in found], now(), wide=output == "wide", screen=columns()))
+
+
+def print_result(found: Found, output: str | None, dry: bool, text: str) -> None:
+    """Print the result of a change: the rollout if `-o` was given, otherwise a message."""
+    print_warnings(found.warnings)
+    if output in ("json", "yaml"):
+        show(found.raw, output)
+    elif output:
+        printed([found], output)
+    else:
+        click.echo("The API server would accept it. Nothing was changed." if dry else text)

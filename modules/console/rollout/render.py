@@ -1,0 +1,117 @@
+"""Format the output of `beehive rollout list`, `describe` and `watch`. No I/O is performed."""
+
+from collections.abc import Sequence
+
+from beehive.api import noderollout as api
+from beehive.api.meta import condition
+from beehive.api.noderollout import NodeRollout, Stage, StageStatus
+from beehive.api.nodeupgradejob import NodeUpgradeJob
+from modules.console.job import render as job_render
+from modules.console.output import format_duration, parse_time, relative, since, table, wrapped
+from modules.console.rollout.actions import advice
+from modules.console.rollout.plan import gates
+from modules.taskmanager.codes import one_line
+
+EMPTY = "No rollouts. Create one: beehive rollout create north --version v1.23.0 --selector region=north"
+_BAR_WIDTH, _MIN_BAR_WIDTH = 20, 6
+_SHOWN_JOBS = 10
+_MAX_LINE_LENGTH = 1200
+
+
+def listing(rollouts: Sequence[NodeRollout], now: float, *, wide: bool = False, screen: int | None = None) -> list[str]:
+    """Format one row per rollout."""
+    rows = [
+        ["NAME", "VERSION", "PHASE", "STAGE", "UPDATED", "FAILED", "AGE", *(["REVISION", "WAITING"] if wide else [])]
+    ]
+    for rollout in rollouts:
+        status = rollout.status
+        row = [
+            rollout.metadata.name, rollout.spec.template.version, status.phase or "new", status.stage or "-",
+            status.done or "-", str(status.failed), since(rollout.metadata.creation_timestamp, now),
+        ]  # fmt: skip
+        rows.append(row + ([str(status.revision), waiting(rollout, now) or "-"] if wide else []))
+    return table(rows, screen=screen, gap=2 if screen else 3)
+
+
+def headline(rollout: NodeRollout) -> str:
+    """Return one sentence with the phase and the counts."""
+    status, start = rollout.status, f"Rollout {rollout.metadata.name} to {rollout.spec.template.version}"
+    if api.is_revised(rollout) and status.phase != api.INVALID:
+        return f"{start} has not started this template. If that lasts, check that Beehive's cloud side is running."
+    counts = (
+        (status.in_progress, "in progress"),
+        (status.pending, "pending"),
+        (status.failed, "failed"),
+        (status.skipped, "skipped"),
+    )
+    more = "".join(f", {count:,} {what}" for count, what in counts if count)
+    attempt = f", attempt {status.attempt}" if status.attempt > 1 else ""
+    updated = f"{status.updated:,} of {status.total:,} updated"
+    return f"{start} (revision {status.revision}{attempt}) is {status.phase}: {updated}{more}."
+
+
+def waiting(rollout: NodeRollout, now: float) -> str:
+    """Return what the rollout is waiting for, safe for a terminal."""
+    return relative(one_line(rollout.status.waiting, _MAX_LINE_LENGTH), now)
+
+
+def overview(rollout: NodeRollout, now: float, screen: int | None) -> list[str]:
+    """Format the headline, what the rollout waits for, and a row per stage. On a terminal, the rows have bars."""
+    conflict = condition(rollout.status.conditions or (), api.CONFLICT)
+    notes = (waiting(rollout, now), one_line(conflict.message, _MAX_LINE_LENGTH) if conflict else "", advice(rollout))
+    head = wrapped([headline(rollout), *(f"  {note}" for note in notes if note)], screen)
+    return [*head, "", *_stage_table(rollout, now, screen)]
+
+
+def described(
+    rollout: NodeRollout, jobs: Sequence[NodeUpgradeJob], now: float, *, everything: bool, screen: int | None
+) -> list[str]:
+    """Format the overview and the rollout's jobs, which are given oldest first. Only the last few are listed."""
+    shown = jobs if everything else jobs[-_SHOWN_JOBS:]
+    lines = overview(rollout, now, screen)
+    if shown:
+        lines += ["", *job_render.listing(shown, now, screen=screen)]
+    if len(shown) < len(jobs):
+        lines.append(f"… and {len(jobs) - len(shown):,} more: beehive rollout describe {rollout.metadata.name} --all")
+    return lines
+
+
+def _stage_table(rollout: NodeRollout, now: float, screen: int | None) -> list[str]:
+    stored = {row.name: row for row in rollout.status.stages or ()}
+    pairs = [(stage, stored.get(stage.name) or StageStatus(name=stage.name)) for stage in rollout.spec.all_stages()]
+    rows = [["STAGE", "PHASE", "DONE", "FAILED", "SKIPPED", "THEN"]]
+    rows += [
+        [
+            row.name,
+            row.phase,
+            f"{_done(row):,}/{row.total:,}",
+            f"{row.failed:,}",
+            f"{row.skipped:,}",
+            _then(stage, row, now),
+        ]
+        for stage, row in pairs
+    ]
+    width = min(_BAR_WIDTH, screen - max(map(len, table(rows, gap=2))) - 2) if screen else 0
+    if width >= _MIN_BAR_WIDTH:
+        for cells, bar in zip(rows, ["", *(_bar(row, width) for _, row in pairs)], strict=True):
+            cells.insert(2, bar)
+    return table(rows, screen=screen, gap=2 if screen else 3)
+
+
+def _done(row: StageStatus) -> int:
+    return row.upgraded + row.failed + row.skipped
+
+
+def _bar(row: StageStatus, width: int) -> str:
+    full = width if row.phase == api.PASSED else min(width, width * _done(row) // max(1, row.total))
+    return "█" * full + "░" * (width - full)
+
+
+def _then(stage: Stage, row: StageStatus, now: float) -> str:
+    left = (parse_time(row.soak_start_time) or 0.0) + stage.soak_seconds - now
+    parts = (
+        gates(stage),
+        f"({format_duration(left)} left)" if row.phase == api.SOAKING and left >= 1 else "",
+        f"({row.unhealthy:,} unhealthy)" if row.unhealthy else "",
+    )
+    return " ".join(filter(None, parts))

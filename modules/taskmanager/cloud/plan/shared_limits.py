@@ -1,0 +1,46 @@
+"""The limits that the jobs of a rollout share: one concurrency for all, and one failure tolerance for each stage.
+
+A failed node stays in `PlanContext.taken` until its failure is stored. Its slot therefore reaches another job only
+together with the failure.
+"""
+
+import math
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from beehive.api.noderollout import ATTEMPT_LABEL, MAX_FAILURES_LABEL, REVISION_LABEL, STAGE_LABEL, UID_LABEL
+from beehive.api.nodeupgradejob import NodeUpgradeJob
+from modules.taskmanager.cloud.plan.model import PlanContext
+
+
+class Limits(NamedTuple):
+    """What the other jobs of a rollout leave to one job."""
+
+    concurrency: int | None
+    failures: float
+    """The job starts no node while it has more failures than this."""
+
+
+def rollout_of(job: NodeUpgradeJob) -> str:
+    """Return the UID of the job's rollout, or an empty string."""
+    return (job.metadata.labels or {}).get(UID_LABEL, "")
+
+
+def limits_of(job: NodeUpgradeJob, context: PlanContext) -> Limits:
+    """Return the job's share of the limits. A job outside a rollout has only its own."""
+    others = [one for one in context.by_rollout.get(rollout_of(job), ()) if one is not job]
+    if not others:
+        return Limits(None, math.inf)
+    uids = {one.metadata.uid for one in others}
+    in_flight = sum(holder.uid in uids for holder in context.taken.values())
+    return Limits(job.spec.concurrency - in_flight, _failures_left(job, others))
+
+
+def _failures_left(job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob]) -> float:
+    most = (job.metadata.labels or {}).get(MAX_FAILURES_LABEL, "")
+    failed = sum(one.status.failed + one.status.unknown for one in others if _stage(one) == _stage(job))
+    return int(most) - failed if most.isdecimal() else math.inf
+
+
+def _stage(job: NodeUpgradeJob) -> tuple[str | None, ...]:
+    return tuple(map((job.metadata.labels or {}).get, (REVISION_LABEL, ATTEMPT_LABEL, STAGE_LABEL)))

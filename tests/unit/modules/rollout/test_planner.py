@@ -1,0 +1,426 @@
+"""Whole rollouts through the pure planners of the rollout module and the task manager."""
+
+from collections import Counter
+
+import pytest
+from msgspec.structs import replace
+
+from beehive.api import inventory
+from beehive.api.noderollout import RolloutStatus
+from modules.console.rollout import actions
+from modules.rollout.plan.model import CheckResult
+from tests.support.fakes.jobs import NEW, OLD
+from tests.support.noderollouts import CANARY, REST
+from tests.support.rollout_simulation import Simulation, job_size
+
+NEWEST = "v1.24.0"
+CHECKED = {**CANARY, "soakSeconds": 600, "checks": [{"name": "errors", "query": "errors > 0"}]}
+NORTH = {"matchLabels": {"region": "north"}}
+
+
+def fleet(count: int = 5, canaries: int = 1) -> Simulation:
+    made = Simulation(count)
+    for name in list(made.nodes)[:canaries]:
+        made.set_label(name, "canary", "true")
+    return made
+
+
+def conditions(sim, name="north"):
+    return {one.type for one in sim.rollouts[name].status.conditions if one.status == "True"}
+
+
+# ---- stages ---------------------------------------------------------------------------------------------------------
+
+
+def test_stages_run_in_order_through_soak_and_approval():
+    sim = fleet(20)
+    stages = [{**CANARY, "soakSeconds": 600, "approval": "Manual"}, {"name": "early", "size": "25%"}, REST]
+    sim.apply(template={"concurrency": 3}, stages=stages)
+    sim.run()
+    assert sim.stage_phases() == ["Soaking", "Pending", "Pending"]
+    assert [row.total for row in sim.status.stages] == [1, 4, 15]
+    assert conditions(sim) == {"Reconciling"}
+    sim.run(600)
+    assert (sim.status.phase, sim.versions()[NEW]) == ("AwaitingApproval", 1)
+    assert "beehive rollout approve north canary" in sim.status.waiting
+    sim.annotate(actions.approve(sim.rollout, "canary"))
+    sim.run()
+    assert Counter(one.stage for one in sim.started) == {"canary": 1, "early": 4, "rest": 15}
+    assert (sim.status.phase, sim.status.done, conditions(sim)) == ("Completed", "20/20", {"Ready"})
+    passing = ["StageStarted", "StagePassed"]
+    assert sim.events == [
+        "RevisionStarted",
+        "StageStarted",
+        "AwaitingApproval",
+        "StagePassed",
+        *passing * 2,
+        "Completed",
+    ]
+
+
+def test_stage_without_a_selector_leaves_the_nodes_of_a_later_one():
+    sim = fleet(4, canaries=3)
+    sim.apply(stages=[{"name": "first", "size": 3}, CANARY, REST])
+    sim.run()
+    assert (sim.started_in("first"), len(sim.started_in("canary"))) == (["edge-03"], 3)
+    assert sim.status.phase == "Completed"
+
+
+def test_offline_canary_holds_the_rollout_until_it_returns():
+    sim = fleet()
+    sim.online.discard("edge-00")
+    sim.apply(stages=[CANARY, REST])
+    sim.run()
+    sim.run(86400)
+    assert (sim.status.reason, sim.started, len(sim.created)) == ("NoNodeUpgraded", [], 1)
+    assert "offline node to return: edge-00" in sim.status.waiting
+    sim.online.add("edge-00")
+    sim.run()
+    assert (sim.started_in("canary"), sim.status.phase) == (["edge-00"], "Completed")
+
+
+def test_offline_node_in_a_sized_stage_is_replaced():
+    trial = fleet()
+    trial.apply(stages=[{"name": "one", "size": 1}, REST])
+    trial.run()
+    sim = fleet()
+    sim.online -= set(trial.started_in("one"))
+    sim.apply(stages=[{"name": "one", "size": 1}, REST])
+    sim.run()
+    assert len(sim.started_in("one")) == 1
+    assert (sim.status.phase, sim.status.done, sim.status.pending) == ("Completed", "4/5", 1)
+
+
+@pytest.mark.parametrize(
+    ("canaries", "spec", "message"),
+    [
+        (0, {}, "no node matches its selector"),
+        (1, {"selector": NORTH}, "no node matches spec.selector"),
+        (1, {"template": {"version": "v1.0.0"}}, "allowDowngrade is false"),
+        (1, {"template": {"target": "kubelet"}}, "report no target kubelet"),
+    ],
+)
+def test_stage_that_can_upgrade_nothing_waits_and_says_why(canaries, spec, message):
+    sim = fleet(canaries=canaries)
+    sim.apply(stages=[CANARY, REST], **spec)
+    sim.run()
+    assert (sim.status.reason, sim.created) == ("NoNodeUpgraded", [])
+    assert message in sim.status.waiting
+
+
+def test_canary_that_has_the_version_is_observed_and_approved_like_an_upgraded_one():
+    sim = fleet(canaries=0)
+    sim.add_node("done", NEW, canary="true")
+    sim.apply(stages=[{**CANARY, "soakSeconds": 600, "approval": "Manual"}, REST])
+    sim.run()
+    assert sim.stage_phases() == ["Soaking", "Pending"]
+    sim.run(600)
+    assert (sim.status.phase, sim.created) == ("AwaitingApproval", [])
+
+
+def test_fleet_at_the_version_is_ready_at_once():
+    sim = Simulation()
+    sim.add_node("done", NEW)
+    sim.apply(stages=[{**CHECKED, "approval": "Manual"}, REST])
+    sim.turn()
+    assert (sim.status.phase, conditions(sim), sim.created) == ("Completed", {"Ready"}, [])
+
+
+# ---- several jobs ---------------------------------------------------------------------------------------------------
+
+
+def test_jobs_of_a_stage_share_its_failure_tolerance():
+    sim = fleet(20)
+    sim.failing = set(sim.nodes)
+    with job_size(2):
+        sim.apply(template={"failureTolerate": "25%"})
+        sim.run()
+    assert (len(sim.started), sim.status.phase, sim.status.reason) == (6, "Failed", "TooManyFailures")
+    assert sim.status.failure.message.startswith("6 of 20 nodes failed and 5 may")
+    assert conditions(sim) == {"Stalled"}
+
+
+def test_jobs_share_the_concurrency_and_a_blocked_job_holds_up_no_other():
+    sim = fleet(12)
+    with job_size(2):
+        sim.apply(template={"concurrency": 3, "onOffline": "Wait"})
+        sim.turn()
+        blocked = set(sim.created[0].spec.node_names)
+        sim.online -= blocked
+        sim.slow = set(sim.nodes)
+        sim.run()
+        assert len(sim.in_flight()) == 3
+        sim.slow = set()
+        sim.run()
+    assert {one.node for one in sim.started} == set(sim.nodes) - blocked
+    assert sim.status.phase == "Progressing"
+
+
+def test_node_that_loses_the_label_is_not_started():
+    sim = Simulation()
+    for name in "abc":
+        sim.add_node(name, region="north")
+    sim.slow = set(sim.nodes)
+    sim.apply(selector=NORTH)
+    sim.run()
+    leaving = sim.created[0].spec.node_names[1]
+    sim.set_label(leaving, "region", "south")
+    sim.run()
+    sim.slow = set()
+    sim.run()
+    assert sorted(one.node for one in sim.started) == sorted(set("abc") - {leaving})
+    assert (sim.status.phase, sim.status.done) == ("Completed", "2/2")
+
+
+def test_suspend_stops_further_nodes_and_resume_leaves_a_job_suspended_by_hand():
+    sim = fleet()
+    sim.slow = set(sim.nodes)
+    sim.apply()
+    sim.run()
+    sim.edit(suspend=True)
+    sim.run()
+    sim.slow = set(sim.nodes) - {sim.started[0].node}
+    sim.run()
+    assert (len(sim.started), sim.status.phase, sim.status.updated) == (1, "Suspended", 1)
+    sim.edit(suspend=False)
+    sim.run()
+    assert len(sim.started) == 2
+    sim.edit_job(sim.created[0].metadata.name, suspend=True)
+    sim.slow = set()
+    sim.run()
+    assert len(sim.started) == 2
+    assert "suspended" in sim.status.waiting
+
+
+def test_job_aborted_by_hand_halts_without_a_rollback():
+    sim = fleet()
+    sim.apply(onFailure="RollBack")
+    while not sim.status.updated:
+        sim.turn()
+    sim.edit_job(sim.created[0].metadata.name, abort=True)
+    sim.run()
+    assert (sim.status.phase, sim.status.reason, len(sim.created)) == ("Failed", "JobAborted", 1)
+
+
+# ---- the soak -------------------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("seen", [True, False], ids=["seen", "while no leader ran"])
+def test_node_that_was_not_ready_for_a_moment_fails_the_soak(seen):
+    sim = fleet(5, canaries=3)
+    sim.apply(template={"failureTolerate": "34%"}, stages=[CHECKED, REST])
+    sim.run()
+    sim.now += 0 if seen else 100
+    for name in ("edge-00", "edge-01"):
+        assert sim.status.phase == "Progressing", "one node is within the tolerance"
+        sim.set_ready(name, False)
+        if seen:
+            sim.turn()
+        sim.set_ready(name, True)
+        sim.turn()
+    assert (sim.status.phase, sim.status.reason, sim.started_in("rest")) == ("Failed", "NodesUnhealthy", [])
+
+
+def test_unavailable_prometheus_holds_the_stage_and_a_series_fails_it():
+    sim = fleet()
+    sim.prometheus = lambda _: CheckResult(sim.now, error="connection refused")
+    sim.apply(stages=[CHECKED, REST])
+    sim.run()
+    sim.run(86400)
+    assert (sim.status.reason, sim.stage_phases()[0]) == ("CheckUnavailable", "Soaking")
+    assert "check errors has no result: connection refused" in sim.status.waiting
+    sim.prometheus = lambda _: CheckResult(sim.now, found="errors{}")
+    sim.run()
+    assert (sim.status.phase, sim.status.failure.message) == ("Failed", "check errors returned errors{}")
+
+
+def test_only_a_result_from_after_the_soak_passes_the_stage():
+    sim = fleet()
+    sim.apply(stages=[CHECKED, REST])
+    sim.run()
+    early = CheckResult(sim.now)
+    sim.prometheus = lambda _: early
+    sim.run(600)
+    assert sim.status.reason == "Checking"
+    sim.prometheus = lambda _: CheckResult(sim.now)
+    sim.run()
+    assert sim.status.phase == "Completed"
+
+
+def test_stage_can_fail_while_it_awaits_its_approval():
+    sim = fleet()
+    sim.apply(stages=[{**CANARY, "approval": "Manual"}, REST])
+    sim.run()
+    sim.set_ready("edge-00", False)
+    sim.annotate(actions.approve(sim.rollout, "canary"))
+    sim.run()
+    assert (sim.status.phase, sim.started_in("rest")) == ("Failed", [])
+
+
+# ---- rollback, retry and undo ---------------------------------------------------------------------------------------
+
+
+def test_rollback_returns_each_node_to_its_own_version_last_first():
+    sim = fleet(6)
+    sim.add_node("older", "v1.21.0")
+    before = sim.versions()
+    sim.prometheus = lambda _: CheckResult(sim.now, found="errors{}")
+    with job_size(2):
+        sim.apply(onFailure="RollBack", stages=[CANARY, {**REST, "checks": CHECKED["checks"]}])
+        sim.run()
+    upgraded = [one.node for one in sim.started if one.stage != "rollback"]
+    assert len(upgraded) == 7
+    assert sim.started_in("rollback") == upgraded[::-1]
+    assert (sim.status.phase, sim.versions(), conditions(sim)) == ("RolledBack", before, {"Stalled"})
+    sim.prometheus = lambda _: CheckResult(sim.now)
+    sim.annotate(actions.retry(sim.rollout))
+    sim.run()
+    assert (sim.status.phase, sim.status.attempt, sim.started_in("canary")) == ("Completed", 2, ["edge-00"] * 2)
+
+
+def test_undo_rolls_an_offline_node_back_when_it_returns():
+    sim = fleet(3)
+    sim.apply()
+    sim.run()
+    sim.online.discard("edge-01")
+    sim.annotate(actions.undo(sim.rollout))
+    sim.run()
+    assert (sim.status.phase, sim.versions()) == ("RolledBack", {OLD: 2, NEW: 1})
+    assert "when they return: edge-01" in sim.status.waiting
+    sim.online.add("edge-01")
+    sim.run()
+    assert (sim.status.phase, sim.versions()) == ("RolledBack", {OLD: 3})
+
+
+def test_retry_resumes_the_failed_stage_once():
+    sim = fleet()
+    sim.failing = {"edge-03"}
+    sim.apply(stages=[CANARY, REST])
+    sim.run()
+    for attempt, failing in ((2, {"edge-03"}), (3, set())):
+        assert sim.status.phase == "Failed"
+        sim.failing = failing
+        sim.annotate(actions.retry(sim.rollout))
+        sim.run()
+        assert (sim.status.attempt, sim.started_in("rest").count("edge-03")) == (attempt, attempt)
+    assert (sim.status.phase, sim.status.done, sim.started_in("canary")) == ("Completed", "5/5", ["edge-00"])
+
+
+# ---- revisions ------------------------------------------------------------------------------------------------------
+
+
+def test_edit_starts_a_new_revision_after_nodes_in_flight_and_needs_a_new_approval():
+    sim, stages = fleet(), [{**CANARY, "approval": "Manual"}, REST]
+    sim.apply(stages=stages)
+    sim.run()
+    sim.slow = set(sim.nodes)
+    sim.annotate(actions.approve(sim.rollout, "canary"))
+    sim.run()
+    sim.apply(template={"version": NEWEST}, stages=stages)
+    sim.run()
+    assert (sim.status.revision, sim.status.reason, len(sim.in_flight())) == (2, "FinishingEarlierJobs", 1)
+    sim.slow = set()
+    sim.run()
+    assert (sim.status.phase, sim.versions()) == ("AwaitingApproval", {NEWEST: 1, NEW: 1, OLD: 3})
+    sim.apply(template={"version": NEW}, stages=stages)
+    sim.run()
+    assert sim.status.revision == 3
+    assert sim.versions()[OLD] == 3, "the approval of revision 1 does not come back with its template"
+
+
+def test_invalid_edit_suspends_the_jobs_and_keeps_the_revision():
+    sim = fleet()
+    sim.slow = set(sim.nodes)
+    sim.apply()
+    sim.run()
+    sim.apply(template={"windows": [{"start": "01:00", "end": "02:00", "timeZone": "Mars/Olympus"}]})
+    sim.slow = set()
+    sim.run()
+    assert (sim.status.phase, conditions(sim), len(sim.started)) == ("Invalid", {"Stalled"}, 1)
+    assert "spec.template.windows[0].timeZone" in sim.status.waiting
+    sim.apply()
+    sim.run()
+    assert (sim.status.phase, sim.status.revision, len(sim.created)) == ("Completed", 1, 1)
+
+
+def test_lost_status_does_not_reuse_a_revision():
+    sim = fleet()
+    sim.apply()
+    sim.run()
+    sim.rollouts["north"] = replace(sim.rollout, status=RolloutStatus())
+    sim.run()
+    assert (sim.status.phase, sim.status.revision, len(sim.created)) == ("Completed", 2, 1)
+
+
+# ---- catch-up, conflicts and pruning --------------------------------------------------------------------------------
+
+
+def test_nodes_that_join_return_or_get_the_label_are_caught_up():
+    sim = Simulation()
+    for name, region in (("first", "north"), ("away", "north"), ("moved", "south")):
+        sim.add_node(name, region=region)
+    sim.online.discard("away")
+    sim.apply(selector=NORTH)
+    sim.run()
+    assert (sim.status.phase, sim.status.done) == ("Completed", "1/2")
+    sim.add_node("joined", region="north")
+    sim.online.add("away")
+    sim.set_label("moved", "region", "north")
+    sim.turn()
+    assert (sim.status.phase, conditions(sim)) == ("CatchingUp", {"Ready"})
+    sim.run()
+    assert (sorted(sim.started_in("catch-up")), sim.status.done) == (["away", "joined", "moved"], "4/4")
+
+
+def test_failed_joiner_is_not_retried_until_its_node_is_replaced_and_rolls_nothing_back():
+    sim = fleet(3)
+    sim.apply(template={"failureTolerate": "25%"}, onFailure="RollBack", historyLimit=0)
+    sim.run()
+    sim.failing = {"bad", "worse"}
+    for name in ("bad", "good", "fine"):
+        sim.add_node(name)
+        sim.run()
+    assert (sim.started_in("catch-up"), sim.status.phase, sim.status.failed) == (
+        ["bad", "good", "fine"],
+        "Completed",
+        1,
+    )
+    sim.add_node("bad")
+    sim.run()
+    assert sim.started_in("catch-up").count("bad") == 2
+    sim.add_node("worse")
+    sim.run()
+    assert (sim.status.phase, sim.status.failure.stage, sim.versions()[NEW]) == ("Failed", "catch-up", 5)
+
+
+@pytest.mark.parametrize(("shows_versions", "kept"), [(True, 4), (False, 7)])
+def test_history_is_pruned_unless_a_job_is_the_only_record_of_an_upgrade(shows_versions, kept):
+    sim = fleet(1)
+    sim.shows_versions = shows_versions
+    sim.apply(historyLimit=2)
+    for number in range(7):
+        sim.run()
+        sim.add_node(f"joiner-{number}")
+    assert (len(sim.created), len(sim.jobs)) == (7, kept)
+    assert sim.created[0].metadata.name in sim.jobs, "the stage's job is needed for an undo"
+
+
+def test_older_rollout_has_a_node_unless_the_targets_differ():
+    sim = Simulation()
+    sim.add_node("shared", region="north")
+    sim.add_node("other")
+    sim.apply("older", selector=NORTH, suspend=True)
+    sim.now += 1
+    sim.apply()
+    sim.run()
+    assert ([one.node for one in sim.started], sim.status.conflicts) == (["other"], 1)
+    assert (conditions(sim), conditions(sim, "older")) == ({"Ready", "Conflict"}, {"Reconciling"})
+    assert "older rollout older" in sim.status.conditions[-1].message
+    targets = (inventory.TargetInfo(name="edgecore", shown_by_node=True), inventory.TargetInfo(name="beehive"))
+    noted = {inventory.INVENTORY: inventory.encoded(inventory.Inventory(targets=targets, default_target="edgecore"))}
+    node = sim.nodes["shared"]
+    sim.nodes["shared"] = replace(node, metadata=replace(node.metadata, annotations=noted))
+    for target, conflicts in (("edgecore", 1), ("beehive", 0)):
+        sim.apply("older", selector=NORTH, suspend=True, template={"target": target})
+        sim.turn()
+        assert sim.status.conflicts == conflicts
