@@ -288,6 +288,17 @@ class NodeEntry(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
     hour."""
 
 
+class NodeLog(Struct, frozen=True, kw_only=True, rename="camel"):
+    """The last log lines of the program whose upgrade failed on one node."""
+
+    node_name: str
+    """The name of the node."""
+    attempt: int
+    """The attempt that failed."""
+    lines: tuple[str, ...]
+    """The lines, oldest first. The host removes what looks like a password, a token or a key."""
+
+
 class JobStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """The progress of a job. Apart from Node annotations, it is the controller's only persistent state."""
 
@@ -327,6 +338,8 @@ class JobStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
     """Accepted, Progressing, Complete, Failed and Suspended, for kubectl wait."""
     node_status: tuple[NodeEntry, ...] | None = None
     """An entry for each node of the job, in a fixed order."""
+    logs: tuple[NodeLog, ...] | None = None
+    """The logs of the first 32 nodes that failed, as far as the object has room. `beehive job logs` prints them."""
     v1alpha1: dict[str, Any] | None = None
     """The parts of a status written through v1alpha1 that this version cannot express. Only the conversion webhook uses
     it."""

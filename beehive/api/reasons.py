@@ -106,8 +106,8 @@ REASONS: dict[str, Reason] = {
     ),
     "RolledBack": Reason(
         FAILURE, "The new version exited or was found unhealthy, and the previous version runs again.",
-        "The message gives the cause, and the program's log is in /var/log/kubeedge on the host. Fix the release or "
-        f"the host, then {_RETRY}",
+        "For the program's last log lines, run `beehive job logs {job} --node {node}`. If the release is at fault, "
+        f"create a job for a corrected one. If the host is, fix it and {_RETRY}",
     ),
     "RollbackFailed": Reason(
         FAILURE, "The upgrade failed, and the previous version could not be restored. The host needs attention now.",

@@ -20,6 +20,7 @@ from beehive.api.nodeupgradejob import (
     JobStatus,
     LabelSelector,
     NodeEntry,
+    NodeLog,
     NodeUpgradeJobSpec,
     RegistryAPI,
     Rollback,
@@ -247,6 +248,12 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
         "waiting": {"maxLength": _MAX_MESSAGE_LENGTH},
         "conditions": {"maxItems": 16, "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["type"]},
         "nodeStatus": {"maxItems": limits.MAX_NODES, "x-kubernetes-list-type": "atomic"},
+        "logs": {"maxItems": limits.MAX_LOGS, "x-kubernetes-list-type": "atomic"},
+    },
+    NodeLog: {
+        "nodeName": {"maxLength": limits.MAX_NAME_LENGTH},
+        "attempt": _INT32,
+        "lines": {"maxItems": limits.MAX_LOG_LINES, "x-kubernetes-list-type": "atomic"},
     },
     NodeEntry: {
         "nodeName": {"maxLength": limits.MAX_NAME_LENGTH},

@@ -60,6 +60,8 @@ class StepDone(Event, frozen=True, kw_only=True, gc=False, tag="host.step-done")
     reason: str = ""
     from_version: str = ""
     to_version: str = ""
+    log: tuple[str, ...] = ()
+    """The redacted last log lines of a program that failed."""
 
 
 class StepProgress(Event, frozen=True, kw_only=True, gc=False, tag="host.step-progress"):
@@ -92,6 +94,7 @@ class AttemptResult(Struct, frozen=True, gc=False, omit_defaults=True):
     reason: str = ""
     from_version: str = ""
     to_version: str = ""
+    log: tuple[str, ...] = ()
 
 
 class ObservedState(Struct, frozen=True, gc=False):

@@ -5,7 +5,7 @@ On the edge they travel on the bus as commands. In the cloud they are the bodies
 
 from typing import TypeAlias
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from beehive.api.nodeupgradejob import ActionResult
 from beehive.message import Command
@@ -152,6 +152,8 @@ class TaskReport(Command, frozen=True, kw_only=True, gc=False, tag="tasks.task-r
     """The version that is running now, as far as it is known."""
     wait_seconds: float = 0.0
     """With `WaitingConfirmation`, how long the node will wait for the host administrator."""
+    log: tuple[str, ...] | UnsetType = UNSET
+    """In the final report of a failed upgrade, the program's last log lines. Other reports omit the field."""
 
 
 class LeaseRequest(Command, frozen=True, kw_only=True, gc=False, tag="tasks.hello"):

@@ -5,9 +5,12 @@ import sys
 
 import click
 
-from beehive.errors import EXIT_OK, EXIT_USAGE
-from beehive_cli.job_options import Cluster, confirmed, now, where, yes
+from beehive.errors import EXIT_OK, EXIT_USAGE, RejectedError
+from beehive_cli.job_options import Cluster, confirmed, lines, now, where, yes
+from beehive_cli.node import read_cluster
 from beehive_cli.token import with_pki_admin
+from modules.console.node.client import list_nodes
+from modules.console.node.lockout import lockout_lines
 
 
 @click.group()
@@ -55,11 +58,23 @@ def rotate(where: Cluster, yes: bool, dry: bool) -> int:
 
 @ca.command()
 @where
-@click.confirmation_option(
-    prompt="Hosts that still have a certificate from the old CA must join again. Connected ones should have a new one "
-    "ten minutes after the rotation; `beehive edge status` on a host shows a failed renewal. Continue?"
-)
-def retire(where: Cluster) -> None:
-    """Stop trusting the earlier CAs. All hosts reconnect."""
+@yes
+def retire(where: Cluster, yes: bool) -> None:
+    """Stop trusting the earlier CAs. All hosts reconnect.
+
+    It first names the hosts that would be locked out, because they have no certificate from the current CA yet.
+    """
+    authority = with_pki_admin(where, lambda admin: admin.authority())
+    if authority.trusted:
+        lines(_locked_out(where, hashlib.sha256(authority.ca.certificate).hexdigest()), err=True)
+        if not yes:
+            click.confirm("Hosts without a certificate from the current CA must join again. Continue?", abort=True)
     with_pki_admin(where, lambda admin: admin.retire())
     click.echo("Only certificates from the current CA are trusted now.")
+
+
+def _locked_out(where: Cluster, current_ca: str) -> list[str]:
+    try:
+        return lockout_lines(read_cluster(where, list_nodes), current_ca)
+    except RejectedError as error:
+        return [f"The hosts that would be locked out cannot be named: {error}"]

@@ -107,7 +107,7 @@ def describe(name: str, output: str | None, everything: bool, where: Cluster) ->
 def logs(name: str, node: str, follow: bool, output: str | None, where: Cluster) -> None:
     """Print a job's Events and the steps that its nodes reported, in time order.
 
-    For a host's own log, run beehive edge logs on that host.
+    With --node, it also prints the last log lines of a program whose upgrade failed there.
     """
     where.do(lambda jobs: job_logs.print_history(jobs, name, job_logs.Options(node, follow, output == "json")))
 

@@ -13,6 +13,7 @@ from beehive_cli.errors import run_command
 COMMANDS = {
     "demo": ("demo", "Upgrade five simulated hosts on this machine, without a cluster or root."),
     "job": ("job", "Create, watch and stop node upgrade jobs."),
+    "node": ("node", "Show which nodes are connected, and what they run."),
     "token": ("token", "Manage the tokens with which edge hosts join."),
     "edge": ("edge", "Join, inspect and control this edge host, or revoke a host's certificates."),
     "etcd": ("etcd", "Show the etcd members and whether a node may go down."),

@@ -931,6 +931,37 @@ spec:
                   - phase
                 maxItems: 5000
                 x-kubernetes-list-type: atomic
+              logs:
+                description: The logs of the first 32 nodes that failed, as far as
+                  the object has room. `beehive job logs` prints them.
+                type: array
+                items:
+                  type: object
+                  properties:
+                    nodeName:
+                      description: The name of the node.
+                      type: string
+                      maxLength: 253
+                    attempt:
+                      description: The attempt that failed.
+                      type: integer
+                      format: int32
+                      minimum: 0
+                      maximum: 2147483647
+                    lines:
+                      description: The lines, oldest first. The host removes what
+                        looks like a password, a token or a key.
+                      type: array
+                      items:
+                        type: string
+                      maxItems: 20
+                      x-kubernetes-list-type: atomic
+                  required:
+                  - nodeName
+                  - attempt
+                  - lines
+                maxItems: 32
+                x-kubernetes-list-type: atomic
               v1alpha1:
                 description: The parts of a status written through v1alpha1 that this
                   version cannot express. Only the conversion webhook uses it.

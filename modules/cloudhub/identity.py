@@ -4,25 +4,21 @@ from collections.abc import Iterable, Mapping
 from ssl import cert_time_to_seconds
 from typing import Any
 
+from beehive.api.node_certificate import COMMON_NAME_PREFIX, URI_PREFIX, abbreviated
 from beehive.errors import RejectedError
 from beehive.messages import wire
 
 ORGANISATION = "system:nodes"
-PREFIX = "system:node:"
 EXPIRED = "its certificate has expired"
-MAX_NAME_LENGTH = 64 - len(PREFIX)
-"""The longest node name. X.509 limits a common name to 64 characters (ub-common-name)."""
 
 
 def common_name(node: str) -> str:
-    """Return the CN for a node's certificate. Raise RejectedError if the name is invalid or too long."""
+    """Return the CN for a node's certificate. Raise RejectedError if the name is invalid."""
     if not wire.is_name(node):
-        raise RejectedError(f"{node[:60]!r} is not a valid node name: use lower-case letters, digits, '-' and '.'")
-    if len(node) > MAX_NAME_LENGTH:
         raise RejectedError(
-            f"the node name {node!r} has {len(node)} characters, but a certificate can hold only {MAX_NAME_LENGTH}"
+            f"{node[:60]!r} is not a valid node name: use at most 253 lower-case letters, digits, '-' and '.'"
         )
-    return PREFIX + node
+    return COMMON_NAME_PREFIX + abbreviated(node)
 
 
 def node_of(certificate: Mapping[str, Any] | None) -> str:
@@ -30,13 +26,23 @@ def node_of(certificate: Mapping[str, Any] | None) -> str:
     pairs = list(_pairs((certificate or {}).get("subject", ())))
     names = [value for key, value in pairs if key == "commonName"]
     organisations = [value for key, value in pairs if key == "organizationName"]
-    if len(names) != 1 or not names[0].startswith(PREFIX) or not wire.is_name(names[0][len(PREFIX) :]):
+    node = _named_node(names[0], (certificate or {}).get("subjectAltName", ())) if len(names) == 1 else ""
+    if not wire.is_name(node):
         raise RejectedError(f"its certificate is for {', '.join(names)[:120]!r}, not for one node")
     if ORGANISATION not in organisations:
         raise RejectedError(
             f"its certificate has the organisation {', '.join(organisations)[:60]!r}, not {ORGANISATION!r}"
         )
-    return names[0][len(PREFIX) :]
+    return node
+
+
+def _named_node(common: str, alternative_names: Iterable[tuple[str, Any]]) -> str:
+    """Return the node name in the common name, or the alternative name that it abbreviates."""
+    if not common.startswith(COMMON_NAME_PREFIX):
+        return ""
+    name = common.removeprefix(COMMON_NAME_PREFIX)
+    uris = (value for kind, value in alternative_names if kind == "URI" and value.startswith(URI_PREFIX))
+    return next((whole for uri in uris if abbreviated(whole := uri.removeprefix(URI_PREFIX)) == name), name)
 
 
 def subject_of(certificate: Mapping[str, Any] | None) -> str:

@@ -23,6 +23,7 @@ from cryptography.hazmat.primitives.serialization import (
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 from msgspec import Struct
 
+from beehive.api.node_certificate import MAX_PLAIN_LENGTH, URI_PREFIX
 from beehive.errors import RejectedError
 from beehive.text import shortened
 from modules.cloudhub.identity import ORGANISATION, common_name
@@ -102,7 +103,7 @@ def make_server(ca: Pair, names: Sequence[str], now: float) -> Pair:
 
 
 def sign_node(ca: Pair, csr: bytes, node: str, now: float, lifetime: float, not_before: float = 0.0) -> bytes:
-    """Sign a node's certificate with a fixed CN and O, no SANs and clientAuth only. May raise RejectedError.
+    """Sign a node's certificate for clientAuth only. The CSR gives only the key. May raise RejectedError.
 
     The certificate is valid from shortly before `now`, but never from before `not_before`.
     """
@@ -114,6 +115,9 @@ def sign_node(ca: Pair, csr: bytes, node: str, now: float, lifetime: float, not_
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.CLIENT_AUTH]), critical=False)
         .add_extension(_usage(), critical=True)
     )
+    if len(node) > MAX_PLAIN_LENGTH:
+        whole_name = x509.SubjectAlternativeName([x509.UniformResourceIdentifier(URI_PREFIX + node)])
+        builder = builder.add_extension(whole_name, critical=False)
     return _signed(_by(builder, issuer), ca_key)
 
 

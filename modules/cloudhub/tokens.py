@@ -16,8 +16,8 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from beehive.api.node_certificate import MAX_PLAIN_LENGTH, abbreviated
 from beehive.errors import RejectedError
-from modules.cloudhub.identity import MAX_NAME_LENGTH
 
 KEY, TOKENS = "key", "tokens"
 KEY_BYTES = 32
@@ -115,7 +115,9 @@ def _once_used(stored: TokenList, now: float) -> int:
     for token in stored.tokens:
         still_open = token.uses - len(token.used)
         if still_open > 0 and token.expires > now:
-            size += (0 if token.used else _LIST) + still_open * (_USE + (len(token.node) or MAX_NAME_LENGTH))
+            size += (0 if token.used else _LIST) + still_open * (
+                _USE + (len(abbreviated(token.node)) or MAX_PLAIN_LENGTH)
+            )
     return size
 
 
@@ -152,6 +154,7 @@ def redeem(stored: TokenList | None, text: str, use: Use, now: float, revoked: f
         raise RejectedError(f"{_FAILURE}err: the token is for another node")
     if token.made + 1 < revoked:
         raise RejectedError(f"{_FAILURE}err: the token is older than the revocation of {use.node}; it needs a new one")
+    use = replace(use, node=abbreviated(use.node))  # `create` has reserved room for no more
     if not token.uses or use in token.used:
         return stored
     if len(token.used) >= token.uses:

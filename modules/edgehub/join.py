@@ -21,6 +21,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 from cryptography.x509.oid import NameOID
 from msgspec import Struct
 
+from beehive.api.node_certificate import COMMON_NAME_PREFIX, abbreviated
 from beehive.environment import Environment
 from beehive.errors import RejectedError, UnavailableError
 from beehive.files import Files
@@ -174,7 +175,7 @@ def _request(key: Key, node: str) -> bytes:
     names = (
         (NameOID.COUNTRY_NAME, "CN"),
         (NameOID.ORGANIZATION_NAME, "system:nodes"),
-        (NameOID.COMMON_NAME, f"system:node:{node}"[:64]),
+        (NameOID.COMMON_NAME, COMMON_NAME_PREFIX + abbreviated(node)),
     )
     subject = x509.Name([x509.NameAttribute(kind, value) for kind, value in names])
     csr = x509.CertificateSigningRequestBuilder().subject_name(subject).sign(key, hashes.SHA256())
@@ -233,7 +234,7 @@ def _pem(der: bytes) -> bytes:
 def _check(made: x509.Certificate, ca: x509.Certificate, key: Key, node: str) -> None:
     """Check that the certificate is for this node and key and was issued by the CA, before it is stored."""
     names = [attribute.value for attribute in made.subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
-    if made.public_key() != key.public_key() or names != [f"system:node:{node}"]:
+    if made.public_key() != key.public_key() or names != [COMMON_NAME_PREFIX + abbreviated(node)]:
         raise RejectedError(f"the cloud's certificate is for {names}, or for another key, not for {node}")
     try:
         made.verify_directly_issued_by(ca)

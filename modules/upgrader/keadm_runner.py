@@ -15,7 +15,7 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Busy, Holder, current_holder
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, checked_version
 from modules.upgrader.host.service import Status, ended
-from modules.upgrader.redaction import describe_error, with_last_log_line
+from modules.upgrader.redaction import describe_error, log_excerpt, with_last_log_line
 from modules.upgrader.tool.planning import last_backup, repair_command, restart_command
 from modules.upgrader.tool.record import Record, load_record, open_records
 from modules.upgrader.tool.request import Request, load_request, settings_of, write_request
@@ -254,7 +254,7 @@ class KeadmRunner:
         )
         reason = with_last_log_line(f"keadm {how}", log)
         if record is None and not same(installed, self._version) and self._is_intact(None):
-            return AttemptResult("RollBack", True, ROLLED_BACK, reason, installed, installed)
+            return AttemptResult("RollBack", True, ROLLED_BACK, reason, installed, installed, log_excerpt(log))
         if record:  # Any other manual command would also have to finish the started attempt first.
             repair = f"{KEADM_COMMAND} recover edge"
         elif installed and not same(installed, self._version):  # Nothing was changed, so no backup should be restored.
@@ -262,9 +262,8 @@ class KeadmRunner:
         else:
             repair = repair_command(self._host, "")
         explained = with_repair_advice(reason, installed, self._host.running_or_none(), repair)
-        return AttemptResult(
-            "RollBack", False, ROLLBACK_FAILED, explained, record.plan.from_version if record else "", installed
-        )
+        origin = record.plan.from_version if record else ""
+        return AttemptResult("RollBack", False, ROLLBACK_FAILED, explained, origin, installed, log_excerpt(log))
 
     def _result(self) -> AttemptResult | None:
         return inspection.result_of(self._host, self._task.uid, self._task.attempt)

@@ -3,10 +3,14 @@
 import re
 from collections.abc import Sequence
 
+from beehive.api.limits import MAX_LOG_LINE_LENGTH, MAX_LOG_LINES
 from beehive.text import shortened
 
 MAX_REASON = 256
 """The maximum length of a reason, in characters."""
+_PEM_BLOCK = re.compile(r"-----BEGIN [A-Z ]+-----.*?(-----END [A-Z ]+-----|\Z)", re.DOTALL)
+_BASE64_LINE = re.compile(r"[A-Za-z0-9+/]{60,}={0,2}|-----END [A-Z ]+-----")
+"""The rest of a key whose first line is older than the lines that were read."""
 _HIDDEN = "[removed]"
 _CONTROL = re.compile(
     r"\x1b\[[0-9;?]*[ -/]*[@-~]|[\x00-\x1f\x7f-\x9f\u200b-\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]+"
@@ -49,6 +53,13 @@ def describe_error(error: Exception) -> str:
 def sanitised(text: str) -> str:
     """Sanitise a text for use in a job status and shorten it to 256 characters."""
     return shortened(without_secrets(one_line(text)), MAX_REASON)
+
+
+def log_excerpt(log: Sequence[str]) -> tuple[str, ...]:
+    """Return the last lines of a log, bounded and without secrets, for a job's status."""
+    text = without_secrets(_PEM_BLOCK.sub(_HIDDEN, "\n".join(map(one_line, log))))
+    lines = (_HIDDEN if _BASE64_LINE.fullmatch(line) else line for line in text.split("\n") if line)
+    return tuple(shortened(line, MAX_LOG_LINE_LENGTH) for line in lines)[-MAX_LOG_LINES:]
 
 
 def with_last_log_line(text: str, log: Sequence[str]) -> str:

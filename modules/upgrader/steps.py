@@ -53,6 +53,7 @@ class Outcome(Struct, frozen=True):
     reason: str = ""
     from_version: str = ""
     to_version: str = ""
+    log: tuple[str, ...] = ()
 
 
 class Steps:
@@ -92,6 +93,7 @@ class Steps:
             reason=sanitised(outcome.reason),
             from_version=outcome.from_version,
             to_version=outcome.to_version,
+            log=outcome.log,
         )
 
     async def _outcome(self, task: Task) -> Outcome:
@@ -313,7 +315,7 @@ class Steps:
 def _outcome_of(step: str, result: AttemptResult) -> Outcome:
     """Convert keadm's result. A successful rollback is a failure of `Upgrade` but a success of `RollBack`."""
     ok = result.ok and step in (result.step, ROLL_BACK)
-    return Outcome(ok, result.code, result.reason, result.from_version, result.to_version)
+    return Outcome(ok, result.code, result.reason, result.from_version, result.to_version, result.log)
 
 
 def _failed(text: str, task: Task) -> Outcome:

@@ -115,8 +115,8 @@ def _must_not_be_aborted(job: NodeUpgradeJob) -> None:
 async def preview(jobs: Jobs, manifest: Manifest, now: float, quorum: QuorumEvaluated) -> plan.Preview:
     """Preview what the job would do. Raise RejectedError, listing all problems, if it is invalid."""
     job = job_of(manifest)
-    others, known = await asyncio.gather(jobs.all(), jobs.nodes())
-    return with_verdict(plan.preview(job, [one.job for one in others], known, now), known, quorum, now)
+    others, known, api_server = await asyncio.gather(jobs.all(), jobs.nodes(), jobs.server_version())
+    return with_verdict(plan.preview(job, [one.job for one in others], known, now, api_server), known, quorum, now)
 
 
 async def watch(jobs: Jobs, name: str, timeout: float | None, *, require_all: bool = False) -> bool:

@@ -22,6 +22,7 @@ from modules.etcdmanager.config import Config as EtcdConfig
 from modules.informer.client import MERGE_PATCH, Client
 from modules.informer.config import Config as ApiConfig
 from modules.informer.responses import Reply, is_missing, succeeded
+from modules.informer.server_version import get_server_version
 
 JOBS = f"/apis/{API_VERSION}/{PLURAL}"
 NODES = "/api/v1/nodes"
@@ -83,6 +84,11 @@ class Jobs:
     async def quorum(self, config: EtcdConfig, now: float) -> QuorumEvaluated:
         """Return the stored verdict on etcd's quorum."""
         return await stored_verdict(self._client, config, now)
+
+    async def server_version(self) -> str | None:
+        """Return the API server's version, or None if it cannot be read."""
+        version = await get_server_version(self._client)
+        return version if isinstance(version, str) else None
 
     async def lacks_node(self, name: str) -> bool:
         """Return whether the Node is known not to exist. A user who may not read Nodes gets False."""

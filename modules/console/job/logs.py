@@ -7,6 +7,7 @@ from typing import NamedTuple
 import msgspec
 from msgspec import Struct
 
+from beehive.api.limits import MAX_LOGS
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
 from beehive.errors import BeehiveError, RejectedError
 from modules.console.job.client import Jobs
@@ -14,6 +15,8 @@ from modules.console.job.explain import ended
 from modules.console.output import parse_time
 from modules.console.view import message_of
 from modules.informer.foreign_writers import ANOTHER_CONTROLLER, RECENT
+from modules.taskmanager.cloud.plan.summary import some
+from modules.taskmanager.codes import one_line
 
 _CLOSED = ("Successful", "Failure", "Unknown", "Skipped")
 
@@ -66,7 +69,31 @@ def lines(job: NodeUpgradeJob, events: Iterable[Event], node: str = "") -> list[
     """Return the job's history in time order. `events` may include Beehive's Events about other jobs."""
     found = [*_of_events(job, events), *_of_entries(job)]
     wanted = [one for one in found if not node or one.who == node]
-    return sorted(wanted, key=lambda one: parse_time(one.time) or 0.0)
+    return [*sorted(wanted, key=lambda one: parse_time(one.time) or 0.0), *_of_log(job, node)]
+
+
+def _of_log(job: NodeUpgradeJob, node: str) -> Iterator[Line]:
+    """Yield the log of a node that failed, with the time of the failure. The lines are numbered, as some may repeat."""
+    at = next((entry.since for entry in job.status.node_status or () if entry.node_name == node), "")
+    for log in job.status.logs or ():
+        if log.node_name == node:
+            yield from (
+                Line(at, "LOG", node, f"{index:>2}| {one_line(text)}") for index, text in enumerate(log.lines, 1)
+            )
+
+
+def missing_log_note(job: NodeUpgradeJob, node: str) -> str:
+    """Say where the logs of failed nodes are, unless `lines` has shown what there is to show."""
+    kept = [log.node_name for log in job.status.logs or ()]
+    if not node:
+        return f"For the log of a failed node, add --node: {some(kept)}" if kept else ""
+    failed = any(one.node_name == node and _level(one) == "WARN" for one in job.status.node_status or ())
+    if node in kept or not failed:
+        return ""
+    return (
+        f"The job has no log of {node}. It keeps those of the first {MAX_LOGS} nodes whose program was rolled back, "
+        "if their agents send one. On the host, run: beehive edge logs"
+    )
 
 
 def _of_events(job: NodeUpgradeJob, events: Iterable[Event]) -> Iterator[Line]:
@@ -132,4 +159,6 @@ async def print_history(jobs: Jobs, name: str, wanted: Options) -> None:
                 seen.add(line)
                 print(line.json() if wanted.as_json else line.text(), flush=True)
         if not wanted.follow or ended(found.job):
+            if note := missing_log_note(found.job, wanted.node):
+                print(note, file=sys.stderr)
             return

@@ -86,6 +86,7 @@ def _recorded_result(attempt: Attempt, observed: ObservedState) -> StepDone | No
             reason=verdict.reason,
             from_version=verdict.from_version,
             to_version=verdict.to_version,
+            log=verdict.log,
         )
     runs_target = observed.healthy and observed.complete and same(observed.installed, attempt.spec.version)
     if upgrading and runs_target and not observed.unit_runs and not observed.undecided:

@@ -62,7 +62,7 @@ def times(count: int) -> str:
     return {1: "once", 2: "twice"}.get(count, f"{count} times")
 
 
-def final(attempt: Attempt, code: str, reason: str) -> TaskReport:
+def final(attempt: Attempt, code: str, reason: str, log: tuple[str, ...] = ()) -> TaskReport:
     """Build the final report of an attempt. Unless it is a success, it also says if the journal was damaged."""
     if code and attempt.note:
         reason = f"{reason}; {attempt.note}" if reason else attempt.note
@@ -78,6 +78,7 @@ def final(attempt: Attempt, code: str, reason: str) -> TaskReport:
         reason=codes.one_line(reason),
         from_version=attempt.from_version,
         to_version=attempt.to_version,
+        log=log or msgspec.UNSET,
     )
 
 

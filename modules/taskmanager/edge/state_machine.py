@@ -205,7 +205,7 @@ def _rolled_back(record: Record, attempt: Attempt, done: StepDone, now: Moment) 
     attempt = with_result(attempt, ROLL_BACK, code == ROLLED_BACK, "" if code == ROLLED_BACK else why, now)
     runs = done.to_version or (attempt.from_version if code == ROLLED_BACK else "")
     attempt = _replace(attempt, from_version=attempt.from_version or runs, to_version=runs)
-    return end(record, attempt, code, why)
+    return end(record, attempt, code, why, log=done.log)
 
 
 def with_result(attempt: Attempt, action: str, good: bool, reason: str, now: Moment) -> Attempt:
@@ -219,9 +219,11 @@ def with_result(attempt: Attempt, action: str, good: bool, reason: str, now: Mom
 # ---- ending ---------------------------------------------------------------------------------------------------------
 
 
-def end(record: Record, attempt: Attempt, code: str, reason: str, *before: Command) -> Decision:
+def end(
+    record: Record, attempt: Attempt, code: str, reason: str, *before: Command, log: tuple[str, ...] = ()
+) -> Decision:
     """End the attempt with a final report. `code` is empty for success. The `before` commands are sent first."""
-    outcome = final(attempt, code, reason)
+    outcome = final(attempt, code, reason, log)
     refused = tuple(one for one in record.refused if not attempt.is_of(one.report.uid, one.report.attempt))
     record = _replace(record, attempt=None, finished=kept(record.finished, outcome), refused=refused)
     record, notices = freed(record)

@@ -8,6 +8,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
+from beehive.api.limits import MAX_LOG_LINES
 from beehive.api.version import same
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from beehive.messages.host import AttemptResult
@@ -22,7 +23,7 @@ from modules.upgrader.host.probes import CONNECTED
 from modules.upgrader.host.process import boot_id, uptime
 from modules.upgrader.host.service import Service, Status
 from modules.upgrader.host.units import is_current
-from modules.upgrader.redaction import describe_error, sanitised
+from modules.upgrader.redaction import describe_error, log_excerpt, sanitised
 from modules.upgrader.staging import load_extracted
 from modules.upgrader.tool.manual_rollback import replaced_backup, reverted, rollback_transition
 from modules.upgrader.tool.phases import TERMINAL, UNDO, Observed, Phase, Progress, after, first_rollback_phase, resume
@@ -61,7 +62,7 @@ class UpgradeExecutor:
             Phase.SWAP: self._swap,
             Phase.START: self._start,
             Phase.VERIFY: self._verify_new,
-            Phase.UNDO_STOP: self._stop,
+            Phase.UNDO_STOP: self._stop_failed,
             Phase.UNDO_KEEP: self._keep_replaced,
             Phase.UNDO_RESTORE: self._restore,
             Phase.UNDO_START: self._start,
@@ -208,7 +209,8 @@ class UpgradeExecutor:
                 restart_command(self.host) if self._restored else repair_command(self.host, self.record.plan.backup)
             )
         result = result_of(self.record, self.host.installed_or_none(), self.host.running_or_none(), repair)
-        self.record = replace(self.record, result=result, ended=self.now())
+        result = replace(result, log=self._log_of(result))
+        self.record = replace(self.record, result=result, log=(), ended=self.now())
         with contextlib.suppress(OSError):
             self.program.release()
         for last in range(_SAVE_TRIES, 0, -1):
@@ -221,6 +223,15 @@ class UpgradeExecutor:
                     time.sleep(_SAVE_RETRY_DELAY)
                 elif self.record.phase is Phase.DONE:
                     self.record = replace(self.record, phase=Phase.UNDO_STOP, result=None, reason=_unwritable(error))
+
+    def _log_of(self, result: AttemptResult) -> tuple[str, ...]:
+        """Return the log that explains a failure. If the rollback failed too, half of it is the old version's."""
+        if result.ok:
+            return self.record.log if result.code else ()
+        half, latest = MAX_LOG_LINES // 2, log_excerpt(self._log_tail())
+        if latest == self.record.log or not self.record.log:
+            return latest
+        return (*self.record.log[1 - half :], "--- after the rollback ---", *latest[-half:])
 
     def _clean_up(self, result: AttemptResult) -> AttemptResult:
         prune_database_copies(self.files, self.layout, self.key, self.record, restored=self._restored)
@@ -417,6 +428,17 @@ class UpgradeExecutor:
     def _restore(self) -> None:
         self.record = adopt_database_copy(self.files, self.layout, self.key, self.record)
         self._making_space(lambda: restore(self.host, self.record, self.layout.saved_database(self.key)))
+
+    def _stop_failed(self) -> None:
+        """Stop the version that is being rolled back, after reading its log while it is still the latest."""
+        if not self.record.log:
+            self.record = replace(self.record, log=log_excerpt(self._log_tail()))
+        self._stop()
+
+    def _log_tail(self) -> list[str]:
+        with contextlib.suppress(BeehiveError, OSError):
+            return self.host.services.log_tail(self.host.service, MAX_LOG_LINES)
+        return []
 
     def _verify_old(self) -> None:
         self._note_downtime()

@@ -65,6 +65,8 @@ class Record(Struct, frozen=True, kw_only=True):
     """How many boots found the attempt unfinished."""
     reason: str = ""
     """Why the upgrade failed, or empty if it has not."""
+    log: tuple[str, ...] = ()
+    """The last log lines of the version that was rolled back. They move to `result` when the attempt ends."""
     rollback_error: str = msgspec.field(default="", name="undo_problem")
     """The error that occurred during the rollback, if any."""
     saved_database: str = ""

@@ -13,6 +13,7 @@ import pytest
 from websockets.exceptions import ConnectionClosed
 from websockets.sync.client import ClientConnection, connect
 
+from beehive.api.inventory import INVENTORY, Inventory, encoded
 from beehive.messages import wire
 from modules.demo.children import COMMAND
 from modules.demo.cloud import Cloud
@@ -58,7 +59,7 @@ class Operator:
 
     def joins(self, node: str, token: str) -> subprocess.CompletedProcess[str]:
         """Run `beehive edge join` for a host."""
-        home = self.directory / node
+        home = self.directory / node[:60]
         home.mkdir(exist_ok=True)
         (home / "token").write_text(token)
         (home / "edge.yaml").write_text(json.dumps({"edgehub": {"identity": str(home / "pki")}}))
@@ -69,13 +70,13 @@ class Operator:
 
     def connects(self, node: str) -> ClientConnection:
         """Open a session as a Beehive agent. The test writes the frames."""
-        _, context = identity.load(self.directory / node / "pki")
+        _, context = identity.load(self.directory / node[:60] / "pki")
         headers = {"node_id": node, "project_id": "p", "ConnectionUse": "msg", wire.PROTOCOL_HEADER: wire.PROTOCOL}
         url = f"wss://127.0.0.1:{self.cloud.websocket_port}/p/{node}/events"
         return connect(url, ssl=context, additional_headers=headers, compression=None, proxy=None)
 
     def http(self, node: str) -> httpx.Client:
-        _, context = identity.load(self.directory / node / "pki")
+        _, context = identity.load(self.directory / node[:60] / "pki")
         return httpx.Client(verify=context, base_url=self.url, trust_env=False, timeout=15)
 
     def add_node(self, name: str) -> None:
@@ -112,6 +113,19 @@ def test_revoked_token_is_rejected_promptly(operator: Operator) -> None:
     log = operator.cloud.log.read_text()
     assert "op-b" in log
     assert text.split(".")[3] not in log
+
+
+def test_node_with_the_longest_name_joins_connects_and_is_revoked(operator: Operator) -> None:
+    name = ".".join(["n" * 63] * 3 + ["n" * 61])
+    operator.add_node(name)
+    token = operator.does("token", "create", "--node", name).strip()
+    assert operator.joins(name, token).returncode == 0
+    with operator.connects(name) as session:
+        connected = ("get", "node", name, "-o", 'jsonpath={.status.conditions[?(@.type=="BeehiveAgentConnected")].status}')
+        wait_until(lambda: operator.server.kubectl(*connected) == "True", 60, "the Node shows the session")
+        operator.does("edge", "revoke", name)
+        with pytest.raises(ConnectionClosed):
+            session.recv(timeout=30)
 
 
 def test_revoked_node_is_disconnected_promptly(operator: Operator) -> None:
@@ -227,6 +241,11 @@ def test_ca_is_rotated_while_cloud_runs(operator: Operator) -> None:
 
     wait_until(tells_of_the_new_one, 2.0, "the hub tells of its new CA, and who has the old one gets in")
     assert operator.joins("op-g", operator.does("token", "create").strip()).returncode == 0
+    operator.add_node("op-away")
+    operator.server.kubectl("annotate", "node", "op-away", f"{INVENTORY}={encoded(Inventory(trusted_cas=(digest,)))}")
+    declined = beehive("ca", "retire", "--config", str(operator.cloud.config))
+    assert "1 node would be locked out and must join again: op-away" in declined.stderr
+    assert f"{digest}  trusted until" in operator.does("ca", "show")
     with operator.connects("op-f") as session:
         operator.does("ca", "retire", "--yes")
         with pytest.raises(ConnectionClosed) as end:  # every node must authenticate again

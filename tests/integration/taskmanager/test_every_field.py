@@ -133,6 +133,13 @@ class Fleet:
         status = {"conditions": [{"type": "Ready", "status": str(ready), "lastTransitionTime": since}]}
         self.server.kubectl("patch", kind, name, "--subresource=status", "-p", json.dumps({"status": status}))
 
+    def set_version(self, name, version):
+        status = {"nodeInfo": {"kubeletVersion": version}}
+        self.server.kubectl("patch", "node", name, "--subresource=status", "-p", json.dumps({"status": status}))
+
+    def beehive(self, *words):
+        return command(*words, "--kubeconfig", str(self.server.kubeconfig))
+
     def apply(self, manifest):
         self.track(manifest)
         self.server.kubectl("apply", "-f", "-", stdin=json.dumps(manifest))
@@ -301,7 +308,7 @@ def test_kubeedge_style_example(fleet):
     assert fleet.versions() == ["v1.23.1", OLD]
 
 
-@covers("target", "image", example="k3s-agents.yaml")
+@covers("target", "image", "allowVersionSkew", example="k3s-agents.yaml")
 def test_k3s_agents_example(fleet):
     def inventory():
         return json.loads(fleet.server.kubectl("get", "node", "edge-1", "-o", "json"))["metadata"].get("annotations")
@@ -316,6 +323,20 @@ def test_k3s_agents_example(fleet):
         fleet.server.kubectl("label", "node", "edge-1", "node-role.kubernetes.io/edge=")
     assert (k3s.running_or_none(), fleet.versions()) == (K3S, [OLD, OLD])
     wait_until(lambda: K3S in inventory()["beehive/inventory"], 90, "The new version in the inventory")
+    (row,) = json.loads(fleet.beehive("node", "list", "-l", "region=north", "-l", "!tier", "-o", "json"))["items"]
+    assert (row["name"], row["connected"], row["lastResult"]["phase"]) == ("edge-1", True, SUCCESSFUL)
+    assert set(row["targets"]) >= {"k3s-agent"}
+    assert f"v1.30.3+k3s1->{K3S}" in fleet.beehive("node", "describe", "edge-1")
+
+    fleet.set_version("edge-1", K3S)
+    try:
+        leap = {"target": "k3s-agent", "version": "v1.32.0-k3s1"}
+        fleet.create("leap", **leap)
+        assert "go to v1.31 first" in fleet.wait_for("Skipped VersionSkew")[0]["reason"]
+        fleet.create("forced", allowVersionSkew=True, **leap)
+        assert "image" in fleet.wait_for(CHECK_FAILED)[0]["reason"], "it was started, and has no such image"
+    finally:
+        fleet.set_version("edge-1", "")
 
 
 @covers(*SELECTOR, "requireConfirmation", "imageDigestGatter.amd64", "imageDigestGatter.arm64", example="careful.yaml")
@@ -348,6 +369,8 @@ def test_confirmation_rejection_and_abort(fleet):
 def test_the_failure_budget_stops_a_job_and_a_retry_continues_it(fleet):
     fleet.create("broken", version=BROKEN, nodeNames=["edge-1", "edge-2"], failureTolerate="0")
     fleet.wait_for("Failure RolledBack", "Skipped BudgetExceeded")
+    wait_until(lambda: fleet.status().get("logs"), 60, "The agent's report with the log", fleet.cloud)
+    assert "LOG   edge-1   1| panic: runtime error" in fleet.beehive("job", "logs", "broken", "--node", "edge-1")
     assert fleet.versions() == [OLD, OLD]
     fleet.push(BROKEN, Variant.GOOD)
     fleet.edit(retry=1)

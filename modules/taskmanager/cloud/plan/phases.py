@@ -38,6 +38,7 @@ from modules.taskmanager.cloud.plan.entries import OPEN, Budget, attempt_of, ent
 from modules.taskmanager.cloud.plan.etcd import clear_quorum_risk
 from modules.taskmanager.cloud.plan.gates import first_entries
 from modules.taskmanager.cloud.plan.hold import is_on_hold
+from modules.taskmanager.cloud.plan.logs import with_logs
 from modules.taskmanager.cloud.plan.model import PlanContext
 from modules.taskmanager.cloud.plan.scheduler import assign
 from modules.taskmanager.cloud.plan.size import all_fitted
@@ -50,7 +51,8 @@ Phase = Callable[[NodeUpgradeJob, PlanContext], JobStatus]
 
 def next_status(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     """Return the job's next status, which equals the stored one if there is nothing to do."""
-    return _new(job, context) if begins(job) else PHASES[job.status.phase](job, context)
+    status = _new(job, context) if begins(job) else PHASES[job.status.phase](job, context)
+    return with_logs(job, status, context.updates.reports.get(job.metadata.uid, {}))
 
 
 # ---- new ---------------------------------------------------------------------------------------------------------

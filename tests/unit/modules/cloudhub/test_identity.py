@@ -51,7 +51,7 @@ def test_claimed_name_must_match_the_certificate(claimed: str) -> None:
     check_claim("edge-1", "edge-1")
 
 
-@pytest.mark.parametrize("node", ["", "A", "a b", "a/b", "a" * 53, "a" * 254, "..", "a\n", "system:node:x"])
+@pytest.mark.parametrize("node", ["", "A", "a b", "a/b", "a" * 254, "..", "a\n", "system:node:x"])
 def test_invalid_node_name_is_rejected(node: str) -> None:
     with pytest.raises(RejectedError):
         common_name(node)
@@ -59,3 +59,14 @@ def test_invalid_node_name_is_rejected(node: str) -> None:
 
 def test_longest_node_name_fills_the_common_name() -> None:
     assert len(common_name("a" * 52)) == 64
+
+
+def test_long_name_counts_only_together_with_its_own_common_name() -> None:
+    name = ".".join(["a" * 63] * 3)
+    own = subject(("organizationName", "system:nodes"), ("commonName", common_name(name)))
+    assert len(common_name(name)) == 64
+    assert node_of({**own, "subjectAltName": (("URI", f"urn:beehive:node:{name}"),)}) == name
+    assert node_of({**GOOD, "subjectAltName": (("URI", f"urn:beehive:node:{name}"),)}) == "edge-1"
+    for other in ((), (("URI", f"urn:beehive:node:{name}b"),), (("DNS", name),)):
+        with pytest.raises(RejectedError):
+            node_of({**own, "subjectAltName": other})

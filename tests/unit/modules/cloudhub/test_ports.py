@@ -168,7 +168,7 @@ async def test_invalid_requests_get_the_right_status(tmp_path: Path) -> None:
         good = "Bearer " + cloud.secrets.token().partition(".")[2]
         bound = "Bearer " + cloud.secrets.token("edge-b", token_id="t2").partition(".")[2]
         async with client(cloud) as http:
-            for node in ("", "Edge_A", "a" * 53, "../x"):
+            for node in ("", "Edge_A", "a" * 254, "../x"):
                 assert (await certificate(http, node, csr(), good)).status_code == 400
             assert (await certificate(http, "edge-a", b"x", good)).status_code == 400
             assert (await certificate(http, "edge-a", b"", good)).status_code == 400

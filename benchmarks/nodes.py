@@ -1,0 +1,108 @@
+"""`make bench NAME=nodes`: compare `beehive node list` with `kubectl get nodes` for 10,000 Nodes.
+
+A real kube-apiserver holds Nodes with an inventory, five conditions and the other status fields of a kubelet, but
+without its list of images. Two finished jobs cover all of them. Each command runs as a process, in alternating order,
+and its wall-clock time counts.
+"""
+
+import subprocess
+import sys
+import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+
+from beehive.api.crd import crd_yaml
+from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, TargetInfo, encoded
+from beehive.api.limits import MAX_NODES
+from beehive.api.node import EDGE_LABEL
+from beehive.api.nodeupgradejob import API_VERSION, KIND
+from benchmarks.measure import Goal, ratio, spread, table, write
+from modules.console.job.client import JOBS, NODES
+from modules.demo.children import COMMAND
+from tests.support.servers.apiserver import ApiServer
+from tests.support.servers.build import KUBECTL, build
+
+COUNT, ROUNDS = 10_000, 5
+GOAL = Goal("beehive / kubectl", "beehive node list", "kubectl get nodes", 1.5, at_least=False)
+_AT = "2027-01-01T00:00:00Z"
+_TARGETS = (TargetInfo(name="edgecore", version="v1.23.1", shown_by_node=True), TargetInfo(name="beehive", agent=True))
+
+
+def a_node(number: int) -> dict[str, Any]:
+    """Return a Node as its kubelet and the cloud leave it."""
+    inventory = Inventory(
+        agent_version="v0.2.0", architecture="amd64", os="Debian GNU/Linux 12 (bookworm)", targets=_TARGETS,
+        default_target="edgecore", trusted_cas=("0" * 64,), certificate_ends=f"2028-01-01T00:{number % 60:02}:00Z",
+    )  # fmt: skip
+    kinds = ("MemoryPressure", "DiskPressure", "PIDPressure", "Ready", AGENT_CONNECTED)
+    times = {"lastHeartbeatTime": _AT, "lastTransitionTime": _AT}
+    resources = {"cpu": "4", "memory": "8148188Ki", "pods": "110", "ephemeral-storage": "61202244Ki"}
+    return {
+        "metadata": {
+            "name": f"edge-{number}",
+            "labels": {EDGE_LABEL: "", "site": str(number // 2)},
+            "annotations": {INVENTORY: encoded(inventory)},
+        },
+        "status": {
+            "conditions": [
+                {"type": kind, "status": "True", "reason": kind, "message": kind, **times} for kind in kinds
+            ],
+            "capacity": resources,
+            "allocatable": resources,
+            "nodeInfo": {"kubeletVersion": "v1.32.1-kubeedge-v1.23.1", "architecture": "amd64"},
+        },
+    }
+
+
+def fill(server: ApiServer) -> None:
+    """Create the Nodes and the jobs."""
+    server.kubectl("apply", "-f", "-", stdin=crd_yaml())
+    server.kubectl("wait", "--for=condition=Established", "crd", "--all")
+    with ThreadPoolExecutor(8) as pool:
+        assert set(pool.map(lambda number: server.request("POST", NODES, a_node(number)).status, range(COUNT))) == {201}
+    for first in range(0, COUNT, MAX_NODES):
+        spec = {"version": "v1.23.1", "labelSelector": {}}
+        job = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": f"from-{first}"}, "spec": spec}
+        created = server.request("POST", JOBS, job).json()
+        done = {"phase": "Successful", "since": _AT, "historicVersion": "v1.22.2"}
+        entries = [{"nodeName": f"edge-{number}", **done} for number in range(first, first + MAX_NODES)]
+        status = {"phase": "Completed", "nodeStatus": entries}
+        assert server.request("PUT", f"{JOBS}/from-{first}/status", created | {"status": status}).status == 200
+
+
+def measure(server: ApiServer) -> dict[str, list[float]]:
+    """Return each command's seconds in each round."""
+    commands = [(GOAL.over, [*COMMAND, "node", "list"]), (GOAL.under, [str(build(KUBECTL)), "get", "nodes"])]
+    seconds: dict[str, list[float]] = {name: [] for name, _ in commands}
+    for _ in range(ROUNDS):
+        for name, command in commands:
+            began = time.monotonic()
+            printed = subprocess.run(
+                [*command, "--kubeconfig", str(server.kubeconfig)], capture_output=True, check=True
+            )
+            seconds[name].append(time.monotonic() - began)
+            assert printed.stdout.count(b"\n") == COUNT + 1
+        commands.reverse()
+    return seconds
+
+
+def main() -> None:
+    """Measure, and print the table."""
+    with tempfile.TemporaryDirectory(prefix="beehive-bench-") as name:
+        server = ApiServer.started(Path(name))
+        try:
+            fill(server)
+            seconds = measure(server)
+        finally:
+            server.remove()
+    result = ratio(GOAL, seconds)
+    rows = [[f"{case}, seconds", str(spread(values)), ""] for case, values in seconds.items()]
+    rows.append([GOAL.text, str(result), f"at most {GOAL.bound}: {'met' if GOAL.reached(result.median) else 'missed'}"])
+    sys.stdout.write(f"{table([f'{COUNT:,} Nodes', 'median [range]', 'goal'], rows)}\n")
+    write("nodes", seconds)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,81 @@
+"""`beehive node list|describe`: which nodes are connected, and what they run."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
+
+import click
+import msgspec
+
+from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive_cli.job_options import Cluster, now, output, show, where
+from beehive_cli.job_spec_options import joined
+from modules.console.kube_client import reached
+from modules.console.node import render
+from modules.console.node.client import get_node, list_jobs, list_nodes
+from modules.console.node.summary import entries_by_node, summary
+from modules.console.output import columns
+from modules.informer.client import Client
+
+T = TypeVar("T")
+
+
+def read_cluster(where: Cluster, read: Callable[[Client], Awaitable[T]]) -> T:
+    """Connect to the selected cluster and return what `read` finds there."""
+    settings = where.settings()
+
+    async def go() -> T:
+        async with reached(settings["informer"]) as client:
+            return await read(client)
+
+    return asyncio.run(go())
+
+
+def _with_jobs(where: Cluster, read: Callable[[Client], Awaitable[T]]) -> tuple[T, tuple[NodeUpgradeJob, ...]]:
+    async def both(client: Client) -> tuple[T, tuple[NodeUpgradeJob, ...]]:
+        return await read(client), await list_jobs(client)
+
+    return read_cluster(where, both)
+
+
+@click.group()
+def node() -> None:
+    """Show which nodes are connected, and what they run."""
+
+
+@node.command("list")
+@where
+@click.option("--selector", "-l", multiple=True, callback=joined, metavar="LABELS", help="Only nodes that match.")
+@output
+def list_(selector: str | None, output: str | None, where: Cluster) -> None:
+    """List the Nodes with their agents, targets and jobs."""
+    nodes, jobs = _with_jobs(where, lambda client: list_nodes(client, selector or ""))
+    entries = entries_by_node(jobs)
+    summaries = [summary(one, entries) for one in nodes]
+    if output in ("json", "yaml"):
+        show({"items": msgspec.to_builtins(summaries)}, output)
+    elif output == "name":
+        click.echo("".join(f"node/{one.name}\n" for one in summaries), nl=False)
+    elif summaries:
+        click.echo("\n".join(render.listing(summaries, now(), wide=output == "wide")))
+    else:
+        advice = "No Node has these labels. To see them: kubectl get nodes --show-labels"
+        click.echo(advice if selector else "The cluster has no Nodes.", err=True)
+
+
+@node.command()
+@click.argument("name")
+@where
+@click.option("-o", "--output", type=click.Choice(["json", "yaml"]), default=None, help="Print it as an object.")
+def describe(name: str, output: str | None, where: Cluster) -> None:
+    """Show a node's inventory, its certificate's expiry, its upgrade history and its jobs."""
+    found, jobs = _with_jobs(where, lambda client: get_node(client, name.removeprefix("node/")))
+    entries = entries_by_node(jobs)
+    one, own = summary(found, entries), entries.get(found.metadata.name, [])
+    if output:
+        show(
+            {**msgspec.to_builtins(one), "history": render.history(found, one), "jobs": msgspec.to_builtins(own)},
+            output,
+        )
+    else:
+        click.echo("\n".join(render.described(found, one, own, now(), columns())))

@@ -1,0 +1,1 @@
+"""The logic of `beehive node`, which shows the fleet's inventory."""

@@ -1,0 +1,88 @@
+"""Format the output of `beehive node list` and `describe`. No I/O is performed."""
+
+from collections.abc import Iterator, Sequence
+
+from beehive.api.inventory import AGENT_TARGET, TARGET_HISTORY, inventory_of
+from beehive.api.node import HISTORY, Node
+from modules.console.node.summary import JobEntry, NodeSummary
+from modules.console.output import parse_time, relative, since, table, until
+from modules.taskmanager.codes import one_line
+
+_NONE = "-"
+
+
+def listing(nodes: Sequence[NodeSummary], now: float, *, wide: bool = False) -> list[str]:
+    """Format one row per node."""
+    header = ["NAME", "CONNECTED", "READY", "AGENT", "TARGETS", "JOB", "LAST RESULT"]
+    rows = [header + (["ARCH", "CERTIFICATE ENDS", "OS"] if wide else [])]
+    for one in nodes:
+        targets = ",".join(f"{name}={version or '?'}" for name, version in one.targets.items() if name != AGENT_TARGET)
+        row = [
+            one.name, _connection(one, now), _readiness(one), one.agent_version or _NONE, targets or _NONE,
+            _brief(one.current_job), _brief(one.last_result),
+        ]  # fmt: skip
+        rows.append(row + ([one.architecture or _NONE, _expiry(one, now), one.os or _NONE] if wide else []))
+    return table(rows)
+
+
+def described(node: Node, one: NodeSummary, entries: Sequence[JobEntry], now: float, screen: int | None) -> list[str]:
+    """Format everything that is known about one node."""
+    inventory = inventory_of(node)
+    unknown = "unknown; the agent is too old to report it" if one.connected is not None and not inventory else _NONE
+    facts = [
+        ["Name:", one.name],
+        ["Connected:", _connection(one, now)],
+        ["Ready:", _readiness(one)],
+        ["Agent:", one.agent_version or unknown],
+        ["Platform:", ", ".join(filter(None, (one.os, one.architecture))) or _NONE],
+        ["Certificate ends:", f"{one.certificate_ends} ({_expiry(one, now)})" if one.certificate_ends else _NONE],
+        *(["Trusted CA:", one_line(digest)] for digest in (inventory.trusted_cas if inventory else ())),
+    ]
+    lines = table(facts, gap=2)
+    if targets := list(_target_rows(node, one)):
+        lines += ["", *table([["TARGET", "VERSION", "HISTORY"], *targets], screen=screen)]
+    if entries:
+        rows = [
+            [each.job, each.target or one.default_target or _NONE, each.version, each.phase, since(each.since, now),
+             relative(each.message, now) or _NONE]
+            for each in reversed(entries)
+        ]  # fmt: skip
+        lines += ["", *table([["JOB", "TARGET", "VERSION", "PHASE", "AGE", "WHY"], *rows], screen=screen)]
+    return lines
+
+
+def history(node: Node, one: NodeSummary) -> dict[str, list[str]]:
+    """Return the upgrades of each target as `old->new`, oldest first. The default target's name may be unknown."""
+    annotations = node.metadata.annotations or {}
+    texts = {
+        key.removeprefix(TARGET_HISTORY): text for key, text in annotations.items() if key.startswith(TARGET_HISTORY)
+    }
+    if HISTORY in annotations:
+        texts[one.default_target] = annotations[HISTORY]
+    return {name: [one_line(item) for item in text.split(";") if item] for name, text in texts.items()}
+
+
+def _target_rows(node: Node, one: NodeSummary) -> Iterator[list[str]]:
+    upgrades = history(node, one)
+    for name in {**one.targets, **upgrades}:
+        title = f"{name} (default)".strip() if name == one.default_target else name
+        yield [title, one.targets.get(name) or _NONE, ", ".join(upgrades.get(name, ())) or _NONE]
+
+
+def _connection(one: NodeSummary, now: float) -> str:
+    if one.connected is None:
+        return "never"
+    return "yes" if one.connected else f"not for {since(one.connected_changed, now)}"
+
+
+def _readiness(one: NodeSummary) -> str:
+    return ("yes" if one.ready else "no") + (", cordoned" if one.cordoned else "")
+
+
+def _expiry(one: NodeSummary, now: float) -> str:
+    at = parse_time(one.certificate_ends)
+    return _NONE if at is None else until(at, now)
+
+
+def _brief(entry: JobEntry | None) -> str:
+    return f"{entry.job}: {entry.reason_code or entry.phase}" if entry else _NONE
