@@ -161,7 +161,8 @@ REASONS: dict[str, Reason] = {
     ),
     "QuorumAtRisk": Reason(
         PENDING, "The node is waiting, because etcd needs it for its quorum.",
-        "`beehive etcd status` shows which member is down. The node starts once that member has recovered.",
+        "`beehive etcd status` shows which member is down; the node starts once it has recovered. With only one or two "
+        "voters, create the job with `allowQuorumLoss` instead.",
     ),
     "Busy": Reason(
         PENDING, "The host is running another attempt, which the message names.",

@@ -121,7 +121,13 @@ def test_node_with_the_longest_name_joins_connects_and_is_revoked(operator: Oper
     token = operator.does("token", "create", "--node", name).strip()
     assert operator.joins(name, token).returncode == 0
     with operator.connects(name) as session:
-        connected = ("get", "node", name, "-o", 'jsonpath={.status.conditions[?(@.type=="BeehiveAgentConnected")].status}')
+        connected = (
+            "get",
+            "node",
+            name,
+            "-o",
+            'jsonpath={.status.conditions[?(@.type=="BeehiveAgentConnected")].status}',
+        )
         wait_until(lambda: operator.server.kubectl(*connected) == "True", 60, "the Node shows the session")
         operator.does("edge", "revoke", name)
         with pytest.raises(ConnectionClosed):

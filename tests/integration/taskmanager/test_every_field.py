@@ -571,28 +571,50 @@ def test_finished_job_is_deleted_after_its_ttl(fleet):
     )
 
 
-def check_etcd_example(fleet, cluster, file, settings):
-    """Check that a cloud with these settings marks the Node of a real etcd member as a voter."""
-    name, client = Path(file).stem, cluster.client
-    labels, annotations = {"node-role.kubernetes.io/etcd": "true"}, {"etcd.k3s.cattle.io/node-name": "server-1"}
-    metadata = {"name": name, "labels": labels, "annotations": annotations}
-    fleet.server.apply({"apiVersion": "v1", "kind": "Node", "metadata": metadata})
+@pytest.mark.exhaustive
+@covers("allowQuorumLoss")
+def test_etcd_node_without_a_verdict_starts_only_if_quorum_loss_is_allowed(fleet):
+    fleet.server.kubectl("label", "node", "edge-1", "node-role.kubernetes.io/etcd=true")
+    try:
+        fleet.create("careful")
+        unknown = "it is not known whether etcd needs it"
+        wait_until(lambda: unknown in fleet.status().get("waiting", ""), 60, "The wait", fleet.cloud)
+        fleet.server.kubectl("delete", "nuj", "careful")
+        fleet.create("regardless", allowQuorumLoss=True)
+        fleet.wait_for(SUCCESSFUL)
+    finally:
+        fleet.server.kubectl("label", "node", "edge-1", "node-role.kubernetes.io/etcd-")
+
+
+def check_etcd_example(fleet, cluster, file, metadata, settings):
+    """Check that a cloud with these settings reports the Node with this metadata as a voter of a real etcd."""
+    client = cluster.client
+    fleet.server.apply({"apiVersion": "v1", "kind": "Node", "metadata": {"name": "server-1", **metadata}})
     files = {"caFile": str(client.ca), "certFile": str(client.certificate), "keyFile": str(client.key)}
     own = {f"etcdmanager.{key}": value for key, value in (files | settings).items()}
-    cloud = fleet.serve(name, fleet.example(file), own, "--modules", "informer,etcdmanager")
+    own["runtime.admin.address"] = "127.0.0.1"
+    cloud = fleet.serve(Path(file).stem, fleet.example(file), own, "--modules", "informer,etcdmanager")
+    report = ("-n", "kubeedge", "configmap", "beehive-etcd")
+
+    def voters():
+        text = fleet.server.kubectl("get", *report, "-o", r"jsonpath={.data.report\.json}") or '{"members": []}'
+        return [one["node"] for one in json.loads(text)["members"] if one["status"] == "True"]
+
     try:
-        voter = ("get", "node", name, "-o", 'jsonpath={.status.conditions[?(@.type=="EtcdIsVoter")].status}')
-        wait_until(lambda: fleet.server.kubectl(*voter) == "True", 60, "The condition EtcdIsVoter", cloud)
+        wait_until(lambda: voters() == ["server-1"], 60, "The report", cloud)
     finally:
         cloud.end()
-        fleet.server.kubectl("delete", "node", name)
+        fleet.server.kubectl("delete", "node", "server-1")
+        fleet.server.kubectl("patch", *report, "--type=merge", "-p", '{"data":null}')
 
 
 @pytest.mark.exhaustive
 @covers(example="etcd/k3s.yaml")
 def test_etcd_beside_k3s(fleet, etcd_cluster):
     url = etcd_cluster.leader().client_url
-    check_etcd_example(fleet, etcd_cluster, "etcd/k3s.yaml", {"endpoints": [url], "localEndpoint": url, "httpUrl": url})
+    labels, annotations = {"node-role.kubernetes.io/etcd": "true"}, {"etcd.k3s.cattle.io/node-name": "server-1"}
+    metadata = {"labels": labels, "annotations": annotations}
+    check_etcd_example(fleet, etcd_cluster, "etcd/k3s.yaml", metadata, {"endpoints": [url], "localEndpoint": url})
 
 
 @pytest.mark.exhaustive
@@ -601,7 +623,8 @@ def test_etcd_in_the_cluster(fleet, etcd_cluster):
     fleet.cloud.end()  # it holds the Lease
     try:
         endpoints = [member.client_url for member in etcd_cluster.members]
-        check_etcd_example(fleet, etcd_cluster, "etcd/cluster.yaml", {"endpoints": endpoints})
+        metadata = {"labels": {"node-role.kubernetes.io/control-plane": ""}}
+        check_etcd_example(fleet, etcd_cluster, "etcd/cluster.yaml", metadata, {"endpoints": endpoints})
     finally:
         fleet.cloud = Child("cloud", fleet.cloud.arguments, fleet.cloud.log)
         for host in fleet.hosts.values():
