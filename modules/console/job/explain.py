@@ -166,7 +166,8 @@ def _waiting(job: NodeUpgradeJob, now: float) -> Iterator[str]:
         more = f" and {len(unconfirmed) - 3} more" if len(unconfirmed) > 3 else ""
         yield f"Waiting for confirmation on {names}{more}. On the host, run: beehive edge confirm {name}"
     has_free_slot = status.pending and not spec.suspend and len(running) < spec.concurrency
-    if status.waiting and (has_free_slot or any(step_of(entry) == VERIFY for entry in running)):
+    may_be_draining = spec.drain is not None and any(not entry.action_flow for entry in running)
+    if status.waiting and (has_free_slot or may_be_draining or any(step_of(entry) == VERIFY for entry in running)):
         yield f"Waiting: {relative(status.waiting, now)}."
 
 

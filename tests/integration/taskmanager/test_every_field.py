@@ -534,6 +534,7 @@ def test_pods_are_evicted_once_the_chart_and_their_budget_allow_it(fleet):
     fleet.create("thorough", drain={"deleteEmptyDirData": True, "force": True}, **edge_2)
     budget = "The disruption budget keep-web needs 1 healthy pods and has 1 currently"
     fleet.wait_until_waiting(f"edge-2: draining: Pod default/web cannot be evicted: {budget}")
+    assert budget in fleet.beehive("job", "describe", "thorough")
     assert fleet.versions() == [OLD, OLD]
     server.kubectl("delete", "pdb", "keep-web")
     fleet.wait_for(SUCCESSFUL)
