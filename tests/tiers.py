@@ -84,6 +84,7 @@ TIERS = {
             "faketime": "faketime",
             "etcd": "etcd-server",
             "prometheus": "prometheus",
+            "lua5.1": "lua5.1",
             "squid": "squid",
             "containerd": "containerd",
             "zsh": "zsh",

@@ -24,6 +24,7 @@ def demo(scenario: str, scene: str | None, as_json: bool, keep: bool) -> None:
 
     \b
     rollout    a success, a rollback, an offline host and a power cut
+    stages     a NodeRollout with a canary, an approval and a late host
     upgrade    every host succeeds
     rollback   one host cannot run the new version and rolls back
     powercut   one host loses power while its binary is replaced

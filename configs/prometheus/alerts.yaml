@@ -163,6 +163,32 @@ groups:
       summary: "Node reports have been waiting to be written to job statuses for ten minutes."
       action: "Status writes are failing. Check beehive_reconcile_errors_total by kind, and the log. No report is lost, because nodes resend them."
       runbook: docs/operations.md#beehivereportspending
+- name: beehive-rollouts
+  rules:
+  - alert: BeehiveRolloutStopped
+    expr: sum(beehive_rollouts{phase=~"Failed|RollingBack|RolledBack|Invalid"}) > 0
+    for: 1m
+    labels: {severity: warning}
+    annotations:
+      summary: "A rollout has failed, was rolled back or is invalid. It upgrades no further node."
+      action: "beehive rollout list -o wide shows the cause. Edit the template, or run beehive rollout retry NAME."
+      runbook: docs/operations.md#beehiverolloutstopped
+  - alert: BeehiveRolloutHeld
+    expr: sum by (reason) (beehive_rollouts_held) > 0
+    for: 30m
+    labels: {severity: warning}
+    annotations:
+      summary: "A rollout has been held for 30 minutes: {{ $labels.reason }}."
+      action: "beehive rollout describe NAME says what it is waiting for."
+      runbook: docs/operations.md#beehiverolloutheld
+  - alert: BeehiveRolloutErrors
+    expr: sum(increase(beehive_rollout_errors_total[5m])) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "Rollouts have failed to be reconciled for 15 minutes, so their status may be out of date."
+      action: "The log and /readyz?verbose of the leader show the error."
+      runbook: docs/operations.md#beehiverollouterrors
 - name: beehive-etcd
   rules:
   - alert: BeehiveEtcdWithoutQuorum

@@ -159,6 +159,22 @@ tests:
   - {expr: 'count(ALERTS{alertname="BeehiveDuplicateIdentity"}) or vector(0)', eval_time: 3m, exp_samples: [{labels: '{}', value: 0}]}
   - {expr: 'sum by (alertname) (ALERTS{alertname="BeehiveDuplicateIdentity",alertstate="firing"})', eval_time: 7m, exp_samples: [{labels: '{alertname="BeehiveDuplicateIdentity"}', value: 1}]}
 - interval: 1m
+  name: rollouts
+  input_series:
+  - {series: 'up{job="beehive",instance="a"}', values: '1x60'}
+  - {series: 'beehive_rollouts{instance="a",phase="AwaitingApproval"}', values: '1x60'}
+  - {series: 'beehive_rollouts{instance="a",phase="RolledBack"}', values: '0x29 1x30'}
+  - {series: 'beehive_rollouts_held{instance="a",reason="CheckUnavailable"}', values: '1x60'}
+  - {series: 'beehive_rollout_errors_total{instance="a"}', values: '0 1x19 2+2x40'}
+  promql_expr_test:
+  - {expr: 'count(ALERTS{alertname=~"BeehiveRollout.*",alertstate="firing"}) or vector(0)', eval_time: 25m, exp_samples: [{labels: '{}', value: 0}]}
+  - expr: 'sum by (alertname) (ALERTS{alertname=~"BeehiveRollout.*",alertstate="firing"})'
+    eval_time: 45m
+    exp_samples:
+    - {labels: '{alertname="BeehiveRolloutStopped"}', value: 1}
+    - {labels: '{alertname="BeehiveRolloutHeld"}', value: 1}
+    - {labels: '{alertname="BeehiveRolloutErrors"}', value: 1}
+- interval: 1m
   name: etcd
   input_series:
   - {series: 'up{job="beehive",instance="a"}', values: '1x200'}

@@ -1,9 +1,11 @@
-"""Generates docs/nodeupgradejob.md, the reference of a job's fields, from the CRD's schema."""
+"""Generates docs/nodeupgradejob.md and noderollout.md, the references of the objects' fields, from the CRDs."""
 
 import json
 from collections.abc import Iterator
 
 from beehive.api.crd import schema
+from beehive.api.noderollout import NOT_IN_TEMPLATE
+from beehive.api.noderollout_crd import rollout_schema
 from beehive.api.openapi import Schema
 
 _INTRODUCTION = """\
@@ -13,14 +15,34 @@ A NodeUpgradeJob (`operations.kubeedge.io/v1alpha2`, short name `nuj`) is cluste
 explains how one runs, [reason codes](reasons.md) lists the results, and `configs/examples` has manifests. `make docs`
 generates this page from the CRD.
 """
+_ROLLOUT_INTRODUCTION = """\
+# NodeRollout reference
+
+A NodeRollout (`beehive.kubeedge.io/v1alpha1`, short name `nro`) is cluster-scoped. [Rollouts](rollouts.md) explains how
+one runs. `template` has the fields of a [job's spec](nodeupgradejob.md), except
+{excluded}.
+`make docs` generates this page from the CRD.
+"""
 
 
 def page() -> str:
-    """Return the page, with one table for the spec and one for the status."""
-    lines = [_INTRODUCTION]
+    """Return the page for jobs."""
+    return _page(_INTRODUCTION, schema())
+
+
+def rollout_page() -> str:
+    """Return the page for rollouts, which leaves the template's fields to the page for jobs."""
+    whole = rollout_schema()
+    del whole["properties"]["spec"]["properties"]["template"]["properties"]
+    return _page(_ROLLOUT_INTRODUCTION.format(excluded=", ".join(f"`{name}`" for name in NOT_IN_TEMPLATE)), whole)
+
+
+def _page(introduction: str, whole: Schema) -> str:
+    """Return a page with one table for the spec and one for the status."""
+    lines = [introduction]
     for part in ("spec", "status"):
         lines += [f"## {part}\n", "| Field | Type | Default | Description |", "|---|---|---|---|"]
-        lines += [*_rows(schema()["properties"][part], ""), ""]
+        lines += [*_rows(whole["properties"][part], ""), ""]
     return "\n".join(lines)
 
 
@@ -39,4 +61,4 @@ def _type(field: Schema) -> str:
         return f"list of {_type(field['items'])}"
     if "additionalProperties" in field:
         return f"map of {_type(field['additionalProperties'])}"
-    return str(field["type"])
+    return str(field.get("type", "integer or string"))

@@ -20,7 +20,8 @@ _METRICS = """\
 
 Every process, including the edge agent, serves Prometheus metrics at `/metrics` on its admin port (`runtime.admin`).
 Durations are in seconds. Labels have few values: no metric is labelled by node, and only the failure budgets of the 20
-oldest open jobs are labelled by job. [Operations](operations.md) has a runbook for each alert in
+oldest open jobs and the counts of the 20 oldest rollouts are labelled by name.
+[Operations](operations.md) has a runbook for each alert in
 `configs/prometheus/alerts.yaml`, and `configs/grafana/beehive.json` is a dashboard. `make docs` generates this page
 from the code, and a test compares it with what a real Prometheus scrapes.
 """
@@ -97,6 +98,7 @@ def pages(registry: Sequence[ModuleSpec]) -> dict[str, str]:
     """Return the text of each generated page, keyed by its file name in docs/."""
     return {
         "nodeupgradejob.md": crd_reference.page(),
+        "noderollout.md": crd_reference.rollout_page(),
         "metrics.md": metrics(registry),
         "reasons.md": reasons(),
         "settings.md": settings.page(sections(registry)),

@@ -13,11 +13,13 @@ from pathlib import Path
 from rich.console import Console
 
 from modules.console.output import columns, hanging_indent, wrapped
+from modules.console.rollout import watch as rollout_watch
 from modules.console.view import summary
 from modules.demo.cluster import running
 from modules.demo.display import Display, Lines, LiveTable, ended, rows, wants_terminal
 from modules.demo.runner import JOB, Outcome, ScenarioRunner
 from modules.demo.scenarios import NEW, OLD, SCENARIOS, Scenario
+from modules.demo.stages import run_stages
 
 _UNCUT = 1000
 """The line width without a terminal, which is large enough that no message is wrapped."""
@@ -35,15 +37,31 @@ def run(scenario_name: str, *, as_json: bool, keep: bool) -> int:
         try:
             _print(_heading(scenario), quiet=as_json)
             runner.set_up()
-            with _display(scenario, runner, as_json) as display:
-                outcome = runner.run(display.update)
-            good = not outcome.deviations()
-            _print_result(scenario_name, outcome, runner, as_json)
+            good = (_run_rollout if scenario.staged else _run_job)(scenario_name, runner, as_json)
             if keep:
-                _keep_running(directory)
+                _keep_running(directory, "nro,nuj" if scenario.staged else f"nuj {JOB}")
         finally:
             runner.end()
     return 0 if good else 1
+
+
+def _run_job(name: str, runner: ScenarioRunner, as_json: bool) -> bool:
+    with _display(runner.scenario, runner, as_json) as display:
+        outcome = runner.run(display.update)
+    _print_result(name, outcome, runner, as_json)
+    return not outcome.deviations()
+
+
+def _run_rollout(name: str, runner: ScenarioRunner, as_json: bool) -> bool:
+    progress = Console(highlight=False, markup=False, stderr=as_json or not wants_terminal())
+    with rollout_watch.display(progress) as show:
+        outcome = run_stages(runner, show, lambda text: progress.print(text, soft_wrap=True))
+    if as_json:
+        print(json.dumps({"scene": name, **outcome.as_json()}), flush=True)
+    else:
+        running_now = ", ".join(f"{host.name} runs {host.reported_version()}" for host in outcome.hosts)
+        _print_conclusion(name, f" Done in {outcome.seconds:.1f} s: {running_now}.", outcome.deviations())
+    return not outcome.deviations()
 
 
 def _heading(scenario: Scenario) -> str:
@@ -73,10 +91,14 @@ def _print_result(name: str, outcome: Outcome, runner: ScenarioRunner, as_json: 
     table = rows(outcome.job, lambda name: runner.hosts[name].reported_version(), runner.notes)
     for line in ended(outcome.job, table, columns() or _UNCUT):
         console.print(line)
-    text_lines = ["", summary(outcome.job, outcome.seconds), *_conclusion(outcome.deviations())]
-    for text in wrapped(text_lines, columns()):
+    _print_conclusion(name, summary(outcome.job, outcome.seconds), outcome.deviations())
+
+
+def _print_conclusion(name: str, result: str, deviations: list[str]) -> None:
+    console = Console(highlight=False, soft_wrap=True, markup=False)
+    for text in wrapped(["", result, *_conclusion(deviations)], columns()):
         console.print(text)
-    if not outcome.deviations():
+    if not deviations:
         suggestions = [(f"--scenario {scenario}", SCENARIOS[scenario].title) for scenario in _next_scenarios(name)]
         for option, what in (*suggestions, ("--keep", "leave it running, with a kubeconfig for kubectl")):
             for text in hanging_indent(f"   beehive demo {option:<19}  ", what, columns() or _UNCUT):
@@ -96,10 +118,10 @@ def _next_scenarios(name: str) -> list[str]:
     return names[after : after + 2]
 
 
-def _keep_running(directory: Path) -> None:
+def _keep_running(directory: Path, objects: str) -> None:
     """Keep the demo running until Ctrl-C."""
     with contextlib.suppress(KeyboardInterrupt, SystemExit):
-        print(f"\n Still running. Inspect it with: kubectl --kubeconfig {directory}/kubeconfig get nuj {JOB} -o wide")
+        print(f"\n Still running. Inspect it with: kubectl --kubeconfig {directory}/kubeconfig get {objects} -o wide")
         print(" Press Ctrl-C to stop it.", flush=True)
         signal.pause()
 

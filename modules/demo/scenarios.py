@@ -37,6 +37,8 @@ class Scenario(Struct, frozen=True):
     """Whether the job is aborted while its second host is being upgraded."""
     never_serves: bool = False
     """Whether the new version keeps running but leaves its Node NotReady. The demo then plays the kubelets."""
+    staged: bool = False
+    """Whether a NodeRollout creates the jobs. `stages.py` then runs the scenario."""
     phase: str = api.COMPLETED
     """The job's expected final phase."""
 
@@ -55,6 +57,12 @@ SCENARIOS = {
     "rollout": Scenario(
         "a rollout with a rollback, an offline host and a power cut",
         (_host(1), _bad(2), _host(3, cut=True), _host(4, offline=True, ends=("Skipped/NotConnected",)), _host(5)),
+    ),
+    "stages": Scenario(
+        "a NodeRollout: a canary, its soak and approval, the rest, and a host that returns late",
+        (_host(1), _host(2), _host(3), _host(4, offline=True, returns=True)),
+        tolerate="0",
+        staged=True,
     ),
     "upgrade": Scenario("a successful upgrade, two hosts at a time", tuple(_host(number) for number in range(1, 5))),
     "rollback": Scenario("one host cannot run the new version and rolls back", (_host(1), _bad(2), _host(3))),

@@ -55,6 +55,17 @@ def test_rollout_has_three_outcomes_and_matching_versions(tmp_path: Path) -> Non
     assert "its power was cut during the upgrade" in done.stderr
 
 
+@pytest.mark.exhaustive
+def test_staged_rollout_upgrades_the_canary_the_rest_and_the_late_host(tmp_path: Path) -> None:
+    done = demo("--json", "--scenario", "stages", directory=tmp_path)
+    assert done.returncode == 0, done.stderr
+    told = json.loads(done.stdout)
+    assert (told["phase"], told["stages"]) == ("Completed", {"canary": 1, "rest": 2})
+    assert [node["running"] for node in told["nodes"].values()] == ["v1.23.0"] * 4
+    assert "beehive rollout approve demo canary" in done.stderr
+    assert left_behind(tmp_path) == []
+
+
 TOLD = {
     "upgrade": ("Completed", {f"edge-{number}": "Successful" for number in range(1, 5)}),
     "rollback": ("Completed", {"edge-1": "Successful", "edge-2": "Failure/RolledBack", "edge-3": "Successful"}),

@@ -236,6 +236,8 @@ class Edges:
         if node in self.settings.silent:
             return
         make: Callable[..., TaskReport] = rolled_back if node in self.settings.failing else success
+        if make is success:
+            about["to_version"] = order.spec.version
         if node in self.settings.words:
             code, reason, version = self.settings.words[node]
             about |= {"code": code, "reason": reason, "to_version": version}
