@@ -132,6 +132,7 @@ def wave(field: RolloutEnvironment, cloud: Cloud) -> Wave:
     count = len(field.nodes)
     jobs = {f"wave-{at}": field.nodes[at : at + MAX_NODES] for at in range(0, count, MAX_NODES)}
     with field.edges(seconds=600, work=WORK, steps=True, repeat=_BEAT) as edges, watching(field.server) as lines:
+        field.wait_for_connections()  # a fleet that has just joined is still being written
         calls = requests(field.server)  # before the pause, because serving /metrics is expensive
         time.sleep(_REST)
         cpu, before = cpu_of(cloud), len(stalls(cloud))

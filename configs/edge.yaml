@@ -10,9 +10,10 @@ edgehub:
 
 upgrader:
   serviceManager: systemd
-  target: # EdgeCore in KubeEdge's layout; the program is the one that its unit starts
+  # The installer lists further targets in targets.yaml beside this file; `beehive keadm targets` shows them all.
+  target: # the default one: EdgeCore in KubeEdge's layout; the program is the one that its unit starts
     service: edgecore
   images:
-    allow: [docker.io/kubeedge/installation-package] # the repositories from which jobs may install
+    allow: [docker.io/kubeedge/installation-package] # the repositories from which jobs may install it
     requireDigest: false
   soak: 30s

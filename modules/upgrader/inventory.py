@@ -1,8 +1,11 @@
 """Describes this host and its targets for the cloud's inventory."""
 
 import contextlib
+import math
 import platform
+import time
 from pathlib import Path
+from typing import NamedTuple
 
 from beehive.api.inventory import TargetInfo
 from beehive.errors import UnavailableError
@@ -14,14 +17,25 @@ from modules.upgrader.host.process_supervisor import start_ticks
 from modules.upgrader.images import host_architecture
 from modules.upgrader.tool.record import all_records
 
+_RETRY_DELAY = 300.0
+"""Seconds after which a program that reported no version is asked again, although nothing has changed."""
+
+
+class _Known(NamedTuple):
+    """The result of a target's last inspection."""
+
+    pid: int
+    signature: object
+    version: str
+    expires: float
+
 
 class Describer:
     """Determines the targets' versions. Most programs must be run for that, so it is done only after a change."""
 
     def __init__(self, hosts: Hosts) -> None:
         self._hosts = hosts
-        self._known: dict[str, tuple[int, object, str]] = {}
-        """By target, its process ID, its `_signature` and its version when it was last inspected."""
+        self._known: dict[str, _Known] = {}
 
     def describe(self) -> HostDescribed:
         """Return the current description. Blocks."""
@@ -29,19 +43,20 @@ class Describer:
         return HostDescribed(
             architecture=host_architecture(),
             os=_distribution(),
-            targets=tuple(_info(name, host, self._version(name, host)) for name, host in installed.items()),
+            targets=tuple(_info(name, host, self.version(name, host)) for name, host in installed.items()),
             default_target=default if default in installed else "",
         )
 
-    def _version(self, name: str, host: Host) -> str:
-        pid, signature, version = self._known.get(name, (0, None, ""))
-        if version and signature == _signature(host, pid):
-            return version
+    def version(self, name: str, host: Host) -> str:
+        """Return the target's `verified_version`, or an empty string. Blocks."""
+        known = self._known.get(name)
+        if known and known.signature == _signature(host, known.pid) and time.monotonic() < known.expires:
+            return known.version
         pid = 0
         with contextlib.suppress(UnavailableError):
             pid = host.services.status(host.service).pid
         signature, version = _signature(host, pid), verified_version(host)
-        self._known[name] = pid, signature, version
+        self._known[name] = _Known(pid, signature, version, math.inf if version else time.monotonic() + _RETRY_DELAY)
         return version
 
 

@@ -76,9 +76,8 @@ class Upgrader:
                     case Inspect() as request:
                         group.start_soon(_reply, endpoint, envelope, self._observe, request)
                     case GetHostState():
-                        group.start_soon(
-                            _reply, endpoint, envelope, status.state_of_all, self._hosts, self._environment.now()
-                        )
+                        arguments = (self._hosts, self._environment.now(), self._describer.version)
+                        group.start_soon(_reply, endpoint, envelope, status.state_of_all, *arguments)
                     case ReadLogs(lines=lines):
                         group.start_soon(_reply, endpoint, envelope, status.latest_logs, self._hosts, lines)
                     case GiveConfirmation() as decision:

@@ -1,6 +1,7 @@
 """Reports host state and logs and records confirmations for the host administrator, with or without a running agent."""
 
 import contextlib
+from collections.abc import Callable
 
 from msgspec.structs import replace
 
@@ -19,17 +20,20 @@ _NOTHING_WAITING = "there are no valid upgrade tasks to execute"
 """The same message that KubeEdge returns in this case."""
 
 
-def state_of_all(hosts: Hosts, now: float) -> HostState:
-    """Return the state of the default target, together with a summary of each installed target. Blocks."""
-    targets = tuple(_target_state(name, host) for name, host in hosts.installed().items())
+def state_of_all(hosts: Hosts, now: float, version_of: Callable[[str, Host], str] | None = None) -> HostState:
+    """Return the state of the default target, together with a summary of each installed target. Blocks.
+
+    `version_of` lets a running agent supply the versions that it already knows, since running each program is slow.
+    """
+    version_of = version_of or (lambda _, host: host.installed_or_none())
+    targets = tuple(_target_state(name, host, version_of(name, host)) for name, host in hosts.installed().items())
     return replace(host_state(hosts.any(), now), targets=targets)
 
 
-def _target_state(name: str, host: Host) -> TargetState:
+def _target_state(name: str, host: Host, version: str) -> TargetState:
     status = Status()
     with contextlib.suppress(BeehiveError):
         status = host.services.status(host.service)
-    version = host.installed_or_none()
     return TargetState(name=name, service=host.service.name, active=status.active, pid=status.pid, version=version)
 
 

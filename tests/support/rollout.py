@@ -18,6 +18,8 @@ from typing import Any
 import msgspec
 
 from beehive.api.crd import crd
+from beehive.api.inventory import is_connected
+from beehive.api.node import Node
 from beehive.errors import RuntimeFailedError
 from modules.cloudhub import pki
 from modules.demo.children import wait_until
@@ -170,6 +172,18 @@ class RolloutEnvironment:
             for one in items
             if one["spec"].get("unschedulable") or "beehive/cordon" in one["metadata"].get("annotations", {})
         ]
+
+    def connected(self) -> set[str]:
+        """Return the Nodes whose condition says that their agent is connected."""
+        items = msgspec.convert(self.server.request("GET", "/api/v1/nodes").json()["items"], list[Node])
+        return {one.metadata.name for one in items if is_connected(one)}
+
+    def wait_for_connections(self) -> None:
+        """Wait until the cloud has recorded the first connection of every node's agent."""
+        deadline = time.monotonic() + 600
+        while missing := set(self.nodes) - self.connected():
+            assert time.monotonic() < deadline, f"{len(missing)} Nodes do not show their agents as connected"
+            time.sleep(0.2 + len(missing) / 1000)  # A list of many Nodes slows the API server down.
 
     def leader(self) -> str:
         """Return the holder of the Lease."""

@@ -38,7 +38,8 @@ def headline(job: NodeUpgradeJob, now: float) -> str:
 
 def title(job: NodeUpgradeJob, now: float) -> str:
     """Format `north   v1.22.0 → v1.23.0   InProgress for 4m`."""
-    return "   ".join((job.metadata.name, _versions(job), _phase(job, now)))
+    change = f"{job.spec.target} {_versions(job)}" if job.spec.target else _versions(job)
+    return "   ".join((job.metadata.name, change, _phase(job, now)))
 
 
 def _versions(job: NodeUpgradeJob) -> str:

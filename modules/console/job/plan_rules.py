@@ -9,6 +9,7 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
+from beehive.api.inventory import AGENT_TARGET
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, SKIPPED, JobStatus, NodeUpgradeJob
 from beehive.environment import rfc3339
@@ -74,7 +75,7 @@ def rule_remarks(job: NodeUpgradeJob, status: JobStatus, nodes: Mapping[str, Nod
     if budget := spec.disruption_budget:
         group = f"per {' and '.join(budget.group_by)}" if budget.group_by else "in the cluster"
         result.append(f"At most {budget.max_unavailable:,} {group} may be unavailable, counting NotReady Nodes.")
-    if spec.drain:
+    if spec.drain and spec.target != AGENT_TARGET:
         result.append("Each node is drained first.")
     started = [nodes[entry.node_name] for entry in entries_of(status) if entry.phase in (IN_PROGRESS, PENDING)]
     steps = {is_control_plane(node): step for node in started if (step := step_of(spec, node))}

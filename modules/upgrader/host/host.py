@@ -53,8 +53,8 @@ class Host:
         self.service = Service(config.target.service, _start_command(config, self.layout))
 
     def is_installed(self) -> bool:
-        """Return whether the target's program exists. A service that runs a deleted one still counts."""
-        return self.layout.executable.exists() or bool(self._status().pid)
+        """Return whether the target's program exists, or has a backup from which a rollback could restore it."""
+        return self.layout.executable.exists() or self.layout.backups.is_dir()
 
     def tool_unit(self, uid: str, attempt: int) -> Service:
         """Return the service definition that runs keadm for one attempt."""

@@ -4,10 +4,12 @@ The tests share one installation. Each leaves every kubelet at the old version, 
 """
 
 import contextlib
+import json
 import shutil
 
 import pytest
 
+from tests.support.cluster.agent_release import relabel, unable_to_connect
 from tests.support.cluster.cluster import SLEEP
 from tests.support.cluster.quickstart import PAGE, build_and_load, install_agent, install_cloud
 from tests.support.docs import blocks
@@ -17,9 +19,18 @@ from tests.support.servers.standins import idle_kubelet
 
 OLD, NEW, FAULTY = "1.33.4", "1.34.3", "v1.34.9"
 EDGES = ("edge-7", "edge-8", "edge-9")
-IMAGE = "registry.example/kubelet"
+IMAGE, AGENT_IMAGE = "registry.example/kubelet", "registry.example/beehive-agent"
 
 pytestmark = pytest.mark.timeout(1800)  # on a fresh machine, the first test also builds the tarball and the hosts' disk
+
+
+def versions(cluster, name="edge-7"):
+    """Return the targets' versions in the Node's inventory, provided that it shows the agent as connected."""
+    node = cluster.api.get("node", name)
+    conditions = {one["type"]: one["status"] for one in node["status"]["conditions"]}
+    inventory = json.loads(node["metadata"]["annotations"].get("beehive/inventory", "{}"))
+    targets = inventory.get("targets", ()) if conditions.get("BeehiveAgentConnected") == "True" else ()
+    return {one["name"]: one.get("version") for one in targets}
 
 
 @pytest.fixture(scope="module")
@@ -38,14 +49,18 @@ def containers(cluster, workstation):
     cluster.api.kubectl("label", "node", *EDGES[1:], "node-role.kubernetes.io/edge=")
     assert "--cloud https://HUB:30102 --hub HUB:30100" in install_cloud(workstation)
     assert {pod["spec"]["nodeName"] for pod in cluster.api.get("pods", "-n", "kubeedge")["items"]} == {"cloud-1"}
-    settings, publish = blocks(PAGE, "5. Choose what to upgrade")
+    listing, publish = blocks(PAGE, "5. Choose what to upgrade")
     for edge in edges:
-        assert f"{edge.name} has joined" in install_agent(workstation, edge)
-        edge.type(settings)
+        printed = install_agent(workstation, edge)
+        assert f"{edge.name} has joined" in printed
+        assert edge.type(listing) in printed
+        assert f"kubelet  v{OLD}" in printed
+    for name in EDGES:
+        wait_until(lambda name=name: versions(cluster, name), 120, f"the inventory of {name}", pause=1)
     (workstation.clone / "release").mkdir()
     shutil.copy(build(kubernetes("kubelet", NEW)), workstation.clone / "release")
     workstation.type(publish)
-    cluster.registry.push(f"kubelet:{FAULTY}", [{"/kubelet": idle_kubelet(FAULTY)}], SLEEP)
+    cluster.registry.push(f"kubelet:{FAULTY}", [{"/usr/local/bin/kubelet": idle_kubelet(FAULTY)}], SLEEP)
     return before
 
 
@@ -65,14 +80,86 @@ def test_quickstart_upgrades_a_real_kubelet(cluster, workstation, containers, re
     assert cluster.api.get("node", "edge-7")["status"]["nodeInfo"]["kubeletVersion"] == f"v{NEW}"
     assert cluster.nodes["edge-7"].containers() == containers
 
+    wait_until(lambda: versions(cluster).get("kubelet") == f"v{NEW}", 120, "the inventory follows", pause=1)
+
     by_job, _on_the_host = blocks(PAGE, "7. Roll back")
     record_property("transcript", workstation.type(by_job))
     assert_back_at_old_version(cluster, containers)
 
 
+def recorded_by_the_cloud(cluster):
+    """Return what only the cloud writes to edge-7. Its times would change if it had to be written again."""
+    node = cluster.api.get("node", "edge-7")
+    (condition,) = (one for one in node["status"]["conditions"] if one["type"] == "BeehiveAgentConnected")
+    return condition, node["metadata"]["annotations"]["beehive/inventory"]
+
+
+def test_real_kubelet_leaves_the_inventory_in_place(cluster, containers):
+    def heartbeat():
+        conditions = cluster.api.get("node", "edge-7")["status"]["conditions"]
+        return next(one["lastHeartbeatTime"] for one in conditions if one["type"] == "Ready")
+
+    edge = cluster.nodes["edge-7"]
+    wait_until(lambda: versions(cluster).get("kubelet") == f"v{OLD}", 120, "the inventory is current", pause=1)
+    edge.type("systemctl stop beehive-edge")  # Without a session, the cloud would not repair anything.
+    before, last = recorded_by_the_cloud(cluster), heartbeat()
+    edge.type("systemctl restart kubelet")
+    wait_until(lambda: heartbeat() != last, 400, "the restarted kubelet writes its status", pause=0.5)
+    condition, inventory = recorded_by_the_cloud(cluster)
+    edge.type("systemctl start beehive-edge")
+    assert inventory == before[1]
+    assert condition == before[0] or condition["reason"] == "NotConnected", "only the cloud changes the condition"
+
+
+@contextlib.contextmanager
+def with_settings(edge, upgrader):
+    """Run the agent with these lines added to its `upgrader` section."""
+    settings = edge.machine.path("/etc/beehive/edge.yaml")
+    before = settings.read_text()
+    settings.write_text(before + "".join(f"  {line}\n" for line in upgrader))
+    edge.type("systemctl restart beehive-edge")
+    yield
+    settings.write_text(before)
+    edge.type("systemctl restart beehive-edge")
+
+
+def test_next_job_upgrades_the_agent_and_a_bad_release_rolls_back(cluster, workstation, containers, record_property):
+    def node():
+        return cluster.api.get("node", "edge-7")
+
+    edge, (publish, upgrade) = cluster.nodes["edge-7"], blocks("upgrading-beehive.md", "Edge hosts")
+    wait_until(lambda: "beehive/cordon" not in node()["metadata"]["annotations"], 60, "no job holds it", pause=1)
+    kubelet = edge.main_pid("kubelet")
+    cluster.api.kubectl("label", "node", "edge-7", "node-role.kubernetes.io/edge-")
+    relabel(workstation.tarball, "0.2.0")
+    workstation.type(publish)
+    create, watch = upgrade.splitlines()
+    workstation.type(create)
+    wait_until(lambda: "beehive/cordon" in node()["metadata"]["annotations"], 120, "the job holds the node")
+    assert not node()["spec"].get("unschedulable"), "a cordon is written together with that annotation"
+    record_property("transcript", workstation.type(watch))
+    entry = cluster.entries("agents")["edge-7"]
+    assert (entry["phase"], entry["historicVersion"], entry["currentVersion"]) == ("Successful", "v0.1.0", "v0.2.0")
+    assert "ignored probes" not in entry.get("reason", "")
+    assert json.loads(edge.type("beehive edge status -o json"))["agent"] == "0.2.0"
+    wait_until(lambda: versions(cluster).get("beehive") == "v0.2.0", 120, "the inventory follows", pause=1)
+
+    relabel(workstation.tarball, "0.3.0", unable_to_connect)
+    workstation.type(publish.replace("0.2.0", "0.3.0"))
+    with with_settings(edge, ["probing: {timeout: 20s}", "targets: {beehive: {soak: 3s}}"]):
+        cluster.create_job("bad", target="beehive", version="v0.3.0", image=AGENT_IMAGE, nodeNames=["edge-7"])
+        cluster.wait_for_job("bad", "Failure")
+    entry = cluster.entries("bad")["edge-7"]
+    assert (entry["reasonCode"], entry["currentVersion"]) == ("RolledBack", "v0.2.0"), entry
+    assert "did not pass probe cloud" in entry["reason"]
+    assert json.loads(edge.type("beehive edge status -o json"))["agent"] == "0.2.0"
+    assert (edge.main_pid("kubelet"), edge.containers()) == (kubelet, containers)
+    cluster.api.kubectl("label", "node", "edge-7", "node-role.kubernetes.io/edge=")
+
+
 @pytest.mark.exhaustive
 def test_quickstart_rolls_back_on_the_host(cluster, containers, record_property):
-    cluster.create_job("second", version=f"v{NEW}", image=IMAGE, nodeNames=["edge-7"])
+    cluster.create_job("second", target="kubelet", version=f"v{NEW}", image=IMAGE, nodeNames=["edge-7"])
     cluster.wait_for_job("second", "Completed")
     _by_job, on_the_host = blocks(PAGE, "7. Roll back")
     record_property("transcript", cluster.nodes["edge-7"].type(on_the_host))
@@ -83,7 +170,9 @@ def test_quickstart_rolls_back_on_the_host(cluster, containers, record_property)
 def faulty_rollout(cluster, workstation, containers, record_property, name, **spec):
     """Start a job with the faulty release and no tolerance, and afterwards check that it stopped at the first node."""
     others = {node: cluster.nodes[node].main_pid("kubelet") for node in EDGES[1:]}
-    cluster.create_job(name, version=FAULTY, image=IMAGE, nodeNames=EDGES, failureTolerate="0", **spec)
+    cluster.create_job(
+        name, target="kubelet", version=FAULTY, image=IMAGE, nodeNames=EDGES, failureTolerate="0", **spec
+    )
     yield
     cluster.wait_for_job(name, "Failure")
     record_property("transcript", workstation.type(f"beehive job describe {name}"))
@@ -99,21 +188,10 @@ def test_host_rolls_back_a_kubelet_that_never_serves(cluster, workstation, conta
     assert "did not pass probe healthz" in cluster.entries("idle")["edge-7"]["reason"]
 
 
-@contextlib.contextmanager
-def without_probes(edge):
-    settings = edge.machine.path("/etc/beehive/edge.yaml")
-    before = settings.read_text()
-    settings.write_text(before.replace("  target:\n", "  soak: 3s\n  target:\n    probes: []\n"))
-    edge.type("systemctl restart beehive-edge")
-    yield
-    settings.write_text(before)
-    edge.type("systemctl restart beehive-edge")
-
-
 def test_cloud_rolls_it_back_if_the_host_has_no_probes(cluster, workstation, containers, record_property):
     verify = {"timeoutSeconds": 15}
     with (
-        without_probes(cluster.nodes["edge-7"]),
+        with_settings(cluster.nodes["edge-7"], ["targets: {kubelet: {soak: 3s, probes: []}}"]),
         faulty_rollout(cluster, workstation, containers, record_property, "unprobed", verify=verify),
     ):
         pass

@@ -143,8 +143,8 @@ GATES: tuple[Gate, ...] = (
     keeps_etcd_quorum,
 )
 """The gates in the order in which they run. Those after `eligible` may assume that the Node exists."""
-_FOR_RESTARTS = (within_disruption_budget, one_etcd_node_at_a_time, keeps_etcd_quorum)
-"""The gates that do not apply to an upgrade of the agent, which leaves the node's Pods and its etcd member running."""
+_FOR_RESTARTS = (one_etcd_node_at_a_time, keeps_etcd_quorum)
+"""The gates that do not apply to an upgrade of the agent, which leaves the node's etcd member running."""
 
 
 def evaluate(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:

@@ -1,4 +1,4 @@
-"""Tests that the example settings in docs/host.md and docs/upgrading-beehive.md load and match what other tests use."""
+"""Tests that the example settings in docs/host.md and docs/targets.md load, and that the presets are as described."""
 
 import re
 from typing import Any
@@ -8,16 +8,13 @@ import pytest
 from beehive.config import Source, load
 from beehive.runtime import sections
 from modules.registry import MODULES
+from modules.upgrader.presets import PRESETS
+from modules.upgrader.targets import Targets
 from tests import TOP
-from tests.support.upgrader.k3s import TARGET
 
 DOCS = TOP / "docs"
-BLOCKS = [
-    *re.findall(r"```yaml\n(.*?)```", (DOCS / "host.md").read_text(encoding="utf-8"), re.DOTALL),
-    *re.findall(
-        r"^    upgrader:\n(?:     .*\n)+", (DOCS / "upgrading-beehive.md").read_text(encoding="utf-8"), re.MULTILINE
-    ),
-]
+PAGES = [(DOCS / page).read_text(encoding="utf-8") for page in ("host.md", "targets.md")]
+BLOCKS = [block for page in PAGES for block in re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)]
 
 
 def loaded(text: str) -> Any:
@@ -29,15 +26,15 @@ def test_example_loads(block: str) -> None:
     assert loaded(block)
 
 
-def test_k3s_example_matches_the_tested_target() -> None:
-    (shown,) = [loaded(block).target for block in BLOCKS if "k3s-agent" in block]
-    for name in ("executable", "runs_from", "config", "database", "service"):
-        assert getattr(shown, name) == getattr(TARGET, name), name
+def test_own_target_example_has_the_paths_that_its_comment_names() -> None:
+    (shown,) = [Targets(loaded(block)).settings("broker").target for block in BLOCKS if "broker" in block]
+    assert (shown.service, shown.image_path, shown.database) == ("broker", "/usr/local/bin/broker", "")
 
 
-def test_self_upgrade_example_sets_the_control_socket() -> None:
-    shown = [loaded(block).target for block in BLOCKS if "beehive-edge" in block]
-    assert [target.control for target in shown] == ["/var/lib/beehive/control.sock"]
+@pytest.mark.parametrize("name", PRESETS)
+def test_table_of_presets_is_current(name: str) -> None:
+    (row,) = [line for line in PAGES[1].splitlines() if f"`{name}`" in line.partition(" | ")[0] and line[0] == "|"]
+    assert all(f"`{value}`" in row for value in (PRESETS[name].target.image_path, *PRESETS[name].allow))
 
 
 def test_provider_example_uses_an_absolute_path() -> None:

@@ -65,13 +65,13 @@ async def test_crashing_version_is_rolled_back_with_its_last_log_line(edge: Make
 async def test_lock_names_the_agent_pid_during_backup(edge: Make, monkeypatch: pytest.MonkeyPatch) -> None:
     host = edge()
     module = upgrader(host)
-    back_up, seen = module._host.back_up, list[Holder | None]()
+    back_up, seen = module._hosts.get().back_up, list[Holder | None]()
 
     def looked_at(version: str) -> Backup:
         seen.append(current_holder(host.layout.lock))
         return back_up(version)
 
-    monkeypatch.setattr(module._host, "back_up", looked_at)
+    monkeypatch.setattr(module._hosts.get(), "back_up", looked_at)
     async with alone(module) as peers:
         assert (await done(peers, "BackUp")).ok
     assert [holder and holder.pid for holder in seen] == [os.getpid()]

@@ -131,7 +131,7 @@ async def test_failed_unit_start_is_retried(
 ) -> None:
     host = edge()
     module = upgrader(host)
-    services, left = module._host.services, [failures]
+    services, left = module._hosts.get().services, [failures]
     begin = services.start
 
     def start(service: Service) -> None:

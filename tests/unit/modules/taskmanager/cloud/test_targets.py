@@ -10,6 +10,7 @@ from beehive.messages.drain import CheckDrainAccess
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.tasks import FEATURES
 from modules.console.job.plan import lines, preview
+from modules.console.job.plan_etcd import with_verdict
 from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, fleet, phases, success
 from tests.support.taskmanager.controller import Cluster
 from tests.support.taskmanager.planning import begun
@@ -78,6 +79,8 @@ def test_quorum_does_not_hold_back_the_agents_own_upgrade(target, phase):
     nodes = by_name(host("a", EDGECORE, AGENT, labels={ETCD_LABEL: "true"}))
     online, quorum = fleet("a", features={"a": FEATURES}), QuorumEvaluated(critical_nodes=("a",))
     assert phases(begun(a_job("a", target=target), nodes, online=online, quorum=quorum).status) == {"a": phase}
+    expected = with_verdict(preview(a_job("a", target=target), (), nodes, START), nodes, quorum, START)
+    assert [group.phase for group in expected.groups] == [phase.partition("/")[0]]
 
 
 @pytest.mark.virtual_time
