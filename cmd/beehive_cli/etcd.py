@@ -1,6 +1,7 @@
 """`beehive etcd status`."""
 
 import asyncio
+import re
 
 import click
 import msgspec
@@ -38,6 +39,8 @@ def status(where: Cluster, output: str | None, direct: bool, endpoints: str, **f
     if endpoints:
         given["endpoints"] = tuple(url.strip() for url in endpoints.split(","))
     config = msgspec.structs.replace(settings["etcdmanager"], **given)
+    if given and (problem := next(config.problems(), None)):
+        raise click.UsageError(_in_terms_of_flags(": ".join(problem)))
     if direct or given:
         report = asyncio.run(probe(config, Environment().now()))
     else:
@@ -48,6 +51,17 @@ def status(where: Cluster, output: str | None, direct: bool, endpoints: str, **f
     else:
         click.echo("\n".join(lines(report, now, columns())))
     return EXIT_OK if healthy(report, now) else EXIT_FAILED
+
+
+def _in_terms_of_flags(text: str) -> str:
+    for setting, flag in {
+        "endpoints": "--endpoints",
+        "caFile": "--cacert",
+        "certFile": "--cert",
+        "keyFile": "--key",
+    }.items():
+        text = re.sub(rf"(?<![\w/.-]){setting}\b", flag, text)
+    return text
 
 
 async def _stored_or_probed(api: ApiConfig, config: Config) -> Report:

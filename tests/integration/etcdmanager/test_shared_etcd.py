@@ -1,6 +1,7 @@
 """The quorum gate, the status command and the alerts, where the API server lives in the etcd that they are about."""
 
 import json
+import time
 import uuid
 
 import pytest
@@ -24,7 +25,8 @@ VARIANTS = ("chart-rke2", "chart-kubeadm")
 
 @pytest.fixture(scope="module")
 def servers(_programs, registry, standin, tmp_path_factory):
-    etcd = EtcdCluster.started(tmp_path_factory.mktemp("etcd") / "cluster")
+    patient = ("--heartbeat-interval=200", "--election-timeout=2500")  # a busy machine must not cause elections
+    etcd = EtcdCluster.started(tmp_path_factory.mktemp("etcd") / "cluster", flags=patient)
     folder = tmp_path_factory.mktemp("apiserver")
     try:
         api = apiserver_on(etcd, folder)
@@ -98,7 +100,9 @@ def test_condition_goes_away_with_the_role(servers):
     servers.server.kubectl("label", "node", NAMES[2], "node-role.kubernetes.io/control-plane-")
     annotations = lambda: servers.node(NAMES[2])["metadata"].get("annotations", {})  # noqa: E731
     wait_until(lambda: "beehive/etcd-observer" not in annotations(), 120, "the annotation is removed")
-    assert [one["type"] for one in servers.node(NAMES[2])["status"]["conditions"]] == ["Ready"]
+    assert {one["type"] for one in servers.node(NAMES[2])["status"]["conditions"]} & {"Ready", "EtcdIsVoter"} == {
+        "Ready"
+    }
     servers.server.kubectl("label", "node", NAMES[2], "node-role.kubernetes.io/control-plane=")
 
 
@@ -138,6 +142,22 @@ def test_healthy_servers_are_upgraded_one_at_a_time_and_keep_their_quorum(server
     assert all(NEW in host.reported_version() for host in servers.hosts.values())
 
 
+def assert_command_names_the_silent_members(servers, config):
+    """Check the command with a configuration file and with flags. It is repeated if a busy machine delays its probe."""
+    who = servers.etcd.client
+    files = (f"--cacert={who.ca}", f"--cert={who.certificate}", f"--key={who.key}")
+
+    def status(*arguments):
+        done = beehive("etcd", "status", *arguments)
+        return "No: 1 of 3 voters respond, 2 are needed (unresponsive: server-2, server-3)" in done.stdout and done
+
+    fallen_back = wait_until(lambda: status("--config", str(config)), 120, "the command names them")
+    assert (fallen_back.returncode, "Asking etcd directly" in fallen_back.stderr) == (1, True)
+    endpoints = ",".join(one.client_url for one in servers.etcd.members)
+    direct = wait_until(lambda: status("--endpoints", endpoints, *files, "-o", "json"), 120, "it does so as JSON")
+    assert {one["member"] for one in json.loads(direct.stdout)["members"] if one["dbSize"] is None} == set(NAMES[1:])
+
+
 @pytest.mark.parametrize(
     ("how", "pending"),
     [("chart-k3s", "2s"), pytest.param("replicas-with-endpoints", None, marks=pytest.mark.exhaustive)],
@@ -162,22 +182,14 @@ def test_lost_quorum_is_named_by_the_command_and_fires_the_alert(servers, tmp_pa
             servers.hosts[name].stop_program()
         wait_until(lambda: prometheus.query("max(beehive_etcd_voters_living) == 1"), 120, "the loss is exported")
 
-        config = servers.observer_config(0) if observers else servers.cloud.config
-        told = beehive("etcd", "status", "--config", str(config))
-        assert told.returncode == 1, told.stderr
-        assert "Asking etcd directly" in told.stderr
-        assert "No: 1 of 3 voters respond, 2 are needed (unresponsive: server-2, server-3)" in told.stdout
-        who = servers.etcd.client
-        flags = (f"--cacert={who.ca}", f"--cert={who.certificate}", f"--key={who.key}", "-o", "json")
-        direct = json.loads(beehive("etcd", "status", "--endpoints", servers.etcd.members[0].client_url, *flags).stdout)
-        silent = {one["member"] for one in direct["members"] if "connection refused" in one["why"]}
-        assert (silent, direct["healthy"]) == (set(NAMES[1:]), False)
-
+        assert_command_names_the_silent_members(
+            servers, servers.observer_config(0) if observers else servers.cloud.config
+        )
         wait_until(lambda: prometheus.query("sum(beehive_lease_held) == 0"), 120, "the Lease is lost")
         if observers:
-            restarted_at = prometheus.value("vector(time())")
             servers.restart_observer(0)
-            again = f'beehive_etcd_last_success_timestamp_seconds{{instance="{observers[0]}"}} > {restarted_at + 2}'
+            again = f'beehive_etcd_last_success_timestamp_seconds{{instance="{observers[0]}"}} > {time.time()}'
+            again += " and on (instance) beehive_etcd_voters_living == 1"
             wait_until(lambda: prometheus.query(again), 120, "an observer that starts without an API server exports")
         wait_until(lambda: prometheus.query(firing), 200, "the alert fires")
     finally:

@@ -93,6 +93,7 @@ class Servers(Fleet):
         self._access = {"server": api.url, "tokenFile": str(folder / "token"), "caFile": str(api.ca_file)}
         self.cloud = Cloud(folder / "cloud", self._access)
         self._deployed = ""
+        self._reserved = contextlib.ExitStack()
 
     def start(self) -> None:
         """Start the cloud, and hand each member over to its server."""
@@ -106,8 +107,16 @@ class Servers(Fleet):
         for member in self.etcd.members:
             self._move_leader_from(member.name)
             member.process.kill()
+            self._reserve_ports(member)
             self.revive(member.name)
         self.wait_until_connected()
+
+    def _reserve_ports(self, member: Member) -> None:
+        """Bind the member's ports without listening, so that nothing else is given them while the member is down."""
+        for url in (member.client_url, member.peer_url):
+            holder = self._reserved.enter_context(socket.socket())
+            holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            holder.bind(("127.0.0.1", urlsplit(url).port))
 
     def _install(self, member: Member) -> Server:
         folder, address = self._directory / "hosts" / member.name, self.registry.address
@@ -277,6 +286,7 @@ class Servers(Fleet):
             self.cloud.process.kill()  # without a quorum, an orderly stop waits for its timeouts
         self._end_beehive()
         super().end()
+        self._reserved.close()
 
 
 def _rendered(*options: str) -> list[Any]:
