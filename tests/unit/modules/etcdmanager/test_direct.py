@@ -4,6 +4,7 @@ import msgspec
 import pytest
 
 from beehive.errors import EXIT_USAGE, RejectedError
+from beehive_cli.root import run
 from modules.etcdmanager import direct
 from modules.etcdmanager.config import Config
 from modules.etcdmanager.distributions import DISTRIBUTIONS
