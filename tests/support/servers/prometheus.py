@@ -1,4 +1,4 @@
-"""A real Prometheus on a reserved port, and an exporter whose metrics a test computes."""
+"""A real Prometheus, and an exporter whose metrics a test computes."""
 
 import json
 import threading
@@ -15,24 +15,43 @@ from tests.support.servers.processes import Daemon
 
 
 class Prometheus:
-    """A Prometheus that scrapes one target. Its URL refuses connections until `start`."""
+    """A Prometheus that scrapes `targets`, the addresses by job name, every second.
 
-    def __init__(self, folder: Path, target: str) -> None:
-        folder.mkdir()
-        address = f"127.0.0.1:{reserved_port(self)}"
-        self.url = f"http://{address}"
-        scrape = {"job_name": "hosts", "scrape_interval": "1s", "static_configs": [{"targets": [target]}]}
-        (folder / "prometheus.yml").write_text(json.dumps({"scrape_configs": [scrape]}))
-        flags = (f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/data")
-        self.process = Daemon("prometheus", ["/usr/bin/prometheus", *flags, f"--web.listen-address={address}"], folder)
+    With `start=False`, its URL refuses connections until `start` is called.
+    """
+
+    def __init__(
+        self, folder: Path, port: int, targets: dict[str, list[str]], rules: Path | None = None, *, start: bool = True
+    ) -> None:
+        self.url = f"http://127.0.0.1:{port}"
+        scrapes = [
+            {"job_name": name, "scrape_interval": "1s", "static_configs": [{"targets": addresses}]}
+            for name, addresses in targets.items()
+        ]
+        rule_files = [str(rules)] if rules else []
+        config = {"global": {"evaluation_interval": "1s"}, "rule_files": rule_files, "scrape_configs": scrapes}
+        (folder / "prometheus.yml").write_text(json.dumps(config))
+        flags = (f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/data",
+                 f"--web.listen-address=127.0.0.1:{port}")  # fmt: skip
+        self.process = Daemon("prometheus", ["/usr/bin/prometheus", *flags], folder)
+        if start:
+            self.start()
 
     def start(self) -> None:
         self.process.start(lambda: urllib.request.urlopen(f"{self.url}/-/ready", timeout=5).status == 200, 90)
 
-    def query(self, text: str) -> Any:
-        url = f"{self.url}/api/v1/query?{urllib.parse.urlencode({'query': text})}"
+    def ask(self, path: str, **query: str) -> Any:
+        url = f"{self.url}/api/v1/{path}?{urllib.parse.urlencode(query)}"
         with urllib.request.urlopen(url, timeout=30) as answer:
-            return json.load(answer)["data"]["result"]
+            return json.load(answer)["data"]
+
+    def query(self, text: str) -> Any:
+        return self.ask("query", query=text)["result"]
+
+    def value(self, text: str) -> float:
+        found = self.query(text)
+        assert len(found) == 1, (text, found)
+        return float(found[0]["value"][1])
 
 
 @contextmanager
@@ -52,7 +71,9 @@ def scraping(folder: Path, metrics: Callable[[], str]) -> Iterator[Prometheus]:
             pass
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as exporter:
-        prometheus = Prometheus(folder, f"127.0.0.1:{exporter.server_port}")
+        folder.mkdir()
+        targets = {"hosts": [f"127.0.0.1:{exporter.server_port}"]}
+        prometheus = Prometheus(folder, reserved_port(exporter), targets, start=False)
         threading.Thread(target=exporter.serve_forever, daemon=True).start()
         try:
             yield prometheus
