@@ -40,6 +40,8 @@ def rollout_problems(name: str, spec: NodeRolloutSpec) -> list[str]:
             f"metadata.name: {len(name)} characters; a rollout's name may have at most {MAX_NAME_LENGTH}, "
             "because it is a label of its jobs"
         )
+    elif name and not is_text(name, limits.SUBDOMAIN, MAX_NAME_LENGTH):
+        found.append(f'metadata.name: "{printable(name)}" is not a valid name; write one like north')
     if spec.on_failure not in ON_FAILURE:
         found.append(f'spec.onFailure: "{printable(spec.on_failure)}" is not a valid value; write Halt or RollBack')
     if not 0 <= spec.history_limit <= MAX_HISTORY:

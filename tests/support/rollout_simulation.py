@@ -27,6 +27,7 @@ from modules.rollout.plan.model import CheckResult, Decision, JobChange, Observe
 from modules.rollout.plan.planner import decide
 from modules.taskmanager.cloud.plan import Fleet
 from modules.taskmanager.cloud.plan.model import PendingUpdates
+from modules.taskmanager.cloud.plan.phases import registry_to_query
 from modules.taskmanager.cloud.plan.planner import plan
 from tests.support.fakes.jobs import HOUR_AGO, OLD, START, a_node, rolled_back, success
 from tests.support.noderollouts import decoded, manifest
@@ -64,6 +65,8 @@ class Simulation:
         self.rollouts: dict[str, NodeRollout] = {}
         self.jobs: dict[str, NodeUpgradeJob] = {}
         self.prometheus: Callable[[str], CheckResult] = lambda _: CheckResult(self.now)
+        self.digest = ""
+        """What the registry says about the version's tag."""
         self.started: list[Started] = []
         self.created: list[NodeUpgradeJob] = []
         self.events: list[str] = []
@@ -216,7 +219,8 @@ class Simulation:
         jobs = {job.metadata.uid: job for job in self.jobs.values()}
         fleet = Fleet(dict.fromkeys(self.online, False), {}, HOUR_AGO, features=dict.fromkeys(self.online, FEATURES))
         before = {(job.metadata.uid, entry.node_name) for job, entry in self.in_flight()}
-        planned = plan(jobs, self.nodes, fleet, PendingUpdates(reports=self._reports), self.now)
+        digests = {uid: {"amd64": self.digest} for uid, job in jobs.items() if registry_to_query(job)}
+        planned = plan(jobs, self.nodes, fleet, PendingUpdates(reports=self._reports, digests=digests), self.now)
         self._reports = {}
         for uid, status in planned.statuses.items():
             self.jobs[jobs[uid].metadata.name] = replace(jobs[uid], status=status)

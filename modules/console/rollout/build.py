@@ -5,6 +5,7 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 import msgspec
+import yaml
 
 from beehive import documents
 from beehive.api.noderollout import API_VERSION, KIND, NodeRollout
@@ -54,7 +55,7 @@ def stage(text: str) -> dict[str, Any]:
 def from_text(text: str, source: str) -> Manifest:
     """Return the one rollout in a YAML or JSON text. Raise RejectedError if there is not exactly one."""
     try:
-        values = [documents.value_of(node) for node in documents.parse(text)]
+        values = [documents.value_of(_without_duplicates(node)) for node in documents.parse(text)]
     except ValueError as error:
         line = f" at line {error.line}" if isinstance(error, documents.DocumentError) and error.line else ""
         raise RejectedError(f"{source} cannot be read{line}: {error}.") from None
@@ -62,6 +63,22 @@ def from_text(text: str, source: str) -> Manifest:
     if len(found) != 1:
         raise RejectedError(f"{source} has {len(found)} objects of kind {KIND}; give a file with exactly one.")
     return found[0]
+
+
+def _without_duplicates(node: yaml.Node) -> yaml.Node:
+    """Return the node. Raise DocumentError if a mapping in it has a key twice, of which kubectl would drop one."""
+    if isinstance(node, yaml.SequenceNode):
+        for item in node.value:
+            _without_duplicates(item)
+    elif isinstance(node, yaml.MappingNode):
+        seen = set()
+        for key, value in node.value:
+            if key.value in seen:
+                message = f"{printable(key.value)} is given twice; remove one"
+                raise documents.DocumentError(message, key.start_mark.line + 1)
+            seen.add(key.value)
+            _without_duplicates(value)
+    return node
 
 
 def rollout_of(item: Manifest) -> NodeRollout:

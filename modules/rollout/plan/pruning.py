@@ -23,16 +23,9 @@ def prunable(ledger: Ledger, jobs: Sequence[OwnedJob]) -> tuple[NodeUpgradeJob, 
 
 def _needed(ledger: Ledger) -> set[str]:
     """Return the names of the jobs whose loss would change a decision. The newest one numbers the next."""
-    current = {name: record for name, record in ledger.records.items() if not _is_redundant(ledger, name, record)}
-    needed = {record.owned.name for record in (*current.values(), *ledger.rollbacks.values())}
-    needed.update(one.name for one in ledger.jobs[-1:])
-    # An older entry for a node would count again if the job with the newer one were deleted first.
-    newest = {**ledger.records, **ledger.rollbacks}
-    for owned in ledger.jobs:
-        if owned.stage != ROLLBACK_STAGE:
-            superseded = (newest.get(name) for name in owned.job.spec.node_names or ())
-            needed.update(one.owned.name for one in superseded if one is not None and one.owned is not owned)
-    return needed
+    needed = {record.owned.name for name, record in ledger.records.items() if not _is_redundant(ledger, name, record)}
+    rollbacks = (one for one in ledger.jobs if one.stage == ROLLBACK_STAGE)  # they cancel the entries of earlier jobs
+    return needed | {one.name for one in (*rollbacks, *ledger.jobs[-1:])}
 
 
 def _is_redundant(ledger: Ledger, name: str, record: Record) -> bool:

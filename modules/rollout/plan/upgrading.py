@@ -6,7 +6,7 @@ import msgspec
 
 from beehive.api.meta import condition
 from beehive.api.noderollout import Failure
-from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.nodeupgradejob import ImageDigests, NodeUpgradeJobSpec
 from beehive.api.warnings import listed
 from modules.rollout.plan import model
 from modules.rollout.plan.jobs import CLOSE, JOB_SIZE, OwnedJob, new_job, next_job_at
@@ -27,8 +27,13 @@ def continued(ledger: Ledger, stage: str, tolerated: int, spec: Callable[[], Nod
 
 
 def upgrade_spec(ledger: Ledger, names: Sequence[str]) -> NodeUpgradeJobSpec:
-    """Return the template for as many of these nodes as one job takes."""
-    return msgspec.structs.replace(ledger.template, node_names=tuple(names[:JOB_SIZE]))
+    """Return the template for as many of these nodes as one job takes.
+
+    Digests that an earlier job looked up apply to the whole revision, so that later nodes get the canary's image.
+    """
+    looked_up = next(filter(None, (one.job.status.digests for one in ledger.jobs)), None)
+    pins = ImageDigests(digests=looked_up) if looked_up else ledger.template.image_digest_gatter
+    return msgspec.structs.replace(ledger.template, node_names=tuple(names[:JOB_SIZE]), image_digest_gatter=pins)
 
 
 def described(open_jobs: Sequence[OwnedJob]) -> str:

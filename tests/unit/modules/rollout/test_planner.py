@@ -156,6 +156,18 @@ def test_jobs_share_the_concurrency_and_a_blocked_job_holds_up_no_other():
     assert sim.status.phase == "Progressing"
 
 
+def test_later_jobs_get_the_digest_that_the_first_looked_up():
+    sim, tested = fleet(), "sha256:" + "a" * 64
+    sim.digest = tested
+    pins = {"registryAPI": {"host": "registry.example", "token": "t"}}
+    sim.apply(template={"imageDigestGatter": pins}, stages=[{**CANARY, "soakSeconds": 600}, REST])
+    sim.run()
+    sim.digest = "sha256:" + "b" * 64
+    sim.run(600)
+    assert sim.status.phase == "Completed"
+    assert sim.created[1].spec.image_digest_gatter.by_architecture() == {"amd64": tested}
+
+
 def test_node_that_loses_the_label_is_not_started():
     sim = Simulation()
     for name in "abc":
@@ -403,6 +415,16 @@ def test_history_is_pruned_unless_a_job_is_the_only_record_of_an_upgrade(shows_v
         sim.add_node(f"joiner-{number}")
     assert (len(sim.created), len(sim.jobs)) == (7, kept)
     assert sim.created[0].metadata.name in sim.jobs, "the stage's job is needed for an undo"
+
+
+def test_jobs_for_nodes_that_were_offline_in_their_stage_are_pruned_too():
+    sim = fleet(6)
+    sim.online = {"edge-00"}
+    sim.apply(historyLimit=0)
+    for name in sim.nodes:
+        sim.online.add(name)
+        sim.run()
+    assert (len(sim.created), len(sim.jobs), sim.status.done) == (6, 2, "6/6")
 
 
 def test_older_rollout_has_a_node_unless_the_targets_differ():

@@ -1,6 +1,7 @@
 """Properties of the rollout rules. `Simulation` checks concurrency, windows, budgets and tolerance at every start."""
 
 import contextlib
+import os
 from collections import Counter, defaultdict
 
 import pytest
@@ -20,6 +21,7 @@ from tests.support.noderollouts import REST, decoded, manifest
 from tests.support.rollout_simulation import Simulation, job_size
 
 pytestmark = pytest.mark.long
+EXAMPLES = 400 if os.environ.get("TESTS_RANDOM_EXAMPLES") == "1" else 40
 NODES = st.lists(
     st.fixed_dictionaries(
         {
@@ -128,7 +130,7 @@ def open_window(sim):
     sim.now += 7200 - sim.now % 7200
 
 
-@settings(max_examples=100)
+@settings(max_examples=EXAMPLES)
 @given(NODES, specs(), st.lists(EVENTS, min_size=10, max_size=40))
 def test_no_node_is_in_two_stages_or_started_twice_whatever_happens(nodes, spec, happenings):
     sim = simulation(nodes)
@@ -153,7 +155,7 @@ def test_no_node_is_in_two_stages_or_started_twice_whatever_happens(nodes, spec,
     assert status.updated + status.in_progress + status.pending + status.failed + status.skipped == len(sim.nodes)
 
 
-@settings(max_examples=60)
+@settings(max_examples=EXAMPLES)
 @given(NODES, specs(), st.lists(EVENTS, min_size=5, max_size=25))
 def test_every_node_reaches_the_version_once_all_is_well(nodes, spec, happenings):
     sim = simulation(nodes)
@@ -176,7 +178,7 @@ def test_every_node_reaches_the_version_once_all_is_well(nodes, spec, happenings
     assert set(map(version_of, sim.nodes.values())) == {sim.rollout.spec.template.version}
 
 
-@settings(max_examples=60)
+@settings(max_examples=EXAMPLES)
 @given(
     NODES,
     specs(),
@@ -204,7 +206,7 @@ def test_crash_after_any_write_gives_the_stages_that_plan_showed(nodes, spec, cr
     assert (sim.status.phase, sim.versions()) == ("Completed", {NEW: len(sim.nodes)})
 
 
-@settings(max_examples=40)
+@settings(max_examples=EXAMPLES)
 @given(NODES, specs(), st.sets(NODE, min_size=1))
 def test_stage_never_exceeds_its_tolerance_by_more_than_its_nodes_in_flight(nodes, spec, failing):
     sim = simulation(nodes)

@@ -1,0 +1,166 @@
+"""The rollout module on a real bus in virtual time: leadership, failed writes and the polling of checks."""
+
+import asyncio
+from contextlib import asynccontextmanager
+
+import pytest
+from msgspec.structs import replace
+
+from beehive.config import Duration
+from beehive.errors import UnavailableError
+from beehive.messages.fleet import ListOnline, Online, Session
+from beehive.messages.kubernetes import (
+    Conflict,
+    JobChanged,
+    Jobs,
+    LeadershipChanged,
+    ListJobs,
+    ListNodes,
+    NodeChanged,
+    Nodes,
+    Patched,
+    Rejected,
+    Unreachable,
+)
+from beehive.messages.rollouts import CreateJob, ListRollouts, PutRolloutStatus, Rollouts, RolloutsChanged
+from modules.rollout import metrics
+from modules.rollout.config import Config, Prometheus
+from modules.rollout.module import RolloutModule
+from tests.support.fakes.jobs import NEW
+from tests.support.fakes.peers import alone
+from tests.support.fakes.virtual_time import virtual_environment
+from tests.support.noderollouts import CANARY, REST
+from tests.support.rollout_simulation import Simulation
+
+pytestmark = pytest.mark.virtual_time
+
+
+class Harness:
+    """The module, with the objects of a `Simulation` in place of the informer's."""
+
+    def __init__(self, sim, peers, module):
+        self.sim, self.peers, self.module = sim, peers, module
+        peers.answer(ListRollouts, lambda _: Rollouts(tuple(sim.rollouts.values())))
+        peers.answer(ListJobs, lambda _: Jobs(tuple(sim.jobs.values())))
+        peers.answer(ListNodes, lambda _: Nodes(tuple(sim.nodes.values())))
+        peers.answer(ListOnline, lambda _: Online(tuple(Session(name, 1, 0.0) for name in sim.online), 1.0))
+        peers.answer(PutRolloutStatus, self.store)
+        peers.answer(CreateJob, self.create)
+
+    def store(self, request):
+        self.sim.rollouts[request.name] = replace(self.sim.rollouts[request.name], status=request.status)
+        self.peers.publish(RolloutsChanged())
+        return Patched()
+
+    def create(self, request):
+        self.sim.jobs[request.job.metadata.name] = request.job
+        self.peers.publish(JobChanged(job=request.job))
+        return Patched(request.job)
+
+    async def lead(self, seconds=1e6):
+        self.peers.publish(LeadershipChanged(until=asyncio.get_running_loop().time() + seconds))
+        await asyncio.sleep(0.3)
+
+
+@asynccontextmanager
+async def running(query=None, **spec):
+    sim, environment = Simulation(2), virtual_environment()
+    sim.apply(**spec)
+    module = RolloutModule(Config(prometheus=Prometheus(interval=Duration(30))), environment, query)
+    async with alone(module, environment=environment) as peers:
+        yield Harness(sim, peers, module)
+
+
+async def test_only_the_leader_acts_and_each_term_begins_with_fresh_lists():
+    async with running() as harness:
+        peers = harness.peers
+        peers.publish(RolloutsChanged())
+        await asyncio.sleep(60)
+        assert peers.said == []
+        await harness.lead(10)
+        assert [one.fresh for one in peers.all_of(ListJobs)][:2] == [True, False]
+        assert harness.module.metrics.numbers(metrics.ROLLOUTS)["Progressing",] == 1
+        await asyncio.sleep(60)
+        peers.said.clear()
+        peers.publish(RolloutsChanged())
+        await asyncio.sleep(1)
+        assert (peers.said, harness.module.metrics.numbers(metrics.ROLLOUTS)["Progressing",]) == ([], 0)
+        await harness.lead()
+        assert [one.fresh for one in (*peers.all_of(ListRollouts), *peers.all_of(ListJobs))] == [True, True]
+
+
+@pytest.mark.parametrize("result", [Conflict(), Unreachable("no response"), Rejected("forbidden")], ids=type)
+async def test_no_job_is_created_before_its_status_is_stored(result):
+    async with running() as harness:
+        harness.peers.answer(PutRolloutStatus, lambda _: result)
+        await harness.lead()
+        await asyncio.sleep(120)
+        assert harness.peers.all_of(CreateJob) == []
+        harness.peers.answer(PutRolloutStatus, harness.store)
+        await asyncio.sleep(60)
+        assert (len(harness.sim.jobs), harness.module.warning) == (1, "")
+
+
+async def test_creation_with_an_unknown_outcome_is_followed_by_a_fresh_list():
+    async with running() as harness:
+        sim, peers = harness.sim, harness.peers
+        cached = []
+
+        def listed(request):
+            if request.fresh:
+                cached[:] = sim.jobs.values()
+            return Jobs(tuple(cached))
+
+        peers.answer(ListJobs, listed)
+        peers.answer(CreateJob, lambda request: harness.create(request) and Unreachable("no response"))
+        await harness.lead()
+        await asyncio.sleep(60)
+        assert (len(peers.all_of(CreateJob)), len(cached)) == (1, 1)
+
+
+async def test_rejected_job_is_shown_in_the_status_and_tried_again_with_a_backoff():
+    async with running() as harness:
+        harness.peers.answer(CreateJob, lambda _: Rejected("set the chart value allowDrain"))
+        await harness.lead()
+        await asyncio.sleep(300)
+        status = harness.sim.status
+        assert (status.reason, "allowDrain" in status.waiting) == ("JobRejected", True)
+        assert len(harness.peers.all_of(CreateJob)) < 20
+        assert harness.module.metrics.numbers(metrics.ROLLOUTS_HELD)["JobRejected",] == 1
+        harness.peers.answer(CreateJob, harness.create)
+        await asyncio.sleep(60)
+        assert (len(harness.sim.jobs), harness.sim.status.reason) == (1, "Upgrading")
+
+
+async def test_many_node_events_cause_one_pass_and_none_without_rollouts():
+    async with running() as harness:
+        await harness.lead()
+        for expected in (1, 0):
+            harness.peers.said.clear()
+            for _ in range(100):
+                harness.peers.publish(NodeChanged(node=harness.sim.nodes["edge-00"]))
+                await asyncio.sleep(0.001)
+            await asyncio.sleep(60)
+            assert len(harness.peers.all_of(ListRollouts)) == expected
+            harness.sim.rollouts.clear()
+            harness.peers.publish(RolloutsChanged())
+            await asyncio.sleep(1)
+
+
+@pytest.mark.parametrize(("outage", "times"), [(0, [0, 30, 60, 70]), (80, [0, 30, 60, 70, 100])])
+async def test_checks_run_at_their_interval_and_at_the_end_of_the_soak(outage, times):
+    loop, asked = asyncio.get_running_loop(), []
+
+    async def query(_):
+        asked.append(loop.time())
+        if asked[-1] - asked[0] < outage:
+            raise UnavailableError("connection refused")
+        return ""
+
+    canary = {**CANARY, "soakSeconds": 70, "checks": [{"name": "errors", "query": "errors"}]}
+    async with running(query, stages=[canary, REST]) as harness:
+        harness.sim.add_node("done", NEW, canary="true")
+        await harness.lead()
+        await asyncio.sleep(600)
+        assert harness.sim.stage_phases() == ["Passed", "Upgrading"]
+    assert [one - asked[0] for one in asked] == pytest.approx(times, abs=1.1)
