@@ -14,6 +14,7 @@ import sys
 import tempfile
 import time
 import urllib.request
+from collections import Counter
 from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
@@ -37,7 +38,7 @@ _STAGES = [{"name": "canary", "size": 10}, {"name": "early", "size": "5%"}, REST
 _TEMPLATE = {"concurrency": 250, "failureTolerate": "0", "timeoutSeconds": 1800, "onOffline": "Wait"}
 _BEAT = 15.0
 """Seconds between a node's keepalives, as in the agent's defaults."""
-_TIMEOUT = 3600
+_TIMEOUT, _QUIET = 3600, 10.0
 
 
 def main(counts: Iterable[int], rounds: int) -> None:
@@ -93,8 +94,7 @@ def roll_out(field: RolloutEnvironment, cloud: Cloud) -> dict[str, float]:
         return rollout.status.phase == COMPLETED
 
     with field.edges(seconds=900, work=WORK, steps=True, repeat=_BEAT) as edges, ThreadPoolExecutor() as pool:
-        field.wait_for_connections()
-        calls = until_quiet(field)
+        calls = until_settled(server)
         watches = [
             pool.submit(largest_until, server, kinds.JOBS, all_upgraded),
             pool.submit(largest_until, server, kinds.ROLLOUTS, completed),
@@ -115,6 +115,17 @@ def roll_out(field: RolloutEnvironment, cloud: Cloud) -> dict[str, float]:
         "writes of the rollout's status": made["PATCH noderollouts/status"],
         "controller RSS at most, MB": peak_of(cloud) / 1e6,
     }
+
+
+def until_settled(server: ApiServer) -> Counter[str]:
+    """Wait until the cloud has stopped recording the fleet's connections on its Nodes. Return the request counts."""
+    before = requests(server)
+    while True:
+        time.sleep(_QUIET)
+        now = requests(server)
+        if all(now[what] == before[what] for what in ("PATCH nodes", "PATCH nodes/status")):
+            return now
+        before = now
 
 
 def largest_until(server: ApiServer, kind: kinds.Kind[Any], is_last: Callable[[Any], bool]) -> int:

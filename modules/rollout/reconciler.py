@@ -80,8 +80,8 @@ class Reconciler:
         uids, self.problem = {one.metadata.uid for one in rollouts}, listed.problem
         self._checks.keep(uids)
         self._rejections = {uid: why for uid, why in self._rejections.items() if uid in uids}
-        if not rollouts:
-            return []
+        if not rollouts or listed.problem:  # a cached rollout may have been suspended or deleted since
+            return [listed.problem] if rollouts else []
         self.fresh = False
         jobs = (await ask(ListJobs(fresh=fresh), _TIMEOUT)).items
         nodes = {node.metadata.name: node for node in (await ask(ListNodes(), _TIMEOUT)).items}

@@ -101,6 +101,14 @@ async def test_no_job_is_created_before_its_status_is_stored(result):
         assert (len(harness.sim.jobs), harness.module.warning) == (1, "")
 
 
+async def test_nothing_is_done_while_the_rollouts_cannot_be_watched():
+    async with running() as harness:
+        harness.peers.answer(ListRollouts, lambda _: Rollouts((harness.sim.rollout,), "no permission to watch"))
+        await harness.lead()
+        await asyncio.sleep(60)
+        assert (harness.sim.jobs, harness.module.warning) == ({}, "no permission to watch")
+
+
 async def test_creation_with_an_unknown_outcome_is_followed_by_a_fresh_list():
     async with running() as harness:
         sim, peers = harness.sim, harness.peers

@@ -1,0 +1,54 @@
+"""The informer's requests for rollouts on a real kube-apiserver, with the shipped RBAC rules."""
+
+import asyncio
+
+from msgspec.structs import replace
+
+from beehive.api.meta import ObjectMeta
+from beehive.api.noderollout import RolloutStatus
+from beehive.messages.kubernetes import Conflict, ListJobs, NotFound, Patched
+from beehive.messages.rollouts import CreateJob, ListRollouts, PutRolloutStatus
+from modules.informer import rollouts as informer_rollouts
+from tests.support.contracts.api_fixture import ApiFixture
+from tests.support.contracts.informer import leading
+from tests.support.fakes.jobs import a_job
+from tests.support.informer_account import ACCOUNT, RBAC, reached
+from tests.support.noderollouts import ROLLOUTS, install, manifest
+
+
+async def test_rollouts_are_optional_and_writes_are_guarded_and_cached(own_apiserver, tmp_path, monkeypatch):
+    monkeypatch.setattr(informer_rollouts, "_PROBE_INTERVAL", 0.1)
+    server = own_apiserver
+    admin, account = reached(server, tmp_path)
+    role = f"/apis/rbac.authorization.k8s.io/v1/clusterroles/{ACCOUNT}"
+    released = [one for one in server.request("GET", role).json()["rules"] if "noderollouts" not in str(one)]
+    assert server.request("PATCH", role, {"rules": released}, kind="application/merge-patch+json").status == 200
+
+    async with ApiFixture(admin, account) as kube, leading(kube) as peers:
+
+        async def listed(holds):
+            async with asyncio.timeout(60):
+                while not holds(found := await peers.ask(ListRollouts(), 60)):  # noqa: ASYNC110
+                    await asyncio.sleep(0.05)
+            return found.items
+
+        await listed(lambda found: "apply configs/rbac.yaml" in found.problem)
+        await asyncio.to_thread(server.kubectl, "apply", "-f", str(RBAC))
+        await listed(lambda found: not found.problem)  # a CRD that is not installed is no problem
+        await asyncio.to_thread(install, server)
+        assert server.request("POST", ROLLOUTS, manifest()).status == 201
+        (rollout,) = await listed(lambda found: found.items)
+
+        meta, status = rollout.metadata, RolloutStatus(observed_generation=1, phase="Progressing")
+        put = PutRolloutStatus(name=meta.name, uid=meta.uid, resource_version=meta.resource_version, status=status)
+        assert await peers.ask(put, 60) == Patched()
+        assert (await peers.ask(ListRollouts(), 60)).items[0].status == status
+        assert await peers.ask(replace(put, status=RolloutStatus(phase="Failed")), 60) == Conflict()
+        assert await peers.ask(replace(put, name="gone"), 60) == NotFound()
+
+        create = CreateJob(
+            job=replace(a_job("a"), metadata=ObjectMeta(name="one")), owner=meta.name, owner_uid=meta.uid
+        )
+        assert isinstance(await peers.ask(create, 60), Patched)
+        assert [job.metadata.name for job in (await peers.ask(ListJobs(), 60)).items] == ["one"]
+        assert await peers.ask(create, 60) == Conflict()
