@@ -1,4 +1,4 @@
-"""After the last stage, upgrade the nodes that join, return or get the label."""
+"""After the last stage, upgrade the nodes that join, return, get the label or have lost the version."""
 
 import msgspec
 
@@ -21,10 +21,19 @@ def advance(ledger: Ledger) -> Step:
     tolerated = tolerance(ledger.template.failure_tolerate).max_failures(total)
     if failure := job_failure(ledger, CATCH_UP_STAGE, failed, tolerated, total):
         return Step(reason=failure.reason, failure=failure)
-    names = [name for name in ledger.due if ledger.is_available(name)]
+    now = ledger.observed.now
+    step = _next(
+        ledger, [*ledger.due, *(name for name, at in ledger.reverted.items() if at <= now)], tolerated - len(failed)
+    )
+    times = (step.wake_at, *(at for at in ledger.reverted.values() if at > now))
+    return msgspec.structs.replace(step, wake_at=min(filter(None, times), default=None))
+
+
+def _next(ledger: Ledger, due: list[str], tolerated: int) -> Step:
+    names = [name for name in due if ledger.is_available(name)]
     if not names and not ledger.open_jobs(CATCH_UP_STAGE):
-        waiting = f"waiting for offline nodes to return: {listed(ledger.due)}" if ledger.due else ""
-        return Step(reason=model.UP_TO_DATE, waiting=waiting)
-    spec = (lambda: upgrade_spec(ledger, names)) if names else None
-    step = continued(ledger, CATCH_UP_STAGE, tolerated - len(failed), spec)
+        return Step(
+            reason=model.UP_TO_DATE, waiting=f"waiting for offline nodes to return: {listed(due)}" if due else ""
+        )
+    step = continued(ledger, CATCH_UP_STAGE, tolerated, (lambda: upgrade_spec(ledger, names)) if names else None)
     return msgspec.structs.replace(step, reason=model.CATCHING_UP) if step.reason == model.UPGRADING else step

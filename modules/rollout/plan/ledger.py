@@ -13,7 +13,7 @@ from beehive.api.node import Node, is_ready
 from beehive.api.noderollout import ROLLBACK_STAGE, NodeRollout, RolloutStatus
 from beehive.api.nodeupgradejob import NodeEntry
 from beehive.api.version import is_newer, same
-from modules.rollout.plan.jobs import OwnedJob
+from modules.rollout.plan.jobs import OwnedJob, seconds
 from modules.rollout.plan.model import Claim, Observed
 
 # The states of a node in a job.
@@ -28,6 +28,8 @@ DECLINED = "Declined"
 # How a Node's version compares with the template's.
 AT_VERSION, NEWER, BEHIND, NO_TARGET = "AtVersion", "Newer", "Behind", "NoTarget"
 
+_REPORT_DELAY = 300.0
+"""Seconds after an upgrade in which the Node and its inventory may still show the previous version."""
 _BY_PHASE = {
     job_api.PENDING: PENDING,
     job_api.IN_PROGRESS: RUNNING,
@@ -74,7 +76,12 @@ class Ledger:
             self.members[record.owned.stage].append(name)
         self.versions = {name: self.compare(node) for name, node in self.selected.items()}
         self.due = [name for name, shown in self.versions.items() if shown == BEHIND and self._may_start(name)]
-        """The selected nodes that need a job."""
+        """The selected nodes that need a job, apart from those in `reverted`."""
+        behind = (name for name, shown in self.versions.items() if shown == BEHIND and self.state(name) == UPGRADED)
+        self.reverted = {
+            name: seconds(self.records[name].entry.since) + _REPORT_DELAY for name in behind if self._agent_agrees(name)
+        }
+        """By upgraded node that runs an older version again, the time from which that is believed."""
 
     def compare(self, node: Node) -> str:
         """Return how the version that the Node shows compares with the template's."""
@@ -108,6 +115,8 @@ class Ledger:
         state, shows_it = self.state(name), self.versions[name] == AT_VERSION
         if state == FAILED:
             return shows_it and is_ready(self.selected[name])
+        if name in self.reverted:
+            return self.observed.now < self.reverted[name]
         return state in (UPGRADED, UNCHANGED) or (shows_it and state != RUNNING)
 
     def counts(self) -> Counter[str]:
@@ -121,6 +130,12 @@ class Ledger:
         if state in (RUNNING, FAILED, DECLINED):
             return state
         return DECLINED if self.versions[name] in (NEWER, NO_TARGET) else PENDING
+
+    def _agent_agrees(self, name: str) -> bool:
+        """Return whether the agent also reports an older version. A Node alone may show that of another program."""
+        target, template = target_of(self.selected[name], self.template.target), self.template
+        shown = target.version[: 2 * MAX_VERSION_LENGTH] if target else ""
+        return bool(shown) and _compared(shown, template.version, template.allow_downgrade) == BEHIND
 
     def _may_start(self, name: str) -> bool:
         return self.state(name) in ("", UNSTARTED, OFFLINE)

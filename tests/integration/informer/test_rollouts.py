@@ -24,7 +24,7 @@ async def test_rollouts_are_optional_and_writes_are_guarded_and_cached(own_apise
     released = [one for one in server.request("GET", role).json()["rules"] if "noderollouts" not in str(one)]
     assert server.request("PATCH", role, {"rules": released}, kind="application/merge-patch+json").status == 200
 
-    async with ApiFixture(admin, account) as kube, leading(kube) as peers:
+    async with ApiFixture(admin, account) as kube, leading(kube, leader_election=False) as peers:
 
         async def listed(holds):
             async with asyncio.timeout(60):

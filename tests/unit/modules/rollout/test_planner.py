@@ -384,6 +384,22 @@ def test_nodes_that_join_return_or_get_the_label_are_caught_up():
     assert (sorted(sim.started_in("catch-up")), sim.status.done) == (["away", "joined", "moved"], "4/4")
 
 
+def test_host_that_has_lost_the_version_is_upgraded_again_if_its_agent_says_so():
+    sim = fleet(2)
+    originals = dict(sim.nodes)
+    sim.apply()
+    sim.run()
+    targets = (inventory.TargetInfo(name="edgecore", version=OLD, shown_by_node=True),)
+    noted = {inventory.INVENTORY: inventory.encoded(inventory.Inventory(targets=targets, default_target="edgecore"))}
+    reinstalled = replace(originals["edge-00"], metadata=replace(originals["edge-00"].metadata, annotations=noted))
+    sim.nodes = originals | {"edge-00": reinstalled}
+    sim.run()
+    assert sim.started_in("catch-up") == [], "the reports may be late"
+    sim.run(300)
+    sim.run(300)
+    assert (sim.started_in("catch-up"), sim.status.phase) == (["edge-00"], "Completed")
+
+
 def test_failed_joiner_is_not_retried_until_its_node_is_replaced_and_rolls_nothing_back():
     sim = fleet(3)
     sim.apply(template={"failureTolerate": "25%"}, onFailure="RollBack", historyLimit=0)
