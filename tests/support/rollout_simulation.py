@@ -220,7 +220,8 @@ class Simulation:
         fleet = Fleet(dict.fromkeys(self.online, False), {}, HOUR_AGO, features=dict.fromkeys(self.online, FEATURES))
         before = {(job.metadata.uid, entry.node_name) for job, entry in self.in_flight()}
         digests = {uid: {"amd64": self.digest} for uid, job in jobs.items() if registry_to_query(job)}
-        planned = plan(jobs, self.nodes, fleet, PendingUpdates(reports=self._reports, digests=digests), self.now)
+        updates = PendingUpdates(reports=self._reports, digests=digests, drain_access=dict.fromkeys(jobs, ""))
+        planned = plan(jobs, self.nodes, fleet, updates, self.now)
         self._reports = {}
         for uid, status in planned.statuses.items():
             self.jobs[jobs[uid].metadata.name] = replace(jobs[uid], status=status)

@@ -290,6 +290,24 @@ def test_rollback_returns_each_node_to_its_own_version_last_first():
     assert (sim.status.phase, sim.status.attempt, sim.started_in("canary")) == ("Completed", 2, ["edge-00"] * 2)
 
 
+def test_rollback_keeps_the_limits_of_the_template_but_drains_no_broken_node():
+    sim = fleet(3, canaries=2)
+    limits = {"windows": [{"start": "00:00", "end": "24:00"}], "disruptionBudget": {"maxUnavailable": 2}, "drain": {}}
+    sim.apply(template=limits, onFailure="RollBack", stages=[CHECKED, REST])
+    sim.run()
+    first, last = sim.started_in("canary")
+    sim.set_ready(last, False)
+    sim.run()
+    sim.set_ready(last, True)
+    sim.run()
+    specs, template = [job.spec for job in sim.created[1:]], sim.rollout.spec.template
+    assert [(spec.node_names, spec.drain) for spec in specs] == [((last,), None), ((first,), template.drain)]
+    assert {(spec.windows, spec.disruption_budget) for spec in specs} == {
+        (template.windows, template.disruption_budget)
+    }
+    assert (sim.status.phase, sim.versions()) == ("RolledBack", {OLD: 3})
+
+
 def test_undo_rolls_an_offline_node_back_when_it_returns():
     sim = fleet(3)
     sim.apply()
