@@ -11,7 +11,7 @@ LOCK = $(BIN)/uv pip compile pyproject.toml -q --group build --universal --pytho
 	--no-header --no-emit-index-url --no-emit-find-links $(if $(UPGRADE),--upgrade)
 
 .PHONY: help setup docs demo check format-check lint imports types unit test test-all bench mutants servers dist image \
-	manifests lock clean
+	manifests screenshot lock clean
 
 help:
 	@echo 'make demo [ARGS=--json]         upgrade five simulated hosts on this machine (needs Python 3.11 or newer)'
@@ -26,6 +26,7 @@ help:
 	@echo 'make image [IMAGE=name:tag]     build the container image of the cloud side with buildah'
 	@echo 'make docs                       regenerate the reference pages in docs/'
 	@echo 'make manifests HELM=helm        regenerate the NodeRollout CRD, and configs/install.yaml from the Helm chart'
+	@echo 'make screenshot                 take the picture in the README again (needs Chromium)'
 	@echo 'make lock [UPGRADE=1]           regenerate the lock files from pyproject.toml'
 	@echo 'make clean                      remove .venv and the caches'
 
@@ -85,6 +86,9 @@ bench: .venv/.dev
 
 docs: .venv/.dev
 	@$(BIN)/python -m modules.console.docgen docs
+
+screenshot: .venv/.dev
+	@$(BIN)/python -m tests.support.screenshot
 
 mutants: .venv/.dev
 	@$(BIN)/python -m tests.architecture.mutants $(K)

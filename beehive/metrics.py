@@ -132,8 +132,9 @@ def _version() -> str:
 
 def exposition(supervisor: Supervisor, watchdog: Watchdog | None = None) -> tuple[str, bytes]:
     """Return the content type and the body of `/metrics`."""
-    from prometheus_client import CONTENT_TYPE_LATEST, CollectorRegistry, generate_latest  # noqa: PLC0415
+    from prometheus_client import CONTENT_TYPE_LATEST, CollectorRegistry, ProcessCollector, generate_latest  # noqa: PLC0415
 
     registry = CollectorRegistry()
     registry.register(Collector(supervisor, watchdog))
+    ProcessCollector(registry=registry)
     return CONTENT_TYPE_LATEST, generate_latest(registry)

@@ -3,7 +3,7 @@
 import os
 from pathlib import Path
 
-from PyInstaller.utils.hooks import collect_submodules, copy_metadata
+from PyInstaller.utils.hooks import collect_data_files, collect_submodules, copy_metadata
 
 source = Path(os.environ["SOURCE"])
 one_file = bool(os.environ.get("ONE_FILE"))
@@ -18,7 +18,7 @@ if not one_file:
 analysis = Analysis(  # noqa: F821
     [str(source / "shipping" / f"{name}_entry.py")],
     hiddenimports=[*ours, *mains],
-    datas=[*copy_metadata("beehive")],
+    datas=[*copy_metadata("beehive"), *(() if one_file else collect_data_files("modules.ui"))],
     # The CRD's descriptions are the docstrings of fields, which only the source has.
     module_collection_mode={"beehive.api": "pyz+py"},
     excludes=["tkinter", "pip", "setuptools", "pkg_resources", "lib2to3", "idlelib", "curses",

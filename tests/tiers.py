@@ -87,6 +87,7 @@ TIERS = {
             "lua5.1": "lua5.1",
             "squid": "squid",
             "containerd": "containerd",
+            "chromium": "chromium",
             "zsh": "zsh",
             "fish": "fish",
         },

@@ -16,7 +16,8 @@ from modules.demo.scenarios import SCENARIOS
 @click.option("--scene", type=click.Choice(list(SCENARIOS)), hidden=True, help="The former name of --scenario.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as one line of JSON.")
 @click.option("--keep", is_flag=True, help="Keep the demo running until Ctrl-C, and write a kubeconfig.")
-def demo(scenario: str, scene: str | None, as_json: bool, keep: bool) -> None:
+@click.option("--ui", is_flag=True, help="Show a staged rollout of a bad release on the fleet page, until Ctrl-C.")
+def demo(scenario: str, scene: str | None, as_json: bool, keep: bool, ui: bool) -> None:
     """Upgrade a few simulated hosts on this machine, without a cluster or root.
 
     The demo starts an embedded Kubernetes API server, the cloud process and three to five edge hosts in a temporary
@@ -32,8 +33,11 @@ def demo(scenario: str, scene: str | None, as_json: bool, keep: bool) -> None:
     budget     a bad rollout stops itself
     abort      the job is aborted
     """
-    if scene and click.get_current_context().get_parameter_source("scenario") is not ParameterSource.DEFAULT:
+    is_chosen = click.get_current_context().get_parameter_source("scenario") is not ParameterSource.DEFAULT
+    if ui and (is_chosen or scene or as_json):
+        raise click.UsageError("--ui runs a scenario of its own and prints no result; leave out --scenario and --json.")
+    if scene and is_chosen:
         raise click.UsageError("--scene is the former name of --scenario; give only --scenario.")
     from modules.demo.run import run  # noqa: PLC0415 - only the demo needs rich and httpx
 
-    sys.exit(run(scene or scenario, as_json=as_json, keep=keep))
+    sys.exit(run(scene or scenario, as_json=as_json, keep=keep, ui=ui))

@@ -1,4 +1,6 @@
 # Alerts on Beehive's own metrics (see docs/metrics.md). docs/operations.md has a runbook for each alert.
+# `description` and `runbook_url` repeat `action` and `runbook` under the names that notification templates expect.
+# `runbook_url` is relative to the repository; the chart value metrics.prometheusRule.runbookBaseUrl completes it.
 # The scrape job must be named `beehive`. To validate: promtool check rules configs/prometheus/alerts.yaml
 groups:
 - name: beehive
@@ -10,7 +12,9 @@ groups:
     annotations:
       summary: "No Beehive cloud process can be scraped."
       action: "Run kubectl -n kubeedge get pods -l app.kubernetes.io/name=beehive. No new upgrades start; those in progress finish on their own."
+      description: "Run kubectl -n kubeedge get pods -l app.kubernetes.io/name=beehive. No new upgrades start; those in progress finish on their own."
       runbook: docs/operations.md#beehiveabsent
+      runbook_url: docs/operations.md#beehiveabsent
   - alert: BeehiveNobodyLeads
     expr: sum(beehive_lease_held) < 1
     for: 2m
@@ -18,7 +22,9 @@ groups:
     annotations:
       summary: "No process holds the Lease, so no upgrades start and edge hosts cannot connect."
       action: "Run kubectl -n kubeedge get lease beehive -o yaml and read the Pods' logs. Check RBAC (configs/rbac.yaml), the API server and the clocks."
+      description: "Run kubectl -n kubeedge get lease beehive -o yaml and read the Pods' logs. Check RBAC (configs/rbac.yaml), the API server and the clocks."
       runbook: docs/operations.md#beehivenobodyleads
+      runbook_url: docs/operations.md#beehivenobodyleads
   - alert: BeehiveTwoLead
     expr: sum(beehive_lease_held) > 1
     for: 1m
@@ -26,7 +32,9 @@ groups:
     annotations:
       summary: "More than one process reports that it is the leader."
       action: "Two installations share a cluster but not a Lease. Compare informer.namespace and informer.lease.name, and stop one of them."
+      description: "Two installations share a cluster but not a Lease. Compare informer.namespace and informer.lease.name, and stop one of them."
       runbook: docs/operations.md#beehivetwolead
+      runbook_url: docs/operations.md#beehivetwolead
   - alert: BeehiveAnotherController
     expr: max(beehive_jobs_contested) > 0
     for: 1m
@@ -34,7 +42,9 @@ groups:
     annotations:
       summary: Another controller writes the status of Beehive's jobs.
       action: "/readyz?verbose and the job's AnotherController Event name the controller. Disable it; see docs/beside-kubeedge.md."
+      description: "/readyz?verbose and the job's AnotherController Event name the controller. Disable it; see docs/beside-kubeedge.md."
       runbook: docs/operations.md#beehiveanothercontroller
+      runbook_url: docs/operations.md#beehiveanothercontroller
   - alert: BeehiveModuleNotReady
     expr: beehive_module_ready == 0
     for: 5m
@@ -42,14 +52,18 @@ groups:
     annotations:
       summary: "Module {{ $labels.module }} on {{ $labels.instance }} is not ready."
       action: "GET /readyz?verbose on its admin port shows what it is waiting for."
+      description: "GET /readyz?verbose on its admin port shows what it is waiting for."
       runbook: docs/operations.md#beehivemodulenotready
+      runbook_url: docs/operations.md#beehivemodulenotready
   - alert: BeehiveModuleFails
     expr: increase(beehive_module_failures_total[15m]) > 2
     labels: {severity: warning}
     annotations:
       summary: "Module {{ $labels.module }} on {{ $labels.instance }} fails repeatedly and is being restarted."
       action: "The log shows the cause, and the traceback at level debug. Please report it. After too many failures, the process exits with code 70."
+      description: "The log shows the cause, and the traceback at level debug. Please report it. After too many failures, the process exits with code 70."
       runbook: docs/operations.md#beehivemodulefails
+      runbook_url: docs/operations.md#beehivemodulefails
   - alert: BeehiveInboxLags
     expr: beehive_inbox_oldest_seconds > 30
     for: 2m
@@ -57,14 +71,18 @@ groups:
     annotations:
       summary: "A message to module {{ $labels.module }} on {{ $labels.instance }} has been queued for {{ $value | humanizeDuration }}."
       action: "The module is waiting for a server, or the process has too little CPU. Check /readyz?verbose and container_cpu_cfs_throttled_seconds_total."
+      description: "The module is waiting for a server, or the process has too little CPU. Check /readyz?verbose and container_cpu_cfs_throttled_seconds_total."
       runbook: docs/operations.md#beehiveinboxlags
+      runbook_url: docs/operations.md#beehiveinboxlags
   - alert: BeehiveLoopStands
     expr: increase(beehive_loop_stalled_seconds_total[10m]) > 10
     labels: {severity: warning}
     annotations:
       summary: "The event loop of {{ $labels.instance }} was blocked for {{ $value | humanizeDuration }} in the last ten minutes."
       action: "Give the process more CPU. If it has enough, report the problem with the log."
+      description: "Give the process more CPU. If it has enough, report the problem with the log."
       runbook: docs/operations.md#beehiveloopstands
+      runbook_url: docs/operations.md#beehiveloopstands
   - alert: BeehiveReconcileErrors
     expr: sum by (kind) (increase(beehive_reconcile_errors_total[10m])) > 5
     for: 5m
@@ -72,7 +90,9 @@ groups:
     annotations:
       summary: "Job reconciliation fails with errors of kind {{ $labels.kind }}."
       action: "plan: a bug, with an incident ID in the log. refused: the API server rejects the status. unanswered, unread: it does not respond."
+      description: "plan: a bug, with an incident ID in the log. refused: the API server rejects the status. unanswered, unread: it does not respond."
       runbook: docs/operations.md#beehivereconcileerrors
+      runbook_url: docs/operations.md#beehivereconcileerrors
   - alert: BeehiveApiCallsFail
     expr: sum by (instance) (rate(beehive_api_calls_total{code=~"5..|429|403|401|none"}[10m])) * 600 > 50
     for: 5m
@@ -80,7 +100,9 @@ groups:
     annotations:
       summary: "Requests from {{ $labels.instance }} to kube-apiserver fail."
       action: "Check beehive_api_calls_total by code: 401 and 403 mean credentials or RBAC (configs/rbac.yaml), 429 rate limits, and 5xx or none the server or the network."
+      description: "Check beehive_api_calls_total by code: 401 and 403 mean credentials or RBAC (configs/rbac.yaml), 429 rate limits, and 5xx or none the server or the network."
       runbook: docs/operations.md#beehiveapicallsfail
+      runbook_url: docs/operations.md#beehiveapicallsfail
   - alert: BeehiveCertificateEnds
     expr: min by (instance, certificate) (beehive_certificate_expiry_seconds) < 14 * 86400
     for: 1h
@@ -88,7 +110,9 @@ groups:
     annotations:
       summary: "Certificate {{ $labels.certificate }} of {{ $labels.instance }} expires in {{ $value | humanizeDuration }} and has not been renewed."
       action: "hub, node and webhook are renewed automatically, and the log shows why that failed. For hub_ca, run beehive ca rotate. For webhook_ca, see docs/operations.md."
+      description: "hub, node and webhook are renewed automatically, and the log shows why that failed. For hub_ca, run beehive ca rotate. For webhook_ca, see docs/operations.md."
       runbook: docs/operations.md#beehivecertificateends
+      runbook_url: docs/operations.md#beehivecertificateends
 - name: beehive-jobs
   rules:
   - alert: BeehiveRollbackFailed
@@ -97,14 +121,18 @@ groups:
     annotations:
       summary: "{{ $value }} hosts run neither the new version nor the old one."
       action: "Run beehive job describe JOB. On each host with reason RollbackFailed, run exactly the command that its message gives: any other rollback can restore an older version with older data. This alert ends when the job is retried or deleted."
+      description: "Run beehive job describe JOB. On each host with reason RollbackFailed, run exactly the command that its message gives: any other rollback can restore an older version with older data. This alert ends when the job is retried or deleted."
       runbook: docs/operations.md#beehiverollbackfailed
+      runbook_url: docs/operations.md#beehiverollbackfailed
   - alert: BeehiveJobFailed
     expr: max(delta(beehive_jobs{phase="Failure"}[10m])) > 0
     labels: {severity: warning}
     annotations:
       summary: "A job has failed."
       action: "Run beehive job list. beehive job describe NAME then shows which nodes failed and why."
+      description: "Run beehive job list. beehive job describe NAME then shows which nodes failed and why."
       runbook: docs/operations.md#beehivejobfailed
+      runbook_url: docs/operations.md#beehivejobfailed
   - alert: BeehiveBudgetAlmostSpent
     expr: min by (nodeupgradejob) (beehive_job_budget_left) == 0 and max by (nodeupgradejob) (beehive_job_budget_spent) > 0
     for: 1m
@@ -112,14 +140,18 @@ groups:
     annotations:
       summary: "One more failed node stops job {{ $labels.nodeupgradejob }}."
       action: "beehive job describe {{ $labels.nodeupgradejob }} shows which nodes failed and why. beehive job suspend {{ $labels.nodeupgradejob }} gives you time to investigate."
+      description: "beehive job describe {{ $labels.nodeupgradejob }} shows which nodes failed and why. beehive job suspend {{ $labels.nodeupgradejob }} gives you time to investigate."
       runbook: docs/operations.md#beehivebudgetalmostspent
+      runbook_url: docs/operations.md#beehivebudgetalmostspent
   - alert: BeehiveDispatchUnanswered
     expr: max(beehive_dispatch_unanswered_seconds) > 240
     labels: {severity: warning}
     annotations:
       summary: "A node was assigned {{ $value | humanizeDuration }} ago and has sent no report."
       action: "beehive job describe NAME --all shows the node. Check that its agent is running and connected. It counts as failed at its deadline."
+      description: "beehive job describe NAME --all shows the node. Check that its agent is running and connected. It counts as failed at its deadline."
       runbook: docs/operations.md#beehivedispatchunanswered
+      runbook_url: docs/operations.md#beehivedispatchunanswered
   - alert: BeehiveJobStands
     expr: >-
       max(beehive_nodes{phase="InProgress"}) == 0
@@ -131,7 +163,9 @@ groups:
     annotations:
       summary: "Nodes are pending, but no upgrade has been in progress for an hour."
       action: "beehive job describe NAME shows what they are waiting for, such as offline nodes, another job or the etcd quorum."
+      description: "beehive job describe NAME shows what they are waiting for, such as offline nodes, another job or the etcd quorum."
       runbook: docs/operations.md#beehivejobstands
+      runbook_url: docs/operations.md#beehivejobstands
 - name: beehive-hub
   rules:
   - alert: BeehiveNodesGone
@@ -141,28 +175,36 @@ groups:
     annotations:
       summary: "The number of connected nodes has dropped by more than 30% in ten minutes."
       action: "Check for changes to the hub's Service or a firewall (ports 10000 and 10002). beehive_handshakes_refused_total shows whether the hub rejects them."
+      description: "Check for changes to the hub's Service or a firewall (ports 10000 and 10002). beehive_handshakes_refused_total shows whether the hub rejects them."
       runbook: docs/operations.md#beehivenodesgone
+      runbook_url: docs/operations.md#beehivenodesgone
   - alert: BeehiveHandshakesRefused
     expr: sum by (instance, reason) (rate(beehive_handshakes_refused_total{reason!="standby"}[10m])) * 600 > 20
     labels: {severity: warning}
     annotations:
       summary: "{{ $labels.instance }} is rejecting connections: {{ $labels.reason }}."
       action: "The log names the peers. Rejoin a host whose certificate has expired, and investigate unknown hosts."
+      description: "The log names the peers. Rejoin a host whose certificate has expired, and investigate unknown hosts."
       runbook: docs/operations.md#beehivehandshakesrefused
+      runbook_url: docs/operations.md#beehivehandshakesrefused
   - alert: BeehiveDuplicateIdentity
     expr: max(beehive_duplicate_identities) > 0
     labels: {severity: warning}
     annotations:
       summary: "Two hosts are connected with the identity of one node. Neither can be upgraded."
       action: "Find the node with kubectl get events -A --field-selector reason=DuplicateIdentity, and join the copy under its own name."
+      description: "Find the node with kubectl get events -A --field-selector reason=DuplicateIdentity, and join the copy under its own name."
       runbook: docs/operations.md#beehiveduplicateidentity
+      runbook_url: docs/operations.md#beehiveduplicateidentity
   - alert: BeehiveReportsPending
     expr: max(min_over_time(beehive_reports_pending[10m])) > 0
     labels: {severity: warning}
     annotations:
       summary: "Node reports have been waiting to be written to job statuses for ten minutes."
       action: "Status writes are failing. Check beehive_reconcile_errors_total by kind, and the log. No report is lost, because nodes resend them."
+      description: "Status writes are failing. Check beehive_reconcile_errors_total by kind, and the log. No report is lost, because nodes resend them."
       runbook: docs/operations.md#beehivereportspending
+      runbook_url: docs/operations.md#beehivereportspending
 - name: beehive-rollouts
   rules:
   - alert: BeehiveRolloutStopped
@@ -172,7 +214,9 @@ groups:
     annotations:
       summary: "A rollout has failed, was rolled back or is invalid. It upgrades no further node."
       action: "beehive rollout list -o wide shows the cause. Edit the template, or run beehive rollout retry NAME."
+      description: "beehive rollout list -o wide shows the cause. Edit the template, or run beehive rollout retry NAME."
       runbook: docs/operations.md#beehiverolloutstopped
+      runbook_url: docs/operations.md#beehiverolloutstopped
   - alert: BeehiveRolloutHeld
     expr: sum by (reason) (beehive_rollouts_held) > 0
     for: 30m
@@ -180,7 +224,9 @@ groups:
     annotations:
       summary: "A rollout has been held for 30 minutes: {{ $labels.reason }}."
       action: "beehive rollout describe NAME says what it is waiting for."
+      description: "beehive rollout describe NAME says what it is waiting for."
       runbook: docs/operations.md#beehiverolloutheld
+      runbook_url: docs/operations.md#beehiverolloutheld
   - alert: BeehiveRolloutErrors
     expr: sum(increase(beehive_rollout_errors_total[5m])) > 0
     for: 15m
@@ -188,7 +234,9 @@ groups:
     annotations:
       summary: "Rollouts have failed to be reconciled for 15 minutes, so their status may be out of date."
       action: "The log and /readyz?verbose of the leader show the error."
+      description: "The log and /readyz?verbose of the leader show the error."
       runbook: docs/operations.md#beehiverollouterrors
+      runbook_url: docs/operations.md#beehiverollouterrors
 - name: beehive-etcd
   rules:
   - alert: BeehiveEtcdWithoutQuorum
@@ -198,7 +246,9 @@ groups:
     annotations:
       summary: No Beehive process sees a quorum in etcd.
       action: "beehive etcd status --direct, run on a server, shows the unresponsive members. Restore one of them, and do not remove members now."
+      description: "beehive etcd status --direct, run on a server, shows the unresponsive members. Restore one of them, and do not remove members now."
       runbook: docs/operations.md#beehiveetcdwithoutquorum
+      runbook_url: docs/operations.md#beehiveetcdwithoutquorum
   - alert: BeehiveEtcdNoMemberToSpare
     expr: max(beehive_etcd_voters_living) == max(beehive_etcd_voters_needed) and max(beehive_etcd_voters) > 2
     for: 5m
@@ -206,11 +256,15 @@ groups:
     annotations:
       summary: "etcd loses its quorum if one more voter fails."
       action: "Run beehive etcd status. Upgrades of critical nodes wait automatically."
+      description: "Run beehive etcd status. Upgrades of critical nodes wait automatically."
       runbook: docs/operations.md#beehiveetcdnomembertospare
+      runbook_url: docs/operations.md#beehiveetcdnomembertospare
   - alert: BeehiveEtcdBlind
     expr: time() - beehive_etcd_last_success_timestamp_seconds > 120
     labels: {severity: warning}
     annotations:
       summary: "{{ $labels.instance }} has not reached any etcd member for two minutes."
       action: "Check the endpoints and the client certificate in the etcdmanager settings. The log and /readyz?verbose show the last error."
+      description: "Check the endpoints and the client certificate in the etcdmanager settings. The log and /readyz?verbose show the last error."
       runbook: docs/operations.md#beehiveetcdblind
+      runbook_url: docs/operations.md#beehiveetcdblind

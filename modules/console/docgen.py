@@ -19,8 +19,8 @@ _METRICS = """\
 # Metrics
 
 Every process, including the edge agent, serves Prometheus metrics at `/metrics` on its admin port (`runtime.admin`).
-Durations are in seconds. Labels have few values: no metric is labelled by node, and only the failure budgets of the 20
-oldest open jobs and the counts of the 20 oldest rollouts are labelled by name.
+Durations are in seconds. Labels have few values: no metric is labelled by node, and only the 20 oldest open jobs and
+the 20 oldest rollouts are labelled by name. The standard `process_*` metrics are exported too.
 [Operations](operations.md) has a runbook for each alert in
 `configs/prometheus/alerts.yaml`, and `configs/grafana/beehive.json` is a dashboard. `make docs` generates this page
 from the code, and a test compares it with what a real Prometheus scrapes.

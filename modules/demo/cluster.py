@@ -83,6 +83,15 @@ class Cluster:
         patch = {"status": {"conditions": [condition]}}
         self._call("PATCH", f"/api/v1/nodes/{name}/status", patch, "application/merge-patch+json")
 
+    def set_version(self, name: str, version: str) -> None:
+        """Set a Node's version, as its restarted EdgeCore would."""
+        patch = {"status": {"nodeInfo": {"kubeletVersion": f"v1.30.7-kubeedge-{version}"}}}
+        self._call("PATCH", f"/api/v1/nodes/{name}/status", patch, "application/merge-patch+json")
+
+    def label(self, name: str, labels: dict[str, str]) -> None:
+        """Add labels to a Node."""
+        self._call("PATCH", f"/api/v1/nodes/{name}", {"metadata": {"labels": labels}}, "application/merge-patch+json")
+
     def create_job(self, name: str, spec: dict[str, Any]) -> None:
         """Create the job, as `kubectl apply` would."""
         self._call("POST", _JOBS, {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": spec})

@@ -15,6 +15,7 @@ from rich.console import Console
 from modules.console.output import columns, hanging_indent, wrapped
 from modules.console.rollout import watch as rollout_watch
 from modules.console.view import summary
+from modules.demo import page
 from modules.demo.cluster import running
 from modules.demo.display import Display, Lines, LiveTable, ended, rows, wants_terminal
 from modules.demo.runner import JOB, Outcome, ScenarioRunner
@@ -25,9 +26,9 @@ _UNCUT = 1000
 """The line width without a terminal, which is large enough that no message is wrapped."""
 
 
-def run(scenario_name: str, *, as_json: bool, keep: bool) -> int:
+def run(scenario_name: str, *, as_json: bool, keep: bool, ui: bool = False) -> int:
     """Run a scenario and print the result. Return 0 if it ended as expected, otherwise 1."""
-    scenario = SCENARIOS[scenario_name]
+    scenario = page.SCENARIO if ui else SCENARIOS[scenario_name]
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, _stop)
     # A process that a script starts in the background inherits SIGINT as ignored.
@@ -37,6 +38,10 @@ def run(scenario_name: str, *, as_json: bool, keep: bool) -> int:
         try:
             _print(_heading(scenario), quiet=as_json)
             runner.set_up()
+            if ui:
+                with contextlib.suppress(KeyboardInterrupt, SystemExit):
+                    page.run_page(runner, lambda text: _print(text, quiet=False))
+                return 0
             good = (_run_rollout if scenario.staged else _run_job)(scenario_name, runner, as_json)
             if keep:
                 _keep_running(directory, "nro,nuj" if scenario.staged else f"nuj {JOB}")

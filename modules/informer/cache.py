@@ -65,8 +65,8 @@ class Cache(Generic[T]):
         return len(self._entries)
 
     def objects(self) -> tuple[T, ...]:
-        """Return all cached objects."""
-        return tuple(entry.object for entry in self._entries.values())
+        """Return all cached objects. A metrics scrape calls this from another thread, hence the copy."""
+        return tuple(entry.object for entry in tuple(self._entries.values()))
 
     def get(self, name: str) -> T | None:
         """Return the named object, or None if it is not cached."""

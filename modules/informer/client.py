@@ -68,6 +68,8 @@ class Client:
         self._now = now or (lambda: datetime.now(UTC))
         self.calls: Counter[tuple[str, ...]] = Counter()
         """The number of calls by verb and HTTP status. The status `none` means that there was no response."""
+        self.on_response: Callable[[str, float], None] = lambda _verb, _seconds: None
+        """A callback for the verb and duration of each request, other than a watch, that got a response."""
 
     @property
     def where(self) -> str:
@@ -168,6 +170,7 @@ class Client:
             except TimeoutError as error:
                 limit.check_leadership()
                 raise self._no_response(_verb(method, query or {}), error) from None
+            self.on_response(_verb(method, query or {}), loop.time() - started)
             if reply.status == 401 and not renewed:
                 renewed = True
                 self._connection.renew(generation)

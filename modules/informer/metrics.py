@@ -19,7 +19,7 @@ from beehive.api.reasons import NONE, bounded
 from beehive.api.tolerance import tolerance
 from beehive.api.windows import window_state
 from beehive.environment import from_rfc3339
-from beehive.module_metrics import COUNTER, GAUGE, Labels, Metric
+from beehive.module_metrics import COUNTER, GAUGE, HISTOGRAM, Labels, Metric
 
 LEASE = Metric(
     "beehive_lease_held", GAUGE, "1 while this process holds the Lease. The sum over all processes should be 1"
@@ -43,6 +43,15 @@ SPENT = Metric(
     "beehive_job_budget_spent", GAUGE, "Failed and Unknown nodes of each of the 20 oldest unfinished jobs",
     ("nodeupgradejob",),
 )  # fmt: skip
+PROGRESS = Metric(
+    "beehive_job_nodes", GAUGE, "Nodes of each of the 20 oldest unfinished jobs, by phase", ("nodeupgradejob", "phase")
+)
+VERSIONS = Metric(
+    "beehive_target_nodes", GAUGE,
+    "Nodes by target and running version. Beyond the 100 most common pairs, both are `other`. An edge node without an "
+    "inventory has the target `unknown`",
+    ("target", "version"),
+)  # fmt: skip
 UNANSWERED = Metric(
     "beehive_dispatch_unanswered_seconds", GAUGE,
     "Age of the oldest assignment for which the node has sent no report yet, less any drain timeout; otherwise 0",
@@ -51,12 +60,32 @@ CALLS = Metric(
     "beehive_api_calls", COUNTER, "Calls to kube-apiserver by verb and HTTP status. `none` means no response",
     ("verb", "code"),
 )  # fmt: skip
+LATENCY = Metric(
+    "beehive_api_request_seconds", HISTOGRAM,
+    "Duration of the requests to kube-apiserver, other than watches, that got a response", ("verb",),
+    (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0),
+)  # fmt: skip
 CONTESTED = Metric("beehive_jobs_contested", GAUGE, "Jobs whose status another controller wrote within ten minutes")
 EVENTS_DROPPED = Metric(
     "beehive_kubernetes_events_dropped", COUNTER, "Kubernetes Events that could not be queued or written"
 )
 
-ALL = (LEASE, JOBS, SUSPENDED, OUTSIDE_WINDOW, NODES, BUDGET, SPENT, UNANSWERED, CALLS, CONTESTED, EVENTS_DROPPED)
+ALL = (
+    LEASE,
+    JOBS,
+    SUSPENDED,
+    OUTSIDE_WINDOW,
+    NODES,
+    BUDGET,
+    SPENT,
+    PROGRESS,
+    VERSIONS,
+    UNANSWERED,
+    CALLS,
+    LATENCY,
+    CONTESTED,
+    EVENTS_DROPPED,
+)
 
 _JOB_PHASES = {NEW: "New", INIT: "Init", IN_PROGRESS: "InProgress", COMPLETED: "Completed", FAILURE: "Failure"}
 _NODE_PHASES = (PENDING, IN_PROGRESS, SUCCESSFUL, FAILURE, UNKNOWN, SKIPPED)
@@ -119,6 +148,16 @@ def budgets(jobs: Iterable[NodeUpgradeJob]) -> dict[Labels, float]:
             continue
         remaining[job.metadata.name,] = tolerated - _lost(job)
     return remaining
+
+
+def progress(jobs: Iterable[NodeUpgradeJob]) -> dict[Labels, float]:
+    """Return the nodes of each of the oldest open jobs by phase."""
+    counts: dict[Labels, float] = {}
+    for job in _oldest_open(jobs):
+        status = job.status
+        numbers = status.pending, status.in_progress, status.successful, status.failed, status.unknown, status.skipped
+        counts |= {(job.metadata.name, phase): number for phase, number in zip(_NODE_PHASES, numbers, strict=True)}
+    return counts
 
 
 def spent(jobs: Iterable[NodeUpgradeJob]) -> dict[Labels, float]:

@@ -57,6 +57,7 @@ from modules.informer.leader_election import LeaderElector
 from modules.informer.leader_label import LeaderLabel
 from modules.informer.monitor import JobMonitor
 from modules.informer.node_lookups import get_node_lease, list_pods
+from modules.informer.node_metrics import by_version
 from modules.informer.patcher import Patcher
 from modules.informer.recorder import Recorder
 from modules.informer.reflector import Reflector
@@ -176,6 +177,7 @@ class _Run:
             metrics, foreign_writers, self._recorder, environment, lambda: leader_until() > anyio.current_time()
         )
         self._monitor.derive(client)
+        metrics.derived(declared.VERSIONS, lambda: by_version(self._nodes.cache.objects()))
         self._rollouts = RolloutStore(client, config, environment, leader_until, self._publish_rollouts)
         self._handlers = self._request_handlers(jobs, nodes, UncachedObjects(client, config.namespace))
         self._reachable = True

@@ -47,11 +47,13 @@ class JobMonitor:
             declared.NODES: count,
             declared.BUDGET: declared.budgets,
             declared.SPENT: declared.spent,
+            declared.PROGRESS: declared.progress,
             declared.UNANSWERED: lambda jobs: declared.unanswered(jobs, self._environment.now()),
         }
         for metric, read in of_jobs.items():
             derived(metric, functools.partial(self._once_listed, read))
         derived(declared.CALLS, lambda: {labels: float(number) for labels, number in tuple(client.calls.items())})
+        client.on_response = lambda verb, seconds: self._metrics.observe(declared.LATENCY, seconds, verb)
         derived(declared.CONTESTED, lambda: float(len(self._foreign_writers.recent(self._environment.now()))))
         derived(declared.EVENTS_DROPPED, lambda: float(self._recorder.dropped))
 

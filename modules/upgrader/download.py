@@ -1,8 +1,10 @@
 """Keep downloading a job's image while its registry is unavailable, and report how far the download is."""
 
+from collections import Counter
 from collections.abc import Callable
 
 import anyio
+from msgspec.structs import replace
 
 from beehive.backoff import doubling
 from modules.net.registry import RegistryUnavailableError
@@ -19,7 +21,11 @@ _INITIAL_BACKOFF, _MAX_BACKOFF = 5.0, 60.0
 class Download:
     """One attempt's download. It gives up when `timeout` seconds have passed without a new byte."""
 
-    def __init__(self, host: Host, timeout: float, report: Callable[[str], None]) -> None:
+    def __init__(
+        self, host: Host, timeout: float, report: Callable[[str], None], read: Counter[str] | None = None
+    ) -> None:
+        self._read = Counter() if read is None else read
+        """The bytes read by kind of source, to which this download adds."""
         self._host, self._timeout, self._report = host, timeout, report
         self._interval = min(REPORT_INTERVAL, timeout / 3)
         self._done = self._total = 0
@@ -29,6 +35,7 @@ class Download:
     async def run(self, request: ImageRequest) -> staging.Extracted | CheckFailure:
         """Stage the image. Raise RejectedError or UnavailableError."""
         access = staging.access_of(self._host.config, self._progressed)
+        access = replace(access, on_read=lambda source, size: self._read.update({source: size}))
         delays = doubling(min(_INITIAL_BACKOFF, self._interval), min(_MAX_BACKOFF, self._timeout / 3))
         while True:
             try:

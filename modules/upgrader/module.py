@@ -1,6 +1,7 @@
 """The upgrader's message loop. It runs one step at a time in a separate task, so it can always answer requests."""
 
 import logging
+from collections import Counter
 from collections.abc import Callable
 
 import anyio
@@ -28,7 +29,8 @@ from beehive.messages.host import (
 )
 from beehive.messages.uplink import CloudReached
 from beehive.module import Endpoint
-from modules.upgrader import inspection, status
+from beehive.module_metrics import ModuleMetrics
+from modules.upgrader import inspection, metrics, status
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.hosts import Hosts
@@ -52,6 +54,9 @@ class Upgrader:
         self._hosts = Hosts(config, host)
         self._describer = Describer(self._hosts)
         self._boundary = ErrorBoundary("the inventory", environment, logging.getLogger(__name__))
+        self._downloaded: Counter[str] = Counter()
+        self.metrics = ModuleMetrics(*metrics.ALL)
+        self.metrics.derived(metrics.DOWNLOADED, lambda: {(one,): self._downloaded[one] for one in metrics.SOURCES})
         self._has_connected = False
         """Whether there has been a session with the cloud. Until then, nobody needs a description of the host."""
         self._described: HostDescribed | None = None
@@ -137,7 +142,9 @@ class Upgrader:
     async def _step(self, endpoint: Endpoint, task: Task, scope: anyio.CancelScope) -> None:
         done = steps = None
         try:
-            steps = self._running = Steps(await self._host_of(task), endpoint.publish, self._environment.now)
+            steps = self._running = Steps(
+                await self._host_of(task), endpoint.publish, self._environment.now, self._downloaded
+            )
             with scope:
                 done = await steps.run(task)
                 if task.step not in STOPPABLE:  # The next job should find the new version in the inventory.

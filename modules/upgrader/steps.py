@@ -4,6 +4,7 @@ import contextlib
 import logging
 import os
 import time
+from collections import Counter
 from collections.abc import Awaitable, Callable
 from typing import TypeAlias
 
@@ -64,7 +65,9 @@ class Steps:
         host: Host,
         publish: Callable[[ConfirmationGiven | StepProgress], None],
         now: Callable[[], float] = time.time,
+        downloaded: Counter[str] | None = None,
     ) -> None:
+        self._downloaded = downloaded
         self._host = host
         self._publish = publish
         self._now = now
@@ -213,7 +216,7 @@ class Steps:
         host, spec = self._host, task.spec
         await anyio.to_thread.run_sync(preflight.check_replaceable, host)
         if needs_image(host, spec.upgrade_tool):
-            download = Download(host, spec.timeout_seconds, report)
+            download = Download(host, spec.timeout_seconds, report, self._downloaded)
             staged = await download.run(staging.image_request(spec.image, version, spec.digests))
             if isinstance(staged, CheckFailure):
                 return staged

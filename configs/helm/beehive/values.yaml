@@ -75,7 +75,8 @@ podDisruptionBudget:
 metrics:
   # Both need the Prometheus operator's CRDs.
   serviceMonitor: { enabled: false, interval: 30s, labels: {} }
-  prometheusRule: { enabled: false, labels: {} } # your Prometheus selects it by these labels
+  # Your Prometheus selects the rule by `labels`. runbookBaseUrl is where your copy of the repository can be browsed.
+  prometheusRule: { enabled: false, labels: {}, runbookBaseUrl: "" }
 
 resources:
   # Requests of each replica.

@@ -101,6 +101,17 @@ def reasons(job: NodeUpgradeJob, now: float) -> list[str]:
     return [*_waiting(job, now), budget(job), *_remedies(job)] if job.status.phase else list(_unreconciled(job, now))
 
 
+def state(job: NodeUpgradeJob, now: float) -> list[str]:
+    """Return the `reasons` without the advice on failed nodes, for a view that lists the failures itself."""
+    advice = {*_remedies(job), _fix_advice(job)}
+    return [line for line in reasons(job, now) if line not in advice]
+
+
+def _fix_advice(job: NodeUpgradeJob) -> str:
+    failed = nodes(job.status.failed + job.status.unknown)
+    return f"Fix {failed} (the table gives the reasons), then run: beehive job retry {job.metadata.name}"
+
+
 def _remedies(job: NodeUpgradeJob) -> Iterator[str]:
     """Yield the remedies for the most frequent failure reasons, in order of frequency."""
     failed = [entry for entry in job.status.node_status or () if entry.phase in (FAILURE, UNKNOWN)]
@@ -141,7 +152,7 @@ def _end(job: NodeUpgradeJob) -> Iterator[str]:
     if status.phase == COMPLETED and not status.successful:
         yield "No node was upgraded."
     if failed and _CHECK_FAILED not in found:  # that code's remedy says when a retry cannot help
-        yield f"Fix {nodes(failed)} (the table gives the reasons), then run: beehive job retry {name}"
+        yield _fix_advice(job)
     elif not failed and found & codes.RETRIED:
         yield f"Skipped: {nodes(status.skipped)}. To retry those that were unavailable, run: beehive job retry {name}"
 

@@ -1,7 +1,7 @@
 """Combine each Node's inventory with its part in the jobs. No I/O is performed."""
 
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 
 from msgspec import Struct
 
@@ -50,13 +50,13 @@ class NodeSummary(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
     last_result: JobEntry | None
 
 
-def entries_by_node(jobs: Iterable[NodeUpgradeJob]) -> dict[str, list[JobEntry]]:
-    """Return each node's entries, oldest job first. An ended job's entries that never finished are left out."""
+def entries_by_node(jobs: Iterable[NodeUpgradeJob], names: Container[str] | None = None) -> dict[str, list[JobEntry]]:
+    """Return the entries of these nodes or of all, oldest job first, without those that an ended job left open."""
     found = defaultdict(list)
     for job in sorted(jobs, key=lambda one: one.metadata.creation_timestamp or ""):
         ended = job.status.phase in (COMPLETED, FAILURE)
         for entry in job.status.node_status or ():
-            if not (ended and entry.phase in (PENDING, IN_PROGRESS)):
+            if (names is None or entry.node_name in names) and not (ended and entry.phase in (PENDING, IN_PROGRESS)):
                 found[entry.node_name].append(
                     JobEntry(
                         job=job.metadata.name, target=job.spec.target or "", from_version=entry.historic_version,

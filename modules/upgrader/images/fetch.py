@@ -153,16 +153,21 @@ async def _download(images: Images, found: Found, work: Path, stores: Sequence[I
     if isinstance(images, registry.RegistryImages) and (report := access.on_progress):
         images.on_progress = lambda size: report(complete + size, found.image.size)
     for blob, diff_id in zip(blobs, found.config.rootfs.diff_ids, strict=True):
-        layers.append(Layer(await _layer(blob, work, stores, images), blob.digest, diff_id))
+        layers.append(Layer(await _layer(blob, work, stores, images, access), blob.digest, diff_id))
         complete += blob.size
     return _Downloaded(found, tuple(layers), images.received)
 
 
-async def _layer(blob: Descriptor, work: Path, stores: Sequence[Images], images: Images) -> Extent:
+async def _layer(blob: Descriptor, work: Path, stores: Sequence[Images], images: Images, access: Access) -> Extent:
     for store in stores:
         with contextlib.suppress(RejectedError, UnavailableError, OSError):
-            return await store.layer(blob, work)
-    return await images.layer(blob, work)
+            extent = await store.layer(blob, work)
+            access.on_read("store", blob.size)
+            return extent
+    extent = await images.layer(blob, work)
+    if not isinstance(images, registry.RegistryImages):  # a registry's bytes are counted as they arrive
+        access.on_read("local", blob.size)
+    return extent
 
 
 def _place(

@@ -41,6 +41,7 @@ class RegistryImages:
         self.name = name
         self.received = 0
         self.keeps_digests = True
+        self.is_mirror = False
         self.on_progress: Callable[[int], None] = lambda _size: None
         """A callback for the size so far of the layer that is being downloaded."""
         self._path = path
@@ -126,6 +127,7 @@ class RegistryImages:
             self._check_length(response, blob.size - partial.size)
             async for data in _pieces(response):
                 self.received += len(data)
+                self._access.on_read("mirror" if self.is_mirror else "registry", len(data))
                 await anyio.to_thread.run_sync(partial.write, data)
                 self.on_progress(partial.size)
         if partial.size < blob.size:
@@ -199,4 +201,6 @@ async def opened(
         read_timeout=access.read_timeout,
     )
     async with registry.opened(endpoint, path) as client:
-        yield RegistryImages(f"Registry {address}", path, access, limits, client)
+        images = RegistryImages(f"Registry {address}", path, access, limits, client)
+        images.is_mirror = bool(source.host)
+        yield images

@@ -91,3 +91,5 @@ class Access(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """
     on_progress: Callable[[int, int], None] | None = None
     """A callback for the bytes of the layers that are on this host so far, and their total size."""
+    on_read: Callable[[str, int], None] = lambda _source, _size: None
+    """A callback for the kind of source (see `metrics.SOURCES`) and the number of layer bytes just read from it."""

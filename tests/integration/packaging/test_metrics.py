@@ -9,6 +9,7 @@ import re
 import socket
 import ssl
 import subprocess
+import time
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -21,13 +22,14 @@ from beehive.module_metrics import Metric
 from modules.console.docgen import declared, names
 from modules.demo.cluster import running
 from modules.demo.runner import ScenarioRunner
-from modules.demo.scenarios import NEWEST_SCHEMA, HostPlan, Scenario
+from modules.demo.scenarios import NEWEST_SCHEMA, OLD, HostPlan, Scenario
 from modules.registry import MODULES
 from tests import TOP
 from tests.support.servers.etcd import EtcdCluster
 from tests.support.servers.processes import wait_until, with_free_ports
 from tests.support.servers.prometheus import Prometheus
 
+pytestmark = pytest.mark.timeout(400)
 ALERTS = TOP / "configs" / "prometheus" / "alerts.yaml"
 DASHBOARD = json.loads((TOP / "configs" / "grafana" / "beehive.json").read_text(encoding="utf-8"))
 SCENARIO = Scenario(
@@ -78,6 +80,14 @@ def prometheus(runner: ScenarioRunner, tmp_path_factory: pytest.TempPathFactory)
         wait_until(lambda: server.query('beehive_rollouts{phase="Suspended"} == 1'), 60, "its phase is scraped")
         wait_until(lambda: server.query('beehive_nodes{reason="RolledBack"} == 1'), 20, "the outcome is scraped")
         wait_until(lambda: server.query('beehive_job_budget_left{nodeupgradejob="waits"}'), 20, "an open job")
+        runner.cluster.set_version("edge-2", "v1.21.0")
+        wait_until(
+            lambda: server.query('beehive_target_nodes{target="edgecore",version="v1.21.0"}'),
+            90,
+            "the inventory is scraped",
+        )
+        ended = time.time()  # the two targets are scraped at different moments
+        wait_until(lambda: len(server.query(f"timestamp(up) > {ended} and up == 1")) == 2, 60, "two later scrapes")
         yield server
     finally:
         server.process.stop()
@@ -126,7 +136,13 @@ def test_metric_values_match_scenario(prometheus: Prometheus) -> None:
     assert 86400 < value('beehive_certificate_expiry_seconds{certificate="webhook"}') < 400 * 86400
     assert value('beehive_certificate_expiry_seconds{certificate="webhook_ca"}') > 10 * 365 * 86400
     assert value("beehive_edge_connected") == 1
-    assert value("beehive_edge_reports_pending") == 0
+    wait_until(lambda: value("beehive_edge_reports_pending") == 0, 90, "no report is pending")
+    assert value('beehive_job_nodes{nodeupgradejob="waits",phase="Pending"}') == 1
+    assert value(f'beehive_target_nodes{{target="edgecore",version="{OLD}"}}') == 1
+    assert value('beehive_api_request_seconds_count{verb="patch"}') > 3
+    assert value('beehive_download_bytes_total{source="local"}') > 0
+    assert value('beehive_download_bytes_total{source="registry"}') == 0
+    assert value("count(process_resident_memory_bytes > 1e7)") == 2
     assert value('count(beehive_build_info{job="beehive",version!="unknown"})') == 1
 
 
@@ -175,7 +191,7 @@ def test_every_query_of_the_dashboard_returns_data(prometheus: Prometheus) -> No
             empty.append(asked)
     assert empty == []
     used = set(re.findall(r"beehive_[a-z_]+", " ".join(queries())))
-    assert used <= {name for metric in metrics("cloud") for name in names(metric)}
+    assert used <= {name for metric in (*metrics("cloud"), *metrics("edge")) for name in names(metric)}
 
 
 NEEDED: dict[str, Any] = {
@@ -197,6 +213,16 @@ def missing(found: Any, needed: Any) -> list[str]:
     return absent + [one for name in needed if name in found for one in missing(found[name], needed[name])]
 
 
+def test_dashboard_shows_the_version_and_a_missing_leader(prometheus: Prometheus) -> None:
+    version, leader = (
+        next(one for one in DASHBOARD["panels"] if one["title"] == name) for name in ("Version", "Leader")
+    )
+    assert (version["options"]["textMode"], version["targets"][0]["legendFormat"]) == ("name", "{{version}}")
+    assert prometheus.value(leader["targets"][0]["expr"].replace("$job", "absent")) == 0
+    steps = leader["fieldConfig"]["defaults"]["thresholds"]["steps"]
+    assert [(step["value"], step["color"]) for step in steps] == [(None, "red"), (1, "green"), (2, "red")]
+
+
 def test_dashboard_has_valid_grafana_layout() -> None:
     cells: set[tuple[int, int]] = set()
     for panel in DASHBOARD["panels"]:
@@ -207,7 +233,7 @@ def test_dashboard_has_valid_grafana_layout() -> None:
         cells |= own
     ids = [panel["id"] for panel in DASHBOARD["panels"]]
     assert len(ids) == len(set(ids))
-    assert all(re.search(r'job="\$job"', query) for query in queries())
+    assert all(re.search(r'job="\$job"', query) for query in queries() if "beehive_download" not in query)
     assert DASHBOARD["uid"]
     assert DASHBOARD["schemaVersion"] >= 36, "since then a data source is an object, as it is here"
     variables = {one["name"]: one["type"] for one in DASHBOARD["templating"]["list"]}

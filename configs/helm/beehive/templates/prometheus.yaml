@@ -31,5 +31,9 @@ metadata:
     {{- include "beehive.labels" . | nindent 4 }}
     {{- with .Values.metrics.prometheusRule.labels }}{{ toYaml . | nindent 4 }}{{ end }}
 spec:
-  {{- .Files.Get "files/alerts.yaml" | nindent 2 }}
+  {{- $alerts := .Files.Get "files/alerts.yaml" }}
+  {{- with .Values.metrics.prometheusRule.runbookBaseUrl }}
+  {{- $alerts = replace "runbook_url: " (printf "runbook_url: %s/" (trimSuffix "/" .)) $alerts }}
+  {{- end }}
+  {{- $alerts | nindent 2 }}
 {{- end }}

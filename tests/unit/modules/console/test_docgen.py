@@ -77,7 +77,9 @@ def test_every_alert_has_runbook() -> None:
     assert sorted(headings) == sorted(rule["alert"] for rule in rules)
     for rule in rules:
         assert rule["annotations"]["runbook"] == f"docs/operations.md#{rule['alert'].lower()}"
-        assert {"summary", "action"} <= rule["annotations"].keys()
+        notes = rule["annotations"]
+        assert notes["summary"]
+        assert (notes["description"], notes["runbook_url"]) == (notes["action"], notes["runbook"])
 
 
 def test_no_alert_advises_a_rollback_without_a_version():

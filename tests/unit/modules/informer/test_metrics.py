@@ -11,8 +11,9 @@ from modules.informer.connection import Connection
 from modules.informer.foreign_writers import ForeignWriters, warning
 from modules.informer.kinds import JOBS
 from modules.informer.monitor import JobMonitor
+from modules.informer.node_metrics import MAX_SERIES, by_version
 from modules.informer.recorder import Recorder
-from tests.support.fakes.jobs import START, a_job, with_spec, with_status
+from tests.support.fakes.jobs import START, a_job, a_node, with_spec, with_status
 
 
 def entry(name: str, phase: str, code: str = "", since: float = START, **more: object) -> NodeEntry:
@@ -145,3 +146,11 @@ def test_foreign_writer_warning_names_manager_and_docs() -> None:
     said = warning({"south": "b", "north": "cloudcore", "east-9": "c"})
     assert said.startswith("c also writes the status of job east-9 and 2 more; ")
     assert "docs/beside-kubeedge.md" in said
+
+
+def test_versions_are_counted_in_a_bounded_number_of_series() -> None:
+    common = [a_node(f"a{number}", "v1.22.0") for number in range(3)]
+    rare = [a_node(f"b{number}", f"v9.0.{number}") for number in range(2 * MAX_SERIES)]
+    counted = by_version([*common, *rare, a_node("server", edge=False)])
+    assert (len(counted), counted["unknown", "v1.22.0"]) == (MAX_SERIES + 1, 3)
+    assert sum(counted.values()) == len(common) + len(rare)

@@ -1,0 +1,59 @@
+"""`beehive demo --ui`: a staged rollout of a release that two hosts cannot run, behind the fleet page."""
+
+import re
+import time
+from collections.abc import Callable
+
+from beehive.api import noderollout as api
+from modules.demo.children import COMMAND, Child, wait_until
+from modules.demo.runner import JOB, ScenarioRunner
+from modules.demo.scenarios import NEW, NEWEST_SCHEMA, HostPlan, Scenario
+
+_SITES = {
+    "edge-1": "lab",
+    "edge-2": "berlin",
+    "edge-3": "oslo",
+    "edge-4": "berlin",
+    "edge-5": "oslo",
+    "edge-6": "lisbon",
+}
+_INCOMPATIBLE = ("edge-4", "edge-5")
+SCENARIO = Scenario(
+    "a staged rollout whose release fails in the last stage, and is rolled back",
+    tuple(HostPlan(name, schema=NEWEST_SCHEMA + 1) if name in _INCOMPATIBLE else HostPlan(name) for name in _SITES),
+    tolerate="0",
+)
+_ROLLOUT = {
+    "selector": {},
+    "template": {"version": NEW, "concurrency": SCENARIO.concurrency, "failureTolerate": SCENARIO.tolerate},
+    "stages": [
+        {"name": "canary", "selector": {"matchLabels": {"site": "lab"}}, "soakSeconds": 10, "approval": api.MANUAL},
+        {"name": "early", "selector": {"matchLabels": {"ring": "early"}}, "soakSeconds": 20},
+        {"name": "rest"},
+    ],
+    "onFailure": api.ROLL_BACK,
+}
+
+
+def run_page(runner: ScenarioRunner, tell: Callable[[str], None]) -> None:
+    """Start the page and the rollout, and keep each Node's version current, as a kubelet would, until interrupted."""
+    cluster = runner.cluster
+    for name, site in _SITES.items():
+        cluster.label(name, {"site": site, "ring": "early" if name in ("edge-2", "edge-3") else "standard"})
+    arguments = (*COMMAND, "ui", "--kubeconfig", str(cluster.directory / "kubeconfig"))
+    page = Child("beehive ui", arguments, cluster.directory / "ui.log")
+    try:
+        address = wait_until(lambda: re.search(r"(http://\S+)/(#\S+)\n", page.log.read_text()), 60, "The page", page)
+        assert address is not None
+        cluster.create_rollout(JOB, _ROLLOUT)
+        tell(f" Open {address[1]}/rollouts/{JOB}{address[2]}")
+        tell(" Approve the canary there once it has soaked. Press Ctrl-C to stop the demo.")
+        shown: dict[str, str] = {}
+        while True:
+            for name, host in runner.hosts.items():
+                if (version := host.reported_version()) and version != shown.get(name):
+                    cluster.set_version(name, version)
+                    shown[name] = version
+            time.sleep(1)
+    finally:
+        page.end()

@@ -1,0 +1,195 @@
+"""The page's actions. Each says what it would do, and makes its change with the same code as its command."""
+
+from collections.abc import Awaitable, Callable, Iterator
+from functools import partial
+from typing import Literal, NamedTuple
+
+from msgspec import Struct
+
+from beehive.api import noderollout, nodeupgradejob
+from beehive.api.noderollout import NodeRollout
+from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.errors import RejectedError
+from modules.console.job import actions as job_actions
+from modules.console.job import rollback
+from modules.console.job.build import job_of
+from modules.console.rollout import actions as rollout_actions
+from modules.console.rollout.client import Patch, Rollouts
+from modules.console.rollout.plan import Cluster, ledger_of
+from modules.rollout.plan.rollback import changed_nodes
+from modules.taskmanager.codes import nodes
+from modules.ui.access import Permission
+from modules.ui.cluster import Snapshot
+
+
+class Request(Struct, frozen=True, kw_only=True):
+    """An action that the page asks about, or has confirmed."""
+
+    kind: Literal["job", "rollout"]
+    name: str
+    action: str
+    confirmed: str = ""
+    """The `Action.state` that the operator saw. Without it, nothing is changed."""
+
+
+class Action(NamedTuple):
+    """Something that can be done to a job or a rollout in its present state."""
+
+    name: str
+    label: str
+    permission: Permission
+    state: str
+    """What must not have changed between the question and the confirmation."""
+    describe: Callable[[], list[str]]
+    """Returns what the action would touch. Raises RejectedError if it is not possible."""
+    perform: Callable[[Rollouts], Awaitable[str]]
+    """Makes the change, and returns the path of the view that shows its result."""
+    is_dangerous: bool = False
+
+
+def find(request: Request, snapshot: Snapshot, now: float) -> Action:
+    """Return the requested action. Raise RejectedError if it is not on offer, or if its object has changed."""
+    found = next(
+        (one for one in offered(request.kind, request.name, snapshot, now) if one.name == request.action), None
+    )
+    if found is None or request.confirmed not in ("", found.state):
+        raise _changed(request.kind)
+    return found
+
+
+def offered(kind: str, name: str, snapshot: Snapshot, now: float) -> list[Action]:
+    """Return the actions that make sense for this job or rollout now."""
+    if kind == "job" and name in snapshot.jobs:
+        return list(_of_job(snapshot.jobs[name], snapshot))
+    if kind == "rollout" and name in snapshot.rollouts:
+        return list(_of_rollout(snapshot.rollouts[name], snapshot, now))
+    return []
+
+
+def _of_job(job: NodeUpgradeJob, snapshot: Snapshot) -> Iterator[Action]:
+    """Yield a job's actions. A rollout's jobs have none, because the rollout would undo them."""
+    name, status = job.metadata.name, job.status
+    if noderollout.ROLLOUT_LABEL in (job.metadata.labels or {}) or job.metadata.deletion_timestamp:
+        return
+    may_patch = Permission("patch", nodeupgradejob.GROUP, nodeupgradejob.PLURAL, name)
+    suspended = [
+        f"Job {name} will not start its {nodes(status.pending)} until it is resumed.",
+        _finishing(status.in_progress),
+    ]
+    resumed = [
+        f"Job {name} will upgrade {nodes(status.pending)} to {job.spec.version}, {job.spec.concurrency:,} at a time."
+    ]
+    for action, change, describe in (
+        ("suspend", job_actions.suspend, lambda: suspended),
+        ("resume", job_actions.resume, lambda: resumed),
+        ("retry", job_actions.retry, lambda: job_actions.would_retry(job)),
+        ("abort", job_actions.abort, lambda: job_actions.would_abort(job)),
+    ):
+        if _changes(partial(change, job)):
+            yield Action(
+                action,
+                action.capitalize(),
+                may_patch,
+                job.metadata.uid,
+                describe,
+                _patch_job(job, change),
+                action == "abort",
+            )
+    if _changes(lambda: rollback.select(job, snapshot.nodes)):
+        yield _rollback(job, rollback.select(job, snapshot.nodes))
+
+
+def _patch_job(
+    seen: NodeUpgradeJob, change: Callable[[NodeUpgradeJob], job_actions.Change]
+) -> Callable[[Rollouts], Awaitable[str]]:
+    def guarded(job: NodeUpgradeJob) -> job_actions.Change:
+        if job.metadata.uid != seen.metadata.uid:
+            raise _changed("job")
+        return change(job)
+
+    async def perform(client: Rollouts) -> str:
+        await client.jobs.change(seen.metadata.name, guarded)
+        return f"/jobs/{seen.metadata.name}"
+
+    return perform
+
+
+def _rollback(job: NodeUpgradeJob, selection: rollback.Selection) -> Action:
+    def describe() -> list[str]:
+        return rollback.describe(job, selection, job_of(rollback.manifest(job, selection, "", {})).spec.concurrency)
+
+    async def perform(client: Rollouts) -> str:
+        created = await client.jobs.create(rollback.manifest(job, selection, "", {}))
+        return f"/jobs/{created.job.metadata.name}"
+
+    may_create = Permission("create", nodeupgradejob.GROUP, nodeupgradejob.PLURAL)
+    state = f"{job.metadata.uid}/{hash(tuple(selection.versions.items()))}"
+    return Action("rollback", "Roll back", may_create, state, describe, perform, is_dangerous=True)
+
+
+def _of_rollout(rollout: NodeRollout, snapshot: Snapshot, now: float) -> Iterator[Action]:
+    name, status, version = rollout.metadata.name, rollout.status, rollout.spec.template.version
+    may_patch = Permission("patch", noderollout.GROUP, noderollout.PLURAL, name)
+
+    def would_undo() -> list[str]:
+        cluster = Cluster(list(snapshot.rollouts.values()), list(snapshot.jobs.values()), snapshot.nodes)
+        return rollout_actions.would_undo(rollout, changed_nodes(ledger_of(rollout, cluster, now)[0]))
+
+    def approve(current: NodeRollout) -> Patch:
+        awaited = current.status.phase == noderollout.AWAITING_APPROVAL
+        return rollout_actions.approve(current, current.status.stage) if awaited else {}
+
+    continues = f"Rollout {name} will continue to {version} with {nodes(status.pending)}, stage by stage."
+    approved = [f"This approves stage {status.stage} of revision {status.revision}.", continues]
+    suspended = [f"Rollout {name} will start no node until it is resumed.", _finishing(status.in_progress)]
+    choices: tuple[tuple[str, str, Callable[[NodeRollout], Patch], Callable[[], list[str]]], ...] = (
+        ("approve", f"Approve {status.stage}", approve, lambda: approved),
+        ("suspend", "Suspend", rollout_actions.suspend, lambda: suspended),
+        ("resume", "Resume", rollout_actions.resume, lambda: [continues]),
+        ("retry", "Retry", rollout_actions.retry, lambda: rollout_actions.would_retry(rollout)),
+        ("rollback", "Roll back", rollout_actions.undo, would_undo),
+    )
+    for action, label, change, describe in choices:
+        if _changes(partial(change, rollout)):
+            yield Action(
+                action,
+                label,
+                may_patch,
+                _state_of(rollout),
+                describe,
+                _patch_rollout(rollout, change),
+                action == "rollback",
+            )
+
+
+def _state_of(rollout: NodeRollout) -> str:
+    return f"{rollout.metadata.uid}/{noderollout.request_value(rollout.status)}/{rollout.status.stage}"
+
+
+def _patch_rollout(seen: NodeRollout, change: Callable[[NodeRollout], Patch]) -> Callable[[Rollouts], Awaitable[str]]:
+    def guarded(rollout: NodeRollout) -> Patch:
+        if _state_of(rollout) != _state_of(seen):
+            raise _changed("rollout")
+        return change(rollout)
+
+    async def perform(client: Rollouts) -> str:
+        await client.change(seen.metadata.name, guarded)
+        return f"/rollouts/{seen.metadata.name}"
+
+    return perform
+
+
+def _changes(change: Callable[[], object]) -> bool:
+    """Return whether a change is possible and would have an effect."""
+    try:
+        return bool(change())
+    except RejectedError:
+        return False
+
+
+def _finishing(count: int) -> str:
+    return f"{nodes(count)} in progress will finish."
+
+
+def _changed(kind: str) -> RejectedError:
+    return RejectedError(f"The {kind} has changed in the meantime, so nothing was done. Check it and try again.")

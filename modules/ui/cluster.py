@@ -1,0 +1,138 @@
+"""Keep a live copy of the objects that the page shows, and know when that copy is stale."""
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any, TypeVar
+
+import anyio
+from msgspec import Struct
+
+from beehive.api.node import Node
+from beehive.api.noderollout import NodeRollout
+from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.environment import Environment, rfc3339
+from beehive.errors import BeehiveError, UnavailableError
+from modules.console import etcd
+from modules.etcdmanager.report import Report
+from modules.informer.client import Client
+from modules.informer.config import Config
+from modules.informer.kinds import JOBS, NODES, ROLLOUTS, Kind
+from modules.informer.reflector import Reflector
+
+T = TypeVar("T", Node, NodeUpgradeJob, NodeRollout)
+_PROBE_SECONDS, _PROBE_TIMEOUT = 2.0, 10.0
+_INSTALLATION_ADVICE = "; apply configs/rbac.yaml"
+
+
+class Snapshot(Struct, frozen=True, kw_only=True):
+    """The last known objects by name. An object that has not changed is the same object in the next snapshot."""
+
+    nodes: Mapping[str, Node] = {}
+    jobs: Mapping[str, NodeUpgradeJob] = {}
+    rollouts: Mapping[str, NodeRollout] = {}
+    etcd: Report | str = "The report has not been read yet."
+    """The etcd report, or why there is none."""
+    unreadable: Mapping[str, str] = {}
+    """By kind (`Nodes`, `NodeUpgradeJobs` or `NodeRollouts`), why it is not being watched."""
+    loading: frozenset[str] = frozenset()
+    """The kinds that have not been listed yet."""
+    outage: str = ""
+    """Why the API server counts as unreachable, or an empty string."""
+    stale_since: str = ""
+    """During an outage, when the API server last responded, in RFC 3339."""
+
+
+class ClusterView:
+    """The watches of one `beehive ui` process, shared by all of its pages."""
+
+    def __init__(self, client: Client, config: Config, report: str, environment: Environment) -> None:
+        self._client = client
+        self._config = config
+        self._report_location = report
+        self._environment = environment
+        self._reflectors: dict[str, Reflector[Any]] = {}
+        self._listed: dict[str, Reflector[Any]] = {}
+        """By kind, the last reflector that completed a list. Its objects are shown until its successor has too."""
+        self._etcd = Snapshot().etcd
+        self._outage = ""
+        self._responded_at = ""
+        self._snapshot: Snapshot | None = None
+        self._changed = asyncio.Event()
+
+    async def run(self) -> None:
+        """Watch until cancelled. Start new watches after an outage, because the old ones may hang or back off."""
+        while True:
+            if not await self._probe():
+                await anyio.sleep(_PROBE_SECONDS)
+                continue
+            async with anyio.create_task_group() as watches:
+                kinds: tuple[Kind[Any], ...] = (NODES, JOBS, ROLLOUTS)
+                for kind in kinds:
+                    reflector = Reflector(kind, self._client, self._config, self._environment, lambda _: self._notify())
+                    self._reflectors[kind.title] = reflector
+                    watches.start_soon(reflector.run, self._notify)
+                while await self._probe():
+                    await self._read_etcd_report()
+                    await anyio.sleep(_PROBE_SECONDS)
+                watches.cancel_scope.cancel()
+
+    def next_change(self) -> asyncio.Event:
+        """Return the event that is set when the current snapshot becomes outdated."""
+        return self._changed
+
+    def snapshot(self) -> Snapshot:
+        """Return the last known state."""
+        if self._snapshot is None:
+            self._listed |= {title: one for title, one in self._reflectors.items() if one.synced.is_set()}
+            errors = {title: one.last_error for title, one in self._reflectors.items() if one.last_error}
+            relisting = any(
+                one is not self._reflectors[title] and title not in errors for title, one in self._listed.items()
+            )
+            outage = self._outage or ("the objects are being listed again" if relisting else "")
+            self._snapshot = Snapshot(
+                nodes=self._objects(NODES),
+                jobs=self._objects(JOBS),
+                rollouts=self._objects(ROLLOUTS),
+                etcd=self._etcd,
+                unreadable={title: error.removesuffix(_INSTALLATION_ADVICE) for title, error in errors.items()},
+                loading=frozenset({NODES.title, JOBS.title, ROLLOUTS.title} - self._listed.keys() - errors.keys()),
+                outage=outage,
+                stale_since=self._responded_at if self._outage else "",
+            )
+        return self._snapshot
+
+    def _objects(self, kind: Kind[T]) -> dict[str, T]:
+        reflector = self._listed.get(kind.title)
+        return {one.metadata.name: one for one in reflector.cache.objects()} if reflector else {}
+
+    def _notify(self) -> None:
+        self._snapshot = None
+        self._changed.set()
+        self._changed = asyncio.Event()
+
+    async def _probe(self) -> bool:
+        """Return whether the API server responds and accepts the credentials. A quiet watch proves neither."""
+        try:
+            status = (await self._client.get("/version", _PROBE_TIMEOUT)).status
+            outage = f"{self._client.where} responds with status {status}" if status >= 500 else ""
+            outage = f"{self._client.where} rejects these credentials; log in again" if status == 401 else outage
+        except UnavailableError as error:
+            outage = error.reason
+        if not outage:
+            self._responded_at = rfc3339(self._environment.now())
+        if outage != self._outage:
+            self._outage = outage
+            self._notify()
+        return not outage
+
+    async def _read_etcd_report(self) -> None:
+        report: Report | str
+        try:
+            report = await etcd.stored_report(self._client, self._report_location)
+        except BeehiveError as error:
+            report = (
+                self._etcd if isinstance(error, UnavailableError) and isinstance(self._etcd, Report) else str(error)
+            )
+        if report != self._etcd:
+            self._etcd = report
+            self._notify()

@@ -1,0 +1,46 @@
+// The buttons of a job or a rollout, and the dialog that says what an action will touch and asks first.
+
+import { act } from "./api.js";
+import { h, prose, region } from "./dom.js";
+
+const dialog = document.getElementById("confirmation");
+
+export function actionBar(kind, { name, navigate }) {
+  return region((actions) => {
+    const buttons = actions.map((one) => h("button", {
+      class: one.isDangerous ? "danger" : one.action === "approve" && "primary",
+      disabled: Boolean(one.denial),
+      "aria-describedby": one.denial && "denials",
+      click: () => confirm({ kind, name, action: one.action }, one, navigate),
+    }, one.label));
+    const denials = [...new Set(actions.map((one) => one.denial).filter(Boolean))];
+    return [buttons, denials.length > 0 && h("small", { id: "denials" }, denials.join(" "))];
+  }, { class: "actions" });
+}
+
+async function confirm(request, { label, isDangerous }, navigate) {
+  const show = (content, ...buttons) => {
+    const close = h("button", { click: () => dialog.close() }, buttons.length ? "Cancel" : "Close");
+    const title = h("h2", { id: "confirmation-title" }, `${label}: ${request.kind} ${request.name}`);
+    dialog.replaceChildren(title, ...content, h("div", { class: "actions" }, close, buttons));
+    if (!dialog.open) dialog.showModal();
+    close.focus();
+  };
+  const fail = (error) => show([h("p", { class: "notice", role: "alert" }, prose(error.message))]);
+  try {
+    const { lines, state } = await act(request);
+    const perform = async (event) => {
+      event.target.disabled = true;
+      try {
+        const { path } = await act({ ...request, confirmed: state });
+        dialog.close();
+        if (path !== location.pathname) navigate(path);
+      } catch (error) {
+        fail(error);
+      }
+    };
+    show(lines.map((line) => h("p", {}, line)), h("button", { class: isDangerous ? "danger" : "primary", click: perform }, label));
+  } catch (error) {
+    fail(error);
+  }
+}

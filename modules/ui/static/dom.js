@@ -1,0 +1,112 @@
+// Building blocks of the views. Text always becomes a text node, so nothing from the cluster is parsed as markup.
+
+const SVG = "http://www.w3.org/2000/svg";
+const SVG_TAGS = new Set(["svg", "path", "line"]);
+
+export function h(tag, attributes = {}, ...children) {
+  const element = SVG_TAGS.has(tag) ? document.createElementNS(SVG, tag) : document.createElement(tag);
+  for (const [name, value] of Object.entries(attributes)) {
+    if (typeof value === "function") element.addEventListener(name, value);
+    else if (value || value === 0) element.setAttribute(name, value === true ? "" : value);
+  }
+  element.append(...present(children));
+  return element;
+}
+
+const present = (children) => [children].flat(Infinity).filter((child) => child || child === 0);
+
+// Returns an element that is redrawn only when its data change, and then keeps the keyboard focus.
+export function region(draw, attributes = {}) {
+  const element = h("div", attributes);
+  let drawn;
+  element.show = (...data) => {
+    const text = JSON.stringify(data);
+    if (text === drawn) return;
+    drawn = text;
+    const focused = element.contains(document.activeElement) && identity(document.activeElement);
+    element.replaceChildren(...present(draw(...data)));
+    if (focused) [...element.querySelectorAll("a, button, [tabindex]")].find((one) => identity(one) === focused)?.focus();
+  };
+  return element;
+}
+
+const identity = (one) => [one.tagName, one.closest("tr")?.cells[0].textContent, one.textContent].join();
+
+// Each state has a symbol and a name besides its colour.
+const STATES = {
+  good: ["✓", "Successful", "Completed", "Passed", "Ready", "Connected", "Healthy", "Approved"],
+  bad: ["✕", "Failure", "Failed", "Invalid", "NotReady", "Disconnected", "Unhealthy"],
+  busy: ["▶", "InProgress", "Progressing", "Upgrading", "CatchingUp", "Soaking", "Running", "Init"],
+  warn: ["!", "Unknown", "AwaitingApproval", "Suspended", "RollingBack", "RolledBack", "Unavailable", "Stale"],
+  skip: ["–", "Skipped", "Stopped"],
+};
+
+export function look(state) {
+  const found = Object.entries(STATES).find(([, names]) => names.includes(state));
+  return found ? { tone: found[0], symbol: found[1][0] } : { tone: "idle", symbol: "·" };
+}
+
+export function words(state) {
+  return state.replace(/(?<=[a-z])[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
+}
+
+export function badge(state, text = words(state)) {
+  const { tone, symbol } = look(state);
+  return h("span", { class: `badge ${tone}` }, h("i", { "aria-hidden": "true" }, symbol), text);
+}
+
+export const number = (value) => value.toLocaleString("en");
+export const sum = (counts) => Object.values(counts).reduce((total, count) => total + count, 0);
+export const OUTCOMES = { Successful: "upgraded", Failure: "failed", Unknown: "timed out" };
+
+export function progress(counts, names = OUTCOMES) {
+  const parts = Object.entries(counts).filter(([, count]) => count);
+  const segments = parts.map(([state, count]) => {
+    const segment = h("span", { class: look(state).tone });
+    segment.style.flexGrow = count;
+    return segment;
+  });
+  const text = parts.map(([state, count]) => `${number(count)} ${names[state] ?? words(state).toLowerCase()}`);
+  return h("div", { class: "progress" }, h("div", { class: "bar" }, segments), h("small", {}, text.join(", ") || "no nodes"));
+}
+
+export function duration(seconds) {
+  const units = [[86400, "d"], [3600, "h"], [60, "m"], [1, "s"]];
+  const index = units.findIndex(([size]) => seconds >= size);
+  if (index < 0) return "0s";
+  const [size, unit] = units[index];
+  const rest = index < 3 && seconds < 10 * size ? Math.floor((seconds % size) / units[index + 1][0]) : 0;
+  return `${Math.floor(seconds / size)}${unit}${rest ? ` ${rest}${units[index + 1][1]}` : ""}`;
+}
+
+// A time that is shown as its distance from now. `tick` keeps all of them current.
+export function time(at) {
+  return at ? relative(h("time", { datetime: at, title: new Date(at).toLocaleString() })) : "–";
+}
+
+function relative(element) {
+  const seconds = (Date.parse(element.dateTime) - Date.now()) / 1000;
+  element.textContent = seconds >= 1 ? `in ${duration(seconds)}` : `${duration(-seconds)} ago`;
+  return element;
+}
+
+export const tick = () => document.querySelectorAll("time").forEach(relative);
+
+// Beehive's own advice marks commands with backticks.
+export const prose = (text) => text.split("`").map((part, index) => (index % 2 ? h("code", {}, part) : part));
+
+export function table(headings, rows) {
+  const cells = (row) => row.map((cell, index) => h("td", { "data-label": headings[index] }, h("div", {}, cell)));
+  return h("table", {},
+    h("thead", {}, h("tr", {}, headings.map((text) => h("th", { scope: "col" }, text)))),
+    h("tbody", {}, rows.map((row) => h("tr", {}, cells(row)))));
+}
+
+export const card = (title, ...content) => h("section", { class: "card" }, title && h("h2", {}, title), content);
+export const empty = (title, advice) => h("div", { class: "card empty" }, h("h2", {}, title), h("p", {}, prose(advice)));
+export const link = (kind, name) => h("a", { href: `/${kind}/${encodeURIComponent(name)}` }, name);
+export const stat = (value, label) => h("div", { class: "card stat" }, h("b", {}, value), label);
+
+export function withPrefix(parts, prefix) {
+  return [...parts].filter(([key]) => key.startsWith(prefix)).map(([, value]) => value);
+}

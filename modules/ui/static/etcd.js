@@ -1,0 +1,36 @@
+// The etcd members, and whether a node may go down.
+
+import { badge, card, empty, h, number, region, stat, table, time } from "./dom.js";
+
+export function etcd() {
+  const content = region(draw);
+  const update = (parts) => content.show(parts.get("report"), parts.get("stale"), parts.get("missing"));
+  return { title: "etcd", elements: [h("h1", {}, "etcd"), content], streams: () => ({ etcd: { parameters: {}, update } }) };
+}
+
+function draw(report, isStale, missing) {
+  if (!report) return empty("There is no etcd report", `${missing}. On a server, \`beehive etcd status --direct\` asks etcd itself.`);
+  const [answer, ...reason] = report.mayGoDown.split(": ");
+  const verdict = isStale ? [badge("Stale", "Unknown"), " The report is stale. On a server, run ", h("code", {}, "beehive etcd status --direct"), "."]
+    : [badge(answer === "No" ? "Failed" : "Passed", answer), " ", reason.join(": ")];
+  return [
+    card("May a node go down now?", h("p", { class: "lead" }, verdict),
+      [...report.alarms, ...report.troubles].map((text) => h("p", { class: "notice" }, text)),
+      h("small", {}, `Probed by ${report.observer} `, time(report.asOf), report.observing && `. Beehive only observes: ${report.observing}`, ".")),
+    h("div", { class: "stats" },
+      stat(`${report.living} of ${report.voters}`, "voters respond"), stat(report.needed, "needed for the quorum"),
+      stat(report.leader || "none", `leader in term ${report.term}`)),
+    card("Members", table(["Node", "Member", "Role", "Health", "Lag", "Database", "Details"], report.members.map(row))),
+  ];
+}
+
+function row(member) {
+  const isHealthy = member.status === "True" || member.reason === "MemberIsLearner";
+  return [
+    h("b", {}, member.node), member.member, member.role,
+    badge(isHealthy ? "Healthy" : member.status === "False" ? "Unhealthy" : "Unknown"),
+    member.lag === null ? "–" : number(member.lag),
+    member.dbSize === null ? "–" : `${(member.dbSize / 1e6).toFixed(1)} MB`,
+    [member.why || "–", member.lastSeen && h("small", {}, "last seen ", time(member.lastSeen))],
+  ];
+}

@@ -1,0 +1,122 @@
+"""The list of jobs, one job with a map of its nodes, and one node of a job."""
+
+import bisect
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
+
+from beehive.api.noderollout import ROLLOUT_LABEL, STAGE_LABEL
+from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, PENDING, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
+from beehive.api.reasons import REASONS
+from modules.console.job import explain, logs
+from modules.console.job.render import entry_row
+from modules.console.output import parse_time
+from modules.console.view import message_of
+from modules.ui.cluster import Snapshot
+from modules.ui.views import Parts
+
+_MAX_POINTS = 60
+_MAX_CAUSES, _MAX_EXAMPLES = 12, 8
+_MAX_LABEL_KEYS = 50
+
+
+def job_row(job: NodeUpgradeJob) -> dict[str, object]:
+    """Return what a table of jobs shows."""
+    status, labels = job.status, job.metadata.labels or {}
+    return {
+        "name": job.metadata.name,
+        "version": job.spec.version,
+        "target": job.spec.target,
+        "isRollback": job.spec.rollback is not None,
+        "phase": "Suspended" if job.spec.suspend and not explain.ended(job) else status.phase or "New",
+        "created": job.metadata.creation_timestamp,
+        "rollout": labels.get(ROLLOUT_LABEL),
+        "stage": labels.get(STAGE_LABEL),
+        "counts": {
+            "Successful": status.successful, "Failure": status.failed, "Unknown": status.unknown,
+            "InProgress": status.in_progress, "Skipped": status.skipped, "Pending": status.pending,
+        },
+    }  # fmt: skip
+
+
+def job_list(snapshot: Snapshot, _parameters: Mapping[str, str], _now: float) -> Parts:
+    """Return a row for each job."""
+    return {f"job:{name}": job_row(job) for name, job in snapshot.jobs.items()}
+
+
+def job_view(snapshot: Snapshot, parameters: Mapping[str, str], now: float) -> Parts:
+    """Return one job's summary, and each node's phase and its value of the label `group`."""
+    job = snapshot.jobs.get(parameters.get("name", ""))
+    if job is None:
+        return {}
+    entries, key = job.status.node_status or (), parameters.get("group", "")
+    nodes = (snapshot.nodes.get(entry.node_name) for entry in entries)
+    labels = [(node.metadata.labels or {}) if node else {} for node in nodes]
+    return {
+        "job": job_row(job),
+        "explanation": explain.state(job, now),
+        "progress": _progress(job),
+        "causes": _causes(job, entries),
+        "labelKeys": sorted(one for one, _ in Counter(k for each in labels for k in each).most_common(_MAX_LABEL_KEYS)),
+        **{
+            f"cell:{entry.node_name}": (entry.phase, each.get(key)) for entry, each in zip(entries, labels, strict=True)
+        },
+    }
+
+
+def _progress(job: NodeUpgradeJob) -> list[tuple[float, int, int]]:
+    """Return points of the time, and the nodes that had been upgraded and that had failed by then."""
+    start = parse_time(job.status.start_time)
+    counts = Counter(
+        (one.since, one.phase) for one in job.status.node_status or () if one.phase not in (PENDING, IN_PROGRESS)
+    )
+    if start is None:
+        return []
+    points = [(start, 0, 0)]
+    for (since, phase), count in sorted(counts.items()):
+        at, upgraded, failed = points[-1]
+        upgraded, failed = upgraded + count * (phase == SUCCESSFUL), failed + count * (phase in (FAILURE, UNKNOWN))
+        points.append((max(at, parse_time(since) or at), upgraded, failed))
+    times, step = [point[0] for point in points], (points[-1][0] - start) / _MAX_POINTS
+    kept = {0, len(points) - 1, *(bisect.bisect_right(times, start + step * index) - 1 for index in range(_MAX_POINTS))}
+    return [points[index] for index in sorted(kept)]
+
+
+def _causes(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> list[dict[str, object]]:
+    """Group the nodes that failed by their reason code, most frequent first."""
+    groups = defaultdict(list)
+    for entry in entries:
+        if entry.phase in (FAILURE, UNKNOWN):
+            groups[entry.reason_code or entry.phase].append(entry)
+    return [
+        {
+            "code": code,
+            "count": len(failed),
+            "message": message_of(failed[0]),
+            "nodes": [entry.node_name for entry in failed[:_MAX_EXAMPLES]],
+            "remedy": _remedy(job, failed[0]),
+        }
+        for code, failed in sorted(groups.items(), key=lambda item: -len(item[1]))[:_MAX_CAUSES]
+    ]
+
+
+def _remedy(job: NodeUpgradeJob, entry: NodeEntry) -> str:
+    reason = REASONS.get(entry.reason_code)
+    return reason.remedy.format(job=job.metadata.name, node=entry.node_name) if reason else ""
+
+
+def entry_view(snapshot: Snapshot, parameters: Mapping[str, str], _now: float) -> Parts:
+    """Return the steps, the message and the log of the node `node` in one job."""
+    job, node = snapshot.jobs.get(parameters.get("name", "")), parameters.get("node", "")
+    entry = next((one for one in job.status.node_status or () if one.node_name == node), None) if job else None
+    if job is None or entry is None:
+        return {}
+    return {
+        "entry": {
+            **entry_row(entry, job)._asdict(),
+            "code": entry.reason_code,
+            "since": entry.since,
+            "steps": entry.action_flow or (),
+            "log": next((log.lines for log in job.status.logs or () if log.node_name == node), ()),
+            "note": logs.missing_log_note(job, node),
+        }
+    }

@@ -1,0 +1,213 @@
+"""`beehive ui` in Chromium, with a real kube-apiserver, a cloud and two hosts."""
+
+import http.server
+import json
+import threading
+
+import httpx
+import pytest
+from playwright.sync_api import expect
+
+from shipping.manifests import render
+from tests.support import noderollouts
+from tests.support.browser import PHONE, Ui, chromium, opened
+from tests.support.fleet import NEW, OLD, REPOSITORY, Fleet, beehive
+from tests.support.servers.apiserver import ApiServer, remove_folder
+from tests.support.servers.build import HELM
+from tests.support.servers.processes import wait_until
+
+pytestmark = pytest.mark.timeout(600)
+MARKUP = '<img src=x onerror="document.title=1"><b>bold</b>'
+
+
+@pytest.fixture(scope="module")
+def fleet(_programs, registry, standin, tmp_path_factory):
+    folder = tmp_path_factory.mktemp("apiserver")
+    server, made = ApiServer.started(folder), None
+    try:
+        made = Fleet(server, registry, standin, tmp_path_factory.mktemp("fleet"))
+        noderollouts.install(server)
+        made.cloud.start()
+        made.cloud.wait_until_ready()
+        made.push(NEW)
+        for name, site in (("edge-1", "lab"), ("edge-2", "oslo")):
+            made.add_host(name, schema=0)
+            server.kubectl("label", "node", name, f"site={site}")
+        yield made
+    finally:
+        if made:
+            made.end()
+        server.remove()
+        remove_folder(folder)
+
+
+@pytest.fixture(scope="module")
+def browser():
+    with chromium() as started:
+        yield started
+
+
+@pytest.fixture(scope="module")
+def ui(fleet, tmp_path_factory):
+    with Ui(fleet.server.kubeconfig, tmp_path_factory.mktemp("ui")) as started:
+        yield started
+
+
+@pytest.fixture
+def paused(fleet, request):
+    """The name of a suspended job."""
+    name = request.function.__name__.replace("_", "-")[:50].strip("-")
+    fleet.apply_job(name, version="v1.30.0", nodeNames=["edge-1"], suspend=True)
+    wait_until(lambda: fleet.entries(name), 90, "the job has begun")
+    return name
+
+
+def test_fleet_is_filtered_and_the_filter_is_in_the_url(browser, ui):
+    with opened(browser, ui.address("/")) as page:
+        rows = page.locator("tbody tr")
+        expect(rows).to_have_count(2)
+        expect(rows.first).to_contain_text("edgecore v1.")
+        assert "token" not in page.url
+        page.get_by_label("Labels").fill("site in (oslo")
+        expect(page.locator(".notice")).to_contain_text("is not a valid requirement")
+        page.get_by_label("Labels").fill("site=oslo")
+        expect(rows).to_have_count(1)
+        page.reload()
+        expect(rows).to_contain_text(["edge-2"])
+        page.get_by_role("link", name="Rollouts").click()
+        expect(page.get_by_role("heading", level=1)).to_have_text("Rollouts")
+        page.get_by_role("link", name="etcd").click()
+        expect(page.locator("main")).to_contain_text("May a node go down now?")
+
+
+def test_rollout_is_followed_live_and_approved_by_keyboard(browser, ui, fleet):
+    with opened(browser, ui.address("/rollouts/north")) as page:
+        expect(page.locator("main")).to_contain_text("There is no such rollout")
+        stages = [
+            {"name": "canary", "selector": {"matchLabels": {"site": "lab"}}, "approval": "Manual"},
+            {"name": "rest"},
+        ]
+        template = {"version": NEW, "image": f"{fleet.registry.address}/{REPOSITORY}"}
+        spec = {"selector": {}, "template": template, "stages": stages}
+        kind = {"apiVersion": "beehive.kubeedge.io/v1alpha1", "kind": "NodeRollout"}
+        fleet.server.apply({**kind, "metadata": {"name": "north"}, "spec": spec})
+        page.get_by_role("button", name="Approve canary").press("Enter")
+        expect(page.get_by_role("dialog")).to_contain_text("This approves stage canary of revision 1.")
+        assert fleet.hosts["edge-2"].starts() == [OLD]
+        page.keyboard.press("Tab")
+        page.keyboard.press("Enter")
+        expect(page.get_by_role("heading", level=1)).to_contain_text("Completed")
+        expect(page.locator(".stage")).to_contain_text(["Passed", "Passed"])
+        assert [host.starts()[-1] for host in fleet.hosts.values()] == [NEW, NEW]
+        page.set_viewport_size(PHONE)
+        assert page.evaluate("document.documentElement.scrollWidth") <= PHONE["width"]
+
+
+def test_markup_from_a_node_stays_text(browser, ui, fleet):
+    fleet.push("v1.24.0")
+    fleet.apply_job("asks", version="v1.24.0", nodeNames=["edge-1", "edge-2"], requireConfirmation=True)
+    wait_until(lambda: fleet.entries("asks").get("edge-1", {}).get("reasonCode"), 120, "the host waits")
+    settings = fleet.hosts["edge-1"].agent.arguments[-1]
+    assert beehive("edge", "reject", "--reason", MARKUP, "--config", settings).returncode == 0
+    with opened(browser, ui.address("/jobs/asks?group=site")) as page:
+        page.get_by_role("button", name="edge-2:").press("ArrowLeft")
+        page.keyboard.press("Enter")
+        expect(page.locator("#message")).to_contain_text(MARKUP)
+        assert (page.locator("main img, main b").count(), page.title()) == (0, "Job asks · Beehive")
+        assert page.url.endswith("/jobs/asks?group=site&node=edge-1")
+        page.get_by_role("button", name="Abort").click()
+        expect(page.get_by_role("dialog")).to_contain_text("An abort cannot be undone")
+        page.get_by_role("dialog").get_by_role("button", name="Abort").click()
+        expect(page.locator("main")).to_contain_text("It was aborted")
+
+
+def test_viewer_cannot_act(browser, fleet, paused, tmp_path):
+    server = fleet.server
+    server.kubectl("apply", "-f", "-", stdin=render(HELM.path(), "--show-only", "templates/operators.yaml"))
+    server.kubectl("create", "serviceaccount", "viewer")
+    server.kubectl(
+        "create", "clusterrolebinding", "viewer", "--clusterrole=beehive-viewer", "--serviceaccount=default:viewer"
+    )
+    kubeconfig = server.kubeconfig_for(server.kubectl("create", "token", "viewer").strip(), "viewer")
+    with Ui(kubeconfig, tmp_path) as ui, opened(browser, ui.address(f"/jobs/{paused}")) as page:
+        expect(page.get_by_role("button", name="Resume")).to_be_disabled()
+        expect(page.locator("main")).to_contain_text("Your account may not patch nodeupgradejobs")
+        expect(page.locator("#banner")).to_contain_text("permission to list Nodes")
+        response = resume(ui, paused, fleet)
+        assert (response.status_code, "forbidden" in response.text) == (409, True)
+    assert fleet.job(paused)["spec"]["suspend"]
+
+
+def resume(ui, name, fleet, **headers):
+    """Send the request that the page sends once the operator has confirmed."""
+    body = {"kind": "job", "name": name, "action": "resume", "confirmed": fleet.job(name)["metadata"]["uid"]}
+    headers = {"Authorization": f"Bearer {ui.token}", **headers}
+    return httpx.post(f"{ui.origin}/api/actions", json=body, headers=headers, trust_env=False, timeout=60)
+
+
+def test_read_only_page_has_no_actions(browser, fleet, paused, tmp_path):
+    with (
+        Ui(fleet.server.kubeconfig, tmp_path, "--read-only") as ui,
+        opened(browser, ui.address(f"/jobs/{paused}")) as page,
+    ):
+        expect(page.get_by_role("heading", level=1)).to_contain_text("Suspended")
+        assert page.locator(".actions button").count() == 0
+        assert resume(ui, paused, fleet).status_code == 404
+
+
+def test_other_pages_and_users_are_refused(browser, ui, fleet, paused):
+    refused = [
+        {"Authorization": "Bearer guess"},
+        {"Origin": "http://127.0.0.1:1"},
+        {"Origin": "null"},
+        {"Host": "x.test"},
+    ]
+    assert [resume(ui, paused, fleet, **headers).status_code for headers in refused] == [401, 403, 403, 403]
+    with http.server.ThreadingHTTPServer(("127.0.0.1", 0), EmptyPage) as other:
+        threading.Thread(target=other.serve_forever).start()
+        try:
+            with opened(browser, f"http://127.0.0.1:{other.server_port}/") as page:
+                body = {
+                    "kind": "job",
+                    "name": paused,
+                    "action": "resume",
+                    "confirmed": fleet.job(paused)["metadata"]["uid"],
+                }
+                options = {
+                    "method": "POST",
+                    "body": json.dumps(body),
+                    "headers": {"Authorization": f"Bearer {ui.token}"},
+                }
+                send = "([url, options]) => fetch(url, options).then(() => 'sent', () => 'refused')"
+                assert page.evaluate(send, [f"{ui.origin}/api/actions", options]) == "refused"
+        finally:
+            other.shutdown()
+    with opened(browser, f"{ui.origin}/jobs") as page:
+        expect(page.locator("#banner")).to_contain_text("Open the address that beehive ui printed")
+        assert paused not in page.content()
+    assert fleet.job(paused)["spec"]["suspend"]
+    wait_until(lambda: resume(ui, paused, fleet).status_code == 200, 60, "the same request is accepted from the page")
+    assert not fleet.job(paused)["spec"]["suspend"]
+
+
+class EmptyPage(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.send_response(200)
+        self.send_header("Content-Type", "text/html")
+        self.end_headers()
+        self.wfile.write(b"<title>another page</title>")
+
+
+def test_page_says_that_it_is_stale_and_recovers(browser, ui, fleet, paused):
+    with opened(browser, ui.address(f"/jobs/{paused}")) as page:
+        expect(page.get_by_role("button", name="Resume")).to_be_enabled()
+        fleet.server.process.kill()
+        try:
+            expect(page.locator("#banner")).to_contain_text("The cluster is unreachable, so this view is stale.")
+            expect(page.get_by_role("button", name="Resume")).to_be_disabled()
+            expect(page.get_by_role("heading", level=1)).to_contain_text("Suspended")
+        finally:
+            fleet.server.start()
+        fleet.server.kubectl("patch", "nuj", paused, "--type=merge", "-p", '{"spec": {"suspend": false}}')
+        expect(page.get_by_role("heading", level=1)).not_to_contain_text("Suspended")
+        expect(page.locator("#connection")).to_contain_text("Live")

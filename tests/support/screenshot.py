@@ -1,0 +1,30 @@
+"""`make screenshot`: take the README's picture of the page during `beehive demo --ui`."""
+
+import re
+import tempfile
+from pathlib import Path
+
+from playwright.sync_api import expect
+
+from modules.demo.children import COMMAND, Child, wait_until
+from tests import TOP
+from tests.support.browser import chromium, opened
+
+
+def main():
+    with tempfile.TemporaryDirectory() as folder, chromium() as browser:
+        demo = Child("the demo", (*COMMAND, "demo", "--ui"), Path(folder) / "demo.log")
+        try:
+            address = wait_until(lambda: re.search(r"Open (\S+)\n", demo.log.read_text()), 180, "The address", demo)[1]
+            with opened(browser, address, viewport={"width": 1100, "height": 600}) as page:
+                page.get_by_role("button", name="Approve canary").click()
+                page.get_by_role("dialog").get_by_role("button", name="Approve canary").click()
+                expect(page.locator(".stage").nth(1)).to_contain_text("Soaking")
+                page.evaluate("document.activeElement.blur()")
+                page.screenshot(path=TOP / "docs/images/rollout.png", full_page=True)
+        finally:
+            demo.end(60)
+
+
+if __name__ == "__main__":
+    main()

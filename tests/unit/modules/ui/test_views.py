@@ -1,0 +1,70 @@
+"""What the page's views and actions contain, and that an update carries only what changed."""
+
+import json
+
+import pytest
+from msgspec.structs import replace
+
+from beehive.api.nodeupgradejob import JobStatus
+from beehive.environment import rfc3339
+from beehive.errors import RejectedError
+from modules.ui import actions
+from modules.ui.app import changes
+from modules.ui.cluster import Snapshot
+from modules.ui.views.fleet import PAGE_SIZE, Fleet
+from modules.ui.views.jobs import job_view
+from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, an_entry, with_status
+from tests.support.taskmanager.planning import entry_changed
+
+
+def snapshot_of(nodes, *entries, phase="InProgress"):
+    job = with_status(a_job(*nodes), JobStatus(phase=phase, start_time=rfc3339(START), node_status=entries))
+    return Snapshot(nodes=nodes, jobs={"north": job})
+
+
+@pytest.mark.long
+def test_update_of_a_large_fleet_carries_only_what_changed():
+    nodes = {f"n{number:05}": a_node(f"n{number:05}") for number in range(10_000)}
+    before = snapshot_of(nodes, *(an_entry(name, "Pending") for name in list(nodes)[:5000]))
+    job = entry_changed(before.jobs["north"], "n00007", phase="InProgress")
+    after = replace(before, jobs={"north": job}, nodes=nodes | {"n09000": a_node("n09000", ready=False)})
+    for view, expected in ((Fleet(), {"counts", "node:n00007"}), (job_view, {"explanation", "cell:n00007"})):
+        update = changes(*(view(one, {"name": "north"}, START) for one in (before, after)))
+        assert set(json.loads(update)["set"]) == expected
+        assert len(update) < 1000
+
+
+def test_fleet_is_searched_and_paged():
+    nodes = {f"n{number:03}": a_node(f"n{number:03}", NEW if number % 2 else OLD) for number in range(PAGE_SIZE + 2)}
+    view, snapshot = Fleet(), Snapshot(nodes=nodes)
+    assert view(snapshot, {"page": "99"}, START)["list"]["names"] == ["n050", "n051"]
+    found = view(snapshot, {"q": " N04", "page": "x"}, START)
+    assert (found["counts"]["selected"], found["versions"][0]["versions"]) == (10, [(NEW, 5), (OLD, 5)])
+
+
+def test_failures_are_grouped_by_cause_and_progress_accumulates():
+    outcomes = [("Successful", ""), ("Failure", "RolledBack"), ("Unknown", "TimedOut"), ("Failure", "RolledBack")]
+    entries = [
+        an_entry(f"n{at}", phase, reason_code=code, since=rfc3339(START + at))
+        for at, (phase, code) in enumerate(outcomes, 1)
+    ]
+    parts = job_view(snapshot_of({}, *entries), {"name": "north"}, START)
+    assert [(one["code"], one["nodes"]) for one in parts["causes"]] == [
+        ("RolledBack", ["n2", "n4"]),
+        ("TimedOut", ["n3"]),
+    ]
+    assert [point[1:] for point in parts["progress"]] == [(0, 0), (1, 0), (1, 1), (1, 2), (1, 3)]
+
+
+def test_actions_follow_the_jobs_state_and_a_confirmation_expires_with_it():
+    nodes, upgraded = {name: a_node(name) for name in "ab"}, {"phase": "Successful", "historic_version": OLD}
+    running = snapshot_of(nodes, an_entry("a"), an_entry("b", "Pending"))
+    ended = snapshot_of(nodes, an_entry("a", **upgraded), an_entry("b", "Failure"), phase="Failure")
+    assert [one.name for one in actions.offered("job", "north", running, START)] == ["suspend", "abort"]
+    retry, rollback = actions.offered("job", "north", ended, START)
+    assert (retry.name, rollback.permission.verb, rollback.describe()[1]) == ("retry", "create", f"  To {OLD}: a")
+    request = actions.Request(kind="job", name="north", action="rollback", confirmed=rollback.state)
+    assert actions.find(request, ended, START).name == "rollback"
+    both = snapshot_of(nodes, an_entry("a", **upgraded), an_entry("b", **upgraded), phase="Completed")
+    with pytest.raises(RejectedError, match="has changed in the meantime"):
+        actions.find(request, both, START)
