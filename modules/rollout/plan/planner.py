@@ -123,12 +123,12 @@ def _stopped(ledger: Ledger, status: RolloutStatus, owned: Sequence[OwnedJob]) -
 
 
 def _recounted(ledger: Ledger, status: RolloutStatus) -> RolloutStatus:
-    """Update the failed stage's row with the nodes that were in progress, unless a rollback is undoing them."""
-    if status.failure is None or status.failure.roll_back:
+    """Update the stopped stage's row with the nodes that were in progress, until a rollback begins to undo them."""
+    if any((one.stage, one.attempt) == (api.ROLLBACK_STAGE, status.attempt) for one in ledger.jobs):
         return status
     rows = (
         _replace(row, upgraded=len(ledger.in_state(row.name, UPGRADED)), failed=len(ledger.in_state(row.name, FAILED)))
-        if row.phase == api.FAILED
+        if row.phase not in (api.PENDING, api.PASSED)
         else row
         for row in status.stages or ()
     )

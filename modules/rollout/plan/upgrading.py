@@ -47,7 +47,8 @@ def described(open_jobs: Sequence[OwnedJob]) -> str:
 def job_failure(ledger: Ledger, stage: str, failed: Sequence[str], tolerated: int, total: int) -> Failure | None:
     """Return the failure if too many nodes failed, or if a job of this attempt was invalid or aborted by hand."""
     if len(failed) > tolerated:
-        message = f"{len(failed):,} of {total:,} nodes failed and {tolerated:,} may: {failed_nodes(ledger, failed)}"
+        limit = f"more than the {tolerated:,} tolerated" if tolerated else "and no failure is tolerated"
+        message = f"{len(failed):,} of {total:,} nodes failed, {limit}: {failed_nodes(ledger, failed)}"
         return Failure(stage=stage, reason=model.TOO_MANY_FAILURES, message=message)
     for owned in ledger.jobs:
         job = owned.job

@@ -136,8 +136,21 @@ def test_jobs_of_a_stage_share_its_failure_tolerance():
         sim.apply(template={"failureTolerate": "25%"})
         sim.run()
     assert (len(sim.started), sim.status.phase, sim.status.reason) == (6, "Failed", "TooManyFailures")
-    assert sim.status.failure.message.startswith("6 of 20 nodes failed and 5 may")
+    assert sim.status.failure.message.startswith("6 of 20 nodes failed, more than the 5 tolerated")
     assert conditions(sim) == {"Stalled"}
+
+
+@pytest.mark.parametrize("on_failure", ["Halt", "RollBack"])
+def test_failed_stage_counts_the_nodes_that_were_in_flight(on_failure):
+    sim = fleet(3)
+    sim.failing, sim.slow = {"edge-00", "edge-01"}, {"edge-01", "edge-02"}
+    sim.apply(template={"concurrency": 3}, onFailure=on_failure)
+    sim.run()
+    assert sim.status.failure.message.startswith("1 of 3 nodes failed, and no failure is tolerated: edge-00")
+    sim.slow = set()
+    sim.run()
+    (row,) = sim.status.stages
+    assert (row.phase, row.upgraded, row.failed, sim.status.failed) == ("Failed", 1, 2, 2)
 
 
 def test_jobs_share_the_concurrency_and_a_blocked_job_holds_up_no_other():
