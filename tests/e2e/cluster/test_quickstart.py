@@ -11,6 +11,7 @@ import pytest
 
 from tests.support.cluster.agent_release import relabel, unable_to_connect
 from tests.support.cluster.cluster import SLEEP
+from tests.support.cluster.node import PAUSE
 from tests.support.cluster.quickstart import PAGE, build_and_load, install_agent, install_cloud
 from tests.support.docs import blocks
 from tests.support.servers.build import build, kubernetes
@@ -211,6 +212,60 @@ def test_host_rolls_it_back_while_the_cloud_is_down(cluster, workstation, contai
         wait_until(lambda: OLD in edge.type("kubelet --version"), 300, "the host rolls back", pause=1)
         cluster.wait_for_node("edge-7", OLD)
         cluster.api.kubectl(*scale, "--replicas=2")
+
+
+def pods_on(cluster, node, *selection):
+    pods = cluster.api.get("pods", "--field-selector", f"spec.nodeName={node}", *selection)["items"]
+    return {pod["metadata"]["name"] for pod in pods}
+
+
+def start_drain(cluster, workstation, name, node, *values):
+    """Allow drains, and create a job whose version has no image. It fails its check once the node is drained."""
+    chart = "beehive configs/helm/beehive --namespace kubeedge --reset-then-reuse-values --wait"
+    workstation.type(f"helm upgrade {chart} --set {','.join(('allowDrain=true', *values))}")
+    account = ("--as", "system:serviceaccount:kubeedge:beehive")
+    may_evict = ("auth", "can-i", "create", "pods", "--subresource=eviction", "-A", *account)
+    wait_until(lambda: cluster.api.succeeds(*may_evict), 60, "the permission applies", pause=1)
+    return lambda: cluster.create_job(
+        name, target="kubelet", version="v1.34.8", image=IMAGE, nodeNames=[node], drain={}
+    )
+
+
+def test_drain_evicts_real_pods_once_their_budget_allows_it(cluster, workstation, containers, record_property):
+    create_job = start_drain(cluster, workstation, "drain", "edge-8")
+    labels, pinned = {"app": "web"}, {"kubernetes.io/hostname": "edge-8"}
+    pod = {"nodeSelector": pinned, "automountServiceAccountToken": False, "containers": [{"name": "c", "image": PAUSE}]}
+    spec = {"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}}
+    cluster.api.apply({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "web"}, "spec": spec})
+    cluster.api.kubectl("rollout", "status", "deploy/web", "--timeout=240s")
+    cluster.api.kubectl("create", "pdb", "keep-web", "--selector=app=web", "--min-available=1")
+    (web,) = pods_on(cluster, "edge-8")
+    create_job()
+    blocked = f"Pod default/{web} cannot be evicted: The disruption budget keep-web needs 1 healthy pods"
+    wait_until(lambda: blocked in workstation.type("beehive job describe drain"), 120, "the budget is named", pause=1)
+    record_property("transcript", workstation.type("beehive job describe drain"))
+    cluster.api.kubectl("delete", "pdb", "keep-web")
+    cluster.wait_for_job("drain", "Failure")
+    assert cluster.entries("drain")["edge-8"]["reasonCode"] == "CheckFailed"
+    assert web not in pods_on(cluster, "edge-8")
+    cluster.api.kubectl("delete", "deploy", "web")
+
+
+@pytest.mark.exhaustive
+def test_drain_continues_after_the_leader_has_evicted_itself(cluster, workstation, containers):
+    edge, own = cluster.nodes["edge-9"], ("-n", "kubeedge")
+    edge.receive(workstation.clone / "beehive.tar")
+    edge.type(blocks(PAGE, "2. Load the image")[0])
+    cluster.api.kubectl("cordon", "cloud-1", "edge-7", "edge-8")
+    create_job = start_drain(cluster, workstation, "self", "edge-9", "allowEdgeNodes=true")
+    wait_until(lambda: not pods_on(cluster, "cloud-1", *own), 240, "both replicas run on edge-9", pause=1)
+    cluster.api.kubectl("uncordon", "cloud-1")
+    wait_until(lambda: pods_on(cluster, "edge-9", *own, "-l", "beehive/role=leader"), 120, "one leads", pause=1)
+    create_job()
+    cluster.wait_for_job("self", "Failure")
+    assert cluster.entries("self")["edge-9"]["reasonCode"] == "CheckFailed"
+    assert (len(pods_on(cluster, "cloud-1", *own)), pods_on(cluster, "edge-9", *own)) == (2, set())
+    cluster.api.kubectl("uncordon", "edge-7", "edge-8")
 
 
 def test_quickstart_uninstalls(cluster, workstation, containers):
