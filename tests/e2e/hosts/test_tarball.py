@@ -6,18 +6,18 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 import pytest
-import yaml
 
 from modules.demo.cluster import Cluster, running
 from tests.support.hosts.edge import EDGECORE, NEW, OLD
 from tests.support.hosts.forge import HostFactory
 from tests.support.hosts.machine import wait_until
 from tests.support.hosts.root import HostsError
+from tests.support.hosts.self_upgrade import TARGET
 from tests.support.hosts.shipped import AGENT, TREE, Bare, ProcessObserver, running_keadms
 from tests.support.servers.buildah import Buildah
 from tests.support.servers.images import installation_package
 from tests.support.servers.registry import Registry
-from tests.support.servers.shipped import TOP, tarball
+from tests.support.servers.shipped import tarball
 from tests.support.servers.standins import Variant, edgecore, standin
 
 pytestmark = pytest.mark.timeout(900)  # After a source change, the first test runs the build.
@@ -349,15 +349,8 @@ def test_edgecore_can_use_the_packaged_single_file_keadm(bare: Make, buildah: Bu
 
 
 PACKAGED = "/usr/local/lib/beehive/package/beehive"
-
-
-def itself() -> dict[str, object]:
-    """Return the target settings that docs/upgrading-beehive.md shows for Beehive's self-upgrade."""
-    section = (TOP / "docs/upgrading-beehive.md").read_text().partition("## Edge hosts")[2].partition("\n## ")[0]
-    shown = yaml.safe_load("".join(line[4:] for line in section.splitlines(keepends=True) if line.startswith("    ")))
-    target: dict[str, object] = shown["upgrader"]["target"]
-    assert target["imagePath"] == PACKAGED
-    return target
+ITSELF = {**TARGET, "imagePath": PACKAGED}
+"""The agent as the default target, as release 0.1.0 documented it. The cluster test uses the preset instead."""
 
 
 def as_version(buildah: Buildah, version: str, folder: Path) -> str:
@@ -379,7 +372,7 @@ def test_beehive_upgrades_itself_from_the_package_and_goes_back(
     code, said = host.say_to_shell(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
     assert code == 0, said
     images = {"allow": [image], "insecureHosts": [registry.address]}
-    host.owner_allows({"soak": "1s", "images": images, "target": itself(), "limits": {"reserveBytes": 2**20}})
+    host.owner_allows({"soak": "1s", "images": images, "target": ITSELF, "limits": {"reserveBytes": 2**20}})
     host.machine.run("systemctl", "restart", AGENT)
     wait_until(host.is_connected, "the agent has its session", 60, host.explain)
     host.machine.run("rm", "-r", TREE)  # The disk is small.
