@@ -140,6 +140,21 @@ def test_jobs_of_a_stage_share_its_failure_tolerance():
     assert conditions(sim) == {"Stalled"}
 
 
+def test_failure_in_one_job_stops_the_others_before_the_rollout_reacts():
+    sim = fleet(4)
+    sim.slow = set(sim.nodes)
+    with job_size(2):
+        sim.apply(template={"concurrency": 2, "failureTolerate": "0"})
+        sim.run()
+    assert (len(sim.jobs), len(sim.started)) == (2, 2)
+    sim.failing = {sim.started[0].node}
+    sim.slow -= sim.failing
+    sim.finish_hosts()
+    for _ in range(3):
+        sim.manage_jobs()
+    assert (len(sim.in_flight()), len(sim.started)) == (1, 2)
+
+
 @pytest.mark.parametrize("on_failure", ["Halt", "RollBack"])
 def test_failed_stage_counts_the_nodes_that_were_in_flight(on_failure):
     sim = fleet(3)
