@@ -191,7 +191,7 @@ def test_uninstall_keeps_backups_and_settings(host: Root) -> None:
     done = host.run("/usr/local/lib/beehive/uninstall.sh")
     assert done.returncode == 0, done.stderr
     assert host.sh("ls /usr/local/bin /usr/local/lib /etc/systemd/system /etc/beehive /var/lib/beehive").stdout == (
-        "/etc/beehive:\nedge.yaml\n\n/etc/systemd/system:\n"
+        "/etc/beehive:\nedge.yaml\ntargets.yaml\n\n/etc/systemd/system:\n"
         + "".join(f"{name}\n" for name in sorted(host.sh("ls /etc/systemd/system").stdout.split()))
         + "\n/usr/local/bin:\nkeadm\n\n/usr/local/lib:\n\n/var/lib/beehive:\nbackup\n"
     )
