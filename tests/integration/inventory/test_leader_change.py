@@ -2,13 +2,24 @@
 
 import json
 import os
+import sys
+import time
 
+import httpx
 import pytest
 
 from tests.support.fakes.edges import edge_node, names
 from tests.support.rollout import RolloutEnvironment
 
 NODES = names(int(os.environ.get("BEEHIVE_EDGES", "50")))
+OFFLINE_AFTER = 60 + len(NODES) // 40
+"""Seconds. One process plays all agents, and needs time to connect them again."""
+
+
+def sessions(cloud):
+    address = next(cloud.directory.rglob("admin.address")).read_text().strip()
+    lines = httpx.get(f"http://{address}/metrics", timeout=60, trust_env=False).text.splitlines()
+    return sum(float(line.split()[-1]) for line in lines if line.startswith("beehive_connected_nodes{"))
 
 
 @pytest.mark.exhaustive
@@ -18,9 +29,14 @@ def test_only_the_absent_agents_node_is_written(own_apiserver, tmp_path):
         items = own_apiserver.request("GET", "/api/v1/nodes").json()["items"]
         return {one["metadata"]["name"]: one["metadata"]["resourceVersion"] for one in items}
 
+    def is_marked_connected(name):
+        (condition,) = own_apiserver.request("GET", f"/api/v1/nodes/{name}").json()["status"]["conditions"]
+        return condition["status"] == "True"
+
     field = RolloutEnvironment(own_apiserver, tmp_path, NODES)
     try:
-        first, second = (field.add_cloud(lease={}, taskmanager={}) for _ in range(2))
+        settings = {"cloud": {"offlineAfter": f"{OFFLINE_AFTER}s"}}
+        first, second = (field.add_cloud(lease={}, taskmanager=settings) for _ in range(2))
         first.start()
         first.wait_until_ready()
         field.wait_for_leader()
@@ -35,7 +51,12 @@ def test_only_the_absent_agents_node_is_written(own_apiserver, tmp_path):
             absent["status"]["conditions"] = [{"type": "BeehiveAgentConnected", "status": "True"}]
             own_apiserver.kubectl("create", "-f", "-", stdin=json.dumps(absent))
             field.wait_for_leader(first)
-            field.wait(lambda: "absent" not in field.connected(), "the absent agent is marked", 300)
+            began = time.monotonic()
+            while (count := sessions(second)) < len(NODES):
+                assert is_marked_connected("absent"), f"only {count:g} agents returned within offlineAfter"
+                time.sleep(1)
+            sys.stdout.write(f"\nall agents returned after {time.monotonic() - began:.0f} s\n")
+            field.wait(lambda: not is_marked_connected("absent"), "the absent agent is marked", 600)
             assert {name: version for name, version in versions().items() if name != "absent"} == before
     finally:
         field.end()
