@@ -28,22 +28,27 @@ class _ConfigMap(Struct, frozen=True):
 
 async def fetch(api: ApiConfig, where: str) -> Report:
     """Read the report from the ConfigMap NAMESPACE/NAME. Raise RejectedError or UnavailableError on failure."""
+    _must_be_set(where)
     async with reached(api) as client:
         return await stored_report(client, where)
 
 
 async def stored_report(client: Client, where: str) -> Report:
     """Read the report with an open client, and raise as `fetch` does."""
-    if not where:
-        raise RejectedError(
-            "etcdmanager.report is empty, so no report is stored; set it to a ConfigMap's NAMESPACE/NAME"
-        )
+    _must_be_set(where)
     reply = await client.get(_path(where))
     if reply.status == 404:
         raise RejectedError(f"there is no ConfigMap {where}; kubectl apply -f configs/rbac.yaml creates it")
     if not succeeded(reply):
         raise UnavailableError(f"ConfigMap {where}: {error_message(reply)}")
     return read(reply.body, where)
+
+
+def _must_be_set(where: str) -> None:
+    if not where:
+        raise RejectedError(
+            "etcdmanager.report is empty, so no report is stored; set it to a ConfigMap's NAMESPACE/NAME"
+        )
 
 
 def _path(where: str) -> str:

@@ -14,6 +14,7 @@ from tests.support.cluster.network import GATEWAY
 from tests.support.cluster.quickstart import build_and_load, install_agent, install_cloud
 from tests.support.docs import blocks
 from tests.support.servers.build import ETCDCTL, build
+from tests.support.servers.processes import wait_until
 
 HISTORY = "nodeupgradejob.operations.kubeedge.io/history"
 
@@ -89,6 +90,27 @@ def test_real_edgecore_is_upgraded_and_taken_back(cluster, workstation, installe
     assert_runs(cluster, edge, OLD)
     assert cloudcore.displaced_sessions("edge-7") == displaced
     assert edge.containers() == containers
+
+
+def test_real_edgecore_leaves_the_inventory_in_place(cluster, workstation, installed):
+    def node():
+        found = cluster.api.get("node", "edge-7")
+        return found["metadata"]["annotations"], {one["type"]: one for one in found["status"]["conditions"]}
+
+    _, edge, _ = installed
+    cluster.api.kubectl("wait", "--for=condition=BeehiveAgentConnected", "node/edge-7", "--timeout=50s")
+    wait_until(lambda: OLD in node()[0].get("beehive/inventory", ""), 120, "the inventory is current", pause=1)
+    assert f"edgecore={OLD}" in workstation.type("beehive node list")
+    edge.type("systemctl stop beehive-edge")  # without a session, the cloud would not repair anything
+    annotations, conditions = node()
+    edge.type("systemctl restart edgecore")
+    last = conditions["Ready"]["lastHeartbeatTime"]
+    wait_until(lambda: node()[1]["Ready"]["lastHeartbeatTime"] != last, 400, "EdgeCore writes its status", pause=1)
+    annotations_after, conditions_after = node()
+    edge.type("systemctl start beehive-edge")
+    assert annotations_after["beehive/inventory"] == annotations["beehive/inventory"]
+    connected = conditions_after["BeehiveAgentConnected"]
+    assert connected == conditions["BeehiveAgentConnected"] or connected["reason"] == "NotConnected"
 
 
 IS_NEW = f"grep -qa gitVersion={NEW} /usr/local/bin/edgecore"
