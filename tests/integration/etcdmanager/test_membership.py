@@ -118,7 +118,8 @@ async def test_the_quorum_is_lost_and_regained(etcd_cluster: EtcdCluster) -> Non
         assert reasons(lost, *THREE) == ["LeaderMissing"] * 3
         assert not lost.observed.fenced
         assert set(lost.observed.endpoint_problems) == {one.client_url for one in etcd_cluster.members[1:]}
-        assert lost.evaluation.quorum.critical == tuple(f"node-of-{name}" for name in THREE)
+        assert lost.evaluation.quorum.critical == tuple(sorted(lost.observed.nodes)), "even Nodes without a member"
+        assert {f"node-of-{name}" for name in THREE} < set(lost.evaluation.quorum.critical)
         for member in etcd_cluster.members[1:]:
             member.process.start()
         found = await watch.until(lambda result: len(result.evaluation.facts.alive) == 3 and result.observed.fenced)
