@@ -1,5 +1,6 @@
 """`beehive job plan`: preview a job by running the controller's planner locally. No I/O is performed."""
 
+import re
 from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 
@@ -38,6 +39,8 @@ from modules.taskmanager.codes import nodes as count_of_nodes
 _UID = "~ planned"
 """The previewed job's UID. It sorts after every real UID, so the job is the newest within its second."""
 _NAMED = 3
+_ABSENT_SINCE = re.compile(r"(?<=not connected) since [0-9T:-]+Z")
+"""The time in a reason, which would put each disconnected node into a group of its own."""
 
 
 class Group(Struct, frozen=True):
@@ -131,7 +134,7 @@ def _grouped(
     before = _owners(others, nodes)
     groups: dict[tuple[str, str], list[str]] = defaultdict(list)
     for entry in status.node_status or ():
-        groups[entry.phase, _why(entry, job, before, nodes)].append(entry.node_name)
+        groups[entry.phase, _ABSENT_SINCE.sub("", _why(entry, job, before, nodes))].append(entry.node_name)
     order = (IN_PROGRESS, PENDING, SKIPPED, FAILURE)
     listed = sorted(groups.items(), key=lambda item: order.index(item[0][0]))
     return tuple(Group(phase, why, tuple(names)) for (phase, why), names in listed)

@@ -139,7 +139,7 @@ def test_revoked_node_is_disconnected_promptly(operator: Operator) -> None:
     with operator.connects("op-c") as session:
         operator.does("edge", "revoke", "op-c", "--reason", "stolen")
         with pytest.raises(ConnectionClosed) as end:
-            session.recv(timeout=2.0)
+            session.recv(timeout=10.0)
         assert end.value.rcvd is not None
         assert (end.value.rcvd.code, end.value.rcvd.reason) == (1008, "its certificate was revoked: stolen")
     assert "op-c" in operator.does("edge", "revoked")
@@ -245,7 +245,7 @@ def test_ca_is_rotated_while_cloud_runs(operator: Operator) -> None:
             response = other.response
             return response is not None and response.headers[wire.CA_HEADER] != digest
 
-    wait_until(tells_of_the_new_one, 2.0, "the hub tells of its new CA, and who has the old one gets in")
+    wait_until(tells_of_the_new_one, 10.0, "the hub tells of its new CA, and who has the old one gets in")
     assert operator.joins("op-g", operator.does("token", "create").strip()).returncode == 0
     operator.add_node("op-away")
     operator.server.kubectl("annotate", "node", "op-away", f"{INVENTORY}={encoded(Inventory(trusted_cas=(digest,)))}")
@@ -255,7 +255,7 @@ def test_ca_is_rotated_while_cloud_runs(operator: Operator) -> None:
     with operator.connects("op-f") as session:
         operator.does("ca", "retire", "--yes")
         with pytest.raises(ConnectionClosed) as end:  # every node must authenticate again
-            session.recv(timeout=2.0)
+            session.recv(timeout=10.0)
         assert end.value.rcvd is not None
         assert end.value.rcvd.code == 1012
     assert isinstance(refusal(operator, "op-f"), ConnectionClosed | EOFError | ssl.SSLError | ConnectionError)

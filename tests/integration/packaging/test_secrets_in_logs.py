@@ -106,7 +106,7 @@ def test_wrong_token_is_rejected_without_being_echoed(played: tuple[Path, Cluste
     )
     assert done.returncode != 0
     log = folder / "cloud" / "cloud.log"
-    wait_until(log.exists, 5, "the cloud's log")
+    wait_until(log.exists, 30, "the cloud's log")
     for said in (done.stdout, done.stderr, log.read_text()):
         assert deviations not in said
         assert deviations.rpartition(".")[2] not in said

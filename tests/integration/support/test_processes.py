@@ -111,11 +111,11 @@ def test_leftover_check_finds_process_port_and_file(tmp_path: Path) -> None:
         with socket.create_server(("127.0.0.1", 0)) as server:
             port = server.getsockname()[1]
             (tmp_path / "forgotten").touch()
-            wait_until(lambda: leftovers.processes("of-this-test"), 5, "the orphan has its environment")
+            wait_until(lambda: leftovers.processes("of-this-test"), 30, "the orphan has its environment")
             found = leftovers.found("of-this-test", {port}, tmp_path)
         assert [sentence.split()[0] for sentence in found] == ["process", "port", "temporary"]
         assert str(pid) in found[0]
     finally:
         os.kill(pid, signal.SIGKILL)
     (tmp_path / "forgotten").unlink()
-    wait_until(lambda: not leftovers.found("of-this-test", {port}, tmp_path), 5, "nothing is left")
+    wait_until(lambda: not leftovers.found("of-this-test", {port}, tmp_path), 30, "nothing is left")

@@ -66,7 +66,7 @@ def test_preview_uses_the_inventory():
         "Tolerates no failure, stops at the first.",
         "      1  will be upgraded   unlabelled",
         "      1  will wait          no-agent: no agent has reported an inventory for it",
-        "      1  will wait          away: not connected since 2025-12-01T00:00:00Z (onOffline: Wait)",
+        "      1  will wait          away: not connected (onOffline: Wait)",
         "      1  skipped            current: already at v0.2.0",
         "      1  skipped            newer: runs v0.3.0, which is newer, and allowDowngrade is false",
         "      1  skipped            other: has no target beehive; it has edgecore",
