@@ -50,7 +50,7 @@ def test_self_upgrade_and_manual_rollback(itself: Make, tmp_path: Path) -> None:
     before = host.speaks()
     assert before
     bystander = host.machine.show("edgecore.service", "MainPID", "NRestarts", "InvocationID")
-    host.plan(NEXT, files_of(tarball_of(NEXT), tmp_path / "next"), UID)
+    host.request(NEXT, files_of(tarball_of(NEXT), tmp_path / "next"), UID)
     word = host.final_word()
     assert (word.code, word.from_version, word.to_version) == ("", f"v{before}", f"v{NEXT}"), host.explain()
     assert [(one.action, one.status) for one in word.results] == [
@@ -79,7 +79,7 @@ def test_crashing_self_upgrade_is_rolled_back_and_reported(itself: Make, tmp_pat
     before = host.speaks()
     broken = files_of(tarball(), tmp_path / "broken")
     broken[f"{PACKED}/beehive"] = standin(f"v{NEXT}", Variant.CRASHING)
-    host.plan(NEXT, broken, UID)
+    host.request(NEXT, broken, UID)
     word = host.final_word()
     assert (word.code, word.to_version) == ("RolledBack", f"v{before}"), host.explain()
     assert [(one.action, one.status) for one in word.results][-2:] == [("Upgrade", "False"), ("RollBack", "True")]

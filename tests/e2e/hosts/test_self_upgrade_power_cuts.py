@@ -100,7 +100,7 @@ class Cuts:
         """Upgrade to the next version and cut the power in this phase."""
         number = self._number()
         uid = f"{number + 1:08x}-0000-4000-8000-000000000000"
-        self.host.plan(NEXT, self.layer, uid)
+        self.host.request(NEXT, self.layer, uid)
         self._cut(phase, number)
 
     def roll_back(self, phase: Phase) -> None:

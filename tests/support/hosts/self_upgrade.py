@@ -60,7 +60,7 @@ class SelfUpgradingHost(Bare):
         """Return the version of the running agent, or None if none responds."""
         return str(self.status().get("agent", "")) or None
 
-    def order(self, version: str, layer: Mapping[str, Path], uid: str) -> None:
+    def request(self, version: str, layer: Mapping[str, Path], uid: str) -> None:
         """Put the image on the host and an unstarted task in the journal, and restart the agent."""
         self.uid = uid
         self.machine.run("systemctl", "stop", AGENT)
