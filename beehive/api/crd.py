@@ -40,8 +40,8 @@ def crd() -> dict[str, object]:
             # The null removes a URL that a cloud has registered; the API server rejects a URL beside a Service.
             "conversion": conversion({"service": {**SERVICE, "path": CONVERT_PATH}, "url": None}),
             "versions": [
-                _version(VERSION, schema(), _COLUMNS, stored=True),
-                _version(v1alpha1.VERSION, schema_v1alpha1(), _COLUMNS_V1ALPHA1, stored=False),
+                served_version(VERSION, schema(), _COLUMNS, stored=True),
+                served_version(v1alpha1.VERSION, schema_v1alpha1(), _COLUMNS_V1ALPHA1, stored=False),
             ],
         },
     }
@@ -57,7 +57,12 @@ def conversion(client: Mapping[str, Any]) -> dict[str, Any]:
 
 def crd_yaml() -> str:
     """Return the CRD as YAML, with its keys in reading order."""
-    without_shared_parts = msgspec.json.decode(msgspec.json.encode(crd()))  # avoids YAML anchors
+    return as_yaml(crd())
+
+
+def as_yaml(definition: Mapping[str, object]) -> str:
+    """Return any CRD as YAML, with its keys in reading order."""
+    without_shared_parts = msgspec.json.decode(msgspec.json.encode(definition))  # avoids YAML anchors
     return msgspec.yaml.encode(without_shared_parts).decode()
 
 
@@ -74,6 +79,11 @@ def schema_v1alpha1() -> Schema:
 
 
 def _object_schema(kind: type[Struct], converter: Converter, spec: type[Struct], status: type[Struct]) -> Schema:
+    return object_schema(kind, converter.struct(spec), converter.struct(status)) | schema_rules.OF_THE_OBJECT
+
+
+def object_schema(kind: type[Struct], spec: Schema, status: Schema) -> Schema:
+    """Return the schema of a whole object with this spec and status, described by the docstrings of `kind`."""
     descriptions = docstrings(kind)
     return {
         "type": "object",
@@ -83,10 +93,9 @@ def _object_schema(kind: type[Struct], converter: Converter, spec: type[Struct],
             "apiVersion": {"type": "string", "description": descriptions["api_version"]},
             "kind": {"type": "string", "description": descriptions["kind"]},
             "metadata": {"type": "object"},
-            "spec": {"description": descriptions["spec"], **converter.struct(spec)},
-            "status": {"description": descriptions["status"], **converter.struct(status)},
+            "spec": {"description": descriptions["spec"], **spec},
+            "status": {"description": descriptions["status"], **status},
         },
-        **schema_rules.OF_THE_OBJECT,
     }
 
 
@@ -110,7 +119,8 @@ _COLUMNS_V1ALPHA1: tuple[Column, ...] = (
 )
 
 
-def _version(name: str, schema: Schema, columns: tuple[Column, ...], *, stored: bool) -> dict[str, Any]:
+def served_version(name: str, schema: Schema, columns: tuple[Column, ...], *, stored: bool) -> dict[str, Any]:
+    """Return an item of a CRD's `versions`, with the status subresource."""
     return {
         "name": name,
         "served": True,

@@ -46,7 +46,7 @@ SEQUENCE_LABEL = f"{GROUP}/sequence"
 MAX_FAILURES_LABEL = f"{GROUP}/max-failures"
 """The job starts no node while the jobs of its stage and attempt together have more failures than this."""
 STOPPED_LABEL = f"{GROUP}/stopped"
-"""Why the rollout suspended the job: `Suspended` until the rollout is resumed, or `Closed` for good."""
+"""Why the rollout suspended the job: `Suspended` until the rollout is resumed, or `Closed` permanently."""
 
 # The annotations with which an operator makes a request. Each names a revision, so it expires with that revision.
 APPROVAL_PREFIX = f"approved.{GROUP}/"

@@ -7,15 +7,15 @@ immutable. `configs/crd/noderollouts.yaml` holds the output, and a test fails if
 from collections.abc import Mapping
 from typing import Any
 
-import msgspec
 from msgspec import Struct
 from msgspec import inspect as shapes
 
 from beehive.api import limits, schema_rules
 from beehive.api import noderollout as api
 from beehive.api import noderollout_validate as rules
+from beehive.api.crd import as_yaml, object_schema, served_version
 from beehive.api.noderollout import Check, NodeRollout, NodeRolloutSpec, RolloutStatus, Stage
-from beehive.api.openapi import Converter, Schema, docstrings
+from beehive.api.openapi import Converter, Schema
 
 NAME = f"{api.PLURAL}.{api.GROUP}"
 _RULES = "x-kubernetes-validations"
@@ -92,19 +92,7 @@ class _Converter(Converter):
 
 def rollout_crd() -> dict[str, Any]:
     """Return the CRD as a JSON object."""
-    columns = [
-        {"name": name, "type": kind, "jsonPath": path, **({"priority": priority} if priority else {})}
-        for name, path, kind, priority in _COLUMNS
-    ]
     names = {"kind": api.KIND, "listKind": f"{api.KIND}List", "plural": api.PLURAL, "singular": api.KIND.lower()}
-    version = {
-        "name": api.VERSION,
-        "served": True,
-        "storage": True,
-        "subresources": {"status": {}},
-        "additionalPrinterColumns": columns,
-        "schema": {"openAPIV3Schema": rollout_schema()},
-    }
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
@@ -113,20 +101,19 @@ def rollout_crd() -> dict[str, Any]:
             "group": api.GROUP,
             "scope": "Cluster",
             "names": {**names, "shortNames": ["nro"], "categories": ["beehive"]},
-            "versions": [version],
+            "versions": [served_version(api.VERSION, rollout_schema(), _COLUMNS, stored=True)],
         },
     }
 
 
 def rollout_crd_yaml() -> str:
     """Return the CRD as YAML, with its keys in reading order."""
-    without_shared_parts = msgspec.json.decode(msgspec.json.encode(rollout_crd()))  # avoids YAML anchors
-    return msgspec.yaml.encode(without_shared_parts).decode()
+    return as_yaml(rollout_crd())
 
 
 def rollout_schema() -> Schema:
     """Return the structural schema."""
-    converter, descriptions = _Converter(_OF_FIELDS, schema_rules.OF_OBJECTS), docstrings(NodeRollout)
+    converter = _Converter(_OF_FIELDS, schema_rules.OF_OBJECTS)
     spec = converter.struct(NodeRolloutSpec)
     spec["properties"]["template"] = _template(spec["properties"]["template"])
     # Flux takes an object without a status for healthy, so a new rollout needs one that is out of date.
@@ -134,19 +121,8 @@ def rollout_schema() -> Schema:
     too_long = (
         f"the name of a rollout has at most {rules.MAX_NAME_LENGTH} characters, because it is a label of its jobs"
     )
-    return {
-        "type": "object",
-        "description": " ".join((NodeRollout.__doc__ or "").split()),
-        "required": ["spec"],
-        "properties": {
-            "apiVersion": {"type": "string", "description": descriptions["api_version"]},
-            "kind": {"type": "string", "description": descriptions["kind"]},
-            "metadata": {"type": "object"},
-            "spec": {"description": descriptions["spec"], **spec},
-            "status": {"description": descriptions["status"], **status},
-        },
-        **_validations((f"size(self.metadata.name) <= {rules.MAX_NAME_LENGTH}", too_long)),
-    }
+    name_rule = _validations((f"size(self.metadata.name) <= {rules.MAX_NAME_LENGTH}", too_long))
+    return object_schema(NodeRollout, spec, status) | name_rule
 
 
 def _template(job_spec: Schema) -> Schema:
