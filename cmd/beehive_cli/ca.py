@@ -7,7 +7,6 @@ import click
 
 from beehive.errors import EXIT_OK, EXIT_USAGE, RejectedError
 from beehive_cli.job_options import Cluster, confirmed, lines, now, where, yes
-from beehive_cli.node import read_cluster
 from beehive_cli.token import with_pki_admin
 from modules.console.node.client import list_nodes
 from modules.console.node.lockout import lockout_lines
@@ -75,6 +74,6 @@ def retire(where: Cluster, yes: bool) -> None:
 
 def _locked_out(where: Cluster, current_ca: str) -> list[str]:
     try:
-        return lockout_lines(read_cluster(where, list_nodes), current_ca)
+        return lockout_lines(where.connect(list_nodes), current_ca)
     except RejectedError as error:
         return [f"The hosts that would be locked out cannot be named: {error}"]

@@ -17,8 +17,10 @@ from beehive.errors import BeehiveError
 from beehive.runtime import sections
 from beehive_cli.serve import read
 from modules.console.job import render
-from modules.console.job.client import Found, Jobs, open_jobs
+from modules.console.job.client import Found, Jobs
+from modules.console.kube_client import reached
 from modules.console.output import columns
+from modules.informer.client import Client
 from modules.registry import MODULES
 from modules.taskmanager.codes import one_line
 
@@ -62,15 +64,19 @@ class Cluster(NamedTuple):
             raise click.UsageError("--context cannot be used with informer.server, which the configuration sets")
         return settings
 
-    def do(self, work: Callable[[Jobs], Awaitable[T]]) -> T:
-        """Connect to the cluster, run `work` with a job client and return its result."""
+    def connect(self, work: Callable[[Client], Awaitable[T]]) -> T:
+        """Connect to the cluster, run `work` with its API client and return the result."""
         settings = self.settings()
 
         async def go() -> T:
-            async with open_jobs(settings["informer"]) as jobs:
-                return await work(jobs)
+            async with reached(settings["informer"]) as client:
+                return await work(client)
 
         return asyncio.run(go())
+
+    def do(self, work: Callable[[Jobs], Awaitable[T]]) -> T:
+        """Run `work` with a job client and return its result."""
+        return self.connect(lambda client: work(Jobs(client)))
 
 
 def where(command: Any) -> Any:

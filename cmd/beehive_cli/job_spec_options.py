@@ -113,26 +113,28 @@ def manifests_of(name: str, flags: dict[str, Any]) -> list[build.Manifest]:
 
 
 def _manifests_in(file: str) -> list[build.Manifest]:
-    manifests, notes = build.from_text(_text(file), _source(file))
+    manifests, notes = build.from_text(text_of(file), source_of(file))
     lines(notes, err=True)
     return manifests
 
 
 def _names_in(file: str) -> str:
     """Return a file's node names, separated by commas. It may have comments, and be the output of `kubectl -o name`."""
-    words = " ".join(line.partition("#")[0] for line in _text(file).splitlines()).replace(",", " ").split()
+    words = " ".join(line.partition("#")[0] for line in text_of(file).splitlines()).replace(",", " ").split()
     if not words:
-        raise RejectedError(f"{_source(file)} names no node; write one name per line.")
+        raise RejectedError(f"{source_of(file)} names no node; write one name per line.")
     return ",".join(word.removeprefix("node/") for word in words)
 
 
-def _source(file: str) -> str:
+def source_of(file: str) -> str:
+    """Return the name by which messages refer to an input file."""
     return "stdin" if file == "-" else file
 
 
-def _text(file: str) -> str:
+def text_of(file: str) -> str:
+    """Read an input file, or stdin for `-`. Raise RejectedError if it cannot be read."""
     try:
         with click.open_file(file, "rb") as opened:
             return read_text(cast("BinaryIO", opened))
     except DocumentError as error:
-        raise RejectedError(f"{_source(file)} cannot be read: {error}.") from None
+        raise RejectedError(f"{source_of(file)} cannot be read: {error}.") from None

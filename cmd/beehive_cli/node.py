@@ -1,6 +1,5 @@
 """`beehive node list|describe`: which nodes are connected, and what they run."""
 
-import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
@@ -10,7 +9,6 @@ import msgspec
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive_cli.job_options import Cluster, now, output, show, where
 from beehive_cli.job_spec_options import joined
-from modules.console.kube_client import reached
 from modules.console.node import render
 from modules.console.node.client import get_node, list_jobs, list_nodes
 from modules.console.node.summary import entries_by_node, summary
@@ -20,22 +18,11 @@ from modules.informer.client import Client
 T = TypeVar("T")
 
 
-def read_cluster(where: Cluster, read: Callable[[Client], Awaitable[T]]) -> T:
-    """Connect to the selected cluster and return what `read` finds there."""
-    settings = where.settings()
-
-    async def go() -> T:
-        async with reached(settings["informer"]) as client:
-            return await read(client)
-
-    return asyncio.run(go())
-
-
 def _with_jobs(where: Cluster, read: Callable[[Client], Awaitable[T]]) -> tuple[T, tuple[NodeUpgradeJob, ...]]:
     async def both(client: Client) -> tuple[T, tuple[NodeUpgradeJob, ...]]:
         return await read(client), await list_jobs(client)
 
-    return read_cluster(where, both)
+    return where.connect(both)
 
 
 @click.group()

@@ -2,18 +2,16 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, BinaryIO, TypeVar, cast
+from typing import Any, TypeVar
 
 import click
 
 from beehive.api.noderollout import GROUP, KIND
 from beehive.api.noderollout_validate import ON_FAILURE
-from beehive.documents import DocumentError, read_text
-from beehive.errors import BeehiveError, RejectedError
+from beehive.errors import BeehiveError
 from beehive_cli import job_spec_options
 from beehive_cli.job_options import Cluster, Decorator, lines, now, print_warnings, show
 from modules.console.job.build import Manifest
-from modules.console.kube_client import reached
 from modules.console.output import columns
 from modules.console.rollout import build, render
 from modules.console.rollout.client import Found, Rollouts
@@ -25,14 +23,8 @@ _ONLY_FOR_JOBS = ("filename", "nodes", "nodes_file", "ttl", "suspend")
 
 
 def do(where: Cluster, work: Callable[[Rollouts], Awaitable[T]]) -> T:
-    """Connect to the cluster, run `work` with a rollout client and return its result."""
-    settings = where.settings()
-
-    async def go() -> T:
-        async with reached(settings["informer"]) as client:
-            return await work(Rollouts(client))
-
-    return asyncio.run(go())
+    """Run `work` with a rollout client and return its result."""
+    return where.connect(lambda client: work(Rollouts(client)))
 
 
 def _complete(context: click.Context, _: click.Parameter, prefix: str) -> list[str]:
@@ -79,21 +71,12 @@ def manifest_of(name: str, flags: dict[str, Any], *, required: bool) -> Manifest
     if file and (version or given or name):
         raise click.UsageError("give either -f FILE or a name and options, not both")
     if file:
-        return _manifest_in(file)
+        return build.from_text(job_spec_options.text_of(file), job_spec_options.source_of(file))
     if not (required or version or given):
         return {}
     if not (name and version and "selector" in given):
         raise click.UsageError("a rollout needs a NAME, --version and --selector; or -f FILE")
     return build.manifest(name, version, given)
-
-
-def _manifest_in(file: str) -> Manifest:
-    source = "stdin" if file == "-" else file
-    try:
-        with click.open_file(file, "rb") as opened:
-            return build.from_text(read_text(cast("BinaryIO", opened)), source)
-    except DocumentError as error:
-        raise RejectedError(f"{source} cannot be read: {error}.") from None
 
 
 def printed(found: Sequence[Found], output: str | None) -> None:

@@ -2,7 +2,6 @@
 
 import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
-from contextlib import asynccontextmanager
 from typing import Any, NoReturn, TypeVar
 from urllib.parse import quote
 
@@ -17,10 +16,8 @@ from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.etcd import QuorumEvaluated
 from modules.console.etcd import stored_verdict
 from modules.console.job.errors import error_for
-from modules.console.kube_client import reached
 from modules.etcdmanager.config import Config as EtcdConfig
 from modules.informer.client import MERGE_PATCH, Client
-from modules.informer.config import Config as ApiConfig
 from modules.informer.responses import Reply, is_missing, succeeded
 from modules.informer.server_version import get_server_version
 
@@ -207,10 +204,3 @@ def _unreadable(error: Exception) -> NoReturn:
         f"This version of Beehive cannot decode the API server's response ({error}). To check the installed "
         "CRD, run: beehive crd | kubectl diff -f -"
     ) from None
-
-
-@asynccontextmanager
-async def open_jobs(api: ApiConfig) -> AsyncIterator[Jobs]:
-    """Open a client for the jobs of the configured cluster."""
-    async with reached(api) as client:
-        yield Jobs(client)
