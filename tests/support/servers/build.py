@@ -1,9 +1,9 @@
 """Provides the third-party programs that the tests start, once per machine.
 
-Kubernetes and Helm come from conda-forge at pinned versions. etcd, toxiproxy and the stand-ins are compiled from the Go
-modules in ``tests/support/programs``. ``python -m tests.support.servers.build`` provides what is missing; ``--list``
-prints the paths. Each program is cached under a name that includes its version, so one version never replaces another,
-and an interrupted installation is never used.
+Kubernetes, Helm and cosign come from conda-forge at pinned versions. etcd, toxiproxy and the stand-ins are compiled
+from the Go modules in ``tests/support/programs``. ``python -m tests.support.servers.build`` provides what is missing;
+``--list`` prints the paths. Each program is cached under a name that includes its version, so one version never
+replaces another, and an interrupted installation is never used.
 """
 
 import fcntl
@@ -79,10 +79,11 @@ OLD_KUBE_APISERVER = kubernetes("kube-apiserver", "1.29.4")
 """The oldest API server that is tested."""
 KUBECTL = kubernetes("kubectl")
 HELM = Packaged("helm", "kubernetes-helm", "3.19.0")
+COSIGN = Packaged("cosign", "cosign", "3.0.4")
 ETCD = Program("etcd", "v3.6.16", "etcd", "go.etcd.io/etcd/server/v3")
 ETCDCTL = Program("etcdctl", "v3.6.16", "etcd", "go.etcd.io/etcd/etcdctl/v3")
 TOXIPROXY = Program("toxiproxy", "v2.12.0", "toxiproxy", "github.com/Shopify/toxiproxy/v2/cmd/server")
-PROGRAMS = (ETCD, ETCDCTL, KUBECTL, KUBE_APISERVER, OLD_KUBE_APISERVER, HELM, TOXIPROXY)
+PROGRAMS = (ETCD, ETCDCTL, KUBECTL, KUBE_APISERVER, OLD_KUBE_APISERVER, HELM, COSIGN, TOXIPROXY)
 
 
 def cache_folder() -> Path:
