@@ -16,6 +16,8 @@ TARGETS_FEATURE = "targets"
 """The feature of an agent that understands `TaskSpec.target` and reports an inventory."""
 FEATURES = (ROLLBACK_FEATURE, TARGETS_FEATURE)
 """The features that this release's agent and hub announce to each other when they connect."""
+MIRROR_FEATURE = "mirror"
+"""The feature that a hub also announces while it serves images on its HTTPS port."""
 
 
 class TaskSpec(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):

@@ -6,10 +6,25 @@ from beehive.message import Command, Event, Request
 from beehive.messages.tasks import Upstream
 
 
+class HubMirror(Struct, frozen=True, kw_only=True, gc=False):
+    """How this host reaches the image mirror on the hub's HTTPS port."""
+
+    addresses: tuple[str, ...]
+    """The `host:port` to try, in order."""
+    ca_files: tuple[str, ...]
+    """The PEM files with the CAs to trust for the hub."""
+    certificate: str
+    """The PEM file with the node's certificate and key."""
+    valid_from: float = 0.0
+    """The start of that certificate's validity, in seconds since the epoch."""
+
+
 class CloudReached(Event, frozen=True, kw_only=True, gc=False, tag="uplink.cloud-reached"):
     """Published by edgehub when a session with the cloud starts. If it is lost, request LinkState."""
 
     url: str
+    mirror: HubMirror | None = None
+    """The hub's image mirror, if it has announced one."""
 
 
 class CloudLost(Event, frozen=True, kw_only=True, gc=False, tag="uplink.cloud-lost"):

@@ -16,8 +16,6 @@ from beehive.journal import write_durably
 from modules.net import trust
 
 CA, PAIR, ABOUT = "ca.crt", "node.pem", "identity.json"
-_NO_CHECK_TIME = 0x200000
-"""OpenSSL's X509_V_FLAG_NO_CHECK_TIME."""
 
 
 class About(Struct, frozen=True, omit_defaults=True):
@@ -72,7 +70,7 @@ def load(directory: Path, now: float | None = None, ca_file: str = "") -> tuple[
         raise UnavailableError(f"the identity in {directory} cannot be used: {error}") from None
     trust_more(context, ca_file)
     if now is not None and now < about.begins:
-        ignore_validity_period(context)
+        trust.ignore_validity_period(context)
     return about.node, context
 
 
@@ -84,11 +82,6 @@ def trust_more(context: ssl.SSLContext, ca_file: str) -> None:
     except (OSError, ssl.SSLError) as error:
         why = error.strerror if isinstance(error, FileNotFoundError) else f"it holds no certificates in PEM ({error})"
         raise UnavailableError(f"edgehub.caFile: {ca_file} cannot be used: {why}") from None
-
-
-def ignore_validity_period(context: ssl.SSLContext) -> None:
-    """Disable the check of certificate validity dates in this context."""
-    context.verify_flags |= ssl.VerifyFlags(_NO_CHECK_TIME)
 
 
 def store(directory: Path, about: About, ca: bytes, certificate: bytes, key: bytes) -> None:

@@ -128,7 +128,7 @@ def _trusting(ca: bytes, ca_file: str) -> ssl.SSLContext:
     context.load_verify_locations(cadata=_pem(ca).decode())
     identity.trust_more(context, ca_file)
     if datetime.now(UTC) < _parsed(ca).not_valid_before_utc:
-        identity.ignore_validity_period(context)
+        trust.ignore_validity_period(context)
     return context
 
 

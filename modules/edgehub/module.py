@@ -13,11 +13,19 @@ from beehive.errors import UnavailableError
 from beehive.journal import Journal
 from beehive.messages import wire
 from beehive.messages.host import HostDescribed
-from beehive.messages.tasks import CancelTask, RejectTask, ReportAck, RollBackTask, StartTask, TaskReport
+from beehive.messages.tasks import (
+    MIRROR_FEATURE,
+    CancelTask,
+    RejectTask,
+    ReportAck,
+    RollBackTask,
+    StartTask,
+    TaskReport,
+)
 from beehive.messages.uplink import CloudLost, CloudReached, Link, LinkState, SendToCloud
 from beehive.module import Endpoint
 from beehive.module_metrics import CERTIFICATE_EXPIRY, Labels, ModuleMetrics
-from modules.edgehub import identity, metrics, reconnect
+from modules.edgehub import identity, metrics, mirror, reconnect
 from modules.edgehub.cert_renewer import CertificateRenewer
 from modules.edgehub.client import Connection, Dial, dial
 from modules.edgehub.config import Config
@@ -194,7 +202,9 @@ class EdgeHub:
         self._session, self._since = session, self._environment.now()
         self._nudge.clear()  # A wake-up left from the connection attempt would skip the delay before the next one.
         endpoint.ready()
-        endpoint.publish(CloudReached(url=self._url))
+        has_mirror, server = MIRROR_FEATURE in connection.features, self._url.removeprefix("wss://")
+        offered = mirror.describe(self._config, server) if has_mirror else None
+        endpoint.publish(CloudReached(url=self._url, mirror=offered))
         log.info("connected to %s as %s", self._url, self._network.node)
         self._warn_of_cloudcore(connection)
         try:

@@ -22,6 +22,10 @@ from modules.net.credentials import Credentials
 if TYPE_CHECKING:
     import httpx
 
+REASON_HEADER: Final = "Beehive-Reason"
+"""The header in which the hub's mirror repeats the message of an error response."""
+
+_MAX_REASON: Final = 400
 _REDIRECTS: Final = (301, 302, 303, 307, 308)
 _MAX_REDIRECTS: Final = 5
 _MAX_TOKEN_RESPONSE: Final = 4 * 1024 * 1024
@@ -45,6 +49,7 @@ class Tls(Struct, frozen=True, kw_only=True):
     certificate: Path | None = None
     key: Path | None = None
     verify: bool = True
+    check_dates: bool = True
 
 
 class Endpoint(Struct, frozen=True, kw_only=True):
@@ -71,6 +76,13 @@ class Endpoint(Struct, frozen=True, kw_only=True):
     """The advice in the errors for a missing login, a rejected login, and a redirect to plain HTTP."""
     connect_timeout: float = 10.0
     read_timeout: float = 30.0
+    is_hub: bool = False
+    """Whether this is the hub's mirror, which is reached through the hub's proxy and explains its errors."""
+
+    @property
+    def name(self) -> str:
+        """The server's name at the start of a message."""
+        return f"The hub at {self.address}" if self.is_hub else f"Registry {self.address}"
 
 
 class RegistryHttp:
@@ -78,7 +90,7 @@ class RegistryHttp:
 
     def __init__(self, endpoint: Endpoint, repository: str, context: ssl.SSLContext, closing: AsyncExitStack) -> None:
         self._endpoint, self._repository, self._context, self._closing = endpoint, repository, context, closing
-        self._address = endpoint.address
+        self._address, self._name = endpoint.address, endpoint.name
         self._base = f"{'http' if endpoint.address in endpoint.plain_http else 'https'}://{endpoint.address}"
         self._authorization = f"Bearer {endpoint.token}" if endpoint.token else ""
         self._clients: dict[proxy.Proxy | None, httpx.AsyncClient] = {}
@@ -105,11 +117,12 @@ class RegistryHttp:
             return {**self._endpoint.headers, **({"Authorization": self._authorization} if self._authorization else {})}
 
         response = await self._follow(url, headers, private())
-        if response.status_code == 401 and _origin(response.url) == _origin(self._checked(url)):
+        asks_for_login = response.status_code == 401 and not self._endpoint.is_hub
+        if asks_for_login and _origin(response.url) == _origin(self._checked(url)):
             self._authorization = await self._authorize(response)
             response = await self._follow(url, headers, private())
         if response.status_code not in (200, 206):
-            raise self._status_error(response, self._address)
+            raise self._status_error(response, self._name)
         return response
 
     async def _follow(
@@ -131,12 +144,13 @@ class RegistryHttp:
             if response.status_code not in _REDIRECTS:
                 return response
             url = self._checked(str(url.join(response.headers.get("location", ""))))
-        raise RejectedError(f"Registry {self._address} redirected too many times.")
+        raise RejectedError(f"{self._name} redirected too many times.")
 
     async def _client(self, url: "httpx.URL") -> "httpx.AsyncClient":
         import httpx  # noqa: PLC0415
 
-        self._proxy = chosen = proxy.choose(str(url), self._endpoint.proxy)
+        choose = proxy.for_hub if self._endpoint.is_hub else proxy.choose
+        self._proxy = chosen = choose(str(url), self._endpoint.proxy)
         if chosen not in self._clients:
             timeout = httpx.Timeout(self._endpoint.read_timeout, connect=self._endpoint.connect_timeout)
             client = httpx.AsyncClient(timeout=timeout, **http.options(self._context, chosen))
@@ -150,9 +164,9 @@ class RegistryHttp:
         host = url.netloc.decode("ascii")
         if url.scheme == "http" and not {host, f"{host}:80"} & set(self._endpoint.plain_http):
             advice = f"; {self._endpoint.missing_tls}" if self._endpoint.missing_tls else ""
-            raise RejectedError(f"Registry {self._address} redirected to {host} without TLS{advice}.")
+            raise RejectedError(f"{self._name} redirected to {host} without TLS{advice}.")
         if url.scheme not in ("http", "https") or not url.host or url.userinfo or (url.port or 0) > 65535:
-            raise RejectedError(f"Registry {self._address} redirected to an invalid address.")
+            raise RejectedError(f"{self._name} redirected to an invalid address.")
         return url
 
     async def _authorize(self, response: "httpx.Response") -> str:
@@ -163,12 +177,12 @@ class RegistryHttp:
                 try:
                     return f"Bearer {await self._token(one, login)}"
                 except ImageNotFoundError:  # the 404 is the token server's, and says nothing about the image
-                    raise self._status_error(response, self._address) from None
+                    raise self._status_error(response, self._name) from None
         if login and login.password and any(one.scheme == "basic" for one in challenges):
             return challenge.basic(login.username, login.password)
         if self._endpoint.token:
-            raise self._status_error(response, self._address)
-        raise RejectedError(f"Registry {self._address} requires authentication; {self._endpoint.missing_login}.")
+            raise self._status_error(response, self._name)
+        raise RejectedError(f"{self._name} requires authentication; {self._endpoint.missing_login}.")
 
     async def _token(self, bearer: challenge.Challenge, login: Credentials | None) -> str:
         """Get an access token: anonymously, with a password, or in exchange for an identity token."""
@@ -181,24 +195,29 @@ class RegistryHttp:
             response = await self._follow(url, {}, private)
         try:
             if response.status_code != 200:
-                raise self._status_error(response, f"{self._address} (its token server)")
+                raise self._status_error(response, f"{self._name} (its token server)")
             return challenge.read_token(await read_bounded(response, _MAX_TOKEN_RESPONSE))
         finally:
             await response.aclose()
 
-    def _status_error(self, response: "httpx.Response", address: str) -> RejectedError | UnavailableError:
+    def _status_error(self, response: "httpx.Response", name: str) -> RejectedError | UnavailableError:
         status = response.status_code
         if self._proxy and http.is_from_proxy(response, self._proxy):
-            return _proxy_error(f"Registry {address} cannot be reached: {self._proxy.refusal(status)}.", str(status))
+            return _proxy_error(f"{name} cannot be reached: {self._proxy.refusal(status)}.", str(status))
+        wait = response.headers.get("retry-after", "")
+        after = float(wait) if wait.isascii() and wait.isdigit() and len(wait) < 6 else None
+        if self._endpoint.is_hub and (reason := response.headers.get(REASON_HEADER, "")[:_MAX_REASON]):
+            text = f"{name} says: {reason.removesuffix('.')}."
+            if status in _TRANSIENT:
+                return RegistryUnavailableError(text, after)
+            return ImageNotFoundError(text) if status == 404 else RejectedError(text)
         if status == 404:
-            return ImageNotFoundError(f"Registry {address} has no such image.")
+            return ImageNotFoundError(f"{name} has no such image.")
         if status in (401, 403):
-            return RejectedError(f"Registry {address} denied the pull (HTTP {status}); {self._endpoint.denied_login}.")
+            return RejectedError(f"{name} denied the pull (HTTP {status}); {self._endpoint.denied_login}.")
         if status in _TRANSIENT:
-            wait = response.headers.get("retry-after", "")
-            after = float(wait) if wait.isascii() and wait.isdigit() and len(wait) < 6 else None
-            return RegistryUnavailableError(f"Registry {address} is temporarily unavailable (HTTP {status}).", after)
-        return RejectedError(f"Registry {address} returned HTTP {status}.")
+            return RegistryUnavailableError(f"{name} is temporarily unavailable (HTTP {status}).", after)
+        return RejectedError(f"{name} returned HTTP {status}.")
 
     @contextmanager
     def _translated(self) -> Iterator[None]:
@@ -208,13 +227,13 @@ class RegistryHttp:
         try:
             yield
         except httpx.InvalidURL as error:
-            raise RejectedError(f"Registry {self._address} redirected to an invalid address.") from error
+            raise RejectedError(f"{self._name} redirected to an invalid address.") from error
         except (httpx.LocalProtocolError, UnicodeError):  # Their messages quote the header.
             raise RejectedError(f"The token for registry {self._address} has invalid characters.") from None
         except (httpx.HTTPError, httpx.StreamError) as error:
             url = error.request.url if isinstance(error, httpx.TransportError) else httpx.URL(self._base)
             via = "" if _origin(url) == _origin(httpx.URL(self._base)) else f" (it redirected to {url.netloc.decode()})"
-            text = f"Registry {self._address}{via} cannot be reached: {http.explain(error, self._proxy)}."
+            text = f"{self._name}{via} cannot be reached: {http.explain(error, self._proxy)}."
             if isinstance(error, httpx.ProxyError):
                 raise _proxy_error(text, str(error)) from error
             raise _untrusted(error, self._address + via) or RegistryUnavailableError(text) from error
@@ -273,6 +292,8 @@ def _context(tls: Tls) -> ssl.SSLContext:
             context.load_cert_chain(file, tls.key)
     except OSError as error:
         raise RejectedError(f"{file} cannot be read as certificates: {error}.") from error
+    if not tls.check_dates:
+        trust.ignore_validity_period(context)
     if not tls.verify:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     return context

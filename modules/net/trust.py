@@ -19,6 +19,8 @@ BUNDLES = (
     "/etc/ssl/cert.pem",  # Alpine
 )
 DIRECTORIES = ("/etc/ssl/certs", "/etc/pki/tls/certs")
+_NO_CHECK_TIME = 0x200000
+"""OpenSSL's X509_V_FLAG_NO_CHECK_TIME."""
 
 
 def client_context(ca_files: Iterable[str | Path] = (), *, system: bool = False) -> ssl.SSLContext:
@@ -36,6 +38,11 @@ def client_context(ca_files: Iterable[str | Path] = (), *, system: bool = False)
 def accept_intermediates(context: ssl.SSLContext) -> None:
     """Let a trusted intermediate CA end a certificate chain, without its root."""
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+
+
+def ignore_validity_period(context: ssl.SSLContext) -> None:
+    """Disable the check of certificate validity dates in this context."""
+    context.verify_flags |= ssl.VerifyFlags(_NO_CHECK_TIME)
 
 
 def load_system_cas(context: ssl.SSLContext, environment: Mapping[str, str] = os.environ) -> None:

@@ -191,8 +191,8 @@ class Mirror(Struct, frozen=True, kw_only=True, rename="camel"):
 
 
 class Images(Struct, frozen=True, kw_only=True, rename="camel"):
-    """The image sources, tried in this order: layout, archive, mirrors, containerd's mirrors, the image's own registry,
-    and containerd's store.
+    """The image sources, tried in this order: layout, archive, mirrors, containerd's mirrors, the hub, the image's own
+    registry, and containerd's store.
     """
 
     POSITIVE: ClassVar = ("attempts", "connect_timeout", "read_timeout")
@@ -203,6 +203,8 @@ class Images(Struct, frozen=True, kw_only=True, rename="camel"):
     """A tar file with an OCI layout or the output of `docker save`."""
     mirrors: tuple[Mirror, ...] = ()
     """Mirrors that are tried in order before the image's own registry."""
+    hub: bool = True
+    """Whether to download from the hub, if it serves as a mirror."""
     registry: bool = True
     """Whether to contact the image's own registry and containerd's mirrors for it."""
     containerd: bool = True

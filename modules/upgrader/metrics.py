@@ -4,9 +4,9 @@ from beehive.module_metrics import COUNTER, Metric
 
 DOWNLOADED = Metric(
     "beehive_download_bytes", COUNTER,
-    "Bytes of image layers that this host read from the image's `registry`, a `mirror`, containerd's `store`, or a "
-    "`local` layout or archive, including interrupted transfers",
+    "Bytes of image layers that this host read from the image's `registry`, a `mirror`, the `hub`, containerd's "
+    "`store`, or a `local` layout or archive, including interrupted transfers",
     ("source",),
 )  # fmt: skip
 ALL = (DOWNLOADED,)
-SOURCES = ("registry", "mirror", "store", "local")
+SOURCES = ("registry", "mirror", "hub", "store", "local")

@@ -27,10 +27,10 @@ from beehive.messages.host import (
     StopStep,
     WatchStep,
 )
-from beehive.messages.uplink import CloudReached
+from beehive.messages.uplink import CloudReached, HubMirror
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
-from modules.upgrader import inspection, metrics, status
+from modules.upgrader import hub_mirror, inspection, metrics, status
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.hosts import Hosts
@@ -50,7 +50,7 @@ class Upgrader:
     asks = ()
 
     def __init__(self, config: Config, environment: Environment, host: Host | None = None) -> None:
-        self._environment = environment
+        self._config, self._environment = config, environment
         self._hosts = Hosts(config, host)
         self._describer = Describer(self._hosts)
         self._boundary = ErrorBoundary("the inventory", environment, logging.getLogger(__name__))
@@ -87,12 +87,20 @@ class Upgrader:
                         group.start_soon(_reply, endpoint, envelope, status.latest_logs, self._hosts, lines)
                     case GiveConfirmation() as decision:
                         group.start_soon(self._decide, endpoint, envelope, decision)
-                    case CloudReached():
+                    case CloudReached(mirror=mirror):
+                        await self._remember(mirror)
                         self._has_connected, self._described = True, None
                         group.start_soon(self._describe, endpoint)
             watching.cancel()
             if self._scope:
                 self._scope.cancel()  # A keadm process that was already started keeps running.
+
+    async def _remember(self, mirror: HubMirror | None) -> None:
+        """Store what the hub has announced before the next message, which may begin a download."""
+        try:
+            await anyio.to_thread.run_sync(hub_mirror.remember, self._config, mirror)
+        except OSError as error:
+            logging.getLogger(__name__).warning("the address of the hub's mirror cannot be stored: %s", error)
 
     def _observe(self, request: Inspect) -> ObservedState:
         try:

@@ -9,7 +9,7 @@ from msgspec import Struct
 
 from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
-from modules.upgrader import checks
+from modules.upgrader import checks, hub_mirror
 from modules.upgrader.checks import CheckFailure, DiskSpace
 from modules.upgrader.config import Config, Images
 from modules.upgrader.host import resources
@@ -200,10 +200,12 @@ def sources_of(config: Config, request: ImageRequest) -> list[Source]:
     if images.archive:
         sources.append(ArchiveSource(file=Path(images.archive)))
     sources += [RegistrySource(host=one.host, prefix=one.prefix, mirrors=one.only_for) for one in images.mirrors]
+    repository = parse_repository(request.image)
+    hub = hub_mirror.sources(config, repository)
     if not images.containerd:
-        return [*sources, RegistrySource()] if images.registry else sources
-    mirrors, origin = containerd.registry_sources(root, parse_repository(request.image))
-    return [*sources, *([*mirrors, origin] if images.registry else []), *containerd.stores(root)]
+        return [*sources, *hub, RegistrySource()] if images.registry else [*sources, *hub]
+    mirrors, origin = containerd.registry_sources(root, repository)
+    return [*sources, *([*mirrors, *hub, origin] if images.registry else hub), *containerd.stores(root)]
 
 
 def access_of(config: Config, on_progress: Callable[[int, int], None] | None = None) -> Access:

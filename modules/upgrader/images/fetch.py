@@ -102,6 +102,8 @@ async def _first(
     for source in sources:
         if isinstance(source, RegistrySource) and not _serves(source, repository, request):
             continue
+        if isinstance(source, RegistrySource) and source.is_hub and not access.use_hub:
+            continue
         try:
             async with _opened(source, repository, access, limits) as images:
                 return await use(images)

@@ -41,7 +41,8 @@ class RegistryImages:
         self.name = name
         self.received = 0
         self.keeps_digests = True
-        self.is_mirror = False
+        self.kind = "registry"
+        """The kind of source under which the bytes are counted."""
         self.on_progress: Callable[[int], None] = lambda _size: None
         """A callback for the size so far of the layer that is being downloaded."""
         self._path = path
@@ -127,7 +128,7 @@ class RegistryImages:
             self._check_length(response, blob.size - partial.size)
             async for data in _pieces(response):
                 self.received += len(data)
-                self._access.on_read("mirror" if self.is_mirror else "registry", len(data))
+                self._access.on_read(self.kind, len(data))
                 await anyio.to_thread.run_sync(partial.write, data)
                 self.on_progress(partial.size)
         if partial.size < blob.size:
@@ -200,7 +201,9 @@ async def opened(
         connect_timeout=access.connect_timeout,
         read_timeout=access.read_timeout,
     )
+    if source.is_hub:
+        endpoint = replace(endpoint, is_hub=True, plain_http=(), tls=source.tls, login=None)
     async with registry.opened(endpoint, path) as client:
-        images = RegistryImages(f"Registry {address}", path, access, limits, client)
-        images.is_mirror = bool(source.host)
+        images = RegistryImages(endpoint.name, path, access, limits, client)
+        images.kind = "hub" if source.is_hub else "mirror" if source.host else "registry"
         yield images

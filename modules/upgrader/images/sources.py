@@ -1,6 +1,6 @@
 """The kinds of image source, and the settings for connecting to registries.
 
-These values come only from the host's configuration, never from a job.
+These values come only from the host's configuration and identity, never from a job.
 """
 
 from collections.abc import Callable, Mapping
@@ -23,6 +23,8 @@ class RegistrySource(
     """The prefix added to repository names on this mirror, such as `dockerhub-proxy/`."""
     mirrors: str = ""
     """The only registry for whose images this source is used, such as `docker.io`. Empty means all."""
+    is_hub: bool = False
+    """Whether this is the hub's mirror. The host presents its node's certificate there, and no login."""
 
     # The following come from containerd's configuration.
     path: str = ""
@@ -85,6 +87,8 @@ class Access(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """The initial retry delay in seconds. It doubles with each further failure that makes no progress."""
     proxy: str = ""
     """The proxy to use instead of the environment's."""
+    use_hub: bool = True
+    """Whether to ask the hub's mirror, which serves only the images of jobs."""
     documents: dict[tuple[str, ...], tuple[bytes, str]] | None = None
     """A cache of the indexes, manifests and configurations that registries returned. Calls that share it resolve a tag
     only once, which is what Docker Hub's rate limit counts.

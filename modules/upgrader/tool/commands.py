@@ -205,7 +205,8 @@ async def _stage(host: Host, version: str, image: str, pin: str) -> str:
     from modules.upgrader.images import check_digest  # noqa: PLC0415
 
     request = staging.image_request(image, version, None)
-    staged = await staging.ensure_staged(host, replace(request, pin=check_digest(pin) if pin else ""))
+    access = replace(staging.access_of(host.config), use_hub=False)
+    staged = await staging.ensure_staged(host, replace(request, pin=check_digest(pin) if pin else ""), access)
     if isinstance(staged, checks.CheckFailure):
         raise RejectedError(staged.reason)
     return staged.program
