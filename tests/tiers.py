@@ -8,6 +8,7 @@ counts as failed, with a message that says what to install. To add a tier, add a
 import argparse
 import contextlib
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -17,6 +18,7 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import IO
+from xml.etree import ElementTree
 
 from tests.support.servers import build
 from tests.support.servers.go import BuildError, install_go
@@ -26,6 +28,8 @@ EXHAUSTIVE = {"BEEHIVE_CUTS": "all", "BEEHIVE_BACK_AND_FORTH": "50", "TESTS_RAND
 """The variables that make sampling tests try every case, and property tests try new examples."""
 NO_TESTS = 5
 """pytest's exit code when nothing was selected."""
+FAILURES: list[str] = []
+"""The failed tests of all tiers. They are repeated at the end, because a CI system may keep only the last lines."""
 
 
 @dataclass(frozen=True)
@@ -201,12 +205,27 @@ def _test(tier: Tier, expression: str, exhaustive: bool, output: IO[str] | None 
     broken = [check.split()[0] for check in checks if _code([str(BIN / check.split()[0]), *check.split()[1:]])]
     selection += [] if exhaustive else ["-m", "not exhaustive"]
     workers = ("-n", str(tier.workers), "--dist", "worksteal") if tier.workers else ()
-    code = _code([sys.executable, "-m", "pytest", "-q", *workers, *tier.folders, *selection], output)
+    with tempfile.TemporaryDirectory() as folder:
+        report = Path(folder, "junit.xml")
+        options = ("-q", f"--junitxml={report}", "-o", "junit_family=xunit1", *workers)  # It allows record_property.
+        code = _code([sys.executable, "-m", "pytest", *options, *tier.folders, *selection], output)
+        FAILURES.extend(_failures(report))
     if code == NO_TESTS and expression:
         return "nothing selected"
     if code:
         broken.append("pytest")
     return f"failed: {', '.join(broken)}" if broken else "passed"
+
+
+def _failures(report: Path) -> list[str]:
+    """Return a line for each failed test in a JUnit report, with its message and the place that raised it."""
+    lines = []
+    for case in ElementTree.parse(report).iter("testcase") if report.exists() else ():
+        for problem in (*case.iter("failure"), *case.iter("error")):
+            message = " ".join(problem.get("message", "").split())[:300]
+            places = re.findall(r"^(\S+\.py:\d+): ", problem.text or "", re.MULTILINE)
+            lines.append(f"FAILED {case.get('name')} at {', '.join(places[:2]) or case.get('classname')}: {message}")
+    return lines
 
 
 def _code(command: list[str], output: IO[str] | None = None) -> int:
@@ -244,7 +263,7 @@ def main(arguments: Sequence[str]) -> int:
         os.environ.update(EXHAUSTIVE | dict(os.environ))
     names = dict.fromkeys(asked.tiers or default_tiers())
     results = run_all(list(names), asked.expression, asked.all)
-    sys.stdout.write(f"{summary(results)}\n")
+    sys.stdout.writelines(f"{line}\n" for line in (*FAILURES, summary(results)))
     return 0 if succeeded(results) else 1
 
 

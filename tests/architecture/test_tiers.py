@@ -162,3 +162,18 @@ def test_background_tier_runs_beside_the_others_and_its_failure_counts(project, 
     monkeypatch.setattr(tiers, "TIERS", {"first": first, "second": second})
     assert tiers.run_all(["first", "second"], "", False) == {"first": "passed", "second": "failed: pytest"}
     assert "test_fails" in capfd.readouterr().out.partition("== second")[2]
+
+
+@pytest.mark.long
+def test_last_lines_name_the_failed_tests_of_every_tier(project, monkeypatch, capfd):
+    (project / "test_first.py").write_text("def test_bad():\n    raise ValueError('the\\ncause')\n")
+    (project / "test_second.py").write_text("def test_good(record_property):\n    record_property('a', 'b')\n")
+    (project / "pytest.ini").write_text("[pytest]\nfilterwarnings = error\n")
+    both = {name: Tier((f"test_{name}.py",), workers=0) for name in ("first", "second")}
+    monkeypatch.setattr(tiers, "TIERS", both)
+    monkeypatch.setattr(tiers, "FAILURES", [])
+    assert tiers.main([]) == 1
+    assert capfd.readouterr().out.splitlines()[-2:] == [
+        "FAILED test_bad at test_first.py:2: ValueError: the cause",
+        "tiers: first failed: pytest, second passed; not run: none",
+    ]
