@@ -504,6 +504,21 @@ spec:
                           Nothing creates them again. Default false.
                         type: boolean
                         default: false
+                  prefetch:
+                    description: 'If set, each node downloads and checks the image
+                      before it starts: without a cordon or a slot, also outside the
+                      windows and while the job is suspended. By default a node downloads
+                      the image once it has started.'
+                    type: object
+                    properties:
+                      concurrency:
+                        description: The maximum number of nodes that download at
+                          once. Default 10.
+                        type: integer
+                        default: 10
+                        format: int32
+                        minimum: 1
+                        maximum: 2147483647
                 required:
                 - version
               stages:
@@ -797,6 +812,10 @@ spec:
                         for example because they were offline.
                       type: integer
                       default: 0
+                    prefetched:
+                      description: While the stage before it soaks, the number of
+                        its nodes that have the image. It needs template.prefetch.
+                      type: integer
                     unhealthy:
                       description: The number of its nodes that did not stay Ready
                         during the soak.
@@ -1441,6 +1460,21 @@ spec:
                       creates them again. Default false.
                     type: boolean
                     default: false
+              prefetch:
+                description: 'If set, each node downloads and checks the image before
+                  it starts: without a cordon or a slot, also outside the windows
+                  and while the job is suspended. By default a node downloads the
+                  image once it has started.'
+                type: object
+                properties:
+                  concurrency:
+                    description: The maximum number of nodes that download at once.
+                      Default 10.
+                    type: integer
+                    default: 10
+                    format: int32
+                    minimum: 1
+                    maximum: 2147483647
             required:
             - version
             x-kubernetes-validations:
@@ -1536,6 +1570,10 @@ spec:
             - rule: has(self.drain) == has(oldSelf.drain) && (!has(self.drain) ||
                 self.drain == oldSelf.drain)
               message: drain cannot change after creation (only abort, retry, suspend
+                and the TTL can); create a new job
+            - rule: has(self.prefetch) == has(oldSelf.prefetch) && (!has(self.prefetch)
+                || self.prefetch == oldSelf.prefetch)
+              message: prefetch cannot change after creation (only abort, retry, suspend
                 and the TTL can); create a new job
             - rule: '!self.abort || self.retry == oldSelf.retry'
               message: retry cannot change in an aborted job; create a new job
@@ -1644,6 +1682,13 @@ spec:
                   deadline. They count against failureTolerate.
                 type: integer
                 default: 0
+                format: int32
+                minimum: 0
+                maximum: 2147483647
+              prefetched:
+                description: With spec.prefetch, the number of nodes that have downloaded
+                  and checked the image ahead of their turn.
+                type: integer
                 format: int32
                 minimum: 0
                 maximum: 2147483647
@@ -1799,6 +1844,12 @@ spec:
                       format: int32
                       minimum: 0
                       maximum: 2147483647
+                    prefetch:
+                      description: 'With spec.prefetch: Done once the node has the
+                        image, or Failed if its last try failed. Such a node is tried
+                        again later, and does not wait for that when its turn comes.'
+                      type: string
+                      maxLength: 64
                   required:
                   - nodeName
                   - phase

@@ -20,6 +20,7 @@ from beehive.api.nodeupgradejob import (
     DisruptionBudget,
     Drain,
     ImageDigests,
+    Prefetch,
     Rollback,
     Verification,
     Window,
@@ -63,6 +64,7 @@ class _OnlyV1alpha2(Struct, rename="camel", forbid_unknown_fields=True):
     windows: tuple[Window, ...] | UnsetType | None = UNSET
     disruption_budget: DisruptionBudget | UnsetType | None = UNSET
     drain: Drain | UnsetType | None = UNSET
+    prefetch: Prefetch | UnsetType | None = UNSET
 
 
 _DEFAULTS: Json = {"onOffline": "Skip", "allowDowngrade": False, "suspend": False, "abort": False, "retry": 0}

@@ -47,6 +47,8 @@ MAX_FAILURES_LABEL = f"{GROUP}/max-failures"
 """The job starts no node while the jobs of its stage and attempt together have more failures than this."""
 STOPPED_LABEL = f"{GROUP}/stopped"
 """Why the rollout suspended the job: `Suspended` until the rollout is resumed, or `Closed` permanently."""
+PREFETCH_LABEL = f"{GROUP}/prefetch-for"
+"""The stage whose nodes the job prefetches. Such a job starts no node, even if somebody resumes it."""
 
 # The annotations with which an operator makes a request. Each names a revision, so it expires with that revision.
 APPROVAL_PREFIX = f"approved.{GROUP}/"
@@ -128,6 +130,8 @@ class StageStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
     """The number of its nodes that failed or timed out."""
     skipped: int = 0
     """The number of its nodes that were left unchanged, for example because they were offline."""
+    prefetched: int | None = None
+    """While the stage before it soaks, the number of its nodes that have the image. It needs template.prefetch."""
     unhealthy: int = 0
     """The number of its nodes that did not stay Ready during the soak."""
     unhealthy_nodes: tuple[str, ...] | None = None

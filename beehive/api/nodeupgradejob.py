@@ -33,6 +33,8 @@ CHECK, WAITING_CONFIRMATION, BACK_UP, UPGRADE, ROLL_BACK = (
     "Upgrade",
     "RollBack",
 )
+# The results of a node's prefetch.
+PREFETCH_DONE, PREFETCH_FAILED = "Done", "Failed"
 
 
 class SelectorRequirement(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -151,6 +153,13 @@ class Drain(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tru
     """Whether Pods without a controller are evicted. Nothing creates them again. Default false."""
 
 
+class Prefetch(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """How nodes download the image ahead of their upgrade."""
+
+    concurrency: int = 10
+    """The maximum number of nodes that download at once. Default 10."""
+
+
 _DEFAULT_VERIFICATION = Verification()
 
 
@@ -232,6 +241,9 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
     drain: Drain | None = None
     """If set, each node's Pods are evicted before its upgrade, as by kubectl drain --ignore-daemonsets. It needs the
     chart value allowDrain. By default a node is only cordoned."""
+    prefetch: Prefetch | None = None
+    """If set, each node downloads and checks the image before it starts: without a cordon or a slot, also outside the
+    windows and while the job is suspended. By default a node downloads the image once it has started."""
 
     def verification(self) -> Verification:
         """Return `verify`, or the defaults if it is omitted."""
@@ -286,6 +298,9 @@ class NodeEntry(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
     wait_seconds: int = 0
     """While the node waits for its administrator's confirmation, for how many seconds it will wait. 0 means one
     hour."""
+    prefetch: str | None = None
+    """With spec.prefetch: Done once the node has the image, or Failed if its last try failed. Such a node is tried
+    again later, and does not wait for that when its turn comes."""
 
 
 class NodeLog(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -330,6 +345,8 @@ class JobStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
     """The number of nodes that were left unchanged. They never count as failed."""
     unknown: int = 0
     """The number of nodes that sent no report before their deadline. They count against failureTolerate."""
+    prefetched: int | None = None
+    """With spec.prefetch, the number of nodes that have downloaded and checked the image ahead of their turn."""
     done: str = ""
     """The finished nodes and the total, such as 7/10."""
     waiting: str = ""

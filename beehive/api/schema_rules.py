@@ -22,6 +22,7 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeLog,
     NodeUpgradeJobSpec,
+    Prefetch,
     RegistryAPI,
     Rollback,
     SelectorRequirement,
@@ -67,7 +68,7 @@ _FIELDS = (
     "version", "nodeNames", "labelSelector", "image", "imageDigestGatter", "upgradeTool", "timeoutSeconds",
     "concurrency", "failureTolerate", "checkItems", "requireConfirmation", "onOffline", "allowDowngrade",
     "verify", "allowNotReady", "rollback", "target", "allowVersionSkew", "allowQuorumLoss", "windows",
-    "disruptionBudget", "drain",
+    "disruptionBudget", "drain", "prefetch",
 )  # fmt: skip
 
 
@@ -192,6 +193,7 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
         "maxUnavailable": _INT32 | {"minimum": 1, "maximum": limits.MAX_CONCURRENCY},
     },
     Drain: {"timeoutSeconds": _INT32 | {"minimum": 1, "maximum": limits.MAX_SECONDS}},
+    Prefetch: {"concurrency": _INT32 | {"minimum": 1, "maximum": limits.MAX_CONCURRENCY}},
     Verification: {
         "node": {"enum": list(limits.VERIFY_MODES)},
         "timeoutSeconds": _INT32 | {"minimum": 1, "maximum": limits.MAX_SECONDS},
@@ -244,6 +246,7 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
         "completionTime": {"format": "date-time"},
         "digests": {"maxProperties": limits.MAX_ARCHITECTURES, "additionalProperties": DIGEST},
         **dict.fromkeys(("total", "pending", "inProgress", "successful", "failed", "skipped", "unknown"), _INT32),
+        "prefetched": _INT32,
         "done": _SHORT_STRING,
         "waiting": {"maxLength": _MAX_MESSAGE_LENGTH},
         "conditions": {"maxItems": 16, "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["type"]},
@@ -256,6 +259,7 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
         "lines": {"maxItems": limits.MAX_LOG_LINES, "x-kubernetes-list-type": "atomic"},
     },
     NodeEntry: {
+        "prefetch": _SHORT_STRING,
         "nodeName": {"maxLength": limits.MAX_NAME_LENGTH},
         "phase": {"enum": ["Pending", "InProgress", "Successful", "Failure", "Unknown", "Skipped"]},
         "reasonCode": _SHORT_STRING,

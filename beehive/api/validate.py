@@ -71,6 +71,8 @@ def _beehive_rules(spec: NodeUpgradeJobSpec) -> Iterator[str]:
     if spec.target is not None and not is_text(spec.target, limits.TARGET, limits.MAX_LABEL_LENGTH):
         yield f"spec.target: {_quoted(spec.target)} is not the name of a target; write one like kubelet"
     yield from _disruption(spec)
+    if spec.prefetch is not None and not 1 <= spec.prefetch.concurrency <= limits.MAX_CONCURRENCY:
+        yield range_problem("prefetch.concurrency", spec.prefetch.concurrency, 1, limits.MAX_CONCURRENCY)
     yield from size_problems(spec, ObjectMeta())
 
 

@@ -4,7 +4,7 @@ from msgspec import Struct
 
 from beehive.api.inventory import TargetInfo
 from beehive.message import Command, Event, Request
-from beehive.messages.tasks import TaskSpec
+from beehive.messages.tasks import PrefetchTask, TaskSpec
 
 
 class RunStep(Command, frozen=True, kw_only=True, gc=False, tag="host.run-step"):
@@ -46,6 +46,14 @@ class StopStep(Command, frozen=True, kw_only=True, gc=False, tag="host.stop-step
 
     uid: str
     attempt: int
+
+
+class RunPrefetch(Command, frozen=True, kw_only=True, gc=False, tag="host.run-prefetch"):
+    """Sent by the edge task manager to pass on a `PrefetchTask`. If it is lost, the cloud repeats the task."""
+
+    task: PrefetchTask
+    busy: str = ""
+    """The job whose attempt is running on this host, if any. Its staged files must not be replaced."""
 
 
 class StepDone(Event, frozen=True, kw_only=True, gc=False, tag="host.step-done"):

@@ -14,7 +14,9 @@ ROLLBACK_FEATURE = "rollback"
 """The feature of an agent that understands `RollBackTask` and `TaskSpec.rollback`. No other agent may be sent them."""
 TARGETS_FEATURE = "targets"
 """The feature of an agent that understands `TaskSpec.target` and reports an inventory."""
-FEATURES = (ROLLBACK_FEATURE, TARGETS_FEATURE)
+PREFETCH_FEATURE = "prefetch"
+"""The feature of an agent that understands `PrefetchTask`."""
+FEATURES = (ROLLBACK_FEATURE, TARGETS_FEATURE, PREFETCH_FEATURE)
 """The features that this release's agent and hub announce to each other when they connect."""
 MIRROR_FEATURE = "mirror"
 """The feature that a hub also announces while it serves images on its HTTPS port."""
@@ -170,5 +172,32 @@ class LeaseRequest(Command, frozen=True, kw_only=True, gc=False, tag="tasks.hell
     action: str
 
 
-Upstream: TypeAlias = TaskReport | LeaseRequest
-Downstream: TypeAlias = StartTask | CancelTask | RollBackTask | SendSnapshot | ReportAck
+class PrefetchTask(Command, frozen=True, kw_only=True, gc=False, tag="tasks.prefetch-task"):
+    """Sent by the cloud to have a node download and check a job's image before its turn, or to stop that.
+
+    It is idempotent, and the node responds to each with a `PrefetchReport`. If it is lost, the cloud repeats it.
+    """
+
+    job: str
+    uid: str
+    spec: TaskSpec | None
+    """What to download, or None to stop. A partial download is kept."""
+    attempt: int = 0
+    """Always 0, because a prefetch belongs to no attempt."""
+
+
+class PrefetchReport(Command, frozen=True, kw_only=True, gc=False, tag="tasks.prefetch-report"):
+    """A node's report on its prefetch. If it is lost, the cloud repeats the `PrefetchTask`."""
+
+    job: str
+    uid: str
+    result: str = ""
+    """`Done` or `Failed`, or empty while the node is downloading."""
+    reason: str = ""
+    """Why the prefetch failed."""
+    attempt: int = 0
+    """Always 0, as in `PrefetchTask`."""
+
+
+Upstream: TypeAlias = TaskReport | LeaseRequest | PrefetchReport
+Downstream: TypeAlias = StartTask | CancelTask | RollBackTask | SendSnapshot | ReportAck | PrefetchTask

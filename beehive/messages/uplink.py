@@ -34,11 +34,11 @@ class CloudLost(Event, frozen=True, kw_only=True, gc=False, tag="uplink.cloud-lo
 
 
 class SendToCloud(Command, frozen=True, kw_only=True, gc=False, tag="uplink.say"):
-    """A message from the edge task manager for edgehub to send to the cloud.
+    """A message for edgehub to send to the cloud.
 
     edgehub keeps the newest report of each (uid, attempt) on disk, and resends it after each reconnect until
-    `ReportAck` arrives. It does not keep a `LeaseRequest`. The task manager itself keeps the last 20 results, to
-    respond to a repeated StartTask. If this command is lost, the task manager sends it again from its journal.
+    `ReportAck` arrives. It does not keep a `LeaseRequest` or a `PrefetchReport`. The task manager itself keeps the last
+    20 results, to respond to a repeated StartTask. If a report is lost, the task manager repeats it from its journal.
     """
 
     body: Upstream

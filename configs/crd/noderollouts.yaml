@@ -497,6 +497,21 @@ spec:
                           Nothing creates them again. Default false.
                         type: boolean
                         default: false
+                  prefetch:
+                    description: 'If set, each node downloads and checks the image
+                      before it starts: without a cordon or a slot, also outside the
+                      windows and while the job is suspended. By default a node downloads
+                      the image once it has started.'
+                    type: object
+                    properties:
+                      concurrency:
+                        description: The maximum number of nodes that download at
+                          once. Default 10.
+                        type: integer
+                        default: 10
+                        format: int32
+                        minimum: 1
+                        maximum: 2147483647
                 required:
                 - version
               stages:
@@ -790,6 +805,10 @@ spec:
                         for example because they were offline.
                       type: integer
                       default: 0
+                    prefetched:
+                      description: While the stage before it soaks, the number of
+                        its nodes that have the image. It needs template.prefetch.
+                      type: integer
                     unhealthy:
                       description: The number of its nodes that did not stay Ready
                         during the soak.

@@ -151,6 +151,8 @@ def _message(entry: NodeEntry) -> str:
         return f"{default}: {entry.reason}"
     if entry.phase == api.IN_PROGRESS and not entry.reason:
         return default or _current_action(entry)
+    if entry.phase == api.PENDING and entry.prefetch == api.PREFETCH_DONE:
+        return entry.reason or default or "has prefetched the image"
     return entry.reason or default
 
 

@@ -16,6 +16,7 @@ from beehive.messages.host import HostDescribed
 from beehive.messages.tasks import (
     MIRROR_FEATURE,
     CancelTask,
+    PrefetchTask,
     RejectTask,
     ReportAck,
     RollBackTask,
@@ -48,7 +49,7 @@ class EdgeHub:
     """The module that connects this host to the cloud. Tests can replace the network through `dialling`."""
 
     accepts = (SendToCloud, LinkState, HostDescribed)
-    sends = (StartTask, CancelTask, RollBackTask, RejectTask, ReportAck, CloudReached, CloudLost)
+    sends = (StartTask, CancelTask, RollBackTask, PrefetchTask, RejectTask, ReportAck, CloudReached, CloudLost)
     asks = ()
 
     def __init__(
@@ -98,7 +99,7 @@ class EdgeHub:
             await self._session.end()
 
     async def _send_to_cloud(self, command: SendToCloud) -> None:
-        """Send a message to the cloud if connected. Reports are persisted first; lease requests are not stored."""
+        """Send a message to the cloud if connected. Only task reports are persisted first."""
         with self._boundary.guarding(job=command.body.job) as guard:
             wire.to_cloud(command.body, "", "", 0.0)
         if guard.incident:  # A report that cannot be encoded must not enter the outbox, or it would fail every session.

@@ -9,6 +9,8 @@ from modules.upgrader.config import Limits
 
 KEADM, IMAGE_KEADM = "keadm", "image-keadm"
 """The built-in providers: Beehive's keadm, and the keadm that the image contains."""
+SKIP_CODES = ("AlreadyAtVersion", "Newer")
+"""The codes of the checks that fail because the host needs no upgrade."""
 _ITEMS = ("cpu", "mem", "disk")
 _GIB = 1024**3
 _MIB = 1024**2

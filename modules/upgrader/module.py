@@ -21,13 +21,14 @@ from beehive.messages.host import (
     Inspect,
     ObservedState,
     ReadLogs,
+    RunPrefetch,
     RunStep,
     StepDone,
     StepProgress,
     StopStep,
     WatchStep,
 )
-from beehive.messages.uplink import CloudReached, HubMirror
+from beehive.messages.uplink import CloudReached, HubMirror, SendToCloud
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from modules.upgrader import hub_mirror, inspection, metrics, status
@@ -35,6 +36,7 @@ from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.hosts import Hosts
 from modules.upgrader.inventory import Describer
+from modules.upgrader.prefetch import Prefetcher
 from modules.upgrader.steps import STOPPABLE, Steps, Task
 from modules.upgrader.targets import NoSuchTargetError
 
@@ -45,8 +47,18 @@ _DESCRIBE_INTERVAL = 15.0
 class Upgrader:
     """The module that runs the steps requested by taskmanager and reports the observed state of this host."""
 
-    accepts = (RunStep, WatchStep, StopStep, Inspect, GetHostState, ReadLogs, GiveConfirmation, CloudReached)
-    sends = (StepDone, StepProgress, ConfirmationGiven, HostDescribed)
+    accepts = (
+        RunStep,
+        WatchStep,
+        StopStep,
+        RunPrefetch,
+        Inspect,
+        GetHostState,
+        ReadLogs,
+        GiveConfirmation,
+        CloudReached,
+    )
+    sends = (StepDone, StepProgress, ConfirmationGiven, HostDescribed, SendToCloud)
     asks = ()
 
     def __init__(self, config: Config, environment: Environment, host: Host | None = None) -> None:
@@ -70,6 +82,7 @@ class Upgrader:
     async def run(self, endpoint: Endpoint) -> None:
         self._describing, watching = anyio.Lock(), anyio.CancelScope()
         async with anyio.create_task_group() as group:
+            self._prefetcher = Prefetcher(self._hosts, endpoint, group, self._environment.now, self._downloaded)
             group.start_soon(self._watch_targets, endpoint, watching)
             endpoint.ready()
             async for envelope in endpoint.messages():
@@ -78,6 +91,8 @@ class Upgrader:
                         self._begin(group, endpoint, task)
                     case StopStep() as stop:
                         self._stop(stop)
+                    case RunPrefetch(task=prefetch, busy=busy):
+                        self._prefetcher.handle(prefetch, self._task.job if self._task else busy)
                     case Inspect() as request:
                         group.start_soon(_reply, endpoint, envelope, self._observe, request)
                     case GetHostState():
@@ -92,6 +107,7 @@ class Upgrader:
                         self._has_connected, self._described = True, None
                         group.start_soon(self._describe, endpoint)
             watching.cancel()
+            self._prefetcher.stop()
             if self._scope:
                 self._scope.cancel()  # A keadm process that was already started keeps running.
 
@@ -129,6 +145,7 @@ class Upgrader:
     def _begin(self, group: anyio.abc.TaskGroup, endpoint: Endpoint, task: Task) -> None:
         current = self._task
         if current is None:
+            self._prefetcher.stop()
             self._task, self._scope = task, anyio.CancelScope()
             group.start_soon(self._steps, endpoint, task, self._scope)
         elif (current.uid, current.attempt, current.step) == (task.uid, task.attempt, task.step) and (
@@ -142,6 +159,7 @@ class Upgrader:
             endpoint.publish(_done(task, code="Busy", reason=reason))
 
     async def _steps(self, endpoint: Endpoint, task: Task, scope: anyio.CancelScope) -> None:
+        await self._prefetcher.stopped()
         await self._step(endpoint, task, scope)
         while self._next and not endpoint.inbox.closed:
             self._task, self._next, self._scope = self._next, None, anyio.CancelScope()

@@ -40,6 +40,8 @@ from modules.upgrader.tool.result import ROLLBACK_FAILED, ignored_probes
 Task: TypeAlias = RunStep | WatchStep
 STOPPABLE = (CHECK, WAITING_CONFIRMATION, BACK_UP)
 """The steps that do not affect the running service. The others are run by keadm and cannot be cancelled."""
+PREFETCH = "Prefetch"
+"""The part of `Check` that downloads and checks the image. It belongs to no attempt."""
 _CONFIRMATION_POLL = 2.0
 _LOCK_POLL = 0.05
 _KEADM_EXIT_TIMEOUT = 10.0
@@ -74,6 +76,7 @@ class Steps:
         self._decided = anyio.Event()
         self._boundary = ErrorBoundary("a step", Environment(), logging.getLogger(__name__))
         self._handlers: dict[str, Callable[[Task], Awaitable[Outcome]]] = {
+            PREFETCH: self._prefetch,
             CHECK: self._check,
             WAITING_CONFIRMATION: self._wait,
             BACK_UP: self._back_up,
@@ -137,6 +140,19 @@ class Steps:
         if failure:
             return Outcome(False, failure.code, failure.reason, current, version)
         return Outcome(from_version=current, to_version=version)
+
+    async def _prefetch(self, task: Task) -> Outcome:
+        """Stage the image as `Check` would. A host that `Check` would skip has nothing to download."""
+        version = checked_version(task.spec.version)
+        await anyio.to_thread.run_sync(self._host.refresh)
+        await self._wait_for_keadm_exit()
+        await anyio.to_thread.run_sync(self._check_free, task)
+        current, failure = await anyio.to_thread.run_sync(self._check_version, task)
+        if failure is None:
+            await anyio.to_thread.run_sync(self._clean_up, task, current or version)
+            failure = await self._stage(task, version)
+        is_done = failure is None or failure.code in checks.SKIP_CODES
+        return Outcome(ok=is_done, reason=failure.reason if failure else "")
 
     async def _already_begun(self, task: Task) -> Outcome | None:
         """Pass a preparatory step of an attempt that keadm has begun, so that Upgrade reports its true outcome.

@@ -199,6 +199,14 @@ class Simulation:
     def _create(self, rollout: NodeRollout, job: NodeUpgradeJob) -> None:
         if job.metadata.name in self.jobs:
             return
+        if api.PREFETCH_LABEL not in job.metadata.labels:
+            self._check_creation(rollout, job)
+        uid = f"job-{len(self.created):05}"
+        meta = replace(job.metadata, uid=uid, generation=1, creation_timestamp=rfc3339(self.now))
+        self.created.append(job)
+        self.jobs[meta.name] = replace(job, metadata=meta)
+
+    def _check_creation(self, rollout: NodeRollout, job: NodeUpgradeJob) -> None:
         status, stage = self.rollouts[rollout.metadata.name].status, job.metadata.labels[api.STAGE_LABEL]
         assert not rollout.spec.suspend
         assert (stage == api.ROLLBACK_STAGE) == (status.failure is not None)
@@ -209,10 +217,6 @@ class Simulation:
             assert row.phase == api.PASSED, "earlier stages have passed"
             if row.upgraded and spec.approval == api.MANUAL:
                 assert rollout.metadata.annotations[api.APPROVAL_PREFIX + row.name] == status.revision_hash
-        uid = f"job-{len(self.created):05}"
-        meta = replace(job.metadata, uid=uid, generation=1, creation_timestamp=rfc3339(self.now))
-        self.created.append(job)
-        self.jobs[meta.name] = replace(job, metadata=meta)
 
     def manage_jobs(self) -> None:
         """Run the task manager's planner, and store its statuses."""
@@ -220,7 +224,10 @@ class Simulation:
         fleet = Fleet(dict.fromkeys(self.online, False), {}, HOUR_AGO, features=dict.fromkeys(self.online, FEATURES))
         before = {(job.metadata.uid, entry.node_name) for job, entry in self.in_flight()}
         digests = {uid: {"amd64": self.digest} for uid, job in jobs.items() if registry_to_query(job)}
-        updates = PendingUpdates(reports=self._reports, digests=digests, drain_access=dict.fromkeys(jobs, ""))
+        prefetches = {uid: dict.fromkeys(self.online, "") for uid, job in jobs.items() if job.spec.prefetch}
+        updates = PendingUpdates(
+            reports=self._reports, digests=digests, drain_access=dict.fromkeys(jobs, ""), prefetches=prefetches
+        )
         planned = plan(jobs, self.nodes, fleet, updates, self.now)
         self._reports = {}
         for uid, status in planned.statuses.items():

@@ -10,8 +10,17 @@ from msgspec import UNSET, Raw, Struct, UnsetType
 
 from beehive.api.nodeupgradejob import CHECK
 from beehive.errors import RejectedError
-from beehive.messages.tasks import Downstream, LeaseRequest, RejectTask, ReportAck, StartTask, TaskReport, Upstream
-from beehive.messages.wire.encode import HELLO, OPERATIONS
+from beehive.messages.tasks import (
+    Downstream,
+    LeaseRequest,
+    PrefetchReport,
+    RejectTask,
+    ReportAck,
+    StartTask,
+    TaskReport,
+    Upstream,
+)
+from beehive.messages.wire.encode import HELLO, OPERATIONS, PREFETCH_REPORT
 from beehive.messages.wire.frame import (
     ERROR,
     MAX_BYTES,
@@ -91,11 +100,11 @@ def in_parts(data: bytes) -> FromEdge:
     """Decode any frame from a node: first the envelope, then the body. Raise RejectedError if it is invalid."""
     frame, header, route = decode(data)
     task = task_of(route.resource)
-    if task is None or route.operation not in (REPORT, HELLO):
+    if task is None or not (route.operation == REPORT or route.operation in _UP):
         return _other(frame, header, route)
     body: Upstream
-    if route.operation == HELLO:
-        body = _own(frame.beehive, _HELLO)
+    if route.operation in _UP:
+        body = _own(frame.beehive, _UP[route.operation])
     elif frame.beehive is UNSET:
         body = legacy_report(frame.content, task)
     else:
@@ -197,5 +206,8 @@ _TEXT = msgspec.json.Decoder(str)
 _ATTEMPT = msgspec.json.Decoder(_Attempt)
 _OWN = msgspec.json.Decoder(Own)
 _REPORT = msgspec.json.Decoder(TaskReport)
-_HELLO = msgspec.json.Decoder(LeaseRequest)
+_UP: dict[str, msgspec.json.Decoder[Any]] = {
+    HELLO: msgspec.json.Decoder(LeaseRequest),
+    PREFETCH_REPORT: msgspec.json.Decoder(PrefetchReport),
+}
 _DOWN: dict[str, msgspec.json.Decoder[Any]] = {name: msgspec.json.Decoder(kind) for kind, name in OPERATIONS.items()}

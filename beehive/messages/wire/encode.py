@@ -11,6 +11,8 @@ from beehive.messages.tasks import (
     CancelTask,
     Downstream,
     LeaseRequest,
+    PrefetchReport,
+    PrefetchTask,
     ReportAck,
     RollBackTask,
     SendSnapshot,
@@ -34,12 +36,13 @@ from beehive.messages.wire.frame import (
 )
 from beehive.messages.wire.kubeedge import Status, resource_of, spec_of, status_of
 
-HELLO = "Hello"
+HELLO, PREFETCH_REPORT = "Hello", "PrefetchReport"
 OPERATIONS: dict[type, str] = {
     StartTask: CHECK,
     CancelTask: "CancelTask",
     RollBackTask: "RollBackTask",
     SendSnapshot: "SendSnapshot",
+    PrefetchTask: "PrefetchTask",
     ReportAck: RESPONSE,
 }
 """The operation of each cloud-to-node message. An upstream EdgeCore crashes on those that KubeEdge does not have."""
@@ -48,12 +51,13 @@ _TASKMANAGER = "taskmanager"
 
 def to_cloud(body: Upstream, node: str, message_id: str, now: float) -> bytes:
     """Encode a node's message for a Beehive cloud."""
-    route = Route("websocket", "", "hub", HELLO, resource_of(body.job, node))
-    if isinstance(body, LeaseRequest):
+    resource = resource_of(body.job, node)
+    if isinstance(body, LeaseRequest | PrefetchReport):
+        route = Route("websocket", "", "hub", HELLO if isinstance(body, LeaseRequest) else PREFETCH_REPORT, resource)
         return encode(Outgoing(_header(message_id, now), route, None, body))
     # KubeEdge's content needs a result, so use a placeholder until an action has ended. A Beehive cloud ignores it.
     result = body.results[-1] if body.results else ActionResult(action=body.action, status="True")
-    route = Route("websocket", "", "hub", REPORT, route.resource)
+    route = Route("websocket", "", "hub", REPORT, resource)
     return encode(Outgoing(_header(message_id, now), route, status_of(body, result), body))
 
 

@@ -115,7 +115,7 @@ _NESTED = {
     "min_ready": ("verify", "minReadySeconds"), "verify_pods": ("verify", "pods"),
     "group_by": ("disruptionBudget", "groupBy"), "max_unavailable": ("disruptionBudget", "maxUnavailable"),
     "drain_timeout": ("drain", "timeoutSeconds"), "drain_delete_emptydir_data": ("drain", "deleteEmptyDirData"),
-    "drain_force": ("drain", "force"),
+    "drain_force": ("drain", "force"), "prefetch": ("prefetch", "concurrency"),
 }  # fmt: skip
 
 

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from beehive.api.meta import condition
+from beehive.api.noderollout import PREFETCH_LABEL
 from beehive.api.nodeupgradejob import (
     CHECK,
     COMPLETED,
@@ -72,6 +73,8 @@ def _counts(job: NodeUpgradeJob, now: float) -> Iterator[str]:
         yield f"{status.skipped:,} skipped"
     if status.in_progress:
         yield f"{status.in_progress:,} in progress"
+    if status.prefetched is not None and status.pending:
+        yield f"{status.prefetched:,} prefetched"
     left = remaining(job, now)
     if left is not None:
         yield f"about {format_duration(left)} to go"
@@ -96,6 +99,8 @@ def reasons(job: NodeUpgradeJob, now: float) -> list[str]:
     """Explain what the job is waiting for or how it ended, and what the operator can do."""
     if ended(job):
         return [*_end(job), *_remedies(job)]
+    if stage := (job.metadata.labels or {}).get(PREFETCH_LABEL):
+        return [f"It only prefetches the image for stage {stage} of its rollout, which deletes it when that starts."]
     if is_on_hold(job) and not (job.spec.abort or job.metadata.deletion_timestamp):
         return [f"It is {hold_message(job)}", f"If it is no longer wanted, run: beehive job abort {job.metadata.name}"]
     return [*_waiting(job, now), budget(job), *_remedies(job)] if job.status.phase else list(_unreconciled(job, now))

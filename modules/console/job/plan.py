@@ -100,7 +100,7 @@ def _all_at_once(
 ) -> JobStatus:
     """Return the status that the job would reach without a concurrency limit."""
     meta = msgspec.structs.replace(job.metadata, uid=_UID, creation_timestamp=rfc3339(now))
-    spec = msgspec.structs.replace(job.spec, concurrency=MAX_CONCURRENCY, suspend=False)
+    spec = msgspec.structs.replace(job.spec, concurrency=MAX_CONCURRENCY, suspend=False, prefetch=None)
     jobs = {one.metadata.uid: one for one in (*others, NodeUpgradeJob(metadata=meta, spec=spec))}
     fleet = fleet_of(nodes)
     updates = PendingUpdates(digests={_UID: {}}, pod_access={_UID: ""}, drain_access={_UID: ""})  # lookups succeed
@@ -120,6 +120,8 @@ def _without_etcd(node: Node) -> Node:
 def _remarks(job: NodeUpgradeJob, exists: bool) -> Iterator[str]:
     if job.spec.suspend:
         yield "It is suspended: no node starts before it is resumed."
+    if job.spec.prefetch is not None and job.spec.rollback is None:
+        yield f"Nodes download the image before their turn, {job.spec.prefetch.concurrency:,} at a time."
     if is_copy(job):
         yield "It is a saved copy of an earlier job, so it is held until you run beehive job resume."
     if job.spec.rollback is not None:

@@ -113,5 +113,6 @@ def _then(stage: Stage, row: StageStatus, now: float) -> str:
         gates(stage),
         f"({format_duration(left)} left)" if row.phase == api.SOAKING and left >= 1 else "",
         f"({row.unhealthy:,} unhealthy)" if row.unhealthy else "",
+        f"({row.prefetched:,} prefetched)" if row.prefetched is not None else "",
     )
     return " ".join(filter(None, parts))

@@ -23,7 +23,7 @@ SUSPEND, RESUME, CLOSE, ABORT = "Suspended", "Resumed", "Closed", "Aborted"
 """The changes to a job. `SUSPEND` and `CLOSE` are also the values of its `STOPPED_LABEL`."""
 _IDLE_SECONDS = 10.0
 """Seconds that the newest job has to fill the free slots, before another job is opened for them."""
-_MAX_OPEN = 50
+MAX_OPEN = 50
 
 
 class OwnedJob(NamedTuple):
@@ -58,8 +58,16 @@ class OwnedJob(NamedTuple):
 
 def job_name(rollout: NodeRollout, revision: int, stage: str, sequence: int) -> str:
     """Return a job's name. Its suffix tells it from the jobs of a deleted rollout that had the same name."""
-    suffix = hashlib.sha256(rollout.metadata.uid.encode()).hexdigest()[:5]
-    return f"{rollout.metadata.name}-r{revision}-{sequence}-{stage}-{suffix}"
+    return f"{rollout.metadata.name}-r{revision}-{sequence}-{stage}-{_suffix(rollout)}"
+
+
+def prefetch_job_name(rollout: NodeRollout, revision: int, number: int) -> str:
+    """Return the name of a job that only prefetches. It differs from those of a stage that is named `prefetch`."""
+    return f"{rollout.metadata.name}-r{revision}-prefetch-{number}-{_suffix(rollout)}"
+
+
+def _suffix(rollout: NodeRollout) -> str:
+    return hashlib.sha256(rollout.metadata.uid.encode()).hexdigest()[:5]
 
 
 def owned_jobs(rollout: NodeRollout, jobs: Iterable[NodeUpgradeJob]) -> list[OwnedJob]:
@@ -123,7 +131,7 @@ def next_job_at(open_jobs: Sequence[OwnedJob], concurrency: int, now: float) -> 
     active = [one.job for one in open_jobs if one.stopped != CLOSE]
     if not active:
         return now
-    if len(active) >= _MAX_OPEN or any(job.spec.suspend or job.status.phase != IN_PROGRESS for job in active):
+    if len(active) >= MAX_OPEN or any(job.spec.suspend or job.status.phase != IN_PROGRESS for job in active):
         return None
     if sum(job.status.pending for job in active) < concurrency and active[-1].status.total == JOB_SIZE:
         return now

@@ -1,6 +1,6 @@
 """Plan one rollout: its revision and attempt, then its stages, its catch-up or its rollback, then its jobs."""
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 
 import msgspec
 
@@ -14,6 +14,7 @@ from modules.rollout.plan.allocation import shares
 from modules.rollout.plan.jobs import OwnedJob, change_of, owned_jobs, shared_failures
 from modules.rollout.plan.ledger import FAILED, PENDING, UPGRADED, Ledger, states_of
 from modules.rollout.plan.model import Claim, Decision, JobChange, Observed, Step
+from modules.rollout.plan.prefetch import plan_prefetch
 from modules.rollout.plan.pruning import prunable
 from modules.rollout.plan.upgrading import described
 
@@ -22,7 +23,7 @@ _ROLLED_BACK_FOR = (model.TOO_MANY_FAILURES, model.NODES_UNHEALTHY, model.CHECK_
 _replace = msgspec.structs.replace
 
 
-def decide(rollout: NodeRollout, jobs: Iterable[NodeUpgradeJob], claim: Claim, observed: Observed) -> Decision:
+def decide(rollout: NodeRollout, jobs: Collection[NodeUpgradeJob], claim: Claim, observed: Observed) -> Decision:
     """Return the rollout's next status and the changes to its jobs. `jobs` may include those of others."""
     owned = owned_jobs(rollout, jobs)
     if problems := rollout_problems(rollout.metadata.name, rollout.spec):
@@ -37,12 +38,13 @@ def decide(rollout: NodeRollout, jobs: Iterable[NodeUpgradeJob], claim: Claim, o
     if status.failure is not None:
         step = _stopped(ledger, status, owned)
         status = _recounted(ledger, status)
+    status, prefetch_job, unneeded = plan_prefetch(ledger, status, jobs)
     status = summary.summarised(ledger, status, step, claim)
     return Decision(
         status=status,
         changes=tuple(_changes(ledger, status, owned)),
-        create=step.create,
-        prune=() if status.failure != ledger.status.failure else prunable(ledger, owned),
+        create=step.create or prefetch_job,
+        prune=(*unneeded, *(() if status.failure != ledger.status.failure else prunable(ledger, owned))),
         queries=step.queries,
         soak_end=step.soak_end,
         wake_at=step.wake_at,

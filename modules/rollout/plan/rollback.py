@@ -85,6 +85,7 @@ def _spec(ledger: Ledger, startable: Mapping[str, str]) -> NodeUpgradeJobSpec:
         node_names=tuple(names),
         image_digest_gatter=None,
         check_items=None,
+        prefetch=None,
         on_offline="Skip",
         drain=template.drain if ready else None,
         rollback=Rollback(job=ledger.records[names[0]].owned.name, node_versions=others or None),

@@ -7,7 +7,15 @@ from beehive.api.nodeupgradejob import IN_PROGRESS, NodeEntry
 from beehive.environment import Environment
 from beehive.errors import InboxFullError, UndeliverableError
 from beehive.messages.fleet import NodeMessage, PostResult, SendToNode
-from beehive.messages.tasks import ROLLBACK_FEATURE, Downstream, ReportAck, StartTask, TaskReport
+from beehive.messages.tasks import (
+    PREFETCH_FEATURE,
+    ROLLBACK_FEATURE,
+    Downstream,
+    PrefetchTask,
+    ReportAck,
+    StartTask,
+    TaskReport,
+)
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from modules.taskmanager.cloud.cache import ClusterCache
@@ -146,6 +154,12 @@ class Dispatcher:
         attempt = cordon.attempt if cordon and cordon.uid == state.uid else entry.attempt
         command = cancel_task(state.job.metadata.name, state.uid, attempt, why)
         await self._once(entry.node_name, command, "cancel")
+
+    async def prefetch(self, node: str, task: PrefetchTask) -> None:
+        """Send a prefetch task, if the node is connected with an agent that understands it."""
+        session = self._cache.sessions.get(node)
+        if session is not None and PREFETCH_FEATURE in session.features:
+            await self._send(SendToNode(node=node, body=task))
 
     async def respond(self, message: NodeMessage, command: Downstream) -> bool:
         """Send a response to a node's message. Return whether CloudHub was given the response."""

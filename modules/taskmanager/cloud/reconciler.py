@@ -12,7 +12,7 @@ from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, SUCCESSFUL, NodeEnt
 from beehive.environment import Environment
 from beehive.messages.fleet import NodeMessage
 from beehive.messages.kubernetes import Patched
-from beehive.messages.tasks import LeaseRequest, TaskReport
+from beehive.messages.tasks import LeaseRequest, PrefetchReport, TaskReport
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from modules.taskmanager import codes
@@ -33,6 +33,7 @@ from modules.taskmanager.cloud.plan.gates import eligibility_changed
 from modules.taskmanager.cloud.plan.hold import needs_hold
 from modules.taskmanager.cloud.plan.reports import is_free
 from modules.taskmanager.cloud.pod_baseline import PodBaseline
+from modules.taskmanager.cloud.prefetcher import Prefetcher
 from modules.taskmanager.cloud.preparation import Preparations
 from modules.taskmanager.cloud.quorum import QuorumTracker
 from modules.taskmanager.cloud.report_handler import ReportHandler
@@ -80,6 +81,7 @@ class Reconciler:
         self._cordons = CordonReconciler(self.cache, self.requests, self.timer, config, environment, self._pods)
         self._drainer = Drainer(self.cache, self.requests, self.timer, environment)
         self._preparations = Preparations((self._pods, self._cordons, self._drainer), self.cache, environment)
+        self._prefetcher = Prefetcher(self.cache, self.dispatcher, self.timer, environment)
         self._server_version = ServerVersion(self.requests, self.timer)
         self.verifier = Verifier(self.cache, self.requests, self.timer, self._boundary, environment)
         self._orphans = OrphanRecorder(self.cache, self._cordons, self.dispatcher, self.requests)
@@ -114,6 +116,10 @@ class Reconciler:
 
     async def handle_node_message(self, message: NodeMessage) -> None:
         """Handle a node's message, and schedule a reconcile for the earliest time at which it can have an effect."""
+        if isinstance(message.body, PrefetchReport):
+            if await self._prefetcher.handle(message.node, message.body):
+                self.timer.soon(self.timer.now + _BATCH_WINDOW)
+            return
         state = await self.handler.handle(message)
         if state is not None and isinstance(message.body, TaskReport):
             self.verifier.expect(state, message.node, message.body)
@@ -255,6 +261,7 @@ class Reconciler:
                 self._writer.report_quarantine(state, self._environment.now())
         await self._acknowledge_repeated(planned)
         await self._act(planned)
+        await self._prefetcher.reconcile()
         self._finalizers.release_finished()
         delete_expired(self.cache, self._writer, self.timer, self._environment)
         self.timer.ended(began)
@@ -282,6 +289,7 @@ class Reconciler:
             pod_access=self._pods.check_access(),
             drain_access=self._drainer.check_access(),
             failed_drains=self._drainer.failures(),
+            prefetches=self._prefetcher.results(),
             api_server_version=self._server_version.current(),
         )
         one = Planner(cache.jobs(), cache.nodes, cache.fleet(), updates, self._environment.now())

@@ -5,7 +5,7 @@ from enum import Enum
 from beehive.api.nodeupgradejob import IN_PROGRESS, NEW, NodeEntry
 from beehive.messages.fleet import NodeMessage
 from beehive.messages.kubernetes import Jobs, ListJobs, Unreachable
-from beehive.messages.tasks import LeaseRequest, TaskReport
+from beehive.messages.tasks import LeaseRequest, PrefetchReport, TaskReport
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.dispatcher import Dispatcher
@@ -93,8 +93,10 @@ class ReportHandler:
         `listed` says that all jobs were just listed for this message, so an unknown job does not exist.
         """
         body = message.body
+        if isinstance(body, PrefetchReport):
+            return None  # It is the prefetcher's.
         state = self._state_of(body)
-        disposition = Disposition.LIST_JOBS if state is None else self._classify(state, message)
+        disposition = Disposition.LIST_JOBS if state is None else self._classify(state, message.node, body)
         if isinstance(body, TaskReport) and (body.final or is_free(body)):
             self.free.add(message.node)
         elif isinstance(body, TaskReport) and body.code == codes.BUSY:
@@ -118,15 +120,17 @@ class ReportHandler:
             await self.cancel_if_unassigned(message, body, state)
         return None
 
-    def _classify(self, state: JobState, message: NodeMessage) -> Disposition:
+    def _classify(self, state: JobState, node: str, body: TaskReport | LeaseRequest) -> Disposition:
         disposition = Disposition.DEFER
         with self._boundary.job(state):
-            disposition = classify(state, message.node, message.body)
+            disposition = classify(state, node, body)
         return disposition  # noqa: RET504 - the error boundary may swallow an exception
 
     def take_stored(self, state: JobState) -> tuple[PendingReport, ...]:
         """Remove and return the job's pending reports that are already stored and need no write."""
-        return state.take_stored(lambda one: self._classify(state, one.message) is Disposition.ACKNOWLEDGE)
+        return state.take_stored(
+            lambda one: self._classify(state, one.message.node, one.report) is Disposition.ACKNOWLEDGE
+        )
 
     def _state_of(self, body: TaskReport | LeaseRequest) -> JobState | None:
         """Return the message's job. Both name and UID must match, except that an upstream EdgeCore sends no UID."""

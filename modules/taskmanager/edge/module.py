@@ -1,8 +1,8 @@
 """The I/O loop of a node's task manager: receive a message, save the new state, then act.
 
-All state is one journal record. `_apply` is the only method that sends commands, and it saves the record first, so a
-restart after a power cut at any point can find out what had been started. `fallback.py` says what happens if the
-record cannot be saved.
+All state is one journal record. `_apply` is the only method that sends an attempt's commands, and it saves the record
+first, so a restart after a power cut at any point can find out what had been started. `fallback.py` says what happens
+if the record cannot be saved.
 """
 
 import contextlib
@@ -18,13 +18,14 @@ from beehive.messages.host import (
     ConfirmationGiven,
     Inspect,
     ObservedState,
+    RunPrefetch,
     RunStep,
     StepDone,
     StepProgress,
     StopStep,
     WatchStep,
 )
-from beehive.messages.tasks import CancelTask, RejectTask, ReportAck, RollBackTask, StartTask, TaskReport
+from beehive.messages.tasks import CancelTask, PrefetchTask, RejectTask, ReportAck, RollBackTask, StartTask, TaskReport
 from beehive.messages.uplink import CloudReached, SendToCloud
 from beehive.module import Endpoint
 from modules.taskmanager.config import EdgeConfig
@@ -49,9 +50,9 @@ class EdgeTaskManager:
 
     accepts = (
         StartTask, CancelTask, RollBackTask, RejectTask, ReportAck, StepDone, ConfirmationGiven, CloudReached, Lagged,
-        ListAttempts, ModuleFailed, StepProgress,
+        ListAttempts, ModuleFailed, StepProgress, PrefetchTask,
     )  # fmt: skip
-    sends = (RunStep, WatchStep, StopStep, SendToCloud)
+    sends = (RunStep, WatchStep, StopStep, RunPrefetch, SendToCloud)
     asks = (Inspect,)
 
     def __init__(
@@ -82,6 +83,9 @@ class EdgeTaskManager:
             body = envelope.body if envelope else None
             if envelope and isinstance(body, ListAttempts):
                 endpoint.reply(envelope, summarize(self._record, self._now()))
+            elif isinstance(body, PrefetchTask):
+                attempt = self._record.attempt
+                await endpoint.send(RunPrefetch(task=body, busy=attempt.job if attempt else ""))
             elif isinstance(body, Lagged):
                 await self._resume(endpoint, restarted=False)
             elif isinstance(body, ModuleFailed):

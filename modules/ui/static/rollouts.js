@@ -69,6 +69,7 @@ function drawStage(stage, index) {
     progress(stage.counts),
     h("ul", {},
       stage.soakSeconds > 0 && line("Soak", duration(stage.soakSeconds), stage.soakEnds && [", ends ", time(stage.soakEnds)]),
+      stage.prefetched !== null && line("Prefetched", number(stage.prefetched)),
       stage.unhealthy > 0 && line("Nodes", badge("Unhealthy", `${number(stage.unhealthy)} unhealthy`)),
       stage.checks.map((check) => line(h("span", { title: check.query }, `Check ${check.name}`), badge(check.state))),
       stage.needsApproval && line("Approval", approval)));

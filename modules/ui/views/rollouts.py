@@ -86,6 +86,7 @@ def _stage(rollout: NodeRollout, stage: Stage, row: StageStatus) -> dict[str, ob
         "phase": row.phase,
         "counts": {"Successful": row.upgraded, "Failure": row.failed, "Skipped": row.skipped, "Pending": rest},
         "unhealthy": row.unhealthy,
+        "prefetched": row.prefetched,
         "soakSeconds": stage.soak_seconds,
         "soakEnds": rfc3339(began + stage.soak_seconds) if began and row.phase == api.SOAKING else None,
         "checks": [

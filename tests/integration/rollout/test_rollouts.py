@@ -94,7 +94,7 @@ def test_release_that_breaks_during_the_soak_stops_at_the_canary_and_is_rolled_b
             own_apiserver.kubectl("label", "node", "edge-1", "canary=true")
             checks = [{"name": "errors", "query": "program_errors > 0"}]
             first = {"name": "canary", "selector": {"matchLabels": {"canary": "true"}}, "checks": checks}
-            template = {"image": f"{registry.address}/{REPOSITORY}", "onOffline": "Wait"}
+            template = {"image": f"{registry.address}/{REPOSITORY}", "onOffline": "Wait", "prefetch": {}}
             wanted = manifest(template=template, stages=[{**first, "soakSeconds": 3600}, REST], onFailure="RollBack")
             operator.run("create", "-f", "-", "--yes", stdin=json.dumps(wanted))
 
@@ -102,6 +102,8 @@ def test_release_that_breaks_during_the_soak_stops_at_the_canary_and_is_rolled_b
             prometheus.start()
             operator.wait(reason="Soaking")
             assert_runs(canary, NEW, [OLD, NEW])
+            wait_until(lambda: operator.status().stages[1].prefetched == 1, PATIENCE, "the next stage's prefetch")
+            assert "(1 prefetched)" in operator.run("describe", "north")
 
             broken.add(NEW)
             said = operator.run("watch", "north", code=1)
@@ -109,7 +111,8 @@ def test_release_that_breaks_during_the_soak_stops_at_the_canary_and_is_rolled_b
             assert "canary failed: check errors returned program_errors{" in said
             assert_runs(canary, OLD, [OLD, NEW, OLD])
             assert_runs(other, OLD, [OLD])
-            assert set(operator.jobs()) == {"r1-1-canary", "r1-2-rollback"}
+            kept = {"r1-1-canary", "r1-2-rollback"}
+            wait_until(lambda: set(operator.jobs()) == kept, PATIENCE, "the prefetch job is deleted")
             own_apiserver.kubectl("wait", "--for=condition=Stalled", "noderollout/north", "--timeout=60s")
             operator.wait_for_events("CheckUnavailable", "RollingBack", "RolledBack")
 

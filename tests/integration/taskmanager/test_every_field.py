@@ -487,6 +487,24 @@ def test_node_waits_until_a_window_is_open_in_its_own_zone(fleet):
     fleet.wait_for(SUCCESSFUL)
 
 
+@covers("prefetch.concurrency")
+def test_nodes_of_a_suspended_job_prefetch_and_then_upgrade_without_the_registry(fleet):
+    version = "v1.23.7"  # No other test has staged it.
+    pins = dict.fromkeys(("amd64", "arm64"), fleet.push(version, Variant.GOOD))
+    spec = {"nodeNames": ["edge-1", "edge-2"], "imageDigestGatter": pins, "concurrency": 2}
+    fleet.create("ahead", version=version, prefetch={"concurrency": 1}, suspend=True, **spec)
+    wait_until(lambda: fleet.status().get("prefetched") == 2, 90, "The prefetch", fleet.cloud)
+    assert "0/2 done, 2 prefetched" in fleet.beehive("job", "describe", "ahead")
+    assert fleet.versions() == [OLD, OLD]
+    fleet.registry.process.stop()
+    try:
+        fleet.edit(suspend=False)
+        fleet.wait_for(SUCCESSFUL, SUCCESSFUL)
+    finally:
+        fleet.registry.start()
+    assert fleet.versions() == [version, version]
+
+
 @covers("disruptionBudget.groupBy", "disruptionBudget.maxUnavailable")
 def test_node_waits_while_its_neighbour_is_not_ready(fleet):
     fleet.set_ready("edge-2", False, since="2026-01-01T00:00:00Z")

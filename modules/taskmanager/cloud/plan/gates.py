@@ -27,6 +27,7 @@ from modules.taskmanager.cloud.plan.disruption import within_disruption_budget
 from modules.taskmanager.cloud.plan.entries import moved, since
 from modules.taskmanager.cloud.plan.etcd import keeps_etcd_quorum, one_etcd_node_at_a_time
 from modules.taskmanager.cloud.plan.model import ALLOW, Decision, End, Gate, PlanContext, Wait
+from modules.taskmanager.cloud.plan.prefetch import prefetched
 from modules.taskmanager.cloud.plan.targets import agent_understands, lacks_target
 from modules.taskmanager.cloud.plan.version_skew import keeps_version_skew
 from modules.taskmanager.cloud.plan.windows import in_window
@@ -138,6 +139,7 @@ GATES: tuple[Gate, ...] = (
     agent_understands,
     not_wanted_by_older_job,
     keeps_version_skew,
+    prefetched,
     within_disruption_budget,
     one_etcd_node_at_a_time,
     keeps_etcd_quorum,

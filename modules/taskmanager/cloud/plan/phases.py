@@ -2,9 +2,9 @@
 
 * A new job is validated, and fails if it is invalid. It waits for any digest lookup, and then enters Init with all its
   nodes checked at once.
-* In Init and InProgress, the steps are: merge reports, apply a retry, verify Nodes, expire deadlines, skip Pending
-  nodes after an abort or an exceeded failure budget, assign nodes, check for skipping again, and end the job if no
-  entry is open.
+* In Init and InProgress, the steps are: merge reports, apply a retry, verify Nodes, expire deadlines, record
+  prefetches, skip Pending nodes after an abort or an exceeded failure budget, assign nodes, check for skipping again,
+  and end the job if no entry is open.
 * In Completed and Failure, late reports still update the entries and counters. Raising `spec.retry` reopens the job,
   as a new one if it was Invalid. Any other edit only updates the observed generation.
 """
@@ -40,6 +40,7 @@ from modules.taskmanager.cloud.plan.gates import first_entries
 from modules.taskmanager.cloud.plan.hold import is_on_hold
 from modules.taskmanager.cloud.plan.logs import with_logs
 from modules.taskmanager.cloud.plan.model import PlanContext
+from modules.taskmanager.cloud.plan.prefetch import count_prefetched, failed_prefetches, record_prefetches
 from modules.taskmanager.cloud.plan.scheduler import assign
 from modules.taskmanager.cloud.plan.size import all_fitted
 from modules.taskmanager.cloud.plan.summary import Note, accepted, conditions, counted, waiting
@@ -134,9 +135,11 @@ def _open(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     verifying = verify(job, entries, context)
     expire(job, entries, context)
     clear_quorum_risk(job, entries, context)
+    record_prefetches(job, entries, context)
     _skip_pending(job, entries, context.now)
     notes = [] if job.spec.suspend or job.spec.abort else assign(job, entries, context)
     _skip_pending(job, entries, context.now)
+    notes += [Note(entry.node_name, entry.reason) for entry in failed_prefetches(job, entries)]
     status = counted(job.status, all_fitted(entries, old, job))
     return _summarised(job, status, [*verifying, *_delayed(entries, context), *notes], context.now)
 
@@ -221,6 +224,7 @@ def _summarised(job: NodeUpgradeJob, status: JobStatus, notes: Sequence[Note], n
         observed_generation=job.metadata.generation,
         observed_retry=max(job.spec.retry, status.observed_retry),
         completion_time=rfc3339(now) if ended else None,
+        prefetched=count_prefetched(job, entries_of(status)),
         waiting="" if ended else waiting(job, entries_of(status), notes),
     )
     return _replace(status, conditions=conditions(job, status, now))

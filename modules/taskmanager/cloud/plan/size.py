@@ -8,7 +8,7 @@ from itertools import zip_longest
 
 import msgspec
 
-from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
+from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, PENDING, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
 from beehive.api.size import MAX_OBJECT_SIZE, RESERVE, base_size, json_size
 from beehive.api.version import same
 from beehive.text import shortened
@@ -54,4 +54,6 @@ def _cut(entry: NodeEntry, over: int, share: int) -> NodeEntry:
         entry = _replace(entry, reason="", current_version="", historic_version="")
     if size(entry) > share and entry.phase == IN_PROGRESS:
         entry = _replace(entry, wait_seconds=0)
+    if size(entry) > share and entry.phase != PENDING:
+        entry = _replace(entry, prefetch=None)
     return entry
