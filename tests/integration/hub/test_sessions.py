@@ -41,7 +41,7 @@ async def test_join_connect_task_report_acknowledgement(tmp_path: Path) -> None:
         await cloud.join("edge-a", tmp_path / "a")
         async with edge(tmp_path / "a", cloud.server) as (uplink, host):
             came = await cloud.peers.heard(NodeOnline)
-            assert (came.node, came.legacy, came.features) == ("edge-a", False, ("rollback", "targets"))
+            assert (came.node, came.legacy, came.features) == ("edge-a", False, ("rollback", "targets", "prefetch"))
             assert (await host.heard(CloudReached)).url == f"wss://{cloud.server}"
 
             await cloud.peers.send(SendToNode(node="edge-a", body=TASK))
