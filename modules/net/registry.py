@@ -112,6 +112,34 @@ class RegistryHttp:
                 with anyio.CancelScope(shield=True):
                     await response.aclose()
 
+    async def send(self, method: str, path: str, body: bytes, media_type: str = "application/octet-stream") -> str:
+        """Upload to a path of the repository, or to a URL that an earlier call returned. Return the `Location`."""
+        first = self._checked(f"{self._base}{self._endpoint.api_path}/{self._repository}/")
+        with self._translated():
+            url = self._checked(str(first.join(path)))
+            own = _origin(url) == _origin(first)
+
+            async def attempt() -> "httpx.Response":
+                private = {"Authorization": self._authorization} if own and self._authorization else {}
+                headers = {**private, "Content-Type": media_type, "User-Agent": "beehive"}
+                client = await self._client(url)
+                response = await client.send(
+                    client.build_request(method, url, headers=headers, content=body), stream=True
+                )
+                await response.aclose()
+                return response
+
+            response = await attempt()
+            if response.status_code == 401 and own:
+                self._authorization = await self._authorize(response)
+                response = await attempt()
+            if response.status_code in (401, 403, 405):
+                refusal = f"{self._name} denied the push (HTTP {response.status_code})"
+                raise RejectedError(f"{refusal}; {self._endpoint.denied_login}.")
+            if not response.is_success:
+                raise self._status_error(response, self._name)
+            return str(url.join(response.headers.get("location", "")))
+
     async def _authorized(self, url: str, headers: Mapping[str, str]) -> "httpx.Response":
         def private() -> dict[str, str]:
             return {**self._endpoint.headers, **({"Authorization": self._authorization} if self._authorization else {})}

@@ -12,6 +12,8 @@ from beehive.config import Duration, Settings, Source, text_of
 
 PRESET_NAMES = ("edgecore", "kubelet", "k3s", "k3s-agent", "rke2-server", "rke2-agent", "beehive")
 _TARGET_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
+_REPOSITORIES = re.compile(r"(?:(?:[a-z0-9.*-]+|\[[0-9a-f:]+\])(?::[0-9*]+)?|[a-z0-9_-]+)(?:/[a-z0-9._*-]+)+")
+_MIN_RATE = 1000
 _NAME_RULE = "use at most 63 lower-case letters, digits and '-'"
 
 
@@ -223,6 +225,16 @@ class Images(Struct, frozen=True, kw_only=True, rename="camel"):
     `*` matches within one path component, and `**` any number of components."""
     require_digest: bool = False
     """Install only images whose digest the job pins."""
+    signatures: dict[str, tuple[str, ...]] = {}
+    """Files with cosign public keys by repository, written as in `allow`, such as `registry.example/kubelet:
+    [/etc/beehive/cosign.pub]`. An image needs a signature by one key of each entry that matches it. The entries apply
+    to all targets."""
+    deltas: bool = True
+    """Whether to rebuild an image's layers from the installed program, if a delta is stored beside the image."""
+    delta_memory_bytes: int = 1024 * 1024 * 1024
+    """The most memory that applying a delta may take. A host downloads a layer in full if its patch needs more."""
+    max_bytes_per_second: int = 0
+    """The highest rate at which this host downloads layers and deltas. 0 means no limit."""
     attempts: int = 5
     """How many times in a row a download from one source may fail without progress. A job then starts over with the
     first source, until its `timeoutSeconds` have passed without progress."""
@@ -230,6 +242,20 @@ class Images(Struct, frozen=True, kw_only=True, rename="camel"):
     """The timeout for connecting to a registry."""
     read_timeout: Duration = Duration(30)
     """How long a transfer may stall before it is retried."""
+
+    def problems(self) -> Iterator[tuple[str, str]]:
+        """Yield the invalid settings. An entry of `signatures` that can match nothing would silently check nothing."""
+        if 0 < self.max_bytes_per_second < _MIN_RATE:
+            yield "maxBytesPerSecond", f"is in bytes, and must be 0 for no limit or at least {_MIN_RATE}"
+        for pattern, files in self.signatures.items():
+            if pattern != "**" and not _REPOSITORIES.fullmatch(pattern):
+                example = "write one like registry.example/kubelet, in lower case and without a scheme, tag or digest"
+                yield "signatures", f"{pattern!r} is not a repository; {example}"
+            elif not files or not all(file.startswith("/") for file in files):
+                yield (
+                    "signatures",
+                    f"{pattern} needs the absolute path of a key file, such as [/etc/beehive/cosign.pub]",
+                )
 
 
 class Limits(Struct, frozen=True, kw_only=True, rename="camel"):

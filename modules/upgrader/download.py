@@ -1,5 +1,7 @@
 """Keep downloading a job's image while its registry is unavailable, and report how far the download is."""
 
+import logging
+import math
 from collections import Counter
 from collections.abc import Callable
 
@@ -11,11 +13,13 @@ from modules.net.registry import RegistryUnavailableError
 from modules.upgrader import staging
 from modules.upgrader.checks import CheckFailure
 from modules.upgrader.host.host import Host
-from modules.upgrader.images import ImageRequest
+from modules.upgrader.images import ImageRequest, in_full
+from modules.upgrader.images.request import DeltaUse
 
 REPORT_INTERVAL = 15.0
 """The minimum seconds between two reports of the bytes received. Each report costs the cloud a status write."""
 _INITIAL_BACKOFF, _MAX_BACKOFF = 5.0, 60.0
+_log = logging.getLogger(__name__)
 
 
 class Download:
@@ -25,10 +29,12 @@ class Download:
         self, host: Host, timeout: float, report: Callable[[str], None], read: Counter[str] | None = None
     ) -> None:
         self._read = Counter() if read is None else read
-        """The bytes read by kind of source, to which this download adds."""
+        """The bytes read by kind of source, and the deltas by result. This download adds to both."""
         self._host, self._timeout, self._report = host, timeout, report
         self._interval = min(REPORT_INTERVAL, timeout / 3)
         self._done = self._total = 0
+        self._furthest: Counter[int] = Counter()
+        """The most bytes that have been present, by total size. A delta and a full download have different totals."""
         self._tries = 1
         self._progress_at = self._reported_at = anyio.current_time()
 
@@ -36,6 +42,7 @@ class Download:
         """Stage the image. Raise RejectedError or UnavailableError."""
         access = staging.access_of(self._host.config, self._progressed)
         access = replace(access, on_read=lambda source, size: self._read.update({source: size}))
+        access = replace(access, on_delta=lambda use: self._note(request, use))
         delays = doubling(min(_INITIAL_BACKOFF, self._interval), min(_MAX_BACKOFF, self._timeout / 3))
         while True:
             try:
@@ -52,11 +59,24 @@ class Download:
 
     def _progressed(self, done: int, total: int) -> None:
         now = anyio.current_time()
-        if done > self._done:
+        if done > self._furthest[total]:
+            self._furthest[total] = done
             self._done, self._total, self._progress_at = done, total, now
         if now - self._reported_at >= self._interval:
             self._reported_at = now
-            self._report(f"downloading{self._bytes(': ')} (try {self._tries})")
+            self._report(f"downloading{self._bytes(': ')}{self._limit()} (try {self._tries})")
+
+    def _note(self, request: ImageRequest, use: DeltaUse) -> None:
+        self._read[use.result] += 1
+        level = logging.INFO if use.result == "applied" else logging.WARNING
+        _log.log(level, "%s: %s", in_full(request.image, request.version), use.text)
+
+    def _limit(self) -> str:
+        rate = self._host.config.images.max_bytes_per_second
+        if not rate:
+            return ""
+        minutes = math.ceil((self._total - self._done) / rate / 60)
+        return f", limited to {rate / 1000:,.0f} kB/s, about {minutes} min left"
 
     def _bytes(self, prefix: str) -> str:
         return f"{prefix}{self._done / 1e6:.1f} of {self._total / 1e6:.1f} MB" if self._total else ""

@@ -106,6 +106,8 @@ class KeadmRunner:
         extracted = staging.load_extracted(self._host.layout, self._version)
         if extracted is None and needs_image(self._host, self._task.spec.upgrade_tool):
             raise RejectedError("the staged program is missing or damaged (run the check again)")
+        if extracted and needs_image(self._host, self._task.spec.upgrade_tool):  # A key may have been withdrawn.
+            staging.check_signature(self._host.config.images, self._task.spec.image, extracted)
         if not current:
             raise RejectedError("the installed program reports no version (run the check again)")
         return current, extracted.program if extracted else ""

@@ -8,5 +8,11 @@ DOWNLOADED = Metric(
     "`store`, or a `local` layout or archive, including interrupted transfers",
     ("source",),
 )  # fmt: skip
+DELTAS = Metric(
+    "beehive_deltas", COUNTER,
+    "Downloaded images that had a delta, which was `applied`, `failed`, or `unmatched` by the installed program",
+    ("result",),
+)  # fmt: skip
 ALL = (DOWNLOADED,)
+DELTA_RESULTS = ("applied", "failed", "unmatched")
 SOURCES = ("registry", "mirror", "hub", "store", "local")

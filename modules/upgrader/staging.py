@@ -6,10 +6,11 @@ from pathlib import Path
 import anyio.to_thread
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
-from modules.upgrader import checks, hub_mirror
+from modules.upgrader import checks, hub_mirror, signing
 from modules.upgrader.checks import CheckFailure, DiskSpace
 from modules.upgrader.config import Config, Images
 from modules.upgrader.host import resources
@@ -41,6 +42,9 @@ from modules.upgrader.images import (
     parse_repository,
     resolve,
 )
+from modules.upgrader.images.pace import shared
+from modules.upgrader.images.request import Evidence
+from modules.upgrader.images.signatures import SignatureError, check_signed
 
 KEADM_IN_IMAGE = "/usr/local/bin/keadm"
 
@@ -59,6 +63,11 @@ class Extracted(Struct, frozen=True):
     """The digest of the image's keadm, or empty if the image has none."""
     number: int = 0
     """A sequence number that increases with each extraction. It is 0 in manifests that predate the numbering."""
+    index_digest: str | None = None
+    evidence: Evidence = Evidence()
+    """The image's signatures, with which it is checked again without a network."""
+    fallback: str = ""
+    """Why the image's delta was not used, if it has one."""
 
 
 def image_request(image: str, version: str, pins: dict[str, str] | None) -> ImageRequest:
@@ -82,25 +91,38 @@ def check_policy(images: Images, request: ImageRequest, target: str = "") -> Non
 async def resolve_image(host: Host, request: ImageRequest, access: Access | None = None) -> Resolved:
     """Resolve the image without writing anything. Raises RejectedError or UnavailableError."""
     sources = await anyio.to_thread.run_sync(sources_of, host.config, request)
-    return await resolve(request, sources, access=access or access_of(host.config))
+    signers = await anyio.to_thread.run_sync(signing.signers_of, host.config.images, request.image)
+    return await resolve(request, sources, access=access or access_of(host.config), signers=signers)
 
 
 async def find(host: Host, request: ImageRequest, access: Access | None = None) -> Resolved | Extracted:
     """Resolve the request, and return the existing extraction instead if it came from the same image.
 
     An extraction is never reused for another image of the same version or after its tag has moved. A matching name is
-    enough only when no source is reachable. Raises RejectedError or UnavailableError.
+    enough only when no source is reachable. One whose kept signatures no longer satisfy the host's keys needs new ones
+    from a source, with which it is then returned. Raises RejectedError or UnavailableError.
     """
     staged = await anyio.to_thread.run_sync(load_extracted, host.layout, request.version)
-    if staged and request.pin and staged.manifest_digest == request.pin:
+    refusal = ""
+    if staged:
+        try:
+            await anyio.to_thread.run_sync(check_signature, host.config.images, request.image, staged)
+        except SignatureError as error:
+            refusal = error.reason
+    if staged and not refusal and request.pin and request.pin in (staged.manifest_digest, staged.index_digest):
         return staged
     try:
         found = await resolve_image(host, request, access)
-    except UnavailableError:
+    except UnavailableError as error:
+        if refusal:
+            raise type(error)(f"{refusal} {error.reason}", error.retry_after) from None
         if staged and not request.pin and staged.image == in_full(request.image, request.version):
             return staged
         raise
-    return staged if staged and staged.manifest_digest and staged.manifest_digest == found.manifest_digest else found
+    if not (staged and staged.manifest_digest and staged.manifest_digest == found.manifest_digest):
+        return found
+    evidence = found.evidence if found.evidence.signatures else staged.evidence
+    return replace(staged, index_digest=found.index_digest or staged.index_digest, evidence=evidence)
 
 
 async def stage(host: Host, request: ImageRequest, access: Access | None = None) -> Extracted:
@@ -109,7 +131,7 @@ async def stage(host: Host, request: ImageRequest, access: Access | None = None)
     The directory is built under a temporary name, so an error or power loss during extraction leaves the previous one
     intact. Raises RejectedError, UnavailableError or OSError.
     """
-    layout, directory = host.layout, host.layout.upgrade(request.version)
+    layout, images, directory = host.layout, host.config.images, host.layout.upgrade(request.version)
     temporary = directory.with_name(f".{directory.name}.new")
     await anyio.to_thread.run_sync(host.files.remove_tree, temporary)
     program, keadm = temporary / layout.program, temporary / KEADM
@@ -120,7 +142,9 @@ async def stage(host: Host, request: ImageRequest, access: Access | None = None)
         await anyio.to_thread.run_sync(sources_of, host.config, request),
         layout.download(request.version),
         access=access or access_of(host.config),
-        limits=Limits(reserve=host.config.limits.reserve_bytes),
+        limits=Limits(reserve=host.config.limits.reserve_bytes, patch_memory=images.delta_memory_bytes),
+        signers=await anyio.to_thread.run_sync(signing.signers_of, images, request.image),
+        bases=await anyio.to_thread.run_sync(_delta_bases, layout) if images.deltas else (),
     )
     if layout.link:
         await anyio.to_thread.run_sync(_make_readable, layout, program)
@@ -132,10 +156,23 @@ async def stage(host: Host, request: ImageRequest, access: Access | None = None)
         size=sum(file.size for file in fetched.files if file.to == program or program in file.to.parents),
         keadm=next((file.sha256 for file in fetched.files if file.to == keadm), ""),
         number=next_number(layout.upgrades.glob(f"[!.]*/{MANIFEST}")),
+        index_digest=fetched.image.index_digest,
+        evidence=fetched.image.evidence,
+        fallback=fetched.delta.text if fetched.delta and fetched.delta.result != "applied" else "",
     )
-    host.files.replace(temporary / MANIFEST, msgspec.json.format(msgspec.json.encode(extracted), indent=1) + b"\n")
+    await anyio.to_thread.run_sync(_save, host.files, temporary, extracted)
     await anyio.to_thread.run_sync(_commit, host.files, temporary, directory)
     return extracted
+
+
+def _delta_bases(layout: Layout) -> list[Path]:
+    """Return the files that may have come from an older image: the program, and each copy of the image's keadm."""
+    keadms = [layout.keadm] if layout.is_kubeedge else []
+    return [layout.executable, *keadms, *layout.upgrades.glob(f"[!.]*/{KEADM}")]
+
+
+def _save(files: Files, directory: Path, extracted: Extracted) -> None:
+    files.replace(directory / MANIFEST, msgspec.json.format(msgspec.json.encode(extracted), indent=1) + b"\n")
 
 
 def _commit(files: Files, temporary: Path, directory: Path) -> None:
@@ -169,11 +206,26 @@ def check_program(host: Host, version: str) -> None:
         raise RejectedError(f"The program in the image reports version {output}, not {version}")
 
 
+def check_signature(images: Images, image: str, staged: Extracted) -> None:
+    """Check a staged image against the keys that are now listed for `image`. Blocks. Raises RejectedError."""
+    try:
+        check_signed(staged.evidence, staged.manifest_digest or "", signing.signers_of(images, image))
+    except SignatureError as error:
+        raise SignatureError(f"The staged {staged.image} cannot be used: {error.reason}.") from None
+
+
+def read_manifest(layout: Layout, version: str) -> Extracted | None:
+    """Return the manifest of a staged version without looking at its files, or None if it is missing or damaged."""
+    try:
+        return msgspec.json.decode((layout.upgrade(version) / MANIFEST).read_bytes(), type=Extracted)
+    except (OSError, msgspec.MsgspecError):
+        return None
+
+
 def load_extracted(layout: Layout, version: str) -> Extracted | None:
     """Return the manifest of a staged version after verifying its digest, or None if it is missing or damaged."""
-    try:
-        extracted = msgspec.json.decode((layout.upgrade(version) / MANIFEST).read_bytes(), type=Extracted)
-    except (OSError, msgspec.MsgspecError):
+    extracted = read_manifest(layout, version)
+    if extracted is None:
         return None
     program = program_of(Files(), layout)
     intact = same(extracted.version, version) and program.digest_of(layout.artefact(version)) == extracted.program
@@ -213,6 +265,7 @@ def access_of(config: Config, on_progress: Callable[[int, int], None] | None = N
     images = config.images
     return Access(
         proxy=config.proxy,
+        pace=shared(config.root, images.max_bytes_per_second),
         documents={},
         on_progress=on_progress,
         plain_http=images.insecure_hosts,
@@ -277,5 +330,7 @@ async def ensure_staged(host: Host, request: ImageRequest, access: Access | None
         return failure
     if not isinstance(found, Extracted):
         found = await stage(host, request, access)
+    elif found != await anyio.to_thread.run_sync(read_manifest, host.layout, request.version):
+        await anyio.to_thread.run_sync(_save, host.files, host.layout.upgrade(request.version), found)
     await anyio.to_thread.run_sync(check_program, host, request.version)
     return found

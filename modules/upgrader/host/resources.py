@@ -20,10 +20,20 @@ def cpu_percent() -> float:
 
 def mem_percent() -> float:
     """Return the memory usage in percent, excluding memory that the kernel can reclaim."""
+    available, total = _memory()
+    return 100.0 * (1 - available / total)
+
+
+def mem_available() -> int:
+    """Return the bytes of memory that are free or that the kernel can reclaim."""
+    return _memory()[0]
+
+
+def _memory() -> tuple[int, int]:
     try:
         lines = Path("/proc/meminfo").read_text(encoding="ascii").splitlines()
         found = {name: int(rest.split()[0]) for name, _, rest in (line.partition(":") for line in lines)}
-        return 100.0 * (1 - found["MemAvailable"] / found["MemTotal"])
+        return found["MemAvailable"] * 1024, found["MemTotal"] * 1024
     except (OSError, KeyError, ValueError) as error:
         raise UnavailableError(f"Memory usage cannot be read from /proc/meminfo: {error}") from error
 

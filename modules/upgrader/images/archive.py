@@ -100,6 +100,9 @@ class DockerImages:
     async def document(self, reference: str) -> tuple[bytes, str]:
         return await anyio.to_thread.run_sync(self._document, reference)
 
+    async def referrers(self, digest: str) -> tuple[Descriptor, ...]:
+        return ()
+
     async def small(self, blob: Descriptor) -> bytes:
         return await anyio.to_thread.run_sync(read_all, self._blobs[blob.digest], self._limits.document)
 

@@ -1,6 +1,5 @@
 """Finds the first source that has an image, downloads its layers and extracts the requested files."""
 
-import contextlib
 import errno
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
@@ -10,6 +9,7 @@ from typing import TypeVar
 import anyio.from_thread
 import anyio.to_thread
 import msgspec
+from msgspec.structs import replace
 
 from beehive.errors import RejectedError, UnavailableError
 from modules.net.registry import RegistryUnavailableError
@@ -17,13 +17,24 @@ from modules.upgrader.images import partial, registry
 from modules.upgrader.images.archive import read_archive
 from modules.upgrader.images.containerd import StoreImages
 from modules.upgrader.images.images import Images
+from modules.upgrader.images.layer_source import LayerSource, fallback
 from modules.upgrader.images.layout import read_layout
-from modules.upgrader.images.manifest import Descriptor
 from modules.upgrader.images.reference import Repository, check_digest, parse_repository, tag_of
-from modules.upgrader.images.request import Fetched, ImageRequest, Limits, PlacedFile, Resolved, WantedFile, check_files
+from modules.upgrader.images.request import (
+    DeltaUse,
+    Fetched,
+    ImageRequest,
+    Limits,
+    PlacedFile,
+    Resolved,
+    WantedFile,
+    check_files,
+)
 from modules.upgrader.images.resolver import Found, resolve_image
+from modules.upgrader.images.signature_search import verified
+from modules.upgrader.images.signatures import SignatureError, Signers
 from modules.upgrader.images.sources import Access, LayoutSource, RegistrySource, Source, StoreSource
-from modules.upgrader.images.unpack import Extent, Layer, extract
+from modules.upgrader.images.unpack import Layer, extract
 
 _DEFAULT_ACCESS = Access()
 _DEFAULT_LIMITS = Limits()
@@ -36,6 +47,7 @@ class _Downloaded(msgspec.Struct, frozen=True):
     found: Found
     layers: tuple[Layer, ...]
     received: int
+    delta: DeltaUse | None
 
 
 async def resolve(
@@ -44,11 +56,12 @@ async def resolve(
     *,
     access: Access = _DEFAULT_ACCESS,
     limits: Limits = _DEFAULT_LIMITS,
+    signers: Sequence[Signers] = (),
 ) -> Resolved:
     """Resolve the image's digests and size without writing anything. Raises RejectedError or UnavailableError."""
 
     async def use(images: Images) -> Resolved:
-        return (await resolve_image(images, request, limits)).image
+        return (await _accepted(images, request, limits, signers)).image
 
     return await _first(request, sources, access, limits, use)
 
@@ -61,11 +74,16 @@ async def fetch(
     *,
     access: Access = _DEFAULT_ACCESS,
     limits: Limits = _DEFAULT_LIMITS,
+    signers: Sequence[Signers] = (),
+    bases: Sequence[Path] = (),
 ) -> Fetched:
     """Install either all of the requested files or none, trying the sources in order.
 
     `work` is a private download directory for one call at a time. After UnavailableError or cancellation it keeps the
     partial download for the next call to resume. After success or RejectedError it is emptied.
+
+    A source must supply a signature from each of `signers` before any layer is read. `bases` are the files of this host
+    from which a delta may rebuild layers.
     """
     wanted = tuple(files)
     check_files(wanted)
@@ -73,17 +91,44 @@ async def fetch(
     repository = parse_repository(request.image)
     stores = [StoreImages(source, repository, limits) for source in sources if isinstance(source, StoreSource)]
 
-    async def use(images: Images) -> _Downloaded:
-        return await _download(images, await resolve_image(images, request, limits), work, stores, access)
+    async def download(starts: Sequence[Path]) -> _Downloaded:
+        async def use(images: Images) -> _Downloaded:
+            found = await _accepted(images, request, limits, signers)
+            source = LayerSource(images, found, work, stores, access, limits)
+            layers = await source.layers(starts, whole=any(file.folder for file in wanted))
+            return _Downloaded(found, layers, images.received, source.delta)
+
+        return await _first(request, sources, access, limits, use)
+
+    async def place(downloaded: _Downloaded) -> tuple[PlacedFile, ...]:
+        return await anyio.to_thread.run_sync(_place, downloaded, wanted, request.architecture, limits)
 
     try:
-        downloaded = await _first(request, sources, access, limits, use)
-        placed = await anyio.to_thread.run_sync(_place, downloaded, wanted, request.architecture, limits)
+        downloaded = await download(bases)
+        try:
+            placed = await place(downloaded)
+        except RejectedError as error:
+            if len(downloaded.layers) == downloaded.found.image.layers:
+                raise
+            delta = fallback(f"The layers that it names are not enough: {error.reason}")
+            again = await download(())
+            downloaded = replace(again, received=downloaded.received + again.received, delta=delta)
+            placed = await place(downloaded)
     except RejectedError:
         await anyio.to_thread.run_sync(partial.clean, work)
         raise
     await anyio.to_thread.run_sync(partial.clean, work)
-    return Fetched(image=downloaded.found.image, files=placed, received=downloaded.received)
+    if downloaded.delta:
+        access.on_delta(downloaded.delta)
+    return Fetched(image=downloaded.found.image, files=placed, received=downloaded.received, delta=downloaded.delta)
+
+
+async def _accepted(images: Images, request: ImageRequest, limits: Limits, signers: Sequence[Signers]) -> Found:
+    """Resolve the request at one source, and check the signatures that are required."""
+    found = await resolve_image(images, request, limits)
+    if not signers:
+        return found
+    return replace(found, image=replace(found.image, evidence=await verified(images, request, found, signers)))
 
 
 async def _first(
@@ -108,7 +153,8 @@ async def _first(
             async with _opened(source, repository, access, limits) as images:
                 return await use(images)
         except (RejectedError, UnavailableError) as problem:
-            if not (isinstance(source, StoreSource) and problems):  # That the store lacks an image is not news.
+            # That the store lacks an image is not news.
+            if not (isinstance(source, StoreSource) and problems) or isinstance(problem, SignatureError):
                 problems.append(problem)
         except OSError as error:
             problems.append(_of_disk(error))
@@ -147,29 +193,6 @@ async def _opened(source: Source, repository: Repository, access: Access, limits
         yield await anyio.to_thread.run_sync(read_layout, source.directory, repository, limits)
     else:
         yield await anyio.to_thread.run_sync(read_archive, source.file, repository, limits)
-
-
-async def _download(images: Images, found: Found, work: Path, stores: Sequence[Images], access: Access) -> _Downloaded:
-    blobs, layers, complete = found.manifest.layers, [], 0
-    await anyio.to_thread.run_sync(partial.sweep, work, blobs)
-    if isinstance(images, registry.RegistryImages) and (report := access.on_progress):
-        images.on_progress = lambda size: report(complete + size, found.image.size)
-    for blob, diff_id in zip(blobs, found.config.rootfs.diff_ids, strict=True):
-        layers.append(Layer(await _layer(blob, work, stores, images, access), blob.digest, diff_id))
-        complete += blob.size
-    return _Downloaded(found, tuple(layers), images.received)
-
-
-async def _layer(blob: Descriptor, work: Path, stores: Sequence[Images], images: Images, access: Access) -> Extent:
-    for store in stores:
-        with contextlib.suppress(RejectedError, UnavailableError, OSError):
-            extent = await store.layer(blob, work)
-            access.on_read("store", blob.size)
-            return extent
-    extent = await images.layer(blob, work)
-    if not isinstance(images, registry.RegistryImages):  # a registry's bytes are counted as they arrive
-        access.on_read("local", blob.size)
-    return extent
 
 
 def _place(

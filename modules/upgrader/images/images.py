@@ -20,6 +20,9 @@ class Images(Protocol):
     async def document(self, reference: str) -> tuple[bytes, str]:
         """Return the index or manifest for a tag or digest, and its declared media type, which may be empty."""
 
+    async def referrers(self, digest: str) -> tuple[Descriptor, ...]:
+        """Return the manifests that may refer to this digest and that no tag leads to."""
+
     async def small(self, blob: Descriptor) -> bytes:
         """Return a small blob, such as the image configuration, after verifying its size and digest."""
 

@@ -63,6 +63,11 @@ class LayoutImages:
     async def document(self, reference: str) -> tuple[bytes, str]:
         return await anyio.to_thread.run_sync(self._document, reference)
 
+    async def referrers(self, digest: str) -> tuple[Descriptor, ...]:
+        """Return the entries without a name. ORAS and `cosign save` store signatures so."""
+        entries = await anyio.to_thread.run_sync(self._entries)
+        return tuple(entry for entry in entries if not set(_NAMES) & set(entry.annotations or ()))
+
     async def small(self, blob: Descriptor) -> bytes:
         return await anyio.to_thread.run_sync(self._small, blob)
 
@@ -76,9 +81,12 @@ class LayoutImages:
         entry = self._entry(reference)
         return self._small(entry), entry.media_type
 
-    def _entry(self, tag: str) -> Descriptor:
+    def _entries(self) -> tuple[Descriptor, ...]:
         index = read_document(read_all(self._files.find("index.json"), self._limits.document))
-        entries = index.manifests if isinstance(index, Index) else ()
+        return index.manifests if isinstance(index, Index) else ()
+
+    def _entry(self, tag: str) -> Descriptor:
+        entries = self._entries()
         named = [entry for entry in entries if self._fit(entry, tag) == "name"]
         found = named or [entry for entry in entries if self._fit(entry, tag) == "tag"]
         if not found:
@@ -90,7 +98,7 @@ class LayoutImages:
     def _fit(self, entry: Descriptor, tag: str) -> str:
         """Return how an index entry matches the image: "name" for the full name, "tag" for the tag alone, or ""."""
         names = [text for key in _NAMES if (text := (entry.annotations or {}).get(key))]
-        if any(_is_name(text, self._repository, tag) for text in names):
+        if any(is_name(text, self._repository, tag) for text in names):
             return "name"
         return "tag" if names and all(text == tag for text in names) else ""
 
@@ -130,7 +138,8 @@ def _blob_name(digest: str) -> str:
     return f"blobs/{check_digest(digest).replace(':', '/')}"
 
 
-def _is_name(text: str, repository: Repository, tag: str) -> bool:
+def is_name(text: str, repository: Repository, tag: str) -> bool:
+    """Return whether a name in a layout means this repository and tag."""
     name, colon, named_tag = text.rpartition(":")
     if not colon or named_tag != tag or "/" in named_tag:
         return False

@@ -66,6 +66,12 @@ class Partial:
             self.restart()
 
 
+def rebuilt(work: Path, diff_id: str) -> Path:
+    """Return the path for a layer that is rebuilt from a patch. `sweep` and `clean` delete it."""
+    make_folders(work, [])
+    return work / f"rebuilt-{diff_id.replace(':', '-')}{_SUFFIX}"
+
+
 def sweep(work: Path, blobs: tuple[Descriptor, ...]) -> None:
     """Delete the partial downloads that do not belong to these blobs."""
     wanted = {_file(work, blob) for blob in blobs}

@@ -15,7 +15,7 @@ from beehive.errors import RejectedError, UnavailableError
 from modules.net import registry
 from modules.net.credentials import Credentials, credentials_for
 from modules.net.registry import Endpoint, RegistryUnavailableError
-from modules.upgrader.images.manifest import INDEX_TYPES, MANIFEST_TYPES, Descriptor
+from modules.upgrader.images.manifest import CONFIG_TYPES, INDEX_TYPES, MANIFEST_TYPES, Descriptor, Index, read_document
 from modules.upgrader.images.partial import Partial
 from modules.upgrader.images.reference import Repository
 from modules.upgrader.images.request import MIB, Limits
@@ -63,6 +63,21 @@ class RegistryImages:
             self._cache[key] = await self._with_retries(lambda: self._small(blob)), ""
         return self._cache[key][0]
 
+    async def referrers(self, digest: str) -> tuple[Descriptor, ...]:
+        try:
+            return await self._with_retries(lambda: self._referrers(digest))
+        except RejectedError:  # A registry without the referrers API answers with 404, or with another error.
+            return ()
+
+    async def probe(self, blob: Descriptor) -> None:
+        """Fetch a small blob once, bypassing the cache. Raises UnavailableError if the registry does not answer."""
+        await self._small(blob)
+
+    async def _referrers(self, digest: str) -> tuple[Descriptor, ...]:
+        async with self._http.get(f"referrers/{digest}", {"Accept": INDEX_TYPES[0]}) as response:
+            index = read_document(await registry.read_bounded(response, self._limits.document))
+        return index.manifests if isinstance(index, Index) else ()
+
     async def _document(self, reference: str) -> tuple[bytes, str]:
         async with self._http.get(f"manifests/{reference}", {"Accept": _ACCEPT}) as response:
             body = await registry.read_bounded(response, self._limits.document)
@@ -78,7 +93,8 @@ class RegistryImages:
         async with self._http.get(f"blobs/{blob.digest}", {}) as response:
             body = await registry.read_bounded(response, self._limits.document)
         if len(body) != blob.size or f"sha256:{hashlib.sha256(body).hexdigest()}" != blob.digest:
-            raise RejectedError(f"{self.name} returned a configuration that is not the one its manifest names.")
+            what = "a configuration" if blob.media_type in CONFIG_TYPES else "a blob"
+            raise RejectedError(f"{self.name} returned {what} that is not the one its manifest names.")
         return body
 
     async def layer(self, blob: Descriptor, work: Path) -> Extent:
@@ -87,10 +103,10 @@ class RegistryImages:
             kept = partial.kept
             await self._complete(partial, blob)
             if kept and not partial.is_right():  # Data left by an earlier download may have been corrupted.
-                partial.restart()
+                await anyio.to_thread.run_sync(partial.restart)
                 await self._complete(partial, blob)
             if not partial.is_right():
-                partial.restart()
+                await anyio.to_thread.run_sync(partial.restart)
                 raise RejectedError(f"{self.name} returned a layer that does not have its digest {blob.digest}.")
             return partial.extent()
         finally:
@@ -126,7 +142,8 @@ class RegistryImages:
             if partial.size and not _continues(response, partial.size):
                 await anyio.to_thread.run_sync(partial.restart)
             self._check_length(response, blob.size - partial.size)
-            async for data in _pieces(response):
+            pace = self._access.pace
+            async for data in _pieces(pace.body(response) if pace else response.aiter_raw()):
                 self.received += len(data)
                 self._access.on_read(self.kind, len(data))
                 await anyio.to_thread.run_sync(partial.write, data)
@@ -150,13 +167,13 @@ def _continues(response: "httpx.Response", offset: int) -> bool:
     return True
 
 
-async def _pieces(response: "httpx.Response") -> AsyncIterator[bytes]:
+async def _pieces(body: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
     """Yield the body in chunks large enough to justify a thread call, including data received before an error."""
     import httpx  # noqa: PLC0415
 
     gathered, cut, flush_at = bytearray(), None, anyio.current_time() + 1
     try:
-        async for data in response.aiter_raw():
+        async for data in body:
             gathered += data
             if len(gathered) >= MIB or anyio.current_time() > flush_at:
                 yield bytes(gathered)

@@ -53,6 +53,8 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     document: int = 4 * MIB
     """The maximum size of an index, manifest, configuration or token response."""
     layers: int = 128
+    patch_memory: int = 1024 * MIB
+    """The most memory that applying a patch may take."""
 
 
 class ImageRequest(msgspec.Struct, frozen=True, kw_only=True):
@@ -66,6 +68,22 @@ class ImageRequest(msgspec.Struct, frozen=True, kw_only=True):
     """An OCI architecture name such as `amd64` or `arm/v7`. `manifest.architecture_of` converts the kernel's name."""
     pin: str = ""
     """The digest of the image index or of this platform's manifest. If empty, the tag is resolved."""
+
+
+class Signature(msgspec.Struct, frozen=True):
+    """A cosign signature that has not been verified."""
+
+    format: Literal["bundle", "simple"]
+    payload: bytes
+    value: bytes
+
+
+class Evidence(msgspec.Struct, frozen=True, omit_defaults=True):
+    """Everything that is needed to check an image's signatures again without a source. None of it is trusted."""
+
+    signatures: tuple[Signature, ...] = ()
+    indexes: tuple[bytes, ...] = ()
+    """The indexes that lead to the platform's manifest. The signature of an index covers all that it lists."""
 
 
 class Resolved(msgspec.Struct, frozen=True, kw_only=True):
@@ -83,6 +101,8 @@ class Resolved(msgspec.Struct, frozen=True, kw_only=True):
     layers: int
     size: int
     """The total download size of the layers in bytes."""
+    evidence: Evidence = Evidence()
+    """The image's signatures, if any were required."""
 
 
 class PlacedFile(msgspec.Struct, frozen=True, kw_only=True):
@@ -95,6 +115,14 @@ class PlacedFile(msgspec.Struct, frozen=True, kw_only=True):
     """The file's digest, as `sha256:…`."""
 
 
+class DeltaUse(msgspec.Struct, frozen=True):
+    """What became of an image's delta."""
+
+    result: Literal["applied", "failed", "unmatched"]
+    text: str
+    """A clause for the log and the node's message."""
+
+
 class Fetched(msgspec.Struct, frozen=True, kw_only=True):
     """An image whose requested files have all been installed."""
 
@@ -102,6 +130,7 @@ class Fetched(msgspec.Struct, frozen=True, kw_only=True):
     files: tuple[PlacedFile, ...]
     received: int
     """The layer bytes that this call received over the network from `image.source`, including interrupted transfers."""
+    delta: DeltaUse | None = None
 
 
 def check_files(files: tuple[WantedFile, ...]) -> None:

@@ -30,6 +30,8 @@ class Found(msgspec.Struct, frozen=True):
     image: Resolved
     manifest: Manifest
     config: Config
+    indexes: tuple[bytes, ...] = ()
+    """The indexes through which the manifest was found, outermost first."""
 
 
 async def resolve_image(images: Images, request: ImageRequest, limits: Limits) -> Found:
@@ -39,12 +41,15 @@ async def resolve_image(images: Images, request: ImageRequest, limits: Limits) -
     body, declared = await _pinned(images, pin, tag) if pin else await images.document(tag)
     top = digest = _digest(body)
     document = read_document(body, declared)
+    indexes = []
     for _ in range(_NESTED):
         if not isinstance(document, Index):
             break
         entry = choose(document, request.architecture)
         digest = check_digest(entry.digest)
-        document = read_document(await _listed(images, entry), entry.media_type)
+        indexes.append(body)
+        body = await _listed(images, entry)
+        document = read_document(body, entry.media_type)
     if isinstance(document, Index):
         raise RejectedError("The image's index is nested too deeply.")
     size = check_manifest(document, limits)
@@ -58,7 +63,7 @@ async def resolve_image(images: Images, request: ImageRequest, limits: Limits) -
         layers=len(document.layers),
         size=size,
     )
-    return Found(image, document, config)
+    return Found(image, document, config, tuple(indexes))
 
 
 async def _pinned(images: Images, pin: str, tag: str) -> tuple[bytes, str]:

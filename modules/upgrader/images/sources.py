@@ -10,6 +10,8 @@ import msgspec
 
 from modules.net.credentials import Credentials
 from modules.net.registry import Tls
+from modules.upgrader.images.pace import Pace
+from modules.upgrader.images.request import DeltaUse
 
 
 class RegistrySource(
@@ -87,6 +89,8 @@ class Access(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """The initial retry delay in seconds. It doubles with each further failure that makes no progress."""
     proxy: str = ""
     """The proxy to use instead of the environment's."""
+    pace: Pace | None = None
+    """The limit on the rate at which layers and patches are received."""
     use_hub: bool = True
     """Whether to ask the hub's mirror, which serves only the images of jobs."""
     documents: dict[tuple[str, ...], tuple[bytes, str]] | None = None
@@ -97,3 +101,5 @@ class Access(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """A callback for the bytes of the layers that are on this host so far, and their total size."""
     on_read: Callable[[str, int], None] = lambda _source, _size: None
     """A callback for the kind of source (see `metrics.SOURCES`) and the number of layer bytes just read from it."""
+    on_delta: Callable[[DeltaUse], None] = lambda _use: None
+    """A callback for what became of the image's delta, once the files are extracted."""

@@ -49,12 +49,7 @@ def extract(
     layers: Sequence[Layer], files: Sequence[WantedFile], architecture: str, limits: Limits, checkpoint: Checkpoint
 ) -> tuple[PlacedFile, ...]:
     """Install all requested files or none. Raises RejectedError for a bad image, missing path or wrong architecture."""
-    tree = Tree(limits)
-    left = limits.unpacked
-    for layer in layers:
-        with _opened(layer, left, checkpoint) as (reader, packed_out):
-            tree.apply(reader)
-        left -= packed_out.size
+    tree = read_tree(layers, limits, checkpoint)
     folder = files[0].to.parent
     files = _spread(tree, files)
     nodes = [tree.find(file.path) for file in files]
@@ -68,6 +63,26 @@ def extract(
             with _opened(layers[layer_number], limits.unpacked, checkpoint) as (reader, _):
                 _copy(reader, members)
         return staging.commit(architecture)
+
+
+def read_tree(layers: Sequence[Layer], limits: Limits, checkpoint: Checkpoint) -> Tree:
+    """Return the file tree that the layers make up. Raises RejectedError for a bad image."""
+    tree = Tree(limits)
+    left = limits.unpacked
+    for layer in layers:
+        with _opened(layer, left, checkpoint) as (reader, packed_out):
+            tree.apply(reader)
+        left -= packed_out.size
+    return tree
+
+
+def read_layer(layer: Layer, limits: Limits) -> bytes:
+    """Return a whole uncompressed layer after verifying its digest."""
+    with open_extent(layer.extent) as read:
+        plain = Measured(unpacked(read), limits.unpacked, "A layer of the image", lambda: None)
+        content = b"".join(iter(plain.read, b""))
+    plain.check(layer.diff_id)
+    return content
 
 
 def _check_space(folder: Path, size: int, limits: Limits) -> None:

@@ -26,6 +26,7 @@ from modules.upgrader.host.names import attempt_key
 from modules.upgrader.host.preflight import host_view
 from modules.upgrader.host.service import COMMAND_ENVIRONMENT, signal_name
 from modules.upgrader.redaction import with_last_log_line
+from modules.upgrader.signing import requires_signature
 from modules.upgrader.staging import KEADM_IN_IMAGE, load_extracted
 from modules.upgrader.tool.record import Plan
 
@@ -77,6 +78,16 @@ def check_provider(host: Host, tool: str, version: str) -> None:
         raise RejectedError(f"{tool}: {command or 'its command'} cannot be run: no such executable file")
 
 
+def check_signable(host: Host, tool: str, image: str) -> None:
+    """Raise RejectedError if the image needs a signature and the tool would pull it by its name, unchecked."""
+    pulls = tool != KEADM and any("{image}" in argument for argument in _provider(host, tool).run)
+    if pulls and requires_signature(host.config.images, image):
+        raise RejectedError(
+            f"upgradeTool {tool} is given the image's name and may pull it without checking the signature that"
+            " upgrader.images.signatures requires; use keadm, or a provider that installs {program}"
+        )
+
+
 def _provider(host: Host, tool: str) -> Provider:
     provider = _KUBEEDGE if tool == IMAGE_KEADM else host.config.providers.get(tool)
     if provider is None:
@@ -86,6 +97,7 @@ def _provider(host: Host, tool: str) -> Provider:
 
 def _run_provider(host: Host, plan: Plan) -> None:
     """Run an external provider to completion. Raises RejectedError with its last line of output if it fails."""
+    check_signable(host, plan.tool, plan.image)
     check_provider(host, plan.tool, plan.to_version)
     provider = _provider(host, plan.tool)
     argv = argv_of(provider, _placeholders(host, plan.to_version, plan.image))
