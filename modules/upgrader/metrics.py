@@ -13,6 +13,6 @@ DELTAS = Metric(
     "Downloaded images that had a delta, which was `applied`, `failed`, or `unmatched` by the installed program",
     ("result",),
 )  # fmt: skip
-ALL = (DOWNLOADED,)
+ALL = (DOWNLOADED, DELTAS)
 DELTA_RESULTS = ("applied", "failed", "unmatched")
 SOURCES = ("registry", "mirror", "hub", "store", "local")

@@ -69,6 +69,7 @@ class Upgrader:
         self._downloaded: Counter[str] = Counter()
         self.metrics = ModuleMetrics(*metrics.ALL)
         self.metrics.derived(metrics.DOWNLOADED, lambda: {(one,): self._downloaded[one] for one in metrics.SOURCES})
+        self.metrics.derived(metrics.DELTAS, lambda: {(one,): self._downloaded[one] for one in metrics.DELTA_RESULTS})
         self._has_connected = False
         """Whether there has been a session with the cloud. Until then, nobody needs a description of the host."""
         self._described: HostDescribed | None = None

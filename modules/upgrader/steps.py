@@ -31,7 +31,7 @@ from modules.upgrader.host.names import attempt_key, checked_version
 from modules.upgrader.host.process import boot_id
 from modules.upgrader.keadm_runner import KeadmRunner, needs_image
 from modules.upgrader.redaction import MAX_REASON, sanitised
-from modules.upgrader.tool.providers import check_provider
+from modules.upgrader.tool.providers import check_provider, check_signable
 from modules.upgrader.tool.prune import prune_staged, sweep
 from modules.upgrader.tool.record import open_records
 from modules.upgrader.tool.request import load_request
@@ -231,6 +231,7 @@ class Steps:
 
         host, spec = self._host, task.spec
         await anyio.to_thread.run_sync(preflight.check_replaceable, host)
+        check_signable(host, spec.upgrade_tool, spec.image)
         if needs_image(host, spec.upgrade_tool):
             download = Download(host, spec.timeout_seconds, report, self._downloaded)
             staged = await download.run(staging.image_request(spec.image, version, spec.digests))
@@ -320,13 +321,16 @@ class Steps:
         )
 
     def _with_details(self, task: Task, outcome: Outcome) -> Outcome:
-        """Append the ignored probes and the downtime to the reason."""
+        """Append the ignored probes, why a delta was not used, and the downtime to the reason."""
         record = inspection.record_of(self._host, task.uid, task.attempt)
         # A service that is still down has no final downtime.
         if outcome.code == ROLLBACK_FAILED or not (record and record.down):
             return outcome
         down = f"{self._host.service.name} was down for {record.down:.1f} s"
-        why = "; ".join(filter(None, (outcome.reason, ignored_probes(record), record.snapshot)))
+        fetched = outcome.ok and task.step == UPGRADE and not task.spec.rollback
+        staged = staging.read_manifest(self._host.layout, task.spec.version) if fetched else None
+        details = (outcome.reason, ignored_probes(record), record.snapshot, staged.fallback if staged else "")
+        why = "; ".join(filter(None, details))
         why = shortened(sanitised(why), MAX_REASON - len(down) - 2)
         return replace(outcome, reason=f"{why}; {down}" if why else down)
 

@@ -144,6 +144,7 @@ async def _first(
     if request.pin:
         check_digest(request.pin)
     problems: list[RejectedError | UnavailableError] = []
+    unsigned: SignatureError | None = None
     for source in sources:
         if isinstance(source, RegistrySource) and not _serves(source, repository, request):
             continue
@@ -156,9 +157,12 @@ async def _first(
             # That the store lacks an image is not news.
             if not (isinstance(source, StoreSource) and problems) or isinstance(problem, SignatureError):
                 problems.append(problem)
+            if isinstance(problem, SignatureError) and isinstance(source, RegistrySource) and source.is_hub:
+                unsigned = problem
         except OSError as error:
             problems.append(_of_disk(error))
-    raise _sum(problems, repository)
+    # The hub has asked the registry, which a host behind it may never reach. Waiting for that would only hold a slot.
+    raise unsigned or _sum(problems, repository)
 
 
 def _serves(source: RegistrySource, repository: Repository, request: ImageRequest) -> bool:
@@ -173,7 +177,8 @@ def _sum(
         return RejectedError(
             f"This host has no source for images of {repository.host}; set upgrader.images.registry, or a mirror."
         )
-    text = " ".join(dict.fromkeys(problem.reason for problem in problems))
+    ordered = sorted(problems, key=lambda problem: not isinstance(problem, SignatureError))  # Long messages are cut.
+    text = " ".join(dict.fromkeys(problem.reason for problem in ordered))
     transient = [problem for problem in problems if isinstance(problem, UnavailableError)]
     if not transient:
         return problems[0] if len(problems) == 1 else RejectedError(text)

@@ -1,6 +1,7 @@
 """Makes an image's layers available locally: from containerd's store, from a delta, or by downloading them."""
 
 import contextlib
+import re
 from collections.abc import Awaitable, Callable, Sequence
 from pathlib import Path
 from typing import TypeVar
@@ -154,7 +155,8 @@ class _DeltaError(RejectedError):
 
 
 def fallback(reason: str) -> DeltaUse:
-    """Describe a delta that failed."""
+    """Describe a delta that failed. Digests are abbreviated, because a node's message is short."""
+    reason = re.sub(r"(sha256:[0-9a-f]{12})[0-9a-f]{52}", r"\1", reason)
     return DeltaUse("failed", f"downloaded in full, because the delta failed: {reason.removesuffix('.')}")
 
 

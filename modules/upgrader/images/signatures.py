@@ -65,7 +65,7 @@ def check_signed(evidence: Evidence, manifest_digest: str, required: Sequence[Si
         if signed & covering:
             continue
         if signed:
-            why = f"its signature is for another image ({min(signed)[:71]})"
+            why = f"its signature is for another image ({min(signed)[:19]})"
         elif trusted:
             why = "what the key has signed is not an image signature"
         elif evidence.signatures:

@@ -120,7 +120,7 @@ async def test_signature_of_another_image_is_refused(
     index = json.loads((folder / "index.json").read_text())
     (folder / "index.json").write_text(json.dumps(index | {"manifests": [*index["manifests"], moved]}))
     host = published.host(edge, layout=str(folder))
-    await refused(host, "", rf"its signature is for another image \({published.index}\)")
+    await refused(host, "", rf"its signature is for another image \({published.index[:19]}\)")
 
 
 @pytest.mark.parametrize("format_", FORMATS)

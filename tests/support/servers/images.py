@@ -23,8 +23,9 @@ def installation_package(edgecore: Path | bytes, keadm: Path | bytes = b"#!/bin/
 class OciLayout:
     """A directory in the OCI image layout. The same layers always give the same digests."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, gzip_level: int = 1) -> None:
         self.folder = folder
+        self._gzip_level = gzip_level
         self._index: list[dict[str, Any]] = []
         (folder / "blobs" / "sha256").mkdir(parents=True, exist_ok=True)
         (folder / "oci-layout").write_text('{"imageLayoutVersion": "1.0.0"}')
@@ -68,7 +69,9 @@ class OciLayout:
 
     def _manifest(self, layers: Sequence[Files], architecture: str, command: Sequence[str] = ()) -> dict[str, Any]:
         tars = [_tar(files) for files in layers]
-        packed = [self.blob(gzip.compress(tar, 1, mtime=0), f"{_IMAGE}.layer.v1.tar+gzip") for tar in tars]
+        packed = [
+            self.blob(gzip.compress(tar, self._gzip_level, mtime=0), f"{_IMAGE}.layer.v1.tar+gzip") for tar in tars
+        ]
         digests = [f"sha256:{hashlib.sha256(tar).hexdigest()}" for tar in tars]
         config = {
             "architecture": architecture,

@@ -13,11 +13,14 @@ from typing import Any
 import anyio.to_thread
 import hdiffpatch
 import pytest
+from msgspec.structs import replace
 
+from modules.upgrader import metrics
 from modules.upgrader.host import patch_child, resources
 from modules.upgrader.images import delta as artifact
 from modules.upgrader.images import patcher
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost
+from tests.support.fakes.peers import alone
 from tests.support.servers.images import OciLayout, installation_package
 from tests.support.upgrader.delivery import (
     ARCHITECTURE,
@@ -34,6 +37,7 @@ from tests.support.upgrader.delivery import (
     platform_digest,
     releases,
 )
+from tests.support.upgrader.driver import done, upgrader
 from tests.support.upgrader.fake_registry import FakeRegistry, FakeResponse, ReceivedRequest
 
 pytestmark = pytest.mark.long
@@ -254,6 +258,22 @@ async def test_registry_that_fails_only_for_the_patch_serves_the_layer(published
         staged, _ = await download(online, f"{registry.address}/kubeedge/edge")
     assert_staged(host)
     assert "HTTP 500" in staged.fallback
+
+
+async def test_upgrade_reports_a_fallback_in_its_message_and_its_metric(published: Published, host: EdgeHost) -> None:
+    published.patch_file().write_bytes(bytes(published.patch["size"]))
+    module = upgrader(host, images=replace(host.config.images, layout=str(published.folder)))
+    host.start()
+    try:
+        async with alone(module) as peers:
+            for step in ("Check", "BackUp", "Upgrade"):
+                last = await done(peers, step)
+                assert last.ok, last.reason
+    finally:
+        host.end()
+    assert last.reason.startswith("downloaded in full, because the delta failed: The patch is damaged: ")
+    assert host.starts() == [OLD, NEW]
+    assert module.metrics.numbers(metrics.DELTAS) == {("applied",): 0, ("failed",): 1, ("unmatched",): 0}
 
 
 # ---- The command ----------------------------------------------------------------------------------------------------

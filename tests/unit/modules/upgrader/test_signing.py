@@ -3,17 +3,21 @@
 import base64
 import hashlib
 import json
+import ssl
 from pathlib import Path
 
 import pytest
+import trustme
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519
 from msgspec.structs import replace
 
 from beehive import config as configuration
 from beehive.errors import ConfigError, RejectedError
+from modules.net.registry import Tls
 from modules.upgrader import signing
-from modules.upgrader.config import Config, Images, from_json, to_json
+from modules.upgrader.config import Config, Images, Provider, from_json, to_json
+from modules.upgrader.images import Access, RegistrySource, resolve
 from modules.upgrader.images.request import Evidence, Signature
 from modules.upgrader.images.signatures import SignatureError, Signers, check_signed
 from modules.upgrader.targets import Targets
@@ -21,6 +25,8 @@ from modules.upgrader.tool import main
 from tests.support.fakes.edge_host import IMAGE, NEW, OLD
 from tests.support.fakes.peers import alone
 from tests.support.upgrader.driver import Make, done, upgrader
+from tests.support.upgrader.fake_registry import FakeRegistry, FakeResponse
+from tests.support.upgrader.image_builder import Layout, request
 from tests.support.upgrader.keadm import settings
 
 KEY = ec.generate_private_key(ec.SECP256R1())
@@ -151,3 +157,33 @@ async def test_key_that_is_withdrawn_after_the_check_stops_the_upgrade(edge: Mak
     assert not refused.ok
     assert "were made with other keys" in refused.reason
     assert host.starts() == [OLD]
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("tool", ["image-keadm", "puller"])
+async def test_job_cannot_choose_a_tool_that_pulls_the_image_by_itself(edge: Make, key_file: Path, tool: str) -> None:
+    host = edge(providers={"puller": Provider(run=("true", "{image}"), image=False)})
+    async with alone(upgrader(host, images=replace(host.config.images, signatures={IMAGE: (str(key_file),)}))) as peers:
+        refused = await done(peers, "Check", upgrade_tool=tool)
+    assert (refused.ok, refused.code) == (False, "CheckFailed")
+    assert refused.reason.startswith(f"upgradeTool {tool} is given the image's name and may pull it without checking")
+
+
+async def test_missing_signature_at_the_hub_is_final_although_the_registry_is_unreachable(tmp_path: Path) -> None:
+    layout, authority, tls = (
+        Layout(tmp_path / "layout"),
+        trustme.CA(),
+        ssl.create_default_context(ssl.Purpose.CLIENT_AUTH),
+    )
+    layout.add()
+    authority.issue_cert("127.0.0.1").configure_cert(tls)
+    authority.cert_pem.write_to_path(tmp_path / "ca.crt")
+    async with FakeRegistry(layout.directory).running(tls) as hub, FakeRegistry(layout.directory).running() as away:
+        away.change = lambda _asked, _answer: FakeResponse(503)
+        sources = [
+            RegistrySource(host=hub.address, is_hub=True, tls=Tls(ca_files=(tmp_path / "ca.crt",))),
+            RegistrySource(host=away.address, plain_http=True),
+        ]
+        with pytest.raises(SignatureError, match=r"^The hub at \S+ cannot supply a signed .*: it has no signature"):
+            await resolve(request(), sources, access=Access(attempts=1), signers=[Signers("it", (KEY.public_key(),))])
+        assert away.asked
