@@ -37,6 +37,7 @@ def test_start_is_retried_after_port_race(tmp_path: Path) -> None:
         def start(ports: list[int]) -> Etcd:
             asked.append(ports)
             if len(asked) == 1:
+                thief.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
                 thief.bind(("127.0.0.1", ports[0]))
                 thief.listen()
             etcd = Etcd(tmp_path, ports)
@@ -47,6 +48,14 @@ def test_start_is_retried_after_port_race(tmp_path: Path) -> None:
     etcd.remove()
     assert len(asked) == 2
     assert not set(asked[0]) & set(asked[1])
+
+
+def test_allocated_port_is_not_given_to_another_listener() -> None:
+    """Another worker's server on such a port would prevent a restart, and look like a leftover of this session."""
+    ports = set(free_ports(30))
+    for _ in range(10_000):
+        with socket.create_server(("127.0.0.1", 0)) as other:
+            assert other.getsockname()[1] not in ports, leftovers.listening(ports)
 
 
 def test_port_that_is_always_taken_is_reported(tmp_path: Path) -> None:

@@ -3,12 +3,13 @@
 import contextlib
 import os
 import signal
-import socket
 import subprocess
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TypeVar
+
+from modules.demo.cloud import reserved_port
 
 T = TypeVar("T")
 
@@ -155,15 +156,9 @@ def _quietly(ready: Callable[[], object]) -> object:
 
 
 def free_ports(count: int) -> list[int]:
-    """Return free loopback ports that this session has not allocated before."""
-    found: list[int] = []
-    while len(found) < count:
-        with socket.socket() as probe:
-            probe.bind(("127.0.0.1", 0))
-            port = int(probe.getsockname()[1])
-        if port not in PORTS:
-            PORTS.add(port)
-            found.append(port)
+    """Return loopback ports that stay reserved for this session, so that no other pytest worker is given one."""
+    found = [reserved_port(free_ports) for _ in range(count)]
+    PORTS.update(found)
     return found
 
 
