@@ -9,6 +9,7 @@ import click
 from beehive import runtime
 from beehive.config import Source, read_file
 from beehive_cli.admin_port import avoiding_edgecore
+from modules.digests.config import with_mirror_layout
 from modules.inventory.config import with_offline_after
 from modules.registry import MODULES
 from modules.upgrader.config import with_agent_proxy
@@ -20,7 +21,7 @@ def read(file: str | None, flags: Mapping[str, str]) -> Source:
         flags = {**context.meta.get("--set", {}), **flags}  # given before the subcommand
     text = "" if file is None else read_file(Path(file))
     source = Source("the configuration" if file is None else file, text, os.environ, flags)
-    return avoiding_edgecore(with_offline_after(with_agent_proxy(source)))
+    return avoiding_edgecore(with_offline_after(with_mirror_layout(with_agent_proxy(source))))
 
 
 def serve(mode: str, file: str | None, only: Sequence[str], flags: Mapping[str, str], trace: bool) -> None:

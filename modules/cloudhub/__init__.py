@@ -8,6 +8,7 @@ the messages, `beehive.messages.wire` encodes them, and the informer provides ac
 * `handshake` performs TLS and the websocket upgrade. `connection` is one node's websocket.
 * `node_registry` routes messages to and from all connected nodes. `sessions` numbers their sessions.
 * `https_server` and `routes` serve the HTTPS port. `pending_posts` holds the reports that await an outcome.
+* `mirror/` serves the images of jobs on the HTTPS port, from registries or a layout.
 * `enrolment` issues node certificates, using `tokens`, `pki`, `identity` and `revocations`.
 * `cert_store` and `tls` hold the current certificates, which `secret_store` reads and `secret_watcher` refreshes.
 """

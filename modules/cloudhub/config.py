@@ -6,6 +6,7 @@ from typing import ClassVar
 
 from msgspec import Struct
 
+from beehive.api.limits import REGISTRY_HOST
 from beehive.config import Duration, Port, Settings
 
 
@@ -45,6 +46,44 @@ class Secrets(Struct, frozen=True, kw_only=True, rename="camel"):
     """Secret that lists the nodes whose certificates are revoked. It need not exist."""
 
 
+class Mirror(Struct, frozen=True, kw_only=True, rename="camel"):
+    """The image mirror on the HTTPS port. It serves each node the images of its own unfinished jobs."""
+
+    POSITIVE: ClassVar = ("cache_bytes", "max_connections")
+
+    enabled: bool = False
+    """Whether the hub serves images. Hosts learn this when they connect."""
+    allow: tuple[str, ...] = ("docker.io/kubeedge/installation-package",)
+    """The repositories from which the hub may download. `*` matches within one path component, and `**` any number of
+    components."""
+    layout: str = ""
+    """A directory in the OCI image layout. An image that it has is served from there, whatever `allow` says."""
+    auth_file: str = ""
+    """A file with logins for private registries, in the format of Docker's `config.json`. No host receives them."""
+    ca_file: str = ""
+    """A PEM file with certificate authorities to trust for registries, in addition to the system's."""
+    insecure_hosts: tuple[str, ...] = ()
+    """The `host[:port]` of each registry that is contacted without TLS."""
+    cache: str = ""
+    """The directory for blobs from registries. If empty, it is `cloudhub/mirror` below `runtime.data`."""
+    cache_bytes: int = 2 * 1024**3
+    """The size limit of the cache. The blobs that were requested least recently are evicted first."""
+    max_bytes_per_second: int = 0
+    """The limit on the rate at which blobs are sent, for all nodes together. 0 disables the limit."""
+    max_connections: int = 1000
+    """The maximum number of connections to the mirror. They do not count against the limits of the HTTPS port."""
+
+    def problems(self) -> Iterator[tuple[str, str]]:
+        """Yield the field name and error message for each invalid setting."""
+        for pattern in self.allow:
+            if not re.fullmatch(r"[a-z0-9.*:\[\]_-]+(/[a-z0-9.*_-]+)+|\*\*", pattern):
+                advice = "write one like registry.example/kubelet or registry.example/**, without a scheme or a tag"
+                yield "allow", f"{pattern[:100]!r} is not a repository; {advice}"
+        for host in self.insecure_hosts:
+            if not re.fullmatch(REGISTRY_HOST, host):
+                yield "insecureHosts", f"{host[:100]!r} is not a host; write one like 10.0.0.5:5000, without a scheme"
+
+
 class Config(Settings, frozen=True, kw_only=True):
     """The listeners for edge hosts and their limits."""
 
@@ -68,6 +107,7 @@ class Config(Settings, frozen=True, kw_only=True):
     websocket: Websocket = Websocket()
     https: Https = Https()
     secrets: Secrets = Secrets()
+    mirror: Mirror = Mirror()
     advertise: tuple[str, ...] = ("127.0.0.1", "localhost")
     """Addresses and DNS names by which edge hosts reach the hub. They become the SANs of its certificate."""
     keepalive: Duration = Duration(30)

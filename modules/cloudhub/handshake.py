@@ -15,7 +15,7 @@ from picows.picows import WSProtocol  # type: ignore[attr-defined]  # the protoc
 
 from beehive.errors import RejectedError
 from beehive.messages import wire
-from beehive.messages.tasks import FEATURES
+from beehive.messages.tasks import FEATURES, MIRROR_FEATURE
 from modules.cloudhub import identity
 from modules.cloudhub.cert_store import CertStore
 from modules.cloudhub.connection import NodeConnection
@@ -70,7 +70,10 @@ class HandshakeHandler:
     enforces that when the unsent data is small enough to fit entirely into the kernel's buffer.
     """
 
-    def __init__(self, fleet: NodeRegistry, cert_store: CertStore, timeout: float, unread: float) -> None:
+    def __init__(
+        self, fleet: NodeRegistry, cert_store: CertStore, timeout: float, unread: float, *, has_mirror: bool = False
+    ) -> None:
+        self._features = (*FEATURES, MIRROR_FEATURE) if has_mirror else FEATURES
         self._registry, self._cert_store, self._timeout, self._unread = fleet, cert_store, timeout, unread
         self._contexts, self._failed = cert_store.websocket, fleet.handshake_failed
 
@@ -108,7 +111,7 @@ class HandshakeHandler:
         peer.begins, peer.ends = holder.begins, holder.ends
         own = {
             wire.PROTOCOL_HEADER: wire.PROTOCOL,
-            wire.FEATURES_HEADER: ",".join(FEATURES),
+            wire.FEATURES_HEADER: ",".join(self._features),
             wire.CA_HEADER: self._cert_store.generation(),
         }
         return WSUpgradeResponseWithListener(WSUpgradeResponse.create_101_response(own), peer)

@@ -1,8 +1,10 @@
 """Serve the connections of the HTTPS port with uvicorn's protocol. The handlers are in `routes.py`."""
 
 import asyncio
+import contextlib
 import logging
 import socket
+from collections.abc import Callable
 from typing import Any
 
 import uvicorn
@@ -18,8 +20,10 @@ from modules.cloudhub.tls import Contexts
 CAPACITY = Capacity(places=1000, places_each=128)
 """The limits on concurrent connections. A slow client holds one of its own address's slots for at most a minute."""
 CONNECTION_LIFETIME = 60.0
-"""Seconds after which any connection is aborted. No request needs longer."""
+"""Seconds after which any connection is aborted. Only the mirror extends it, while a transfer makes progress."""
 _GRACE = 1.0
+_UNSENT = 32 * 1024
+"""The bytes of a transfer that may wait in this process, and again in the kernel, for a slow node."""
 
 
 class _Protocol(H11Protocol):
@@ -27,12 +31,17 @@ class _Protocol(H11Protocol):
 
     def __init__(self, config: uvicorn.Config, state: ServerState, contexts: Contexts) -> None:
         super().__init__(config=config, server_state=state, app_state={})
-        self.ended = asyncio.Event()
+        self.released = asyncio.Event()
+        """Set when the connection no longer needs its slot."""
+        self.when_lost: list[Callable[[], None]] = []
+        self.is_trusted = self.is_lost = False
         self._contexts, self._retirements = contexts, contexts.retirements
 
     def connection_made(self, transport: Any) -> None:
-        self.app_state = {"certificate": transport.get_extra_info("peercert")}
-        self._deadline = self.loop.call_later(CONNECTION_LIFETIME, transport.abort)
+        certificate = transport.get_extra_info("peercert")
+        self.app_state, self.is_trusted = {"certificate": certificate, "connection": self}, bool(certificate)
+        self._ends_at = self.loop.time() + CONNECTION_LIFETIME
+        self._deadline = self.loop.call_at(self._ends_at, self._expire)
         super().connection_made(transport)
 
     def data_received(self, data: bytes) -> None:
@@ -43,8 +52,36 @@ class _Protocol(H11Protocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._deadline.cancel()
-        self.ended.set()
+        self.is_lost, self.app_state = True, {}
+        self.released.set()
+        while self.when_lost:
+            self.when_lost.pop()()
         super().connection_lost(exc)
+
+    def _expire(self) -> None:
+        if self._ends_at > self.loop.time():
+            self._deadline = self.loop.call_at(self._ends_at, self._expire)
+        else:
+            self.transport.abort()
+
+    # ---- for the mirror (`mirror.connections.Connection`) -----------------------------------------------------------
+
+    def detach(self, ended: Callable[[], None]) -> None:
+        if self.is_lost or self.transport.is_closing():
+            ended()
+            return
+        self.when_lost.append(ended)
+        self.released.set()
+        self.transport.set_write_buffer_limits(_UNSENT)
+        with contextlib.suppress(OSError):
+            self.transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _UNSENT)
+
+    def keep_open(self) -> bool:
+        self._ends_at = self.loop.time() + CONNECTION_LIFETIME
+        return not self.is_lost and self._retirements == self._contexts.retirements
+
+    def abort(self) -> None:
+        self.transport.abort()
 
 
 class HttpsServer:
@@ -70,16 +107,14 @@ class HttpsServer:
         self._config.load()
 
     async def receive(self, one: socket.socket, address: str) -> bool:
-        """Serve a connection until it ends. Return whether it presented a trusted client certificate."""
+        """Serve a connection until it ends or the mirror takes it over. Return whether it has a trusted certificate."""
         protocol = _Protocol(self._config, self._state, self._contexts)
         if await received(lambda: protocol, one, address, self._contexts, self._timeout, self._failed):
-            self._open.add(protocol)
-            try:
-                await protocol.ended.wait()
-            finally:
-                if protocol.ended.is_set():
-                    self._open.discard(protocol)
-        return bool(protocol.app_state.get("certificate"))
+            if not protocol.is_lost:
+                self._open.add(protocol)
+                protocol.when_lost.append(lambda: self._open.discard(protocol))
+            await protocol.released.wait()
+        return protocol.is_trusted
 
     def stop(self) -> None:
         """Give the current requests one second to finish, then abort all connections."""
@@ -88,5 +123,5 @@ class HttpsServer:
         asyncio.get_running_loop().call_later(_GRACE, self._abort)
 
     def _abort(self) -> None:
-        for protocol in self._open:
+        for protocol in list(self._open):
             protocol.transport.abort()

@@ -1,9 +1,10 @@
 """The hub's metrics, and their calculation from its internal counters."""
 
+from collections import Counter
 from collections.abc import Mapping
 
 from beehive.messages.fleet import Session
-from beehive.module_metrics import CERTIFICATE_EXPIRY, COUNTER, GAUGE, Labels, Metric
+from beehive.module_metrics import CERTIFICATE_EXPIRY, COUNTER, GAUGE, Labels, Metric, ModuleMetrics
 
 CONNECTED = Metric(
     "beehive_connected_nodes", GAUGE,
@@ -22,7 +23,22 @@ REFUSED = Metric(
 FRAMES = Metric(
     "beehive_hub_frames", COUNTER, "Frames received from (`in`) and sent to (`out`) nodes", ("direction",),
 )  # fmt: skip
-ALL = (CONNECTED, DUPLICATES, REFUSED, FRAMES, CERTIFICATE_EXPIRY)
+MIRROR_REQUESTS = Metric(
+    "beehive_mirror_requests", COUNTER,
+    "Requests to the hub's image mirror, by result: `served`, `missing` (hosts look for signatures and deltas that "
+    "need not exist), `denied`, `busy` (too many connections) or `failed` (the registry, the layout or the cache)",
+    ("result",),
+)  # fmt: skip
+MIRROR_BYTES = Metric(
+    "beehive_mirror_bytes", COUNTER,
+    "Bytes of blobs that the mirror received from registries (`in`) and sent to nodes (`out`)", ("direction",),
+)  # fmt: skip
+MIRROR_CACHE = Metric("beehive_mirror_cache_bytes", GAUGE, "Size of the blobs in the mirror's cache")
+MIRROR_CONNECTIONS = Metric("beehive_mirror_connections", GAUGE, "Open connections of nodes to the mirror")
+ALL = (
+    CONNECTED, DUPLICATES, REFUSED, FRAMES, MIRROR_REQUESTS, MIRROR_BYTES, MIRROR_CACHE, MIRROR_CONNECTIONS,
+    CERTIFICATE_EXPIRY,
+)  # fmt: skip
 
 _NAMED = {
     "refused_identity": "identity", "refused_upgrade": "upgrade", "refused_without_leadership": "standby",
@@ -36,6 +52,21 @@ _TLS = (
 )  # fmt: skip
 """Pairs of a substring of an OpenSSL or system error and its reason label. The first match applies."""
 REASONS = frozenset({*_NAMED.values(), *(reason for _, reason in _TLS), "full", "other"})
+
+
+class MirrorUsage:
+    """The numbers behind the mirror's metrics, which outlast a term as leader."""
+
+    def __init__(self) -> None:
+        self.requests = Counter(dict.fromkeys(("served", "missing", "denied", "busy", "failed"), 0))
+        self.fetched = self.sent = self.cached = self.connections = 0
+
+    def register(self, registry: ModuleMetrics) -> None:
+        """Export the numbers."""
+        registry.derived(MIRROR_REQUESTS, lambda: {(result,): count for result, count in self.requests.items()})
+        registry.derived(MIRROR_BYTES, lambda: {("in",): self.fetched, ("out",): self.sent})
+        registry.derived(MIRROR_CACHE, lambda: self.cached)
+        registry.derived(MIRROR_CONNECTIONS, lambda: self.connections)
 
 
 def connected(sessions: tuple[Session, ...]) -> dict[Labels, float]:

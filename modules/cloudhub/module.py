@@ -20,7 +20,15 @@ from beehive.messages.fleet import (
     PostResult,
     SendToNode,
 )
-from beehive.messages.kubernetes import GetSecret, LeadershipChanged, ListNodes, PutSecret, RecordEvent, SecretChanged
+from beehive.messages.kubernetes import (
+    GetSecret,
+    LeadershipChanged,
+    ListJobs,
+    ListNodes,
+    PutSecret,
+    RecordEvent,
+    SecretChanged,
+)
 from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
 from beehive.module_metrics import CERTIFICATE_EXPIRY, ModuleMetrics
@@ -32,6 +40,8 @@ from modules.cloudhub.fair_queue import Capacity
 from modules.cloudhub.handshake import HandshakeHandler
 from modules.cloudhub.https_server import CAPACITY, HttpsServer
 from modules.cloudhub.listener import Listener
+from modules.cloudhub.mirror.api import MirrorApi
+from modules.cloudhub.mirror.service import Mirror
 from modules.cloudhub.node_registry import YIELD_EVERY, NodeRegistry, RateLimit
 from modules.cloudhub.pending_posts import PendingPosts
 from modules.cloudhub.rate_limit import HandshakeLimiter
@@ -56,7 +66,7 @@ class CloudHub:
 
     accepts = (SendToNode, PostResult, ListOnline, LeadershipChanged, SecretChanged, Lagged, Draining)
     sends = (NodeMessage, NodeOnline, NodeOffline, InventoryReported, RecordEvent)
-    asks = (GetSecret, PutSecret, ListNodes)
+    asks = (GetSecret, PutSecret, ListNodes, ListJobs)
 
     def __init__(self, config: Config, environment: Environment, journal: Journal) -> None:
         self._config = config
@@ -145,6 +155,9 @@ class _Running:
         """Set when the end of the leader lease changes."""
         self._watchers = [SecretWatcher(one, self._load_failed) for one in (self._load_revocations, self._load_pki)]
         self._web: HttpsServer | None = None
+        self._mirror: Mirror | None = None
+        self._mirror_usage = metrics.MirrorUsage()
+        self._mirror_usage.register(hub.metrics)
 
     def _register_metrics(self, registry: ModuleMetrics) -> None:
         """Register the metrics that are computed at scrape time."""
@@ -259,11 +272,17 @@ class _Running:
     def _open(self) -> None:
         config, fleet = self._config, self._registry
         timeout = float(config.handshake_timeout)
+        if config.mirror.enabled:
+            directory = self._journal.directory / "mirror"
+            self._mirror = Mirror(config.mirror, directory, self._endpoint.ask, self._mirror_usage)
+        mirror = MirrorApi(self._mirror, self._cert_store, fleet.warn)
         services = Services(
-            self._enrolment, self._cert_store, self._posts, self._knows, self._environment, fleet.refused
+            self._enrolment, self._cert_store, self._posts, self._knows, self._environment, fleet.refused, mirror
         )
         web = self._web = HttpsServer(application(services), self._cert_store.https, timeout, fleet.handshake_failed)
-        handshakes = HandshakeHandler(fleet, self._cert_store, timeout, config.write_timeout)
+        handshakes = HandshakeHandler(
+            fleet, self._cert_store, timeout, config.write_timeout, has_mirror=config.mirror.enabled
+        )
         websocket, https = self._listeners
         limit = RateLimit(config.anonymous_per_second, config.anonymous_burst)
         capacity = Capacity(config.max_handshakes, config.max_handshakes_per_address)
@@ -291,6 +310,9 @@ class _Running:
         if self._web is not None:
             self._web.stop()
             self._web = None
+        if self._mirror is not None:
+            self._mirror.close()
+            self._mirror = None
         self._registry.disconnect_all(why)
         self._open_since = 0.0
         self._endpoint.ready()

@@ -1,4 +1,4 @@
-"""The Starlette routes of the HTTPS port, which match those of KubeEdge's CloudCore."""
+"""The Starlette routes of the HTTPS port, which match those of KubeEdge's CloudCore, and the mirror's."""
 
 import asyncio
 import contextlib
@@ -22,6 +22,7 @@ from modules.cloudhub import identity
 from modules.cloudhub.cert_store import CertStore
 from modules.cloudhub.enrolment import Applicant, Enrolment
 from modules.cloudhub.fair_queue import origin
+from modules.cloudhub.mirror.api import MirrorApi
 from modules.cloudhub.pending_posts import NOT_YET, PendingPosts
 
 log = logging.getLogger(__name__)
@@ -48,6 +49,7 @@ class Services(Struct, frozen=True):
     environment: Environment
     refused: Callable[[str, str, str], None]
     """Records a rejection, given the counter's name, the peer and the message."""
+    mirror: MirrorApi
 
 
 class _Answer(Exception):  # noqa: N818 - not an error
@@ -84,6 +86,7 @@ def application(services: Services) -> Starlette:
         ("GET", "/node/{node}", made.node),
         ("POST", "/nodeupgrade", made.verdict),
         ("POST", "/task/{type}/name/{job}/node/{node}/status", made.task),
+        *(("GET", path, handler) for path, handler in services.mirror.routes()),
     )
     return Starlette(routes=[Route(path, made.boundary(handler), methods=[verb]) for verb, path, handler in table])
 

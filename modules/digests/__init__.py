@@ -1,4 +1,4 @@
-"""Looks up image digests in registries for jobs that set `registryAPI` instead of listing digests.
+"""Looks up image digests in registries or a layout, for jobs that set `registryAPI` instead of listing digests.
 
 `config.py` holds the registry allowlist, `manifest.py` builds the request and validates the response, and
 `registry.py` makes the HTTPS call. The results are stored in the job's status, and edge hosts pull the images

@@ -4,9 +4,10 @@ import re
 from collections.abc import Iterator
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from beehive.api.limits import REGISTRY_HOST
-from beehive.config import Duration
+from beehive.config import Duration, Source, text_of
 from beehive.config import checked as validated
 from modules.digests.manifest import address
 
@@ -24,6 +25,10 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     """
     ca_file: str = ""
     """PEM file with the CAs to trust instead of the system's. It is read for each lookup."""
+    layout: str = ""
+    """A directory in the OCI image layout. If it has a job's image, no registry is asked. If empty, it is
+    `cloudhub.mirror.layout`.
+    """
     timeout: Duration = Duration(20)
     """Timeout for one complete lookup."""
 
@@ -41,6 +46,14 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
                 )
         if self.timeout <= 0:
             yield "timeout", "must be more than 0s"
+
+
+def with_mirror_layout(source: Source) -> Source:
+    """Return the source with the mirror's layout as this module's, unless that is set itself."""
+    shared = text_of(source, "cloudhub.mirror.layout")
+    if not shared or text_of(source, "digests.layout"):
+        return source
+    return replace(source, flags={**source.flags, "digests.layout": shared})
 
 
 def checked(config: Config) -> Config:

@@ -64,30 +64,31 @@ class _Document(Struct, frozen=True, rename="camel"):
 _document = msgspec.json.Decoder(_Document).decode
 
 
-def parse_response(response: RegistryResponse, host: str, image: str) -> DigestsResult:
-    """Return the digests by architecture, or the reason there are none. `host` and `image` are used in messages."""
+def parse_response(response: RegistryResponse, source: str, image: str) -> DigestsResult:
+    """Return the digests by architecture, or the reason there are none. `source` and `image` are used in messages."""
     digest = f"sha256:{hashlib.sha256(response.body).hexdigest()}"
     if response.digest.startswith("sha256:") and response.digest != digest:
-        return NoDigests(f"registry {host} returned a manifest that does not match its Docker-Content-Digest")
+        return NoDigests(f"{source} returned a manifest that does not match its Docker-Content-Digest")
     try:
         document = _document(response.body)
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
-        return NoDigests(f"registry {host} did not return an image manifest")
+        return NoDigests(f"{source} did not return an image manifest")
     kind = document.media_type or response.content_type.partition(";")[0].strip()
+    kind = kind or (MANIFEST_TYPES if document.manifests is None else INDEX_TYPES)[0]  # It is optional in a layout.
     if kind in INDEX_TYPES and document.manifests is not None:
-        return _of_index(document.manifests, digest, host, image)
+        return _of_index(document.manifests, digest, source, image)
     if kind in MANIFEST_TYPES and document.layers is not None:
         return Digests(dict.fromkeys(_DEFAULT_ARCHITECTURES, digest))
-    return NoDigests(f"registry {host} did not return an image manifest")
+    return NoDigests(f"{source} did not return an image manifest")
 
 
-def _of_index(entries: tuple[_Entry, ...], digest: str, host: str, image: str) -> DigestsResult:
+def _of_index(entries: tuple[_Entry, ...], digest: str, source: str, image: str) -> DigestsResult:
     platforms = [one.platform for one in entries if one.platform is not None and one.platform.os == "linux"]
     names = sorted({_name(one) for one in platforms if one.architecture.isascii() and one.architecture.isalnum()})
     if not names:
-        return NoDigests(f"{image} in registry {host} is not built for any Linux platform")
+        return NoDigests(f"{image} in {source} is not built for any Linux platform")
     if len(names) > MAX_ARCHITECTURES:
-        return NoDigests(f"{image} in registry {host} is built for more than {MAX_ARCHITECTURES} platforms")
+        return NoDigests(f"{image} in {source} is built for more than {MAX_ARCHITECTURES} platforms")
     return Digests(dict.fromkeys(names, digest))
 
 

@@ -1,6 +1,9 @@
 """The digests module's message loop, which serves a limited number of lookups concurrently."""
 
+from pathlib import Path
+
 import anyio
+import anyio.to_thread
 
 from beehive.api.version import image_tag
 from beehive.errors import RejectedError, UnavailableError
@@ -10,8 +13,11 @@ from beehive.messages.images import DigestsResult, LookUpDigests, NoDigests
 from beehive.module import Endpoint
 from beehive.router import Kinds
 from modules.digests.config import Config, checked
-from modules.digests.manifest import address, parse_response, repository
+from modules.digests.manifest import RegistryResponse, address, parse_response, repository
 from modules.digests.registry import fetch_manifest
+from modules.net.layout import Layout
+from modules.net.reference import parse_repository
+from modules.net.registry import ImageNotFoundError
 
 _MAX_CONCURRENT_LOOKUPS = 8
 
@@ -43,6 +49,23 @@ class DigestsModule:
             fail(envelope, f"{endpoint.name} stopped before it completed the request")
 
     async def _look_up(self, request: LookUpDigests) -> DigestsResult:
+        if not self._config.layout:
+            return await self._in_registry(request)
+        try:
+            return await anyio.to_thread.run_sync(self._in_layout, request, abandon_on_cancel=True)
+        except ImageNotFoundError as error:
+            found = await self._in_registry(request)
+            return NoDigests(f"{error} Also, {found.reason}", found.may_pass) if isinstance(found, NoDigests) else found
+        except (RejectedError, UnavailableError) as error:
+            return NoDigests(str(error), may_pass=isinstance(error, UnavailableError))
+
+    def _in_layout(self, request: LookUpDigests) -> DigestsResult:
+        """Look where the hub's mirror looks first, so that the pin is the digest of the image that nodes get."""
+        image, tag = parse_repository(request.image), image_tag(request.version)
+        body = Layout(Path(self._config.layout)).manifest(image, tag)
+        return parse_response(RegistryResponse(body=body), f"layout {self._config.layout}", f"{image.name}:{tag}")
+
+    async def _in_registry(self, request: LookUpDigests) -> DigestsResult:
         host, config = address(request.host), self._config
         if not config.allows(host):
             return NoDigests(f"registry {host} is not on the allowlist; an administrator must add it to digests.hosts")
@@ -51,4 +74,4 @@ class DigestsModule:
             response = await fetch_manifest(host, name, tag, request.token, config.ca_file, config.timeout)
         except (RejectedError, UnavailableError) as error:
             return NoDigests(str(error), may_pass=isinstance(error, UnavailableError))
-        return parse_response(response, host, f"{name}:{tag}")
+        return parse_response(response, f"registry {host}", f"{name}:{tag}")

@@ -81,7 +81,9 @@ def best_match(logins: Mapping[str, Credentials], address: str, repository: str)
     return logins.get(key)
 
 
-def credentials_for(address: str, file: Path | None, repository: str = "") -> Credentials | None:
+def credentials_for(
+    address: str, file: Path | None, repository: str = "", setting: str = "upgrader.images.authFile"
+) -> Credentials | None:
     """Return a repository's credentials, or None if there are none. Blocks. Raise RejectedError for an unusable
     file.
     """
@@ -90,6 +92,6 @@ def credentials_for(address: str, file: Path | None, repository: str = "") -> Cr
     try:
         return best_match(parse(file.read_bytes()), address, repository)
     except OSError as error:
-        raise RejectedError(f"{file} (upgrader.images.authFile) cannot be read: {error.strerror}.") from error
+        raise RejectedError(f"{file} ({setting}) cannot be read: {error.strerror}.") from error
     except ValueError as error:
-        raise RejectedError(f"{file} (upgrader.images.authFile) cannot be used: {error}.") from None
+        raise RejectedError(f"{file} ({setting}) cannot be used: {error}.") from None

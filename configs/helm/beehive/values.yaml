@@ -35,6 +35,23 @@ hub:
     websocketNodePort: 0
     httpsNodePort: 0 # as above
 
+# The hub as an image mirror for hosts that cannot or should not reach a registry; see docs/delivery.md.
+mirror:
+  # Serves each node the images of its own jobs. Hosts use it without a change to their settings.
+  enabled: false
+  # Repositories from which the hub may download. `*` matches within one path component, and `**` any number of them.
+  allow: [docker.io/kubeedge/installation-package]
+  # A Secret of type kubernetes.io/dockerconfigjson in this namespace, for private registries. No host receives it.
+  pullSecret: ""
+  # Limit on the rate at which the hub sends images, for all nodes together. 0 disables the limit.
+  maxBytesPerSecond: 0
+  # Size limit of each replica's cache.
+  cacheBytes: 2147483648
+  # Volume for the cache, such as { persistentVolumeClaim: { claimName: … } }. If empty, it is an emptyDir.
+  cacheVolume: {}
+  # Volume with an OCI layout, whose images are served without a registry. Every replica mounts it read-only.
+  layoutVolume: {}
+
 webhook:
   # Validates jobs and converts v1alpha1. Without it, the CRD's own rules still apply.
   enabled: true

@@ -9,6 +9,7 @@ from beehive.messages.tasks import TaskReport
 from modules.cloudhub.cert_store import CertStore
 from modules.cloudhub.config import Config
 from modules.cloudhub.enrolment import Enrolment
+from modules.cloudhub.mirror.api import MirrorApi
 from modules.cloudhub.routes import Services, application
 from modules.cloudhub.secret_store import SecretStore
 from tests.support.hub.loopback import Secrets
@@ -45,7 +46,8 @@ def offline_application() -> Any:
     cert_store = CertStore(secret_store, config, environment)
     asyncio.run(cert_store.load())
     enrolment = Enrolment(secret_store, cert_store, environment, 86400.0, Counter(), lambda _, __: None)
-    return application(Services(enrolment, cert_store, AlwaysStored(), knows, environment, lambda *_: None))  # type: ignore[arg-type]
+    mirror = MirrorApi(None, cert_store, lambda *_: None)
+    return application(Services(enrolment, cert_store, AlwaysStored(), knows, environment, lambda *_: None, mirror))  # type: ignore[arg-type]
 
 
 async def answer(app: Any, scope: dict[str, Any], body: bytes) -> int:

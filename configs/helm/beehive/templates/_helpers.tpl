@@ -49,6 +49,17 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
   "etcdmanager" (include "beehive.etcd.shared" . | fromYaml)
   "admission" (dict "port" 9443 "register" $register)
 -}}
+{{- if .Values.mirror.enabled -}}
+{{- $_ := set $known.cloudhub "mirror" (dict
+  "enabled" true
+  "allow" .Values.mirror.allow
+  "maxBytesPerSecond" (int64 .Values.mirror.maxBytesPerSecond)
+  "cache" "/var/cache/beehive"
+  "cacheBytes" (int64 .Values.mirror.cacheBytes)
+  "authFile" (empty .Values.mirror.pullSecret | ternary "" "/var/run/beehive/pull-secret/.dockerconfigjson")
+  "layout" (empty .Values.mirror.layoutVolume | ternary "" "/var/run/beehive/layout")
+) -}}
+{{- end -}}
 {{- toYaml (mergeOverwrite $known (deepCopy .Values.config)) -}}
 {{- end -}}
 

@@ -60,12 +60,32 @@ spec:
           volumeMounts:
             - { name: config, mountPath: /etc/beehive, readOnly: true }
             - { name: data, mountPath: /var/lib/beehive }
+            {{- if .Values.mirror.enabled }}
+            - { name: mirror-cache, mountPath: /var/cache/beehive }
+            {{- if .Values.mirror.pullSecret }}
+            - { name: mirror-pull-secret, mountPath: /var/run/beehive/pull-secret, readOnly: true }
+            {{- end }}
+            {{- if .Values.mirror.layoutVolume }}
+            - { name: mirror-layout, mountPath: /var/run/beehive/layout, readOnly: true }
+            {{- end }}
+            {{- end }}
             {{- range $name, $place := .Values.secretMounts }}
             - { name: {{ printf "secret-%s" $name | quote }}, mountPath: {{ $place | quote }}, readOnly: true }
             {{- end }}
       volumes:
         - { name: config, configMap: { name: beehive-config } }
         - { name: data, emptyDir: {} }
+        {{- if .Values.mirror.enabled }}
+        - name: mirror-cache
+          {{- .Values.mirror.cacheVolume | default (dict "emptyDir" dict) | toYaml | nindent 10 }}
+        {{- with .Values.mirror.pullSecret }}
+        - { name: mirror-pull-secret, secret: { secretName: {{ . | quote }} } }
+        {{- end }}
+        {{- with .Values.mirror.layoutVolume }}
+        - name: mirror-layout
+          {{- toYaml . | nindent 10 }}
+        {{- end }}
+        {{- end }}
         {{- range $name, $_ := .Values.secretMounts }}
         - { name: {{ printf "secret-%s" $name | quote }}, secret: { secretName: {{ $name | quote }} } }
         {{- end }}

@@ -28,9 +28,15 @@ PLAIN: dict[str, tuple[dict[str, Any], int]] = {
         {"path_parameters": {"type": "upgrade", "job": "j", "node": "edge-a"}, "media_type": "application/json",
          "body": {"Event": "Upgrade", "Action": "Success"}}, 200,
     ),
+    "/v2/": ({}, 404),
+    **{
+        f"/v2/{{name}}/{kind}/{{reference}}": ({"path_parameters": {"name": "kubelet", "reference": "v1"}}, 404)
+        for kind in ("manifests", "referrers", "blobs")
+    },
 }  # fmt: skip
 """A meaningful request for each route and its status for a client with a certificate, since all generated requests
-might be rejected. A GET has no body here, so `/edge.crt` gets no CSR.
+might be rejected. A GET has no body here, so `/edge.crt` gets no CSR. The mirror is off; its tests check each of its
+responses against the same file.
 """
 
 
@@ -47,7 +53,7 @@ class Certified:
 
 
 def test_openapi_lists_exactly_the_routes(app: Any) -> None:
-    routes = {(route.path, verb.lower()) for route in app.routes for verb in route.methods - {"HEAD"}}
+    routes = {(route.path_format, verb.lower()) for route in app.routes for verb in route.methods - {"HEAD"}}
     assert routes == set(OPERATIONS)
 
 

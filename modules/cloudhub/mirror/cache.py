@@ -1,0 +1,193 @@
+"""Keeps the blobs of registries on disk, within a size limit, and downloads each one once.
+
+A file is named after its digest and is hashed before it is used, so one that a crash left incomplete does no harm.
+"""
+
+import asyncio
+import contextlib
+import errno
+import hashlib
+import logging
+import os
+import re
+from collections.abc import AsyncGenerator, Callable
+from concurrent.futures import ThreadPoolExecutor
+from io import FileIO
+from pathlib import Path
+from typing import Any, TypeVar
+
+from beehive.errors import BeehiveError, RejectedError, UnavailableError
+from modules.cloudhub.metrics import MirrorUsage
+from modules.cloudhub.mirror.blob import Blob, is_intact
+from modules.cloudhub.mirror.shared_calls import CLOSED, ERROR_LIFETIME, SharedCalls
+
+log = logging.getLogger(__name__)
+
+Download = Callable[[], AsyncGenerator[bytes, None]]
+"""Yields exactly the bytes of a blob, or raises RejectedError or UnavailableError."""
+
+_NAME = re.compile(r"[0-9a-f]{64}")
+_FULL = (errno.ENOSPC, errno.EDQUOT)
+_SETTING = "cloudhub.mirror.cacheBytes"
+_T = TypeVar("_T")
+
+
+class BlobCache:
+    """The cache of one term as leader. The least recently requested blobs that nobody reads are evicted first."""
+
+    def __init__(self, directory: Path, capacity: int, usage: MirrorUsage) -> None:
+        self._directory, self._capacity, self._usage = directory, capacity, usage
+        self._blobs: dict[str, Blob] = {}
+        self._failed: dict[str, Blob] = {}
+        self._downloads: dict[Blob, asyncio.Task[None]] = {}
+        self._calls = SharedCalls()
+        self._disk = ThreadPoolExecutor(1, "mirror-cache")
+        """One thread makes all changes, so that a file is always removed before it is created again."""
+
+    async def get(self, digest: str, size: int, download: Download) -> Blob:
+        """Return the blob, which may be incomplete. It can be evicted until the caller counts itself as a reader."""
+        try:
+            await self._calls.run("load", self._load, None)
+        except OSError as error:
+            raise self._disk_error(error) from None
+        if (known := self._blobs.get(digest)) and known.is_complete:
+            await self._verify(known)
+        if failed := self._failed.get(digest):
+            return failed
+        blob = self._blobs[digest] = (
+            self._blobs.pop(digest) if digest in self._blobs else self._begin(digest, size, download)
+        )
+        self._count()
+        if blob.size != size:
+            raise RejectedError(f"the blob {digest} has {blob.size:,} bytes where the manifest names {size:,}")
+        return blob
+
+    def close(self) -> None:
+        """Stop all downloads. The complete blobs stay on disk for the next term."""
+        self._calls.close()
+        for blob, task in list(self._downloads.items()):
+            task.cancel()
+            self._remove(blob, UnavailableError(CLOSED))
+
+    async def _load(self) -> None:
+        for name, size in await self._on_disk(self._list):
+            self._blobs[f"sha256:{name}"] = Blob(self._directory / name, f"sha256:{name}", size, complete=True)
+        self._evict(self._capacity)
+        self._count()
+
+    def _list(self) -> list[tuple[str, int]]:
+        self._directory.mkdir(0o700, parents=True, exist_ok=True)
+        found = {path.name: path.stat() for path in self._directory.iterdir() if _NAME.fullmatch(path.name)}
+        return [(name, found[name].st_size) for name in sorted(found, key=lambda name: found[name].st_mtime)]
+
+    async def _verify(self, blob: Blob) -> None:
+        with contextlib.suppress(OSError):
+            if await is_intact(self._calls, blob.path, blob.digest):
+                return
+        if not blob.error:
+            log.warning("the cached blob %s is damaged or missing, and is downloaded again", blob.digest)
+            self._remove(blob, UnavailableError(f"its copy of {blob.digest} was damaged"))
+
+    # ---- space ------------------------------------------------------------------------------------------------------
+
+    def _used(self) -> int:
+        return sum(blob.size for blob in self._blobs.values())
+
+    def _count(self) -> None:
+        self._usage.cached = self._used()
+
+    def _evict(self, down_to: int) -> None:
+        for blob in [one for one in self._blobs.values() if one.is_complete and not one.readers]:
+            if self._used() > down_to:
+                self._remove(blob, UnavailableError(f"{blob.digest} has just left its cache"))
+
+    def _remove(self, blob: Blob, error: BeehiveError) -> None:
+        blob.fail(error)
+        if self._blobs.get(blob.digest) is blob:
+            del self._blobs[blob.digest]
+            self._disk.submit(blob.path.unlink, missing_ok=True)
+            self._count()
+
+    def _disk_error(self, error: OSError) -> UnavailableError:
+        if error.errno in _FULL:
+            return UnavailableError(f"the disk of its cache {self._directory} is full; enlarge it or lower {_SETTING}")
+        return UnavailableError(f"its cache {self._directory} cannot be used: {error.strerror or error}")
+
+    # ---- downloading ------------------------------------------------------------------------------------------------
+
+    def _begin(self, digest: str, size: int, download: Download) -> Blob:
+        if size > self._capacity:
+            raise RejectedError(f"a blob of {size:,} bytes does not fit into its cache; raise {_SETTING}")
+        self._evict(self._capacity - size)
+        if self._used() + size > self._capacity:
+            raise UnavailableError(f"its cache is full of blobs that are being sent; wait, or raise {_SETTING}")
+        blob = Blob(self._directory / digest.removeprefix("sha256:"), digest, size, complete=False)
+        task = self._downloads[blob] = asyncio.create_task(self._fill(blob, download))
+        task.add_done_callback(lambda _: self._downloads.pop(blob))
+        return blob
+
+    async def _fill(self, blob: Blob, download: Download) -> None:
+        try:
+            await self._write(blob, download)
+        except BeehiveError as error:
+            self._give_up(blob, error)
+        except OSError as error:
+            self._give_up(blob, self._disk_error(error))
+        except Exception:
+            log.exception("the download of %s failed", blob.digest)
+            self._give_up(blob, UnavailableError("a download failed with an internal error; see the hub's log"))
+
+    def _give_up(self, blob: Blob, error: BeehiveError) -> None:
+        """Remember the failure briefly, so that a node whose transfer it has cut learns the reason."""
+        self._remove(blob, error)
+        self._failed[blob.digest] = blob
+        asyncio.get_running_loop().call_later(ERROR_LIFETIME, self._failed.pop, blob.digest, None)
+
+    async def _write(self, blob: Blob, download: Download) -> None:
+        file, digest, written = await self._create(blob), hashlib.sha256(), 0
+
+        def append(data: bytes) -> None:
+            digest.update(data)
+            rest = memoryview(data)
+            while rest:
+                rest = rest[file.write(rest) :]
+
+        try:
+            async with contextlib.aclosing(download()) as pieces:
+                async for data in pieces:
+                    await self._on_disk(append, data)
+                    written += len(data)
+                    self._usage.fetched += len(data)
+                    if written < blob.size:
+                        blob.grow(written)
+        finally:
+            self._disk.submit(file.close)
+        if written != blob.size or f"sha256:{digest.hexdigest()}" != blob.digest:
+            raise RejectedError(f"the registry returned a blob that does not have its digest {blob.digest}")
+        blob.grow(written)
+
+    async def _create(self, blob: Blob) -> FileIO:
+        try:
+            return await self._on_disk(_allocate, blob.path, blob.size)
+        except OSError as error:
+            if error.errno not in _FULL:
+                raise
+        self._evict(0)
+        return await self._on_disk(_allocate, blob.path, blob.size)
+
+    async def _on_disk(self, call: Callable[..., _T], *arguments: Any) -> _T:
+        return await asyncio.get_running_loop().run_in_executor(self._disk, call, *arguments)
+
+
+def _allocate(path: Path, size: int) -> FileIO:
+    """Create a file with all of its space, so that a full disk is noticed before anything is downloaded."""
+    path.parent.mkdir(0o700, parents=True, exist_ok=True)
+    path.unlink(missing_ok=True)
+    file = FileIO(path, "x")
+    try:
+        if size:
+            os.posix_fallocate(file.fileno(), 0, size)
+    except OSError:
+        file.close()
+        raise
+    return file

@@ -1,0 +1,83 @@
+"""Reads from a manifest or an index what it refers to. The mirror passes the bytes on unchanged."""
+
+import hashlib
+
+import msgspec
+from msgspec import Struct
+
+from beehive.errors import RejectedError
+from modules.net.reference import check_digest
+
+MAX_BYTES = 4 * 1024 * 1024
+INDEX, MANIFEST = "application/vnd.oci.image.index.v1+json", "application/vnd.oci.image.manifest.v1+json"
+TYPES = (
+    INDEX,
+    MANIFEST,
+    "application/vnd.docker.distribution.manifest.list.v2+json",
+    "application/vnd.docker.distribution.manifest.v2+json",
+)
+
+
+class _Descriptor(Struct, frozen=True, rename="camel"):
+    digest: str
+    size: int
+    media_type: str = ""
+
+
+class _Fields(Struct, frozen=True, rename="camel"):
+    media_type: str = ""
+    artifact_type: str = ""
+    manifests: tuple[_Descriptor, ...] | None = None
+    config: _Descriptor | None = None
+    layers: tuple[_Descriptor, ...] | None = None
+    subject: _Descriptor | None = None
+    annotations: dict[str, str] | None = None
+
+
+_FIELDS = msgspec.json.Decoder(_Fields)
+
+
+class Document(Struct, frozen=True):
+    """A manifest or an index."""
+
+    body: bytes
+    digest: str
+    media_type: str
+    manifests: tuple[str, ...]
+    blobs: dict[str, int]
+    """The size of each blob by its digest."""
+    subject: str
+    """The digest of the manifest that this one is attached to, if any."""
+
+
+def parse(body: bytes, origin: str) -> Document:
+    """Parse a document. Raises RejectedError, whose message begins with `origin`."""
+    try:
+        fields = _FIELDS.decode(body)
+    except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:
+        raise RejectedError(f"{origin} has a manifest that cannot be read: {error}") from None
+    blobs = (*([fields.config] if fields.config else ()), *(fields.layers or ()))
+    if (not blobs and fields.manifests is None) or any(blob.size < 0 for blob in blobs):
+        raise RejectedError(f"{origin} has a manifest that is neither a valid OCI nor a Docker schema 2 manifest")
+    implied = MANIFEST if fields.manifests is None else INDEX
+    return Document(
+        body=body,
+        digest=f"sha256:{hashlib.sha256(body).hexdigest()}",
+        media_type=fields.media_type if fields.media_type in TYPES else implied,
+        manifests=tuple(check_digest(entry.digest) for entry in fields.manifests or ()),
+        blobs={check_digest(blob.digest): blob.size for blob in blobs},
+        subject=fields.subject.digest if fields.subject else "",
+    )
+
+
+def index_of(referrers: list[Document]) -> bytes:
+    """Return the response of the referrers API that lists these documents."""
+
+    def described(document: Document) -> dict[str, object]:
+        fields = _FIELDS.decode(document.body)
+        kind = fields.artifact_type or (fields.config.media_type if fields.config else "")
+        optional = {"artifactType": kind, "annotations": fields.annotations}
+        required = {"mediaType": document.media_type, "digest": document.digest, "size": len(document.body)}
+        return required | {name: value for name, value in optional.items() if value}
+
+    return msgspec.json.encode({"schemaVersion": 2, "mediaType": INDEX, "manifests": list(map(described, referrers))})

@@ -1,0 +1,158 @@
+"""Where the mirror gets an image: from its registry through the cache, or from a mounted OCI layout."""
+
+import asyncio
+import contextlib
+from collections.abc import AsyncGenerator, Iterator
+from pathlib import Path
+from typing import Protocol
+
+from beehive.errors import RejectedError, UnavailableError
+from modules.cloudhub.config import Mirror
+from modules.cloudhub.mirror import documents
+from modules.cloudhub.mirror.blob import Blob, is_intact
+from modules.cloudhub.mirror.cache import BlobCache
+from modules.cloudhub.mirror.errors import DeniedError
+from modules.cloudhub.mirror.permissions import Grant
+from modules.cloudhub.mirror.shared_calls import SharedCalls
+from modules.net import credentials, registry
+from modules.net.layout import Layout
+from modules.net.reference import Repository, matches
+from modules.net.registry import ImageNotFoundError
+
+_ATTEMPTS = 4
+"""How often in a row a blob's download may fail without progress."""
+_AUTH_FILE = "cloudhub.mirror.authFile, the chart's mirror.pullSecret"
+
+
+class Source(Protocol):
+    """One repository. The methods raise ImageNotFoundError, another RejectedError, or UnavailableError."""
+
+    name: str
+
+    async def manifest(self, reference: str) -> bytes:
+        """Return the manifest or index with this tag or digest."""
+
+    async def referrers(self, digest: str) -> bytes:
+        """Return the index of the manifests that are attached to this one."""
+
+    async def blob(self, digest: str, size: int) -> Blob:
+        """Return a blob, which may still be incomplete."""
+
+
+class Sources:
+    """Chooses the source of an image."""
+
+    def __init__(self, config: Mirror, cache: BlobCache, calls: SharedCalls) -> None:
+        self._config, self._cache, self._calls = config, cache, calls
+
+    async def of(self, grant: Grant) -> Source:
+        """Return the layout if it has the image, and else the registry. Raises DeniedError if that is not allowed.
+
+        Signatures and deltas come from the same source, so a cluster without a registry never waits for one.
+        """
+        config, repository = self._config, grant.repository
+        allowed = any(matches(pattern, repository.name) for pattern in config.allow)
+        if config.layout:
+            layout = Layout(Path(config.layout))
+            references = grant.pins if grant.pins and allowed else (*grant.pins, grant.tag)
+            if await asyncio.to_thread(lambda: any(layout.has(repository, one) for one in references)):
+                return LayoutSource(layout, repository, self._calls)
+        if allowed:
+            return RegistrySource(config, repository, self._cache)
+        missing = f"its layout has no {repository.name}:{grant.tag}, and " if config.layout else ""
+        raise DeniedError(f"{missing}{repository.name} is not in cloudhub.mirror.allow (the chart's mirror.allow)")
+
+
+class LayoutSource:
+    """A repository in the layout. Its files are sent from where they are."""
+
+    name = "its layout"
+
+    def __init__(self, layout: Layout, repository: Repository, calls: SharedCalls) -> None:
+        self._layout, self._repository, self._calls = layout, repository, calls
+
+    async def manifest(self, reference: str) -> bytes:
+        return await asyncio.to_thread(self._layout.manifest, self._repository, reference)
+
+    async def referrers(self, digest: str) -> bytes:
+        return await asyncio.to_thread(lambda: documents.index_of(list(self._attached_to(digest))))
+
+    def _attached_to(self, subject: str) -> Iterator[documents.Document]:
+        for digest in self._layout.digests():
+            with contextlib.suppress(RejectedError):  # One damaged image must not hide the signatures of the others.
+                document = documents.parse(self._layout.manifest(self._repository, digest), self.name)
+                if document.subject == subject:
+                    yield document
+
+    async def blob(self, digest: str, size: int) -> Blob:
+        path = self._layout.path(digest)
+        try:
+            fits = (await asyncio.to_thread(path.stat)).st_size == size and await is_intact(self._calls, path, digest)
+        except FileNotFoundError:
+            raise ImageNotFoundError(f"its layout has no {path}; copy the image into it again") from None
+        except OSError as error:
+            raise UnavailableError(f"{path} cannot be read: {error.strerror}") from None
+        if not fits:
+            raise RejectedError(f"{path} does not have its digest; delete it and copy the image into the layout again")
+        return Blob(path, digest, size, complete=True)
+
+
+class RegistrySource:
+    """A repository in a registry. The login is used only here, and no redirect is passed on to a node."""
+
+    def __init__(self, config: Mirror, repository: Repository, cache: BlobCache) -> None:
+        self._config, self._repository, self._cache = config, repository, cache
+        self._endpoint = registry.Endpoint(
+            address=repository.address,
+            plain_http=config.insecure_hosts,
+            tls=registry.Tls(ca_files=(Path(config.ca_file),) if config.ca_file else ()),
+            login=self._login,
+            missing_login=f"add a login for it to {_AUTH_FILE}",
+            denied_login=f"check its login in {_AUTH_FILE}",
+            missing_tls="list it in cloudhub.mirror.insecureHosts if that is intended",
+        )
+        self.name = self._endpoint.name
+
+    def _login(self) -> credentials.Credentials | None:
+        file = Path(self._config.auth_file) if self._config.auth_file else None
+        return credentials.credentials_for(self._repository.address, file, self._repository.path, _AUTH_FILE)
+
+    async def manifest(self, reference: str) -> bytes:
+        return await self._document(f"manifests/{reference}")
+
+    async def referrers(self, digest: str) -> bytes:
+        return await self._document(f"referrers/{digest}")
+
+    async def _document(self, path: str) -> bytes:
+        async with (
+            registry.opened(self._endpoint, self._repository.path) as client,
+            client.get(path, {"Accept": ", ".join(documents.TYPES)}) as response,
+        ):
+            return await registry.read_bounded(response, documents.MAX_BYTES)
+
+    async def blob(self, digest: str, size: int) -> Blob:
+        return await self._cache.get(digest, size, lambda: self._download(digest, size))
+
+    async def _download(self, digest: str, size: int) -> AsyncGenerator[bytes, None]:
+        """Yield a blob's bytes, and resume after an interruption."""
+        done = failures = 0
+        async with registry.opened(self._endpoint, self._repository.path) as client:
+            while done < size:
+                before = done
+                try:
+                    async with client.get(f"blobs/{digest}", {"Range": f"bytes={done}-"} if done else {}) as response:
+                        at = done if response.status_code == 206 else 0  # A server may ignore the range.
+                        async for data in response.aiter_raw():
+                            at += len(data)
+                            if at > size:
+                                raise RejectedError(f"{self.name} returned more than the {size:,} bytes of {digest}")
+                            if at > done:
+                                fresh, done = data[done - at :], at
+                                yield fresh
+                    if done < size:
+                        raise RejectedError(f"{self.name} has only {done:,} of the {size:,} bytes of {digest}")
+                except UnavailableError:
+                    failures = 0 if done > before else failures + 1
+                    if failures >= _ATTEMPTS:
+                        raise
+                    await asyncio.sleep(failures / 2)
