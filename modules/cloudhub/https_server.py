@@ -41,7 +41,7 @@ class _Protocol(H11Protocol):
         certificate = transport.get_extra_info("peercert")
         self.app_state, self.is_trusted = {"certificate": certificate, "connection": self}, bool(certificate)
         self._ends_at = self.loop.time() + CONNECTION_LIFETIME
-        self._deadline = self.loop.call_at(self._ends_at, self._expire)
+        self._deadline = self.loop.call_later(CONNECTION_LIFETIME, self._expire)
         super().connection_made(transport)
 
     def data_received(self, data: bytes) -> None:

@@ -71,7 +71,9 @@ def reason(response):
     return response.status_code, response.json()["errors"][0]["message"]
 
 
-@pytest.mark.parametrize("anyio_backend", ["uvloop", pytest.param("asyncio", marks=pytest.mark.exhaustive)], indirect=True)
+@pytest.mark.parametrize(
+    "anyio_backend", ["uvloop", pytest.param("asyncio", marks=pytest.mark.exhaustive)], indirect=True
+)
 async def test_nodes_share_one_download_from_a_private_registry(secure_registry, tmp_path):
     release, login = Release(tmp_path / "image", 4 * MB, secure_registry), tmp_path / "login.json"
     login.write_text(json.dumps({"auths": {secure_registry.address: {"username": USER, "password": PASSWORD}}}))

@@ -12,6 +12,7 @@ import yaml
 from beehive.api.crd import crd
 from beehive.config import Source, load
 from beehive.runtime import sections
+from modules.cloudhub.config import Mirror
 from modules.demo.cloud import Cloud
 from modules.etcdmanager.config import effective
 from modules.etcdmanager.distributions import DISTRIBUTIONS
@@ -47,6 +48,9 @@ VALUES: dict[str, Object] = {
         "networkPolicy": {"metricsFrom": [{"podSelector": {"matchLabels": {"app": "prometheus"}}}]},
         "priorityClassName": "system-cluster-critical", "nodeSelector": {"kubernetes.io/os": "linux"},
         "podAnnotations": {"note": "for tests"}, "podLabels": {"team": "edge"},
+        "mirror": {"enabled": True, "allow": ["registry.example/**"], "pullSecret": "pull", "cacheBytes": 10**10,
+                   "maxBytesPerSecond": 5_000_000, "cacheVolume": {"persistentVolumeClaim": {"claimName": "cache"}},
+                   "layoutVolume": {"persistentVolumeClaim": {"claimName": "layout"}}},
         "affinity": ZONES, "tolerations": [{"key": "dedicated", "operator": "Exists"}],
         "env": [{"name": "HTTPS_PROXY", "value": "http://proxy.example:3128"},
                 {"name": "NO_PROXY", "valueFrom": {"configMapKeyRef": {"name": "proxy", "key": "except"}}}],
@@ -123,6 +127,7 @@ def test_plain_manifest_matches_chart(helm: Path) -> None:
         {"metrics": {"serviceMonitor": {"enabled": "yes"}}}, {"metrics": {"serviceMonitor": {"interval": "often"}}},
         {"allowEdgeNodes": "no"}, {"affinity": {"nodeAfinity": {}}}, {"env": {"A": "b"}}, {"env": [{"value": "b"}]},
         {"env": [{"name": "A", "value": 1}]}, {"env": [{"name": "BEEHIVE_INFORMER_POD", "value": "other"}]},
+        {"mirror": {"allow": ["https://registry.example/kubelet"]}}, {"mirror": {"cacheBytes": "2Gi"}},
         {"tolerations": [{"key": "a", "efect": "NoSchedule"}]},
     ],
 )  # fmt: skip
@@ -133,6 +138,25 @@ def test_invalid_values_are_rejected(helm: Path, tmp_path: Path, wrong: Object) 
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert done.returncode != 0
     assert "values don't meet the specifications of the schema" in done.stderr
+
+
+def test_mirror_finds_its_volumes_where_they_are_mounted(rendered: Callable[..., list[Object]]) -> None:
+    def configured(values: Object) -> tuple[Any, dict[str, Object]]:
+        documents = rendered(values)
+        text = of(documents, "ConfigMap", "beehive-config")["data"]["cloud.yaml"]
+        pod = of(documents, "Deployment")["spec"]["template"]["spec"]
+        volumes = {one.pop("name"): one for one in pod["volumes"]}
+        mounts = {one["mountPath"]: volumes[one["name"]] for one in pod["containers"][0]["volumeMounts"]}
+        return load(sections(MODULES), Source("cloud.yaml", text))["cloudhub"].mirror, mounts
+
+    mirror, mounts = configured({"mirror": {"enabled": True}})
+    assert mirror == Mirror(enabled=True, cache=mirror.cache), "the chart's defaults are the program's"
+    assert mounts[mirror.cache] == {"emptyDir": {}}
+    values = VALUES["everything"]["mirror"]
+    mirror, mounts = configured({"mirror": values})
+    assert (mirror.allow, mirror.cache_bytes, mirror.max_bytes_per_second) == (("registry.example/**",), 10**10, 5e6)
+    assert (mounts[mirror.cache], mounts[mirror.layout]) == (values["cacheVolume"], values["layoutVolume"])
+    assert mounts[mirror.auth_file.removesuffix("/.dockerconfigjson")] == {"secret": {"secretName": "pull"}}
 
 
 def test_an_older_kubernetes_is_refused(helm: Path) -> None:
