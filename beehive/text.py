@@ -1,11 +1,14 @@
-"""Shortens long error messages."""
+"""Shortens long messages and lists."""
 
 from bisect import bisect_right
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from typing import TypeVar
+
+T = TypeVar("T")
 
 
 def shortened(text: str, limit: int, size: Callable[[str], int] = len) -> str:
-    """Return the text with its middle replaced by an ellipsis if its `size` exceeds `most`.
+    """Return the text with its middle replaced by an ellipsis if its `size` exceeds `limit`.
 
     An error begins with what failed and ends with the cause, so a quarter of what is kept comes from the beginning and
     the rest from the end. Remove secrets first: the cut can separate a secret from the name that identifies it.
@@ -25,3 +28,9 @@ def shortened(text: str, limit: int, size: Callable[[str], int] = len) -> str:
 def utf8_size(text: str) -> int:
     """Return the length in bytes. A lone surrogate counts as the `?` that replaces it."""
     return len(text.encode(errors="replace"))
+
+
+def some(items: Sequence[T], name: Callable[[T], str] = str, limit: int = 3) -> str:
+    """Join the names of the first few items and count the rest: `a, b, c and 1,200 more`."""
+    shown = ", ".join(map(name, items[:limit]))
+    return shown if len(items) <= limit else f"{shown} and {len(items) - limit:,} more"

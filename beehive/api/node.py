@@ -7,6 +7,7 @@ from beehive.api.version import agent_version
 
 EDGE_LABEL = "node-role.kubernetes.io/edge"
 """The label that marks an edge node. Its value is empty."""
+CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
 ETCD_LABEL = "node-role.kubernetes.io/etcd"
 HISTORY = "nodeupgradejob.operations.kubeedge.io/history"
 """The annotation with a node's last 10 upgrades, as `old->new` items joined by `;`, newest last."""

@@ -7,6 +7,7 @@ from beehive.api.node import EDGE_LABEL, Node
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.api.selection import is_candidate, matched
 from beehive.api.version import normalised
+from beehive.text import some
 
 _MAX_NAMES = 3
 
@@ -51,6 +52,4 @@ def selector_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node] | None
 
 def listed(names: Sequence[str]) -> str:
     """Format names as `edge-1, edge-2, edge-3 and 4 more`, truncating long ones."""
-    shown = [name if len(name) <= 30 else f"{name[:29]}…" for name in names[:_MAX_NAMES]]
-    more = len(names) - len(shown)
-    return ", ".join(shown) + (f" and {more} more" if more else "")
+    return some(names, lambda name: name if len(name) <= 30 else f"{name[:29]}…", _MAX_NAMES)

@@ -137,15 +137,20 @@ _PREFIXED = ("RolledBack", "Verifying", "RollbackRequested", "RollingBack")
 """The codes whose entries hold only a cause or a remark, so that the message must also say what is happening."""
 
 
-def message_of(entry: NodeEntry) -> str:
+def message_of(entry: NodeEntry, job: api.NodeUpgradeJob | None = None) -> str:
     """Return what happened to the node and why. Durations are measured up to the entry's `since` time."""
-    return relative(_message(entry), parse_time(entry.since) or 0.0)
+    return relative(_message(entry, outcome_of(job) if job else "upgraded"), parse_time(entry.since) or 0.0)
 
 
-def _message(entry: NodeEntry) -> str:
+def outcome_of(job: api.NodeUpgradeJob) -> str:
+    """Return the word for a Successful node of this job."""
+    return "upgraded" if job.spec.rollback is None else "rolled back"
+
+
+def _message(entry: NodeEntry, outcome: str) -> str:
     if entry.phase == api.SUCCESSFUL:
         came_from = f" from {entry.historic_version}" if entry.historic_version else ""
-        return entry.reason or f"upgraded{came_from}"
+        return entry.reason or f"{outcome}{came_from}"
     default = _MESSAGES.get(entry.reason_code, entry.reason_code)
     if entry.reason_code in _PREFIXED and entry.reason and not entry.reason.startswith(default):
         return f"{default}: {entry.reason}"

@@ -4,7 +4,7 @@ from collections.abc import Collection
 
 from msgspec import Struct
 
-from beehive.api.node import ETCD_LABEL, Node
+from beehive.api.node import CONTROL_PLANE_LABEL, ETCD_LABEL, Node
 
 OWN_NAME = "metadata.name"
 """The value of `nameAnnotation` for members that are named after their Nodes."""
@@ -36,7 +36,7 @@ DISTRIBUTIONS = {
         "/etc/kubernetes/pki/etcd",
         ca="ca.crt",
         client="healthcheck-client",
-        node_selector={"node-role.kubernetes.io/control-plane": ""},
+        node_selector={CONTROL_PLANE_LABEL: ""},
         name_annotation=OWN_NAME,
     ),
 }

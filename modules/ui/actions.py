@@ -13,8 +13,9 @@ from beehive.errors import RejectedError
 from modules.console.job import actions as job_actions
 from modules.console.job import rollback
 from modules.console.job.build import job_of
+from modules.console.resource import Patch
 from modules.console.rollout import actions as rollout_actions
-from modules.console.rollout.client import Patch, Rollouts
+from modules.console.rollout.client import Rollouts
 from modules.console.rollout.plan import Cluster, ledger_of
 from modules.rollout.plan.rollback import changed_nodes
 from modules.taskmanager.codes import nodes

@@ -10,13 +10,13 @@ from rich.console import Console
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, SKIPPED, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
 from beehive.errors import RejectedError
 from beehive.messages.etcd import QuorumEvaluated
+from beehive.text import some
 from modules.console.job import plan
 from modules.console.job.build import Manifest, job_of
 from modules.console.job.client import Jobs
 from modules.console.job.explain import ended
 from modules.console.job.plan_etcd import with_verdict
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.plan.summary import some
 from modules.taskmanager.codes import nodes
 
 Change = dict[str, Any]
@@ -89,10 +89,9 @@ def would_retry(job: NodeUpgradeJob) -> list[str]:
     """Describe the effect of a retry. Raise RejectedError as `retry` does."""
     retry(job)
     entries = retryable(job)
-    names = ", ".join(entry.node_name for entry in entries[:3])
-    more = f" and {len(entries) - 3:,} more" if len(entries) > 3 else ""
+    names = some(entries, lambda entry: entry.node_name)
     pace = f"{job.spec.concurrency:,} at a time"
-    return [f"Job {job.metadata.name} will retry {nodes(len(entries))}, {pace}: {names}{more}."]
+    return [f"Job {job.metadata.name} will retry {nodes(len(entries))}, {pace}: {names}."]
 
 
 def _must_be_open(job: NodeUpgradeJob, verb: str) -> None:

@@ -20,6 +20,7 @@ from beehive.api.nodeupgradejob import (
 )  # fmt: skip
 from beehive.api.reasons import REASONS
 from beehive.api.tolerance import tolerance
+from beehive.text import some
 from modules.console.output import format_duration, parse_time, relative
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.hold import hold_message, is_on_hold
@@ -179,9 +180,8 @@ def _waiting(job: NodeUpgradeJob, now: float) -> Iterator[str]:
     elif running:
         yield f"In progress: {nodes(len(running))}; {slowest(running, spec, now)}."
     if unconfirmed:
-        names = ", ".join(entry.node_name for entry in unconfirmed[:3])
-        more = f" and {len(unconfirmed) - 3} more" if len(unconfirmed) > 3 else ""
-        yield f"Waiting for confirmation on {names}{more}. On the host, run: beehive edge confirm {name}"
+        names = some(unconfirmed, lambda entry: entry.node_name)
+        yield f"Waiting for confirmation on {names}. On the host, run: beehive edge confirm {name}"
     has_free_slot = status.pending and not spec.suspend and len(running) < spec.concurrency
     may_be_draining = spec.drain is not None and any(not entry.action_flow for entry in running)
     if status.waiting and (has_free_slot or may_be_draining or any(step_of(entry) == VERIFY for entry in running)):

@@ -10,12 +10,12 @@ from msgspec import Struct
 from beehive.api.limits import MAX_LOGS
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
 from beehive.errors import BeehiveError, RejectedError
+from beehive.text import some
 from modules.console.job.client import Jobs
 from modules.console.job.explain import ended
 from modules.console.output import parse_time
 from modules.console.view import message_of
 from modules.informer.foreign_writers import ANOTHER_CONTROLLER, RECENT
-from modules.taskmanager.cloud.plan.summary import some
 from modules.taskmanager.codes import one_line
 
 _CLOSED = ("Successful", "Failure", "Unknown", "Skipped")
@@ -123,7 +123,7 @@ def _of_entries(job: NodeUpgradeJob) -> Iterator[Line]:
             what = f"{step.action} done" if good else f"{step.action} failed: {step.reason or 'no reason was given'}"
             yield Line(step.time, "INFO" if good else "WARN", entry.node_name, what)
         if entry.phase in _CLOSED:
-            yield Line(entry.since, _level(entry), entry.node_name, f"{entry.phase}: {message_of(entry)}")
+            yield Line(entry.since, _level(entry), entry.node_name, f"{entry.phase}: {message_of(entry, job)}")
 
 
 def _level(entry: NodeEntry) -> str:

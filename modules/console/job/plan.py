@@ -27,6 +27,7 @@ from beehive.api.validate import problems
 from beehive.api.warnings import selector_warnings, spec_warnings
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
+from beehive.text import some
 from modules.console.job.explain import tolerates
 from modules.console.job.plan_fleet import absence, fleet_of
 from modules.console.job.plan_rules import WindowPreview, rule_remarks, window_preview, with_rules, without_rules
@@ -38,7 +39,6 @@ from modules.taskmanager.codes import nodes as count_of_nodes
 
 _UID = "~ planned"
 """The previewed job's UID. It sorts after every real UID, so the job is the newest within its second."""
-_NAMED = 3
 _ABSENT_SINCE = re.compile(r"(?<=not connected) since [0-9T:-]+Z")
 """The time in a reason, which would put each disconnected node into a group of its own."""
 
@@ -188,17 +188,12 @@ def lines(expected: Preview, *, everything: bool = False, screen: int | None = N
     ]
     for group in expected.groups:
         why = f": {group.why}" if group.why else ""
-        names = ", ".join(group.nodes) if everything else _some(group.nodes)
+        names = ", ".join(group.nodes) if everything else some(group.nodes)
         start = f"  {len(group.nodes):>5,}  {_OUTCOMES[group.phase]:<17}  "
         result += hanging_indent(start, f"{names}{why}", screen) if screen else [f"{start}{names}{why}"]
     if any(group.phase == PENDING for group in expected.groups):
         result.append("The job stays open until the waiting nodes become available, or until it is aborted.")
     return [*wrapped([*result, *expected.remarks], screen)]
-
-
-def _some(names: Sequence[str]) -> str:
-    shown = ", ".join(names[:_NAMED])
-    return shown if len(names) <= _NAMED else f"{shown} and {len(names) - _NAMED:,} more"
 
 
 def plain(expected: Preview) -> dict[str, object]:

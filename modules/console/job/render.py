@@ -106,4 +106,4 @@ def others(entries: Sequence[NodeEntry], shown: Sequence[NodeEntry]) -> str:
 def entry_row(entry: NodeEntry, job: NodeUpgradeJob) -> Row:
     """Return the table row of one node."""
     running = entry.current_version or (job.spec.version_for(entry.node_name) if entry.phase == SUCCESSFUL else "")
-    return row(entry, running, message_of(entry))
+    return row(entry, running, message_of(entry, job))

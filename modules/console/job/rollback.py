@@ -12,10 +12,10 @@ from beehive.api.nodeupgradejob import API_VERSION, KIND, SUCCESSFUL, UNKNOWN, N
 from beehive.api.validate import printable
 from beehive.api.version import is_version, same
 from beehive.errors import RejectedError
+from beehive.text import some
 from modules.console.job.build import Manifest
 from modules.console.job.explain import ended
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.plan.summary import some
 
 DATA_WARNING = (
     "Each host also restores the configuration and data of its backup. Whatever they gained since the upgrade is lost."

@@ -15,7 +15,7 @@ from beehive.api.tolerance import tolerance
 from modules.console.job.explain import budget, remaining, title
 from modules.console.job.render import chosen, entry_row, others
 from modules.console.output import format_duration, parse_time
-from modules.console.view import COLOURS, MIN_BAR_WIDTH, bar, fitted, message_of
+from modules.console.view import COLOURS, MIN_BAR_WIDTH, bar, fitted, message_of, outcome_of
 from modules.console.view import lines as table_lines
 
 _AROUND = 5
@@ -120,7 +120,9 @@ class Lines:
         for entry in job.status.node_status or ():
             row = entry_row(entry, job)
             step = "" if entry.phase == IN_PROGRESS else row.step  # the message already names the running step
-            line = "  ".join(part for part in (row.node, row.phase, step, message_of(entry)) if part and part != "-")
+            line = "  ".join(
+                part for part in (row.node, row.phase, step, message_of(entry, job)) if part and part != "-"
+            )
             if self._printed.get(entry.node_name, "" if entry.phase != PENDING else line) != line:
                 self._print(line)
             self._printed[entry.node_name] = line
@@ -136,7 +138,8 @@ def final_summary(job: NodeUpgradeJob) -> str:
     """Return a sentence that summarizes how the job ended."""
     status, end, start = job.status, parse_time(job.status.completion_time), parse_time(job.status.start_time)
     took = f" after {format_duration(end - start)}" if end is not None and start is not None else ""
-    counts = ((status.successful, "upgraded"), (status.failed + status.unknown, "failed"), (status.skipped, "skipped"))
+    failed = status.failed + status.unknown
+    counts = ((status.successful, outcome_of(job)), (failed, "failed"), (status.skipped, "skipped"))
     parts = ", ".join(f"{count:,} {what}" for count, what in counts if count) or "no node"
     why = f" ({status.reason})" if status.reason else ""
     more = f" {budget(job)}" if status.reason == "BudgetExceeded" else ""

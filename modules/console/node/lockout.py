@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 from beehive.api.inventory import connection_of, inventory_of
 from beehive.api.node import Node, is_edge
+from beehive.text import some
 from modules.taskmanager.codes import nodes as count_of_nodes
 
 _MAX_NAMED = 50
@@ -20,17 +21,14 @@ def lockout_lines(nodes: Sequence[Node], current_ca: str) -> list[str]:
     unknown = [name for name in inventories if name not in reported]
     lines = [f"{count_of_nodes(len(reported) - len(locked_out))} reported the current CA."]
     if locked_out:
-        lines.append(f"{count_of_nodes(len(locked_out))} would be locked out and must join again: {_named(locked_out)}")
+        names = some(locked_out, limit=_MAX_NAMED)
+        lines.append(f"{count_of_nodes(len(locked_out))} would be locked out and must join again: {names}")
         lines.append("A host gets the current CA within ten minutes of being connected; see beehive node list.")
     if unknown:
-        lines.append(f"{count_of_nodes(len(unknown))} reported no CA and may be locked out: {_named(unknown)}")
+        names = some(unknown, limit=_MAX_NAMED)
+        lines.append(f"{count_of_nodes(len(unknown))} reported no CA and may be locked out: {names}")
     return lines
 
 
 def _may_have_agent(node: Node) -> bool:
     return is_edge(node) or connection_of(node) is not None or inventory_of(node) is not None
-
-
-def _named(names: Sequence[str]) -> str:
-    more = f" and {len(names) - _MAX_NAMED:,} more" if len(names) > _MAX_NAMED else ""
-    return ", ".join(names[:_MAX_NAMED]) + more

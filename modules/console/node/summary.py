@@ -61,7 +61,7 @@ def entries_by_node(jobs: Iterable[NodeUpgradeJob], names: Container[str] | None
                     JobEntry(
                         job=job.metadata.name, target=job.spec.target or "", from_version=entry.historic_version,
                         version=job.spec.version_for(entry.node_name), phase=entry.phase,
-                        reason_code=entry.reason_code, message=message_of(entry), since=entry.since,
+                        reason_code=entry.reason_code, message=message_of(entry, job), since=entry.since,
                     )
                 )  # fmt: skip
     return found

@@ -10,9 +10,9 @@ from beehive.api import noderollout as api
 from beehive.api.noderollout import NodeRollout
 from beehive.api.validate import printable
 from beehive.errors import RejectedError
+from beehive.text import some
 from modules.console.job.rollback import DATA_WARNING
-from modules.console.rollout.client import Patch
-from modules.taskmanager.cloud.plan.summary import some
+from modules.console.resource import Patch
 from modules.taskmanager.codes import clean_version, nodes
 
 

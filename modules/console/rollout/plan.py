@@ -13,6 +13,7 @@ from beehive.api.noderollout_validate import rollout_warnings
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.tolerance import tolerance
 from beehive.environment import rfc3339
+from beehive.text import some
 from modules.console.output import format_duration, table, wrapped
 from modules.rollout.plan.allocation import chosen, shares
 from modules.rollout.plan.claims import claims
@@ -20,7 +21,6 @@ from modules.rollout.plan.jobs import owned_jobs
 from modules.rollout.plan.ledger import DECLINED, UPGRADED, Ledger
 from modules.rollout.plan.model import Observed
 from modules.rollout.plan.planner import current_revision
-from modules.taskmanager.cloud.plan.summary import some
 from modules.taskmanager.codes import nodes as count_of
 
 

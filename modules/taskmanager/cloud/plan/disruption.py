@@ -5,8 +5,8 @@ from itertools import islice
 
 from beehive.api.node import Node, is_ready
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
+from beehive.text import some
 from modules.taskmanager.cloud.plan.model import ALLOW, Decision, PlanContext, Wait
-from modules.taskmanager.cloud.plan.summary import some
 
 Group = tuple[str | None, ...]
 """A node's value for each label of `groupBy`, or None where it lacks the label."""

@@ -8,7 +8,7 @@ If etcd comes to need a Node that has been assigned, its host is cancelled. Unle
 reports that it is free, which requeues it.
 """
 
-from beehive.api.node import Node, is_etcd
+from beehive.api.node import CONTROL_PLANE_LABEL, Node, is_etcd
 from beehive.api.nodeupgradejob import PENDING, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.environment import rfc3339
 from beehive.messages.etcd import QuorumEvaluated
@@ -16,7 +16,6 @@ from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.entries import moved, since
 from modules.taskmanager.cloud.plan.model import ALLOW, Decision, PlanContext, Wait
 
-_CONTROL_PLANE_LABEL = "node-role.kubernetes.io/control-plane"
 _SMALLEST_WITH_A_SPARE = 3
 _OVERRIDE = "a job with allowQuorumLoss"
 
@@ -28,7 +27,7 @@ def runs_etcd(node: Node, verdict: QuorumEvaluated) -> bool:
         return True
     if verdict.node_selector and verdict.node_selector.items() <= labels.items():
         return True
-    return _CONTROL_PLANE_LABEL in labels if verdict.nodes is None else name in verdict.nodes
+    return CONTROL_PLANE_LABEL in labels if verdict.nodes is None else name in verdict.nodes
 
 
 def objection(name: str, spec: NodeUpgradeJobSpec, verdict: QuorumEvaluated, now: float) -> Wait | None:

@@ -22,10 +22,9 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJob,
 )
 from beehive.messages.kubernetes import RecordEvent
-from beehive.text import shortened
+from beehive.text import shortened, some
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.hold import HELD, hold_message, shows_hold
-from modules.taskmanager.cloud.plan.summary import some
 
 _MAX_SINGLE_FAILURE_EVENTS = 3
 """The number of failures that get an Event each. After that, there is one Event for each tenth of the job's nodes."""

@@ -1,8 +1,7 @@
 """Derive a status's summary fields from its entries: the counters, the waiting message and the conditions."""
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Sequence
-from typing import TypeVar
+from collections.abc import Iterable, Sequence
 
 import msgspec
 from msgspec import Struct
@@ -28,13 +27,13 @@ from beehive.api.nodeupgradejob import (
 )
 from beehive.api.tolerance import tolerance
 from beehive.environment import rfc3339
+from beehive.text import some
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.entries import OPEN
 from modules.taskmanager.cloud.plan.hold import HELD, hold_message, is_on_hold
 
-T = TypeVar("T")
 _MAX_NAMED = 3
-"""The number of nodes that a message names. The rest are only counted."""
+"""The number of reasons that the waiting message names."""
 _MAX_WAITING_LENGTH = 512
 VERIFY = "Verify"
 """The step that is shown while the cloud verifies a Node. Unlike the others, it is not an action of the host."""
@@ -104,12 +103,6 @@ def step_of(entry: NodeEntry) -> str:
 
 
 _NEXT = {CHECK: BACK_UP, WAITING_CONFIRMATION: BACK_UP, BACK_UP: UPGRADE}
-
-
-def some(items: Sequence[T], name: Callable[[T], str] = str) -> str:
-    """Join the names of the first few items, and count the rest."""
-    shown = ", ".join(map(name, items[:_MAX_NAMED]))
-    return shown if len(items) <= _MAX_NAMED else f"{shown} and {len(items) - _MAX_NAMED} more"
 
 
 # ---- conditions --------------------------------------------------------------------------------------------------

@@ -18,10 +18,11 @@ from beehive.api.inventory import target_of
 from beehive.api.node import READY_PODS, Node, is_ready, ready_changed_at, version_of
 from beehive.api.nodeupgradejob import DEFAULT_TIMEOUT, FAILURE, IN_PROGRESS, SUCCESSFUL, NodeEntry, NodeUpgradeJob
 from beehive.api.version import image_tag
+from beehive.text import some
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.entries import moved, since
 from modules.taskmanager.cloud.plan.model import Observation, PlanContext
-from modules.taskmanager.cloud.plan.summary import Note, some
+from modules.taskmanager.cloud.plan.summary import Note
 
 _NOT_OBSERVED = Observation()
 

@@ -12,15 +12,15 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from beehive.api.inventory import target_of
-from beehive.api.node import ETCD_LABEL, Node, version_of
+from beehive.api.node import CONTROL_PLANE_LABEL, ETCD_LABEL, Node, version_of
 from beehive.api.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.version import is_distribution, numbers
+from beehive.text import some
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.entries import OPEN
 from modules.taskmanager.cloud.plan.model import ALLOW, Decision, End, PlanContext, Wait
-from modules.taskmanager.cloud.plan.summary import some
 
-_API_SERVER_LABELS = ("node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master")
+_API_SERVER_LABELS = (CONTROL_PLANE_LABEL, "node-role.kubernetes.io/master")
 _CONTROL_PLANE_LABELS = (*_API_SERVER_LABELS, ETCD_LABEL)
 Minor = tuple[int, int]
 

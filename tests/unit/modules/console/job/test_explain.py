@@ -9,14 +9,14 @@ from hypothesis import strategies as st
 from rich.console import Console
 
 from beehive.api.meta import Condition
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.nodeupgradejob import NodeUpgradeJob, Rollback
 from beehive.environment import rfc3339
 from modules.console.job.explain import budget, headline, ordinal, reasons, remaining, tolerates
 from modules.console.job.render import EMPTY, chosen, described, listing, others
 from modules.console.job.watch import drawn, final_summary, progress
 from modules.console.output import format_duration, parse_time
 from tests.support.console.jobs import NOW, done, in_progress, job_with
-from tests.support.fakes.jobs import START, a_job, an_entry
+from tests.support.fakes.jobs import START, a_job, an_entry, with_spec
 
 REFUSED = Condition(type="Accepted", status="False", message="no version")
 
@@ -120,6 +120,14 @@ def test_list_shows_newest_job_first() -> None:
     assert wide[0].split()[-2:] == ["REASON", "WAITING"]
     assert "BudgetExceeded" in wide[1]
     assert "beehive job create" in EMPTY
+
+
+def test_nodes_of_a_rollback_job_are_not_called_upgraded() -> None:
+    job = with_spec(
+        job_with(an_entry("a", "Successful", historic_version="v1.23.0"), phase="Completed"), rollback=Rollback()
+    )
+    assert final_summary(job).endswith(": 1 rolled back.")
+    assert described(job, NOW)[-1].endswith("rolled back from v1.23.0")
 
 
 def test_progress_line_and_final_summary() -> None:
