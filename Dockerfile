@@ -1,29 +1,47 @@
-# Two images from one source; `make image` packs the tarball from `make dist`. If dist/ lacks an artefact of this version
-# and architecture, it is built here.
+# Three images from the artefacts of `make dist`; `make images` builds them all for amd64 and arm64. If dist/ lacks an
+# artefact of this version and architecture, it is built here.
 #   buildah build --format docker -t beehive:0.1.0 .                                                the cloud side
 #   buildah build --format docker --target installation-package -t …/installation-package:v0.1.0 .   an upgrade source
-# BUILDER is a Debian with Python 3.11 and objdump, or a bare one if dist/ is complete. BASE needs only a C library as new
-# as the one on which the tarball was built; neither Python nor a shell is used at run time.
+#   buildah build --format docker --target agent -t …/beehive-agent:v0.1.0 .                         the agent alone
+# Add --platform linux/arm64 for the other architecture. No program of that architecture runs, so it needs no emulator.
+# BUILDER is a Debian with Python 3.11, or a bare one if dist/ is complete. BASE needs only glibc 2.17 and zlib; neither
+# Python nor a shell is used at run time.
 ARG BUILDER=docker.io/library/python:3.11-bookworm
 ARG BASE=docker.io/library/debian:bookworm-slim
 
-FROM ${BUILDER} AS build
-ARG VERSION=0.1.0
+FROM --platform=$BUILDPLATFORM ${BUILDER} AS source
 WORKDIR /src
 COPY . .
+
+FROM --platform=$BUILDPLATFORM source AS build
+ARG VERSION=0.1.0
+ARG TARGETARCH
 RUN set -e; mkdir -p dist /tree /empty; \
-    packed=dist/beehive-$VERSION-linux-$(dpkg --print-architecture).tar.gz; \
-    [ -e "$packed" ] || python3 shipping/build.py --out dist; \
+    arch=${TARGETARCH:-$(dpkg --print-architecture)}; packed=dist/beehive-$VERSION-linux-$arch.tar.gz; \
+    [ -e "$packed" ] || python3 shipping/build.py --only tarball --arch "$arch" --out dist; \
     tar xzf "$packed" -C /tree --strip-components=1
 
-FROM build AS build-tool
+# The single file ends with a .tar.gz and its size in 16 digits.
+FROM --platform=$BUILDPLATFORM source AS build-tool
 ARG VERSION=0.1.0
-RUN set -e; tool=dist/keadm-$VERSION-linux-$(dpkg --print-architecture); \
-    [ -e "$tool" ] || python3 shipping/build.py --one-file --out dist; \
-    cp "$tool" /keadm
+ARG TARGETARCH
+RUN set -e; mkdir -p /tree; \
+    arch=${TARGETARCH:-$(dpkg --print-architecture)}; file=dist/beehive-edge-$VERSION-linux-$arch; \
+    [ -e "$file" ] || python3 shipping/build.py --only edge --arch "$arch" --out dist; \
+    install -m 755 "$file" /keadm; \
+    head -c -16 /keadm | tail -c "$(tail -c 16 /keadm)" | tar xz -C /tree --strip-components=1
 
-# The image that a NodeUpgradeJob installs from. It holds Beehive's tree, and keadm as one file, which KubeEdge's EdgeCore
-# copies with the image's own sh, sleep and cp. To upgrade EdgeCore with it, add the new one as /usr/local/bin/edgecore.
+# The smallest image from which the agent upgrades itself: the program of the single file, and nothing else.
+FROM scratch AS agent
+ARG VERSION=0.1.0
+LABEL org.opencontainers.image.title="Beehive agent" \
+      org.opencontainers.image.description="Upgrade source for the target beehive on edge hosts" \
+      org.opencontainers.image.licenses="Apache-2.0" \
+      org.opencontainers.image.version="${VERSION}"
+COPY --from=build-tool /tree /usr/local/lib/beehive/package
+
+# The image that a NodeUpgradeJob installs from. It holds Beehive's tree, and the single file as keadm, which KubeEdge's
+# EdgeCore copies with the image's own sh, sleep and cp. To upgrade EdgeCore, add the new one as /usr/local/bin/edgecore.
 FROM ${BASE} AS installation-package
 ARG VERSION=0.1.0
 LABEL org.opencontainers.image.title="Beehive installation package" \

@@ -1,98 +1,82 @@
-"""Builds the release artefacts: `python shipping/build.py [--out DIR] [--one-file]`. Needs Python 3.11 and objdump.
+"""Builds the release artefacts: `python shipping/build.py [--arch ARCH]... [--only tarball|edge] [--out DIR]`.
 
-The result is `dist/beehive-<version>-linux-<arch>.tar.gz`, whose content `shipping/packing.py` describes. With
-`--one-file` it is `dist/keadm-<version>-linux-<arch>`, Beehive's keadm as a single file for installation images.
+For each architecture, the results are `beehive-VERSION-linux-ARCH.tar.gz` with all of Beehive, and the single file
+`beehive-edge-VERSION-linux-ARCH` for hosts. `SHA256SUMS` lists this version's artefacts in the directory.
 
-The build is reproducible given the same source, Python and system libraries. The result needs system libraries as new
-as the build machine's, so build on the oldest Linux that must run it.
+It needs Python 3.11 or newer with its venv module, and installs its other tools (`shipping/toolchain.py`). The same
+source gives the same bytes.
 """
 
 import argparse
-import fcntl
-import hashlib
 import os
-import platform
 import shutil
 import sys
 import tomllib
-import venv
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
 from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-from shipping.packing import EPOCH, artefact, pack, run
+from shipping import contents, single_file
+from shipping.commands import locked
+from shipping.freezing import freeze
+from shipping.packing import artefact, assemble, checksums, tarball
+from shipping.toolchain import ARCHITECTURES, SHIPPING, Architecture, Toolchain, this_machine
 
-SOURCE = Path(__file__).resolve().parents[1]
-_PIP = ("-m", "pip", "install", "-q", "--no-compile", "--disable-pip-version-check")
+SOURCE = SHIPPING.parent
+_PROGRAMS = {"tarball": contents.FULL, "edge": contents.EDGE}
 
 
 def main(arguments: Sequence[str]) -> int:
-    parser = argparse.ArgumentParser(prog="shipping/build.py", description="Build the release artefacts.")
-    parser.add_argument("--out", type=Path, default=SOURCE / "dist", help="directory for the result")
-    parser.add_argument("--one-file", action="store_true", help="build only keadm, as a single file")
-    parser.add_argument("--work", type=Path, default=SOURCE / "build", help="directory for intermediate files")
-    parser.add_argument("--tools", type=Path, help="directory for the locked packages; default: the same as --work")
-    options = parser.parse_args(arguments)
+    options = _parser().parse_args(arguments)
     out, work = options.out.resolve(), options.work.resolve()
-    for directory in (out, work):
-        directory.mkdir(parents=True, exist_ok=True)
     os.umask(0o022)
-    with _build_keadm(work):
-        python = environment((options.tools or work).resolve())
-        bundle = freeze(python, "keadm" if options.one_file else "beehive", work)
-        if options.one_file:
-            version = tomllib.loads((SOURCE / "pyproject.toml").read_text())["project"]["version"]
-            made = out / artefact(version, platform.machine(), "keadm")
-            shutil.copy2(bundle, made)
-        else:
-            made = pack(SOURCE, bundle, python, out)
-    sys.stderr.write(f"{made}  {made.stat().st_size / 1e6:.1f} MB\n")
+    out.mkdir(parents=True, exist_ok=True)
+    tools = Toolchain((options.tools or work).resolve())
+    version = tomllib.loads((SOURCE / "pyproject.toml").read_text())["project"]["version"]
+    targets = [ARCHITECTURES[name] for name in dict.fromkeys(options.arch or [this_machine().name])]
+    only = "edge" if options.one_file else options.only
+    for program in [_PROGRAMS[only]] if only else _PROGRAMS.values():
+        with locked(work, program):
+            shutil.rmtree(work / program, ignore_errors=True)
+            for name, content in _build(tools, program, version, targets, work / program):
+                _write(out / (name.replace(program, "keadm") if options.one_file else name), content)
+    artefacts = [path for path in out.glob(f"[!.]*-{version}-linux-*") if path.is_file()]
+    (out / "SHA256SUMS").write_text(checksums(artefacts, out))
     return 0
 
 
-def environment(tools: Path) -> Path:
-    """Return the Python of a virtual environment with exactly the locked packages, rebuilt when a lock file changes."""
-    locks = [SOURCE / "requirements.lock", SOURCE / "shipping" / "requirements.lock"]
-    key = hashlib.sha256(b"".join(lock.read_bytes() for lock in locks) + sys.version.encode()).hexdigest()[:12]
-    directory = tools / f"python-{key}"
-    python = directory / "bin" / "python"
-    tools.mkdir(parents=True, exist_ok=True)
-    with _build_keadm(tools, "python"):
-        if not (directory / ".complete").exists():
-            shutil.rmtree(directory, ignore_errors=True)
-            venv.create(directory, with_pip=True)
-            for lock in locks:
-                run([python, *_PIP, "--no-deps", "--require-hashes", "-r", lock])
-            (directory / ".complete").touch()
-    return python
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(prog="shipping/build.py", description="Build the release artefacts.")
+    parser.add_argument("--arch", action="append", choices=ARCHITECTURES, help="can be repeated; default: this machine")
+    parser.add_argument("--only", choices=_PROGRAMS, help="build only the tarball, or only the file for edge hosts")
+    parser.add_argument("--one-file", action="store_true", help="build only the file for edge hosts, named keadm-…")
+    parser.add_argument("--out", type=Path, default=SOURCE / "dist", help="directory for the result")
+    parser.add_argument("--work", type=Path, default=SOURCE / "build", help="directory for intermediate files")
+    parser.add_argument("--tools", type=Path, help="directory for the build tools; default: the same as --work")
+    return parser
 
 
-def freeze(python: Path, name: str, work: Path) -> Path:
-    """Run PyInstaller and return its output: a directory for `beehive`, or a single file for `keadm`."""
-    out, ours = work / "frozen", work / f"ours-{name}"
-    shutil.rmtree(ours, ignore_errors=True)
-    run([python, *_PIP, "--no-deps", "--no-build-isolation", "--target", ours, SOURCE])
-    settings = {
-        **os.environ, "SOURCE": str(SOURCE), "PYTHONPATH": str(ours), "ONE_FILE": "1" if name == "keadm" else "",
-        "PYTHONHASHSEED": "0", "SOURCE_DATE_EPOCH": str(EPOCH), "PYTHONDONTWRITEBYTECODE": "1",
-        # Use a private cache, because --clean empties it even while another build is using it.
-        "PYINSTALLER_CONFIG_DIR": str(work / "cache"),
-    }  # fmt: skip
-    command: list[str | Path] = [
-        python, "-m", "PyInstaller", "--noconfirm", "--clean", "--log-level", "ERROR", "--distpath", out, "--workpath",
-        work / f"work-{name}", SOURCE / "shipping" / "beehive.spec"]  # fmt: skip
-    run(command, settings)
-    return out / name
+def _build(
+    tools: Toolchain, program: str, version: str, targets: Sequence[Architecture], work: Path
+) -> Iterator[tuple[str, bytes]]:
+    """Yield the name and the content of the program's artefact for each target."""
+    for frozen in freeze(tools, program, targets, work):
+        name = artefact(version, frozen.architecture.machine, program)
+        if program == contents.FULL:
+            yield f"{name}.tar.gz", tarball(assemble(tools, frozen, version), name)
+        else:
+            archive = tarball(assemble(tools, frozen, version, [single_file.LAUNCHER]), name)
+            yield name, single_file.joined(single_file.launcher(tools, frozen.architecture, work), archive)
 
 
-@contextmanager
-def _build_keadm(directory: Path, what: str = "build") -> Iterator[None]:
-    """Hold an exclusive file lock in this directory, so that concurrent builds take turns."""
-    with (directory / f".{what}.lock").open("w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        yield
+def _write(path: Path, content: bytes) -> None:
+    """Write an artefact by renaming, so that make never takes a partial file for a finished one."""
+    partial = path.with_name(f".{path.name}.new")
+    partial.write_bytes(content)
+    partial.chmod(0o644 if path.suffix == ".gz" else 0o755)
+    partial.replace(path)
+    sys.stderr.write(f"{path}  {len(content) / 1e6:.1f} MB\n")
 
 
 if __name__ == "__main__":

@@ -6,6 +6,8 @@ import uuid
 from collections.abc import Sequence
 from typing import Any
 
+from shipping.native import component
+
 NOT_SHIPPED = frozenset({
     "pip", "setuptools", "pyinstaller", "pyinstaller-hooks-contrib", "altgraph", "packaging", "hatchling", "editables",
     "pathspec", "pluggy", "tomlkit", "trove-classifiers", "beehive",
@@ -19,6 +21,7 @@ _OF_CLASSIFIER = {
 }  # fmt: skip
 _OF_TEXT = (("MIT License", "MIT"), ("Apache License Version 2.0", "Apache-2.0"))
 """Opening phrases that identify a licence text, for packages without licence metadata."""
+_BOOTLOADER = "GPL-2.0-or-later WITH Bootloader-exception"
 _FORBIDDEN = ("AGPL", "GPL", "SSPL", "BUSL")
 _EXCEPTED = re.compile(r"\S+ WITH (GCC-exception-3\.1|Bootloader-exception)(?![\w.-])")
 """GPL exceptions that allow bundling with any program: those of GCC's runtime and PyInstaller's bootloader."""
@@ -35,7 +38,8 @@ def inventory(version: str, packages: Sequence[dict[str, Any]]) -> dict[str, Any
     if forbidden:
         sys.exit(f"The licences of these packages do not allow shipping: {', '.join(forbidden)}.")
     tools = {one["name"].lower(): one["version"] for one in packages}
-    parts = [_component(one) for one in [*shipped, *_not_of_pypi(tools.get("pyinstaller", ""))]]
+    loader = component("pyinstaller-bootloader", tools.get("pyinstaller", ""), _BOOTLOADER)
+    parts = [_component(one) for one in [*shipped, loader]]
     serial = uuid.uuid5(uuid.NAMESPACE_URL, repr((version, parts)))
     main = {"type": "application", "bom-ref": "beehive", "name": "beehive", "version": version,
             "licenses": [{"license": {"id": "Apache-2.0"}}]}  # fmt: skip
@@ -43,16 +47,6 @@ def inventory(version: str, packages: Sequence[dict[str, Any]]) -> dict[str, Any
         "bomFormat": "CycloneDX", "specVersion": "1.6", "serialNumber": f"urn:uuid:{serial}", "version": 1,
         "metadata": {"component": main}, "components": parts,
     }  # fmt: skip
-
-
-def _not_of_pypi(bootloader: str) -> list[dict[str, Any]]:
-    about: dict[str, Any] = {"kind": "generic", "classifiers": [], "texts": []}
-    python = ".".join(map(str, sys.version_info[:3]))
-    return [
-        {**about, "name": "python", "version": python, "license": "PSF-2.0"},
-        {**about, "name": "pyinstaller-bootloader", "version": bootloader,
-         "license": "GPL-2.0-or-later WITH Bootloader-exception"},
-    ]  # fmt: skip
 
 
 def licence(package: dict[str, Any]) -> str:

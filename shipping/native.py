@@ -1,9 +1,7 @@
-"""Identifies the system libraries in the bundle and their licences, for the software bill of materials."""
+"""Identifies the native libraries in the bundle and their licences, for the software bill of materials."""
 
-import shutil
-import subprocess
+import json
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +11,7 @@ _KNOWN = {
     "libexpat": ("expat", "MIT"),
     "libffi": ("libffi", "MIT"),
     "libgcc_s": ("gcc-runtime", "GPL-3.0-or-later WITH GCC-exception-3.1"),
-    "liblzma": ("liblzma", "LicenseRef-public-domain"),
+    "liblzma": ("liblzma", "0BSD"),
     "libmpdec": ("mpdecimal", "BSD-2-Clause"),
     "libpython3": ("python", "PSF-2.0"),
     "libsqlite3": ("sqlite", "blessing"),
@@ -25,19 +23,26 @@ _KNOWN = {
 """The project and licence of each library. GCC's runtime exception allows bundling its two with any program."""
 
 
-def libraries(bundle: Path) -> list[dict[str, Any]]:
-    """Return one SBOM entry per project with libraries in the bundle. Raises SystemExit naming unknown libraries."""
+def libraries(bundle: Path, runtime: Path) -> list[dict[str, Any]]:
+    """Return one SBOM entry per project with libraries in the bundle. Raises SystemExit naming unknown libraries.
+
+    `runtime` is the conda prefix from which they were taken.
+    """
     found = sorted({path.name for path in bundle.rglob("lib*.so*")})
     unknown = [name for name in found if _stem(name) not in _KNOWN]
     if unknown:
         sys.exit(f"{', '.join(unknown)}: unknown native library; add its project and licence to shipping/native.py.")
     projects: dict[str, dict[str, Any]] = {}
+    versions = _versions(runtime)
     for name in found:
         project, licence = _KNOWN[_stem(name)]
-        if project != "python":
-            about = {"name": project, "version": _version(name), "license": licence, "classifiers": [], "texts": []}
-            projects.setdefault(project, {**about, "kind": "generic"})
+        projects.setdefault(project, component(project, versions.get(name, ""), licence))
     return list(projects.values())
+
+
+def component(name: str, version: str, licence: str) -> dict[str, Any]:
+    """Describe a shipped component that is not a Python package."""
+    return {"name": name, "version": version, "license": licence, "classifiers": [], "texts": [], "kind": "generic"}
 
 
 def _stem(name: str) -> str:
@@ -45,23 +50,7 @@ def _stem(name: str) -> str:
     return "libpython3" if stem.startswith("libpython3.") else stem
 
 
-def _version(name: str) -> str:
-    """Return a library's upstream version according to dpkg, or an empty string if it is unknown."""
-    query = shutil.which("dpkg-query")
-    for location in _paths(name) if query else ():
-        owner = _output(query or "", "-S", str(location)).partition(": ")[0]
-        if owner:
-            return _output(query or "", "-W", "-f", "${source:Upstream-Version}", owner.split(",")[0])
-    return ""
-
-
-def _paths(name: str) -> Iterator[Path]:
-    for directory in ("/usr/lib", "/lib"):
-        for location in sorted(Path(directory).glob(f"*-linux-gnu/{name}")):
-            yield location
-            yield location.resolve()
-
-
-def _output(*command: str) -> str:
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    return done.stdout.strip() if done.returncode == 0 else ""
+def _versions(runtime: Path) -> dict[str, str]:
+    """Return the version of the conda package that provides each file, by the file's name."""
+    records = [json.loads(path.read_text()) for path in sorted(runtime.glob("conda-meta/*.json"))]
+    return {Path(file).name: record["version"] for record in records for file in record["files"]}

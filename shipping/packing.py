@@ -1,90 +1,99 @@
-"""Packs the tarball for edge hosts. Its `GLIBC` file names the oldest C library version on which it runs.
+"""Packs a frozen program as a package for hosts, which is the content of the tarball and of the single file.
 
-It contains the frozen bundle, the install and uninstall scripts, the systemd units, the software bill of materials
-(SBOM), and checksums of all files.
+A package holds the program, the install and uninstall scripts, the systemd units, the software bill of materials
+(SBOM), and checksums of all files. Its `GLIBC` file names the oldest C library version on which it runs.
 """
 
 import gzip
 import hashlib
+import importlib.metadata
 import io
 import json
-import platform
 import re
 import shutil
-import subprocess
 import sys
 import tarfile
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
+from typing import Any
 
+from shipping.freezing import EPOCH, Frozen
 from shipping.inventory import inventory
 from shipping.native import libraries
-
-ARCHITECTURES = {"x86_64": "amd64", "aarch64": "arm64"}
-EPOCH = 1_735_689_600
-"""The timestamp of every file in the tarball (2025-01-01), fixed to make the build reproducible."""
+from shipping.toolchain import ARCHITECTURES, GLIBC, SHIPPING, Toolchain
 
 TOOL = ("/usr/local/bin/beehive keadm", "/usr/local/lib/beehive/tool/beehive keadm")
 """A substitution in the units: keadm runs from the last verified version, so a new one never rolls itself back."""
 
 
-def pack(source: Path, bundle: Path, python: Path, out: Path) -> Path:
-    """Assemble the tarball in `out` and return its path."""
-    version = run([bundle / "beehive", "--version"]).strip()
-    name = artefact(version, platform.machine())
-    tree = bundle.parent / name
-    shutil.rmtree(tree, ignore_errors=True)
-    shutil.copytree(bundle, tree / "beehive", symlinks=True)
+def assemble(tools: Toolchain, frozen: Frozen, version: str, more: Sequence[dict[str, Any]] = ()) -> Path:
+    """Add the other files of a package beside the program, and return the package's directory.
+
+    `more` describes further components for the SBOM.
+    """
+    source, tree, architecture = SHIPPING.parent, frozen.directory.parent, frozen.architecture
+    require_glibc(frozen.directory, GLIBC)
     for text in ("LICENSE", "configs/edge.yaml"):
-        shutil.copy2(source / text, tree)
-    shutil.copytree(source / "configs" / "systemd", tree / "units")
-    for unit in (tree / "units").iterdir():
-        unit.write_text(unit.read_text().replace(*TOOL))
+        shutil.copyfile(source / text, tree / Path(text).name)
+    (tree / "units").mkdir()
+    for unit in (source / "configs" / "systemd").iterdir():
+        (tree / "units" / unit.name).write_text(unit.read_text().replace(*TOOL))
     for script in ("install.sh", "uninstall.sh"):
-        shutil.copy2(source / "shipping" / script, tree)
+        shutil.copyfile(SHIPPING / script, tree / script)
         (tree / script).chmod(0o755)
-    facts = {"VERSION": version, "ARCH": platform.machine(), "GLIBC": glibc_floor(tree / "beehive")}
-    for fact, value in facts.items():
+    for fact, value in {"VERSION": version, "ARCH": architecture.machine, "GLIBC": GLIBC}.items():
         (tree / fact).write_text(f"{value}\n")
-    packages = json.loads(run([python, "-c", _PACKAGES]))
-    parts = inventory(version, [*packages, *libraries(tree / "beehive")])
+    packages = _packages(tools.packages(architecture), frozen.origins)
+    parts = inventory(version, [*packages, *libraries(frozen.directory, tools.runtime(architecture)), *more])
     (tree / "sbom.cdx.json").write_text(json.dumps(parts, indent=1) + "\n")
-    files = sorted(path for path in tree.rglob("*") if path.is_file() and not path.is_symlink())
-    digests = "".join(f"{hashlib.sha256(path.read_bytes()).hexdigest()}  {path.relative_to(tree)}\n" for path in files)
-    (tree / "SHA256SUMS").write_text(digests)
-    made = out / f"{name}.tar.gz"
-    made.write_bytes(tarball(tree, name))
-    return made
+    (tree / "SHA256SUMS").write_text(checksums((path for path in tree.rglob("*") if path.is_file()), tree))
+    return tree
+
+
+def checksums(files: Iterable[Path], directory: Path) -> str:
+    """Return the text that `sha256sum -c` checks in this directory."""
+    digests = {path.relative_to(directory): hashlib.sha256(path.read_bytes()).hexdigest() for path in files}
+    return "".join(f"{digest}  {name}\n" for name, digest in sorted(digests.items()))
 
 
 def artefact(version: str, machine: str, program: str = "beehive") -> str:
     """Return an artefact's name. `machine` is the output of `uname -m`."""
-    return f"{program}-{version}-linux-{ARCHITECTURES.get(machine, machine)}"
+    names = {one.machine: one.name for one in ARCHITECTURES.values()}
+    return f"{program}-{version}-linux-{names.get(machine, machine)}"
 
 
-_PACKAGES = """
-import json, importlib.metadata as metadata
-def describe(one):
+def _packages(directory: Path, origins: frozenset[str]) -> list[dict[str, Any]]:
+    """Describe PyInstaller, and the Python packages that have files among `origins`."""
+    return [
+        _describe(one)
+        for one in importlib.metadata.distributions(path=[str(directory)])
+        if one.name == "pyinstaller" or origins.intersection(map(str, one.files or ()))
+    ]
+
+
+def _describe(one: importlib.metadata.Distribution) -> dict[str, Any]:
     head = one.metadata
     files = head.get_all("License-File") or []
     return {
-        "name": head["Name"], "version": one.version, "classifiers": head.get_all("Classifier") or [],
+        "name": one.name, "version": one.version, "classifiers": head.get_all("Classifier") or [],
         "license": head.get("License-Expression") or head.get("License") or "",
         "texts": [one.read_text(f"licenses/{name}") or one.read_text(name) or "" for name in files],
-    }
-print(json.dumps([describe(one) for one in metadata.distributions()]))
-"""
+    }  # fmt: skip
 
 
-def glibc_floor(directory: Path) -> str:
-    """Return the highest glibc version that any file in the bundle requires."""
-    found = {(2, 17)}
-    for path in directory.rglob("*"):
-        if path.is_file() and not path.is_symlink():
-            content = path.read_bytes()
-            if content.startswith(b"\x7fELF"):
-                found |= {(int(one), int(two)) for one, two in re.findall(rb"GLIBC_(\d+)\.(\d+)", content)}
-    return ".".join(map(str, max(found)))
+def require_glibc(directory: Path, oldest: str) -> None:
+    """Raise SystemExit naming the files that need a newer C library than `oldest`."""
+    limit = tuple(map(int, oldest.split(".")))
+    needs = {path: _glibc_of(path) for path in sorted(directory.rglob("*")) if path.is_file()}
+    newer = [f"{path.relative_to(directory)} ({need[0]}.{need[1]})" for path, need in needs.items() if need > limit]
+    if newer:
+        sys.exit(f"These files need a newer C library than glibc {oldest}: {', '.join(newer)}.")
+
+
+def _glibc_of(path: Path) -> tuple[int, int]:
+    content = path.read_bytes()
+    found = re.findall(rb"GLIBC_(\d+)\.(\d+)", content) if content.startswith(b"\x7fELF") else []
+    return max(((int(major), int(minor)) for major, minor in found), default=(0, 0))
 
 
 def tarball(tree: Path, name: str) -> bytes:
@@ -100,17 +109,7 @@ def tarball(tree: Path, name: str) -> bytes:
             with path.open("rb") if info.isfile() else io.BytesIO() as content:
                 tar.addfile(info, content)
     packed = io.BytesIO()
-    with gzip.GzipFile(fileobj=packed, mode="wb", compresslevel=9, mtime=0, filename="") as zipped:
+    # The highest level takes three times as long and saves half a percent.
+    with gzip.GzipFile(fileobj=packed, mode="wb", compresslevel=6, mtime=0, filename="") as zipped:
         zipped.write(plain.getbuffer())
     return packed.getvalue()
-
-
-def run(command: Sequence[str | Path], environment: dict[str, str] | None = None) -> str:
-    """Run a command and return its output. Raises SystemExit with the error output if it fails."""
-    done = subprocess.run(
-        command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
-    )
-    if done.returncode:
-        sys.exit(f"{' '.join(map(str, command))} failed with code {done.returncode}:\n{done.stderr or done.stdout}")
-    text: str = done.stdout
-    return text

@@ -12,6 +12,7 @@ import yaml
 
 from beehive.config import Duration, former_paths, load
 from beehive.runtime import sections
+from beehive_cli import edition
 from beehive_cli.serve import read
 from modules.console.routes import mermaid, table
 from modules.net.proxy import without_credentials
@@ -23,7 +24,10 @@ from modules.registry import MODULES
 @click.option("--mode", type=click.Choice(["cloud", "edge"]), help="Show only this mode.")
 def routes(diagram: bool, mode: str | None) -> None:
     """Print which messages each module sends to which."""
-    for one in [mode] if mode else ["cloud", "edge"]:
+    modes = ["cloud", "edge"] if edition.has_cloud() else ["edge"]
+    if mode and mode not in modes:
+        raise edition.not_included("cloud mode")
+    for one in [mode] if mode else modes:
         click.echo(mermaid(MODULES, one) if diagram else table(MODULES, one))
 
 
@@ -31,6 +35,8 @@ def routes(diagram: bool, mode: str | None) -> None:
 @click.argument("resource", type=click.Choice(["nodeupgradejobs", "noderollouts"]), default="nodeupgradejobs")
 def crd(resource: str) -> None:
     """Print a CustomResourceDefinition, by default that of jobs: beehive crd | kubectl apply -f -"""
+    if not edition.has_cloud():
+        raise edition.not_included("the command crd")
     from beehive.api.crd import crd_yaml  # noqa: PLC0415
     from beehive.api.noderollout_crd import rollout_crd_yaml  # noqa: PLC0415
 

@@ -5,8 +5,6 @@ import shutil
 import sys
 from collections.abc import Sequence
 
-from beehive.errors import EXIT_FAILED
-
 _CTL_COMMANDS = ("confirm", "reject")
 _CTL_OPTIONS = {"--reason": "--reason", "--settings": "--config"}
 _ON_EDGE = ("backup", "upgrade", "rollback", "recover")
@@ -52,11 +50,7 @@ def run(arguments: Sequence[str]) -> int:
 
 
 def _run_edge_command(arguments: Sequence[str]) -> int:
-    try:
-        from beehive_cli.edge import edge  # noqa: PLC0415 - a late import keeps keadm's startup fast
-    except ModuleNotFoundError:  # the standalone keadm omits this module (shipping/beehive.spec)
-        sys.stderr.write(f"The standalone keadm cannot reach Beehive's agent. Run: beehive edge {arguments[0]}\n")
-        return EXIT_FAILED
+    from beehive_cli.edge import edge  # noqa: PLC0415 - a late import keeps keadm's startup fast
     from beehive_cli.errors import run_command  # noqa: PLC0415
 
     return run_command(edge, arguments, "beehive edge")

@@ -8,6 +8,7 @@ from typing import Any, NoReturn
 
 import click
 
+from beehive_cli import edition
 from beehive_cli.errors import run_command
 
 COMMANDS = {
@@ -17,7 +18,7 @@ COMMANDS = {
     "rollout": ("rollout", "Bring nodes to a version in stages, and keep them there."),
     "ui": ("ui", "Serve a page that shows the fleet, its rollouts and jobs, and etcd."),
     "token": ("token", "Manage the tokens with which edge hosts join."),
-    "edge": ("edge", "Join, inspect and control this edge host, or revoke a host's certificates."),
+    "edge": ("edge", "Install, join, inspect and control this edge host, or revoke a host's certificates."),
     "etcd": ("etcd", "Show the etcd members and whether a node may go down."),
     "ca": ("ca", "Show or replace the hub's certificate authority (CA)."),
     "routes": ("inspect", "Print which messages each module sends to which."),
@@ -35,11 +36,13 @@ class Commands(click.Group):
     """A command group that imports subcommands lazily and suggests the closest match for an unknown one."""
 
     def list_commands(self, _: click.Context) -> list[str]:
-        return list(COMMANDS)
+        return [name for name, (module, _) in COMMANDS.items() if edition.has(module)]
 
     def get_command(self, _: click.Context, name: str) -> click.Command | None:
         if name not in COMMANDS:
             return None
+        if not edition.has(COMMANDS[name][0]):
+            return edition.placeholder(name)
         module = importlib.import_module(f"beehive_cli.{COMMANDS[name][0]}")
         command: click.Command = getattr(module, name)
         return command
@@ -51,7 +54,7 @@ class Commands(click.Group):
 
     def format_commands(self, context: click.Context, formatter: click.HelpFormatter) -> None:
         with formatter.section("Commands"):
-            formatter.write_dl([(name, line) for name, (_, line) in COMMANDS.items()])
+            formatter.write_dl([(name, COMMANDS[name][1]) for name in self.list_commands(context)])
 
 
 def _nearest(argument: str, known: Sequence[str]) -> str:
@@ -118,6 +121,8 @@ def beehive(
     if mode is None:
         click.echo(context.get_help())
         return
+    if mode == "cloud" and not edition.has_cloud():
+        raise edition.not_included("cloud mode")
     from beehive_cli.serve import serve  # noqa: PLC0415
 
     _check_modules(mode, modules)

@@ -14,6 +14,7 @@ import anyio
 
 from beehive.errors import RejectedError
 from modules.etcdmanager.config import Config
+from modules.net import trust
 
 OPEN_AND_SILENT = "it accepts connections but does not respond: it is starting, receiving a snapshot or hung"
 
@@ -50,6 +51,8 @@ def address(url: str) -> SplitResult:
 def context(config: Config) -> ssl.SSLContext:
     """Create a client TLS context from the configured files. Raise OSError or ssl.SSLError if they are unusable."""
     made = ssl.create_default_context(cafile=config.ca_file or None)
+    if not config.ca_file:
+        trust.load_system_cas(made)
     if config.cert_file:
         made.load_cert_chain(config.cert_file, config.key_file)
     return made

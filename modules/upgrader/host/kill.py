@@ -13,6 +13,7 @@ from collections.abc import Iterator, Mapping
 from pathlib import Path
 
 from beehive.errors import RejectedError
+from modules.upgrader.host import syscalls
 
 _SETRESUID = {
     "x86_64": 117, "aarch64": 147, "riscv64": 147, "loongarch64": 147, "ppc64le": 164, "s390x": 208,
@@ -109,9 +110,9 @@ def _has_mark(path: Path, key: str) -> bool:
 def _send(pid: int, key: str, what: signal.Signals) -> None:
     """Signal a marked process through a pidfd, so that a reused PID is never signalled."""
     with contextlib.suppress(ProcessLookupError):
-        handle = os.pidfd_open(pid)
+        handle = syscalls.open_process(pid)
         try:
             if _has_mark(Path("/proc") / str(pid), key):
-                signal.pidfd_send_signal(handle, what)
+                syscalls.signal_process(handle, what)
         finally:
             os.close(handle)

@@ -10,7 +10,7 @@ from beehive.errors import RejectedError
 _NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9_+-]|\.(?!\.)){0,99}")
 _MAX_SHOWN = 64
 
-KEADM_COMMAND = "keadm" if getattr(sys, "frozen", False) and Path(sys.executable).name == "keadm" else "beehive keadm"
+KEADM_COMMAND = "keadm" if getattr(sys, "frozen", False) and Path(sys.argv[0]).name == "keadm" else "beehive keadm"
 """The command in advice to users. A bare `keadm` is KubeEdge's, except where the single-file build has replaced it."""
 
 

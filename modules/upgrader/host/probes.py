@@ -15,6 +15,7 @@ from msgspec import Struct
 
 from beehive.errors import UnavailableError
 from modules.upgrader.config import Probe
+from modules.upgrader.host import syscalls
 from modules.upgrader.host.agent_probe import agent_link
 from modules.upgrader.host.service import COMMAND_ENVIRONMENT, signal_name
 from modules.upgrader.redaction import describe_error, one_line, with_last_log_line
@@ -159,7 +160,7 @@ def _connect(probe: ProbeSpec) -> None:
 
 
 def _execute(probe: ProbeSpec) -> None:
-    with os.fdopen(os.memfd_create("probe"), "w+b") as output:  # A file in memory also works on a full disk.
+    with os.fdopen(syscalls.memory_file("probe"), "w+b") as output:  # A file in memory also works on a full disk.
         child = subprocess.Popen(
             probe.arguments,
             stdin=subprocess.DEVNULL,

@@ -19,6 +19,7 @@ import struct
 from collections.abc import Callable, Iterator
 
 from beehive.errors import RejectedError
+from modules.upgrader.host import syscalls
 
 _LIBRARY = "libseccomp.so.2"
 _ALLOWED = """
@@ -142,7 +143,7 @@ def _compile(*, landlock: bool) -> bytes:
                 continue
             comparison = condition and ctypes.byref(_Comparison(condition[0], _MASKED_EQUAL, *condition[1:]))
             _check(library.seccomp_rule_add_array(context, action, number, int(bool(condition)), comparison), name)
-        with os.fdopen(os.memfd_create("seccomp"), "rb") as file:
+        with os.fdopen(syscalls.memory_file("seccomp"), "rb") as file:
             _check(library.seccomp_export_bpf(context, file.fileno()), "the filter")
             file.seek(0)
             return file.read()

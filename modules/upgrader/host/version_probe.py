@@ -5,7 +5,6 @@ EdgeCore accepts `--version` and starts. Outside a sandbox that takes over the n
 
 import contextlib
 import errno
-import fcntl
 import os
 import re
 import selectors
@@ -18,7 +17,7 @@ from typing import NamedTuple
 
 from beehive.errors import RejectedError
 from modules.upgrader.config import Target
-from modules.upgrader.host import buildinfo
+from modules.upgrader.host import buildinfo, syscalls
 from modules.upgrader.host.kill import kill_group
 
 _PROBE_UID = 65527
@@ -142,9 +141,9 @@ def _query(descriptor: int, name: str, query: _Query, timeout: float) -> str:
 @contextlib.contextmanager
 def _sealed_file(content: bytes) -> Iterator[int]:
     """Yield the descriptor of a file in memory that every user can read and none can change."""
-    with os.fdopen(os.memfd_create("config", os.MFD_CLOEXEC | os.MFD_ALLOW_SEALING), "wb", buffering=0) as file:
+    with os.fdopen(syscalls.memory_file("config"), "wb", buffering=0) as file:
         file.write(content)
-        fcntl.fcntl(file, fcntl.F_ADD_SEALS, fcntl.F_SEAL_WRITE | fcntl.F_SEAL_SHRINK | fcntl.F_SEAL_GROW)
+        syscalls.seal(file.fileno())
         yield file.fileno()
 
 

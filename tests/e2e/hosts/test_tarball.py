@@ -1,6 +1,7 @@
-"""Tests the release tarball, its install script and the single-file keadm on a systemd host without Python."""
+"""Tests the single file, the tarball and its install script, and their images on a systemd host without Python."""
 
 import re
+import shutil
 import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -17,22 +18,24 @@ from tests.support.hosts.shipped import AGENT, TREE, Bare, ProcessObserver, runn
 from tests.support.servers.buildah import Buildah
 from tests.support.servers.images import installation_package
 from tests.support.servers.registry import Registry
-from tests.support.servers.shipped import tarball
+from tests.support.servers.shipped import edge_file, released_tarball, tarball
 from tests.support.servers.standins import Variant, edgecore, standin
 
 pytestmark = pytest.mark.timeout(900)  # After a source change, the first test runs the build.
 REPOSITORY = "kubeedge/installation-package"
 UNPACK = f"mkdir {TREE} && tar xf beehive-*.tar.gz -C {TREE} --strip-components=1"
+INSTALL = f"{TREE}/install.sh"
+FILE = "./beehive-edge-* edge"
 Make = Callable[..., Bare]
 
 
 @pytest.fixture
 def bare(forge: HostFactory) -> Iterator[Make]:
-    """Yield a factory for booted hosts with the tarball in /root, which are removed after the test."""
+    """Yield a factory for booted hosts with an artefact in /root, which are removed after the test."""
     made: list[Bare] = []
 
-    def make(*, packed: bool = True, kubeedge: bool = True) -> Bare:
-        host = Bare(forge.machine(), edgecore(OLD) if kubeedge else None, tarball() if packed else None)
+    def make(*, packed: Callable[[], Path] | None = tarball, kubeedge: bool = True) -> Bare:
+        host = Bare(forge.machine(), edgecore(OLD) if kubeedge else None, packed() if packed else None)
         made.append(host)
         host.machine.boot()
         assert host.machine.say("/usr/bin/python3", "--version").returncode != 0
@@ -58,14 +61,14 @@ def registry(tmp_path: Path) -> Iterator[Registry]:
     server.remove()
 
 
-def joining(host: Bare, cluster: Cluster, token: str) -> str:
+def joining(host: Bare, cluster: Cluster, token: str, installer: str = INSTALL) -> str:
     """Write the token to a file, forward the cloud's ports, and return the command that installs and joins."""
     (host.machine.root / "root/join.token").write_text(f"{token}\n")
     cloud = cluster.cloud
     for port in (cloud.https_port, cloud.websocket_port):
         host.network.forward(f"127.0.0.1:{port}")
     return (
-        f"{TREE}/install.sh --cloud https://127.0.0.1:{cloud.https_port} --hub 127.0.0.1:{cloud.websocket_port} "
+        f"{installer} --cloud https://127.0.0.1:{cloud.https_port} --hub 127.0.0.1:{cloud.websocket_port} "
         "--token-file join.token --node edge-7"
     )
 
@@ -78,7 +81,7 @@ def test_install_joins_is_idempotent_and_survives_a_reboot(bare: Make, cluster: 
     assert code == 0, said
     assert "edge-7 has joined" in said
     assert "the agent is running" in said
-    assert [one for one in seen.lines if b"edge\0join\0" in one], "the onlooker saw how it joined"
+    assert [one for one in seen.lines if b"edge\0install\0--cloud" in one], "the onlooker saw how it joined"
     assert not [one for one in seen.lines | seen.environments if token.encode() in one]
     for unit in (AGENT, "beehive-recover.service"):
         assert host.machine.run("systemctl", "is-enabled", unit) == "enabled\n"
@@ -205,27 +208,67 @@ def test_install_can_be_retried_after_a_wrong_token(bare: Make, cluster: Cluster
     wait_until(host.is_connected, "the agent has its session", 60, host.explain)
 
 
-def test_job_upgrades_the_host_and_uninstall_keeps_backups(bare: Make, cluster: Cluster, registry: Registry) -> None:
+def upgrade_edgecore(host: Bare, cluster: Cluster, registry: Registry) -> None:
+    """Have a job upgrade EdgeCore on a host that has joined, and wait until keadm has ended."""
     registry.push(REPOSITORY, NEW, installation_package(edgecore(NEW)))
-    host, image = bare(), f"{registry.address}/{REPOSITORY}"
-    line = joining(host, cluster, cluster.cloud.join_token())
-    code, said = host.say_to_shell(f"{UNPACK} && {line}")
-    assert code == 0, said
+    image = f"{registry.address}/{REPOSITORY}"
     host.owner_allows({"soak": "1s", "images": {"allow": [image], "insecureHosts": [registry.address]}})
     host.machine.run("systemctl", "restart", AGENT)
     wait_until(host.is_connected, "the agent has its session", 60, host.explain)
-
     cluster.add_node("edge-7", OLD)
     cluster.create_job("north", {"version": NEW, "image": image, "nodeNames": ["edge-7"]})
     wait_until(lambda: ended(cluster), "the job ends", 120, host.explain)
     assert ended(cluster) == [("edge-7", "Successful")], host.explain()
     assert host.running() == NEW
+    wait_until(lambda: not running_keadms(host), "the tool has ended, too", 60, host.explain)
+
+
+@pytest.mark.exhaustive
+def test_released_host_moves_to_the_file_with_identity_and_backups(
+    bare: Make, cluster: Cluster, registry: Registry
+) -> None:
+    host = bare(packed=released_tarball)
+    host.machine.run("systemctl", "stop", "edgecore")  # The released agent would start a second one to ask its version.
+    host.put_in_place(standin(OLD))
+    host.machine.run("systemctl", "start", "edgecore")
+    code, said = host.say_to_shell(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
+    assert code == 0, said
+    host.owner_allows({"soak": "1s"})
+    host.machine.run("beehive", "keadm", "backup", "edge")
+
+    def kept() -> dict[Path, bytes]:
+        places = (host.machine.path("/etc/beehive/pki"), host.layout.backups)
+        return {path: path.read_bytes() for place in places for path in place.rglob("*") if path.is_file()}
+
+    before = kept()
+    assert {"node.pem", "edgecore"} <= {path.name for path in before}
+    assert host.say_to_shell(f"rm -r {TREE} beehive-*.tar.gz")[0] == 0
+    shutil.copy(edge_file(), host.machine.path("/root"))
+    code, said = host.say_to_shell(f"{FILE} install")
+    assert (code, "has not joined" in said) == (0, False), said
+    assert kept() == before
+    assert "Beehive for edge hosts" in host.machine.say("beehive", "--mode", "cloud").stderr
+    upgrade_edgecore(host, cluster, registry)
+    code, said = host.say_to_shell("beehive keadm rollback edge")
+    assert (code, host.running()) == (0, OLD), said
+
+
+def test_file_installs_a_host_that_a_job_upgrades_and_uninstall_keeps_backups(
+    bare: Make, cluster: Cluster, registry: Registry
+) -> None:
+    host = bare(packed=edge_file)
+    host.machine.run("mount", "-t", "tmpfs", "-o", "noexec,nosuid,nodev", "tmpfs", "/tmp")
+    line = joining(host, cluster, cluster.cloud.join_token(), f"{FILE} install")
+    code, said = host.say_to_shell(line)
+    assert code == 0, said
+    agent = host.machine.show(AGENT, "MainPID")["MainPID"]
+    assert host.machine.run("readlink", f"/proc/{agent}/exe").startswith("/usr/local/lib/beehive/")
+    upgrade_edgecore(host, cluster, registry)
     assert host.starts() == [OLD, NEW], "no version query started a second EdgeCore"
 
-    wait_until(lambda: not running_keadms(host), "the tool has ended, too", 60, host.explain)
     kept = sorted(path.name for path in host.layout.backups.iterdir())
     assert OLD in kept
-    code, said = host.say_to_shell("/usr/local/lib/beehive/uninstall.sh")
+    code, said = host.say_to_shell("beehive edge uninstall")
     assert code == 0, said
     assert sorted(path.name for path in host.layout.backups.iterdir()) == kept
     assert host.machine.path("/etc/beehive/pki/node.pem").exists()
@@ -269,7 +312,6 @@ def test_install_and_uninstall_are_blocked_during_an_upgrade(bare: Make) -> None
 @pytest.fixture(scope="module")
 def buildah(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Buildah]:
     made = Buildah(tmp_path_factory.mktemp("images"))
-    made.build(made.context(), "package", "--target", "installation-package")
     yield made
     made.remove()
 
@@ -322,7 +364,8 @@ class RealEdgeCore:
 @pytest.mark.exhaustive
 def test_edgecore_can_use_the_packaged_single_file_keadm(bare: Make, buildah: Buildah, registry: Registry) -> None:
     """The host has no Beehive installation, units or Python."""
-    host = bare(packed=False)
+    host = bare(packed=None)
+    buildah.build(buildah.context(), "package", "--target", "installation-package")
     peer = RealEdgeCore(host, buildah, registry)
     peer.publish(NEW, edgecore(NEW))
     peer.copy_keadm(NEW)
@@ -345,7 +388,7 @@ def test_edgecore_can_use_the_packaged_single_file_keadm(bare: Make, buildah: Bu
     assert back.returncode == 0, back.stderr + peer.log()
     assert host.running() == OLD
     assert not host.layout.lock.exists()
-    assert not list(host.machine.path("/tmp").glob("_MEI*")), "it took away what it had unpacked"
+    wait_until(lambda: not host.say_to_shell("ls -A /tmp | grep beehive-")[1], "its unpacked files are removed", 60)
 
 
 PACKAGED = "/usr/local/lib/beehive/package/beehive"
@@ -353,29 +396,49 @@ ITSELF = {**TARGET, "imagePath": PACKAGED}
 """The agent as the default target, as release 0.1.0 documented it. The cluster test uses the preset instead."""
 
 
-def as_version(buildah: Buildah, version: str, folder: Path) -> str:
-    """Build a package image whose metadata declares this version, and return the image's name."""
-    (metadata,) = (buildah.mount("package") / PACKAGED.lstrip("/")).glob("lib/beehive-*.dist-info/METADATA")
+def as_version(buildah: Buildah, source: str, version: str, folder: Path) -> str:
+    """Build an image whose metadata declares this version, and return its name.
+
+    `source` is a target of the Dockerfile, or `released` for the program of the released tarball.
+    """
+    if source == "released":
+        subprocess.run(["tar", "xf", released_tarball(), "-C", folder, "--strip-components=1"], check=True)
+        (folder / "Dockerfile").write_text(f"FROM scratch\nCOPY beehive {PACKAGED}\n")
+        buildah.build(folder, source)
+    else:
+        buildah.build(buildah.context(), source, "--target", source)
+    (metadata,) = (buildah.mount(source) / PACKAGED.lstrip("/")).glob("lib/beehive-*.dist-info/METADATA")
     text = re.sub(r"^Version: .*$", f"Version: {version}", metadata.read_text(), count=1, flags=re.MULTILINE)
     (folder / "METADATA").write_text(text)
     place = f"{PACKAGED}/lib/{metadata.parent.name}/METADATA"
-    buildah.with_file("package", folder / "METADATA", place, f"itself-{version}")
-    return f"itself-{version}"
+    buildah.with_file(source, folder / "METADATA", place, f"{source}-{version}")
+    return f"{source}-{version}"
 
 
-def test_beehive_upgrades_itself_from_the_package_and_goes_back(
-    bare: Make, buildah: Buildah, cluster: Cluster, registry: Registry, tmp_path: Path
-) -> None:
-    old, image = tarball().name.split("-")[1], f"{registry.address}/beehive/installation-package"
-    buildah.push(as_version(buildah, "9.9.9", tmp_path), f"{image}:v9.9.9")
-    host = bare()
-    code, said = host.say_to_shell(f"{UNPACK} && {joining(host, cluster, cluster.cloud.join_token())}")
+@pytest.mark.parametrize(
+    ("packed", "source"),
+    [
+        (edge_file, "agent"),
+        pytest.param(edge_file, "installation-package", marks=pytest.mark.exhaustive),
+        pytest.param(edge_file, "released", marks=pytest.mark.exhaustive),
+        pytest.param(released_tarball, "agent", marks=pytest.mark.exhaustive),
+    ],
+)
+def test_beehive_upgrades_itself_from_an_image_and_goes_back(
+    bare: Make, buildah: Buildah, cluster: Cluster, registry: Registry, tmp_path: Path, packed: Callable[[], Path],
+    source: str,
+) -> None:  # fmt: skip
+    old, image = packed().name.split("-")[-3], f"{registry.address}/beehive/installation-package"
+    (tmp_path / "image").mkdir()
+    buildah.push(as_version(buildah, source, "9.9.9", tmp_path / "image"), f"{image}:v9.9.9")
+    host, installer = bare(packed=packed), f"{FILE} install" if packed is edge_file else f"{UNPACK} && {INSTALL}"
+    code, said = host.say_to_shell(joining(host, cluster, cluster.cloud.join_token(), installer))
     assert code == 0, said
     images = {"allow": [image], "insecureHosts": [registry.address]}
     host.owner_allows({"soak": "1s", "images": images, "target": ITSELF, "limits": {"reserveBytes": 2**20}})
     host.machine.run("systemctl", "restart", AGENT)
     wait_until(host.is_connected, "the agent has its session", 60, host.explain)
-    host.machine.run("rm", "-r", TREE)  # The disk is small.
+    host.machine.run("rm", "-rf", TREE)  # The disk is small.
 
     cluster.add_node("edge-7", f"v{old}")
     cluster.create_job("north", {"version": "v9.9.9", "image": image, "nodeNames": ["edge-7"]})
@@ -392,7 +455,7 @@ def test_beehive_upgrades_itself_from_the_package_and_goes_back(
     assert host.machine.run("beehive", "--version") == f"{old}\n"
     wait_until(host.is_connected, "the old agent has its session again", 60, host.explain)
     host.machine.run("rm", "-r", "/etc/kubeedge/upgrade")
-    code, said = host.say_to_shell(f"{UNPACK} && {TREE}/install.sh")
+    code, said = host.say_to_shell(installer)
     assert code == 0, said
     assert host.machine.run("beehive", "--version") == f"{old}\n"
     assert (lib / "tool").resolve() == (lib / "current").resolve()

@@ -149,8 +149,7 @@ def test_installation_package_has_tree_and_single_file_keadm(buildah: Buildah, t
     refused = host.run("keadm", "frobnicate")
     assert refused.returncode == 2
     alone = host.run("keadm", "ctl", "confirm")
-    assert (alone.returncode, alone.stderr.count("\n")) == (1, 1)
-    assert alone.stderr.endswith(": beehive edge confirm\n")
+    assert (alone.returncode, "control.sock" in alone.stderr) == (70, True), alone.stderr
     installed = host.run("/root/beehive/install.sh")
     assert installed.returncode == 0, installed.stderr
     shutil.rmtree(tmp_path / "host")

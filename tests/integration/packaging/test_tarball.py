@@ -14,11 +14,14 @@ import pytest
 import yaml
 
 from modules.demo.cluster import Cluster, running
+from shipping.contents import EXCLUDED, FULL
 from shipping.inventory import may_be_shipped
 from shipping.packing import TOOL
-from tests.support.servers.shipped import TOP, Root, bare_root, copy_source, tarball
+from tests.support.servers.shipped import TOP, Root, bare_root, copy_source, edge_file, tarball, toolchain_folder
 
 SIZE_LIMIT = 40e6
+ONLY_FOR_UNUSED = {"annotated-doc", "annotated-types", "shellingham", "typing-inspection"}
+"""Locked packages that only excluded ones import."""
 pytestmark = pytest.mark.timeout(600)  # the first test after a source change builds the tarball
 
 
@@ -95,7 +98,8 @@ def test_sbom_is_cyclonedx_and_complete(unpacked: Path) -> None:
     named = {part["purl"].partition("/")[2].partition("@")[0] for part in parts}
     locked = set(re.findall(r"^([a-z0-9-]+)==(?!.*win32)", (TOP / "requirements.lock").read_text(), re.MULTILINE))
     build_only = {"editables", "hatchling", "packaging", "pathspec", "pluggy", "tomlkit", "trove-classifiers"}
-    assert named >= locked - build_only
+    unused = {name.replace("_", "-") for name in EXCLUDED[FULL]} | ONLY_FOR_UNUSED
+    assert named >= locked - build_only - unused
     system = {path.name.partition(".so")[0] for path in (tree / "beehive" / "lib").glob("lib*.so*")}
     assert {"libcrypto", "libssl", "libpython3.11"} <= system
     assert {"openssl", "python", "pyinstaller-bootloader", "zlib", "sqlite"} <= named
@@ -109,17 +113,29 @@ def version_of(tree: Path) -> str:
 def test_build_is_reproducible(packed: Path, tmp_path: Path) -> None:
     """A rebuild with another directory, umask, time zone and locale must produce identical files."""
     copy_source(tmp_path / "elsewhere")
-    command = [sys.executable, "shipping/build.py", "--out", "made", "--work", "work", "--tools", str(TOP / "build")]
+    command = [
+        sys.executable,
+        "shipping/build.py",
+        "--out",
+        "made",
+        "--work",
+        "work",
+        "--tools",
+        str(toolchain_folder()),
+    ]
     surroundings = {**os.environ, "TZ": "Pacific/Auckland", "LANG": "C", "PYTHONHASHSEED": "7", "USER": "somebody"}
     done = subprocess.run(command, cwd=tmp_path / "elsewhere", env=surroundings, umask=0o077, capture_output=True,
                           text=True, check=False)  # fmt: skip
     assert done.returncode == 0, done.stderr
-    (made,) = (tmp_path / "elsewhere/made").iterdir()
+    made = tmp_path / "elsewhere/made" / packed.name
+    assert made.with_name(edge_file().name).read_bytes() == edge_file().read_bytes()
+    checked = subprocess.check_output(["sha256sum", "-c", "SHA256SUMS"], cwd=made.parent, text=True)
+    assert checked == f"{packed.name}: OK\n{edge_file().name}: OK\n"
     assert digests(made) == digests(packed)
     assert made.read_bytes() == packed.read_bytes(), "not the files but how they are packed"
     with tarfile.open(made) as tar:
         contents = [stream.read() for one in tar if (stream := tar.extractfile(one))]
-    for place in (str(tmp_path), str(TOP)):
+    for place in (str(tmp_path), str(TOP), str(toolchain_folder())):
         assert not [one for one in contents if place.encode() in one], "it names the folder where it was built"
     shutil.rmtree(tmp_path / "elsewhere")
 
@@ -209,7 +225,7 @@ def command(name: str, does: str) -> str:
     ("spoil", "said"),
     [
         ("echo 2.99 > GLIBC", "this build needs 2.99 or newer"),
-        (command("getconf", "echo glibc 2.28"), "this host has glibc 2.28; this build needs 2."),
+        (command("getconf", "echo glibc 2.12"), "this host has glibc 2.12; this build needs 2."),
         (command("getconf", "echo glibc 2.9"), "this host has glibc 2.9; this build needs 2."),
         (f"{command('getconf', 'exit 1')}; {command('ldd', 'echo musl libc >&2; exit 1')}",
          "C library cannot be determined; Beehive needs glibc 2."),
@@ -227,24 +243,12 @@ def test_failed_precondition_changes_nothing(host: Root, spoil: str, said: str) 
     assert host.sh("ls /usr/local/lib").stdout == ""
 
 
-def wheels_for(platform: str) -> "subprocess.CompletedProcess[str]":
-    """Check that each locked package has a wheel for this platform with one of the locked digests."""
-    uv, locks = Path(sys.executable).with_name("uv"), ("requirements.lock", "shipping/requirements.lock")
-    command: list[str | Path] = [uv, "pip", "install", "--dry-run", "--target", "/nowhere", "--python-version", "3.11",
-               "--python-platform", platform, "--only-binary", ":all:", "--require-hashes"]  # fmt: skip
-    for lock in locks:
-        command += ["-r", lock]
-    return subprocess.run(command, cwd=TOP, capture_output=True, text=True, check=False)
-
-
 @pytest.mark.exhaustive
-def test_every_locked_package_has_a_wheel_for_arm64() -> None:
-    """This checks only that the wheels exist. Nothing is built or run on arm64."""
-    done = wheels_for("aarch64-manylinux_2_36")
-    assert done.returncode == 0, done.stderr
-    locked = sum((TOP / lock).read_text().count("==") for lock in ("requirements.lock", "shipping/requirements.lock"))
-    assert int(re.findall(r"Would install (\d+) packages", done.stderr)[0]) > locked // 2
-    assert "has no usable wheels" in wheels_for("riscv64-unknown-linux").stderr, "one that lacks wheels is noticed"
+def test_scripts_work_in_a_directory_that_is_mounted_noexec(host: Root) -> None:
+    unpack = "mount -t tmpfs -o noexec tmpfs /tmp; cp -R /root/beehive /tmp"
+    done = host.sh(f"{unpack}; sh /tmp/beehive/install.sh; beehive --version; sh /tmp/beehive/uninstall.sh")
+    assert (done.returncode, "is installed" in done.stdout) == (0, True), done.stderr
+    assert host.sh("ls -A /usr/local/lib").stdout == ""
 
 
 @pytest.mark.parametrize(

@@ -6,7 +6,7 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from tests.support.servers.shipped import TOP, bare_root, tarball, tool
+from tests.support.servers.shipped import TOP, bare_root, edge_file, tarball
 
 
 class Buildah:
@@ -38,8 +38,8 @@ class Buildah:
         if not context.exists():
             (context / "dist").mkdir(parents=True)
             shutil.copy(tarball(), context / "dist")
-            shutil.copy(tool(), context / "dist")
-            for old in ("beehive-0.0.9-linux-amd64.tar.gz", "keadm-0.0.9-linux-amd64"):
+            shutil.copy(edge_file(), context / "dist")
+            for old in ("beehive-0.0.9-linux-amd64.tar.gz", "beehive-edge-0.0.9-linux-amd64"):
                 (context / "dist" / old).write_text("not this one")
             for part in ("Dockerfile", ".dockerignore", "configs"):
                 (shutil.copytree if (TOP / part).is_dir() else shutil.copy)(TOP / part, context / part)

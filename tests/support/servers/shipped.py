@@ -1,12 +1,13 @@
 """Build the release artifacts once per source state, and provide minimal Debian root file systems to run them in.
 
-``tarball()`` and ``tool()`` are cached in the user's cache under a digest of their inputs. ``bare_root(…)`` is created
+The artifacts are cached in the user's cache under a digest of their inputs. ``bare_root(…)`` is created
 with debootstrap. ``Root`` is a writable overlay on such a root. Its layers are mounted for each command in a private
 mount namespace, so no mount can be left behind.
 """
 
 import fcntl
 import hashlib
+import io
 import os
 import re
 import shutil
@@ -18,7 +19,9 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+from shipping.toolchain import this_machine
 from tests import TOP
+from tests.compat.released import COMMIT
 
 PARTS = (
     *("beehive", "modules", "cmd", "shipping", "configs"),
@@ -26,9 +29,8 @@ PARTS = (
 )
 KEPT = 8
 """The number of cached builds of each kind. Tests in another checkout may still be using an older one."""
+NATIVE = this_machine().name
 SUITE = "bookworm"
-BUILDER = ("python3", "python3-venv", "libpython3.11", "binutils", "ca-certificates")
-"""The packages that a minimal Debian needs in order to build the release artifacts."""
 
 
 class ShippingError(Exception):
@@ -62,12 +64,43 @@ def _sources() -> list[str]:
     return sorted(name for name in filter(None, listed) if (TOP / name).is_file())
 
 
-def tarball() -> Path:
+def toolchain_folder() -> Path:
+    """Return the directory of the build's tools, which all checkouts share."""
+    return cache_folder().with_name("toolchain")
+
+
+def tarball(arch: str = NATIVE) -> Path:
     """Return the tarball that `make dist` builds from the current source, or the one in $BEEHIVE_TARBALL."""
-    if given := os.environ.get("BEEHIVE_TARBALL"):
+    if (given := os.environ.get("BEEHIVE_TARBALL")) and arch == NATIVE:
         return Path(given)
-    folder = _made(f"dist-{source_key()}", _build)
-    (found,) = folder.glob("beehive-*-linux-*.tar.gz")
+    (found,) = _made(f"dist-{arch}-{source_key()}", lambda out: _build(out, "tarball", arch)).glob("*.tar.gz")
+    return found
+
+
+def edge_file(arch: str = NATIVE) -> Path:
+    """Return the single file for edge hosts, or the one in $BEEHIVE_EDGE_FILE. Under the name keadm it is keadm."""
+    if (given := os.environ.get("BEEHIVE_EDGE_FILE")) and arch == NATIVE:
+        return Path(given)
+    (found,) = _made(f"edge-{arch}-{source_key()}", lambda out: _build(out, "edge", arch)).glob("beehive-edge-*")
+    return found
+
+
+def package_in(file: Path) -> tarfile.TarFile:
+    """Open the archive at the end of a single file."""
+    content = file.read_bytes()
+    return tarfile.open(fileobj=io.BytesIO(content[-16 - int(content[-16:]) : -16]))
+
+
+def released_tarball() -> Path:
+    """Return the tarball of the released commit, made by that commit's own build."""
+
+    def make(out: Path) -> None:
+        with tempfile.TemporaryDirectory(prefix="beehive-source-") as folder:
+            _do(["git", "archive", "--output", f"{folder}/source.tar", COMMIT])
+            _do(["tar", "xf", f"{folder}/source.tar", "-C", folder])
+            _do([sys.executable, f"{folder}/shipping/build.py", "--out", str(out)])
+
+    (found,) = _made(f"released-{COMMIT}", make).glob("*.tar.gz")
     return found
 
 
@@ -83,18 +116,10 @@ def tarball_of(version: str) -> Path:
             project = source / "pyproject.toml"
             before = project.read_text()
             project.write_text(re.sub(r'(?m)^version = ".*"$', f'version = "{version}"', before, count=1))
-            build = [sys.executable, str(source / "shipping/build.py"), "--out", str(out)]
-            _do([*build, "--work", str(source / "build"), "--tools", str(TOP / "build")])
+            build = [sys.executable, str(source / "shipping/build.py"), "--only", "tarball", "--out", str(out)]
+            _do([*build, "--tools", str(toolchain_folder())])
 
     (found,) = _made(f"next-{version}-{source_key()}", make).glob("beehive-*-linux-*.tar.gz")
-    return found
-
-
-def tool() -> Path:
-    """Return the single-file keadm executable, or the one in $BEEHIVE_TOOL."""
-    if given := os.environ.get("BEEHIVE_TOOL"):
-        return Path(given)
-    (found,) = _made(f"tool-{source_key()}", lambda out: _build(out, "--one-file")).glob("keadm-*-linux-*")
     return found
 
 
@@ -121,8 +146,9 @@ def bare_root(packages: Sequence[str] = ()) -> Path:
     return _made(f"root-{SUITE}-{key}", lambda out: _debootstrap(out / "root", packages)) / "root"
 
 
-def _build(out: Path, *options: str) -> None:
-    _do([sys.executable, "shipping/build.py", "--out", str(out), *options])
+def _build(out: Path, only: str, arch: str) -> None:
+    options = ("--only", only, "--arch", arch, "--out", str(out), "--tools", str(toolchain_folder()))
+    _do([sys.executable, "shipping/build.py", *options])
 
 
 def _debootstrap(root: Path, packages: Sequence[str]) -> None:

@@ -14,7 +14,8 @@ from beehive_cli.frozen import clean, requested_module
 from modules.upgrader.host import process_supervisor
 from shipping.inventory import inventory, licence, may_be_shipped
 from shipping.native import libraries
-from shipping.packing import artefact, glibc_floor
+from shipping.packing import artefact, require_glibc
+from shipping.single_file import SIZE_LIMIT, joined
 from tests import TOP
 
 
@@ -97,25 +98,28 @@ def test_sbom_is_deterministic_and_omits_build_tools() -> None:
     packages = [package("b", "MIT"), package("a", "ISC"), package("PyInstaller", "GPL-2.0")]
     made = inventory("0.1.0", packages)
     assert made == inventory("0.1.0", packages[::-1])
-    assert [part["name"] for part in made["components"]] == ["a", "b", "python", "pyinstaller-bootloader"]
+    assert [part["name"] for part in made["components"]] == ["a", "b", "pyinstaller-bootloader"]
     assert made["components"][-1]["version"] == "1", "the bootloader is of PyInstaller's version"
     assert (made["bomFormat"], made["specVersion"]) == ("CycloneDX", "1.6")
 
 
-@pytest.mark.long
 def test_system_libraries_are_identified_or_fail_the_build(tmp_path: Path) -> None:
     (tmp_path / "sub").mkdir()
     names = "libssl.so.3 libcrypto.so.3 libstdc++.so.6 libbz2.so.1.0 libpython3.11.so.1.0 sub/libz.so.1 lib.txt"
     for name in names.split():
         (tmp_path / name).touch()
-    told = {one["name"]: one["license"] for one in libraries(tmp_path)}
+    (tmp_path / "conda-meta").mkdir()
+    (tmp_path / "conda-meta/openssl.json").write_text('{"version": "3.6.5", "files": ["lib/libcrypto.so.3"]}')
+    found = libraries(tmp_path, tmp_path)
+    assert {one["name"]: one["version"] for one in found if one["version"]} == {"openssl": "3.6.5"}
+    told = {one["name"]: one["license"] for one in found}
     assert told == {
         "bzip2": "bzip2-1.0.6", "openssl": "Apache-2.0", "gcc-runtime": "GPL-3.0-or-later WITH GCC-exception-3.1",
-        "zlib": "Zlib",
+        "zlib": "Zlib", "python": "PSF-2.0",
     }  # fmt: skip
     (tmp_path / "libreadline.so.8").touch()
     with pytest.raises(SystemExit, match=r"^libreadline\.so\.8: unknown native library"):
-        libraries(tmp_path)
+        libraries(tmp_path, tmp_path)
 
 
 def test_version_is_the_same_everywhere() -> None:
@@ -161,8 +165,16 @@ def test_artefact_names_use_go_architectures() -> None:
     assert artefact("1.2.3", "riscv64", "keadm") == "keadm-1.2.3-linux-riscv64"
 
 
-def test_minimum_glibc_is_the_newest_required_symbol(tmp_path: Path) -> None:
+def test_file_that_needs_a_newer_glibc_fails_the_build(tmp_path: Path) -> None:
     (tmp_path / "old.so").write_bytes(b"\x7fELF..GLIBC_2.4\0GLIBC_2.28\0")
     (tmp_path / "new.so").write_bytes(b"\x7fELF..GLIBC_2.9\0GLIBC_2.34\0GLIBC_PRIVATE\0")
     (tmp_path / "text").write_bytes(b"GLIBC_2.99")
-    assert glibc_floor(tmp_path) == "2.34"
+    require_glibc(tmp_path, "2.34")
+    with pytest.raises(SystemExit, match=r"newer C library than glibc 2\.28: new\.so \(2\.34\)\.$"):
+        require_glibc(tmp_path, "2.28")
+
+
+def test_single_file_over_the_size_limit_fails_the_build() -> None:
+    assert joined(b"program", b"archive") == b"programarchive0000000000000007"
+    with pytest.raises(SystemExit, match="may have 25 MB"):
+        joined(b"program", bytes(SIZE_LIMIT))

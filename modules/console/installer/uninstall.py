@@ -1,0 +1,35 @@
+"""Removes Beehive from a host. Its backups always stay, and its settings and identity stay unless they are purged."""
+
+import contextlib
+
+from modules.console.installer import host
+from modules.console.installer.layout import AGENT, COMMANDS, PROGRAM, RECOVER, RECOVER_AGAIN, TOOL, Layout, link_text
+from modules.upgrader.host.files import Files
+
+
+def uninstall(layout: Layout, *, purge: bool) -> None:
+    """Stop the agent and remove its units and program. Raises UpgradingError, another BeehiveError, or OSError."""
+    files, live = Files(), host.has_running_systemd(layout)
+    if live:
+        host.require_idle()
+        for unit in (AGENT, RECOVER, RECOVER_AGAIN):
+            host.systemctl("disable", "--now", "--quiet", unit, check=False)
+    drop_ins = layout.units / f"{RECOVER}.d"
+    for unit in (AGENT, RECOVER, RECOVER_AGAIN, TOOL):
+        for path in (layout.units / unit, layout.units / "multi-user.target.wants" / unit):
+            files.remove(path)
+    for path in drop_ins.glob("before-*.conf"):
+        files.remove(path)
+    with contextlib.suppress(OSError):  # The administrator's own drop-ins stay.
+        drop_ins.rmdir()
+    if live:
+        host.systemctl("daemon-reload")
+    for link in (layout.bin / name for name in COMMANDS):
+        if link_text(link) == PROGRAM:
+            files.remove(link)
+    # The program comes last: it may be the one that is running, and it can repeat an interrupted removal.
+    for directory in (layout.etc, layout.lib) if purge else (layout.lib,):
+        (files.remove if directory.is_symlink() else files.remove_tree)(directory)
+    files.sync_all()
+    settings = "" if purge else f"; {layout.etc}, with the settings"
+    host.say(f"removed. Kept: {layout.data}, with the backups{settings}")

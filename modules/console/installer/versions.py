@@ -1,0 +1,70 @@
+"""Puts a program's tree beside the installed ones and switches to it, so that a power cut leaves one complete."""
+
+import contextlib
+import shutil
+from pathlib import Path
+
+from modules.console.installer.layout import link_text
+from modules.upgrader.host.files import Files
+from modules.upgrader.host.tree import digest_of_tree, walk
+
+
+def switch(files: Files, lib: Path, tree: Path, version: str) -> bool:
+    """Make `tree` the current version, and keep only the previous one. Return whether the program has changed."""
+    was = link_text(lib / "current")
+    changed = was != version or digest_of_tree(tree) != digest_of_tree(lib / version)
+    if changed:
+        _replace(files, tree, lib / version)
+    for name in ("current", "tool"):  # A version that was installed by hand is trusted to run keadm.
+        if link_text(lib / name) != version:
+            files.replace_with(lib / name, lambda new: files.link(new, version))
+    if was != version:
+        for old in lib.iterdir():
+            if old.is_dir() and not old.is_symlink() and old.name not in (version, was) and not _is_running(old):
+                files.remove_tree(old)
+    return changed
+
+
+def _replace(files: Files, tree: Path, place: Path) -> None:
+    new, old = place.with_name(".new"), place.with_name(".old")
+    for left in (new, old):
+        files.remove_tree(left)
+    try:
+        _copy(files, tree, new)
+    except OSError:
+        shutil.rmtree(new, ignore_errors=True)
+        raise
+    if place.exists():
+        files.rename(place, old)
+    files.rename(new, place)
+    files.sync(place.parent)
+    files.remove_tree(old)
+
+
+def _copy(files: Files, tree: Path, target: Path) -> None:
+    """Copy a tree durably. Owners and SELinux labels are not copied, because they are those of a download."""
+    directories = []
+    for path in (tree, *walk(tree)):
+        copy = target / path.relative_to(tree)
+        if path.is_symlink():
+            files.link(copy, link_text(path))
+        elif path.is_dir():
+            files.make_directory(copy)
+            copy.chmod(0o755)
+            directories.append(copy)
+        else:
+            files.write(copy, path.read_bytes(), 0o755 if path.stat().st_mode & 0o111 else 0o644)
+    for directory in directories:
+        files.sync(directory)
+
+
+def _is_running(tree: Path) -> bool:
+    """Return whether a process runs from this tree, from which it may still load files."""
+    return any(runs(int(process.name), tree / "beehive") for process in Path("/proc").glob("[0-9]*"))
+
+
+def runs(pid: int, program: Path) -> bool:
+    """Return whether the process runs this file."""
+    with contextlib.suppress(OSError):
+        return Path(f"/proc/{pid}/exe").samefile(program)
+    return False

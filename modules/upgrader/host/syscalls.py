@@ -1,0 +1,51 @@
+"""Linux system calls that the shipped Python lacks, because it is built for a C library that predates them."""
+
+import errno
+import fcntl
+import os
+import platform
+import signal
+
+_MFD_CLOEXEC, _MFD_ALLOW_SEALING = 1, 2
+_F_ADD_SEALS = 1033
+_F_SEAL_SHRINK, _F_SEAL_GROW, _F_SEAL_WRITE = 2, 4, 8
+_MEMFD_CREATE = {"x86_64": 319, "aarch64": 279}
+_PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
+
+
+def memory_file(name: str) -> int:
+    """Return the descriptor of a new file in memory, which can be sealed."""
+    flags = _MFD_CLOEXEC | _MFD_ALLOW_SEALING
+    if hasattr(os, "memfd_create"):
+        return os.memfd_create(name, flags)
+    if platform.machine() not in _MEMFD_CREATE:
+        raise OSError(errno.ENOSYS, f"this Python cannot create a file in memory on {platform.machine()}")
+    return _call(_MEMFD_CREATE[platform.machine()], name.encode(), flags)
+
+
+def seal(descriptor: int) -> None:
+    """Make a file in memory unchangeable."""
+    fcntl.fcntl(descriptor, _F_ADD_SEALS, _F_SEAL_WRITE | _F_SEAL_SHRINK | _F_SEAL_GROW)
+
+
+def open_process(pid: int) -> int:
+    """Return a descriptor that refers to this process, even if its ID is reused later."""
+    return os.pidfd_open(pid) if hasattr(os, "pidfd_open") else _call(_PIDFD_OPEN, pid, 0)
+
+
+def signal_process(descriptor: int, what: signal.Signals) -> None:
+    """Send a signal to the process that a descriptor from `open_process` refers to."""
+    if hasattr(signal, "pidfd_send_signal"):
+        signal.pidfd_send_signal(descriptor, what)
+    else:
+        _call(_PIDFD_SEND_SIGNAL, descriptor, what, 0, 0)
+
+
+def _call(*arguments: int | bytes) -> int:
+    import ctypes  # noqa: PLC0415 - an idle agent does not need it
+
+    words = (ctypes.c_long(one) if isinstance(one, int) else one for one in arguments)
+    result: int = ctypes.CDLL(None, use_errno=True).syscall(*words)
+    if result < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return result

@@ -1,0 +1,143 @@
+"""Provides what the artefacts are made from and with, at pinned versions: Python, its packages, binutils and Go.
+
+Python and its libraries are conda-forge's, and the packages are manylinux2014 wheels, because both need only glibc
+2.17. The build machine's own libraries are never shipped. Each part is installed on first use, in a directory whose
+name includes a digest of its pins.
+"""
+
+import hashlib
+import os
+import platform
+import shutil
+import sys
+import venv
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import NamedTuple
+
+from shipping.commands import locked, run
+
+SHIPPING = Path(__file__).resolve().parent
+LOCKS = (SHIPPING.parent / "requirements.lock", SHIPPING / "requirements.lock")
+PYTHON = "3.11"
+RUNTIME = (
+    "python==3.11.15", "openssl==3.6.5", "libsqlite==3.52.0", "libffi==3.5.2", "libexpat==2.8.5", "liblzma==5.8.3",
+    "bzip2==1.0.8", "libzlib==1.3.2", "libuuid==2.42.4", "libgcc==16.2.0", "libstdcxx==16.2.0",
+)  # fmt: skip
+"""Every conda-forge package from which files are shipped. The versions are the same for all architectures."""
+BINUTILS = "2.45.1"
+GO = "1.26.3"
+GLIBC = "2.17"
+"""The oldest supported C library."""
+RUN_PREFIX = "/etc/beehive"
+"""The directory that the libraries take for their installation, so OpenSSL's settings are `ssl/openssl.cnf` in it.
+
+Otherwise they would read files from the build directory's path, which an unprivileged user may own on a host.
+"""
+
+
+class Architecture(NamedTuple):
+    """A supported processor architecture, and its names."""
+
+    name: str
+    """Its name in Go, in images and in the artefacts' names."""
+    machine: str
+    """The output of `uname -m`."""
+    subdir: str
+    """Its name in conda."""
+    sqlite: str
+    """The build of libsqlite that does without ICU, which is larger than all other libraries together."""
+
+
+ARCHITECTURES = {
+    "amd64": Architecture("amd64", "x86_64", "linux-64", "h0c1763c_0"),
+    "arm64": Architecture("arm64", "aarch64", "linux-aarch64", "h022381a_0"),
+}
+
+
+def this_machine() -> Architecture:
+    """Return the build machine's architecture. Raises SystemExit if it is not supported."""
+    found = [one for one in ARCHITECTURES.values() if one.machine == platform.machine()]
+    if not found or sys.platform != "linux":
+        sys.exit(f"The build needs Linux on amd64 or arm64, and this is {sys.platform} on {platform.machine()}.")
+    return found[0]
+
+
+class Toolchain:
+    """The build tools in one directory, which concurrent builds may share."""
+
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+
+    def runtime(self, architecture: Architecture) -> Path:
+        """Return the prefix that holds Python and its libraries."""
+        specs = [*RUNTIME, f"libsqlite[build={architecture.sqlite}]"]
+        return self._conda(f"runtime-{architecture.name}", architecture, specs, RUN_PREFIX)
+
+    def packages(self, architecture: Architecture) -> Path:
+        """Return a directory with exactly the locked Python packages."""
+        wheels = ("--only-binary", ":all:", "--python-version", PYTHON)
+        # pip prefers the first tag. A wheel with a later one may still need no more, which packing checks.
+        tags = [f"--platform={tag}_{architecture.machine}" for tag in ("manylinux2014", "manylinux_2_28")]
+
+        locks = [f"--requirement={one}" for one in LOCKS]
+
+        def make(directory: Path) -> None:
+            self.pip("--require-hashes", *wheels, *tags, "--target", directory, *locks)
+
+        return self._provided(
+            f"packages-{architecture.name}", [*tags, *wheels, *(one.read_text() for one in LOCKS)], make
+        )
+
+    def binutils(self, architecture: Architecture) -> Path:
+        """Return a directory with `strip`, `objcopy` and the like for programs of this architecture."""
+        specs = [f"binutils_impl_{architecture.subdir}=={BINUTILS}", f"sysroot_{architecture.subdir}=={GLIBC}"]
+        prefix = self._conda(f"binutils-{architecture.name}", this_machine(), specs)
+        return prefix / f"{architecture.machine}-conda-linux-gnu" / "bin"
+
+    def sysroot(self, architecture: Architecture) -> Path:
+        """Return a root directory that holds the oldest supported C library."""
+        return self.binutils(architecture).with_name("sysroot")
+
+    def go(self) -> Path:
+        """Return the Go command."""
+        return self._conda("go", this_machine(), [f"go-nocgo=={GO}"]) / "go" / "bin" / "go"
+
+    def go_cache(self) -> Path:
+        """Return the directory in which Go keeps its compiled standard library."""
+        return self._directory / "go-cache"
+
+    def pip(self, *arguments: str | Path, path: Path | None = None) -> None:
+        """Run `pip install` without dependencies. `path` is a directory with the packages that building needs."""
+        _pip(self._installer(), *arguments, path=path)
+
+    def _installer(self) -> Path:
+        """Return a Python that has pip and py-rattler."""
+        lock = SHIPPING / "conda.lock"
+
+        def make(directory: Path) -> None:
+            venv.create(directory, with_pip=True)
+            _pip(directory / "bin" / "python", "--require-hashes", "--requirement", lock)
+
+        return self._provided("installer", [sys.version, sys.base_prefix, lock.read_text()], make) / "bin" / "python"
+
+    def _conda(self, name: str, architecture: Architecture, specs: Sequence[str], run_prefix: str = "") -> Path:
+        def make(directory: Path) -> None:
+            where = (directory, architecture.subdir, run_prefix or directory)
+            run([self._installer(), "-I", SHIPPING / "conda.py", *where, *specs])
+
+        return self._provided(name, [*specs, run_prefix], make)
+
+    def _provided(self, name: str, pins: Sequence[str], make: Callable[[Path], None]) -> Path:
+        directory = self._directory / f"{name}-{hashlib.sha256(repr(pins).encode()).hexdigest()[:12]}"
+        with locked(self._directory, name):
+            if not (directory / ".complete").exists():
+                shutil.rmtree(directory, ignore_errors=True)
+                make(directory)
+                (directory / ".complete").touch()
+        return directory
+
+
+def _pip(python: Path, *arguments: str | Path, path: Path | None = None) -> None:
+    options = ("-q", "--no-compile", "--no-deps", "--disable-pip-version-check")
+    run([python, "-m", "pip", "install", *options, *arguments], {**os.environ, "PYTHONPATH": str(path or "")})

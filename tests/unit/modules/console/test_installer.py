@@ -1,0 +1,150 @@
+"""The installer on a minimal package and a directory as the root: what it writes, and what it leaves alone.
+
+tests/integration/packaging and tests/e2e/hosts/test_tarball.py run it on whole hosts.
+"""
+
+import os
+import re
+from pathlib import Path
+
+import pytest
+
+from beehive.errors import RejectedError
+from modules.console.installer.install import place_files
+from modules.console.installer.layout import Layout
+from modules.console.installer.package import Package, own_package
+from modules.console.installer.uninstall import uninstall
+from modules.console.installer.units import adapted, systemd_version
+from modules.upgrader.host.files import Files
+from shipping.packing import checksums
+from tests import TOP
+
+TARGET = "/usr/local/lib/beehive/current/beehive"
+NAMES = {"beehive", "kubectl-beehive", "kubectl-nuj", "kubectl_complete-beehive", "kubectl_complete-nuj"}
+UNITS = sorted((TOP / "configs/systemd").iterdir())
+IN_239 = """
+    After Before CapabilityBoundingSet ConfigurationDirectory ConfigurationDirectoryMode Description Documentation
+    Environment ExecStart ExecStartPre KillMode LockPersonality MemoryDenyWriteExecute NoNewPrivileges NotifyAccess
+    OOMScoreAdjust OnFailure PrivateDevices PrivateMounts PrivateTmp ProtectControlGroups ProtectHome
+    ProtectKernelModules ProtectKernelTunables ProtectSystem ReadWritePaths RequiresMountsFor Restart
+    RestartPreventExitStatus RestartSec RestrictAddressFamilies RestrictNamespaces RestrictRealtime RuntimeDirectory
+    RuntimeDirectoryMode RuntimeDirectoryPreserve StartLimitBurst StartLimitIntervalSec StateDirectory
+    StateDirectoryMode SuccessExitStatus SystemCallArchitectures SystemCallErrorNumber SystemCallFilter TimeoutStartSec
+    TimeoutStopSec Type UMask WantedBy Wants WatchdogSec
+"""
+"""Directives that the manual pages of systemd's tag v239 describe. Look another one up there before you add it."""
+VALUES_IN_239 = {
+    "Type": {"simple", "forking", "oneshot", "dbus", "notify", "idle"},
+    "SystemCallFilter": {"@system-service", "@privileged", "@resources", "@setuid"},
+}
+
+
+def package(directory: Path, version: str = "1.2.3", program: str = "#!/bin/sh") -> Package:
+    texts = {"VERSION": version, "beehive/beehive": program, "uninstall.sh": "#!/bin/sh", "edge.yaml": "edgehub: {}",
+             "units/beehive-edge.service": "[Service]\nProtectClock=yes"}  # fmt: skip
+    for name, text in texts.items():
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        (directory / name).write_text(f"{text}\n")
+    (directory / "beehive/beehive").chmod(0o700)
+    (directory / "SHA256SUMS").write_text(checksums([directory / name for name in texts], directory))
+    return Package(directory)
+
+
+@pytest.fixture
+def layout(tmp_path: Path) -> Layout:
+    return Layout(tmp_path / "root")
+
+
+def links(layout: Layout) -> dict[str, str]:
+    return {path.name: str(path.readlink()) for path in layout.bin.iterdir() if path.is_symlink()}
+
+
+def test_every_command_links_to_the_current_version(tmp_path: Path, layout: Layout) -> None:
+    assert place_files(Files(), layout, package(tmp_path / "one"))
+    assert links(layout) == dict.fromkeys(NAMES, TARGET)
+    assert [str((layout.lib / name).readlink()) for name in ("current", "tool")] == ["1.2.3", "1.2.3"]
+    assert not place_files(Files(), layout, package(tmp_path / "again"))
+
+
+def test_another_build_of_the_same_version_replaces_it(tmp_path: Path, layout: Layout) -> None:
+    place_files(Files(), layout, package(tmp_path / "one"))
+    assert place_files(Files(), layout, package(tmp_path / "two", program="other"))
+    assert layout.program.read_text() == "other\n"
+    assert {path.name for path in layout.lib.iterdir()} == {"1.2.3", "current", "tool", "uninstall.sh"}
+
+
+def test_modes_do_not_depend_on_the_umask(tmp_path: Path, layout: Layout) -> None:
+    before = os.umask(0o077)
+    try:
+        place_files(Files(), layout, package(tmp_path / "one"))
+    finally:
+        os.umask(before)
+    paths = (layout.lib.parent, layout.program.parent, layout.program, layout.etc, layout.settings)
+    assert [path.stat().st_mode & 0o777 for path in paths] == [0o755, 0o755, 0o755, 0o700, 0o600]
+
+
+@pytest.mark.parametrize("name", sorted(NAMES))
+def test_foreign_link_aborts_the_install_without_changes(tmp_path: Path, layout: Layout, name: str) -> None:
+    layout.bin.mkdir(parents=True)
+    (layout.bin / name).symlink_to("/opt/theirs")
+    with pytest.raises(RejectedError, match=f"bin/{name} was not installed by Beehive"):
+        place_files(Files(), layout, package(tmp_path / "one"))
+    assert links(layout) == {name: "/opt/theirs"}
+    assert not layout.lib.parent.exists()
+    uninstall_without_sync(layout)
+    assert links(layout) == {name: "/opt/theirs"}
+
+
+def uninstall_without_sync(layout: Layout) -> None:
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(os, "sync", lambda: None)
+        uninstall(layout, purge=False)
+
+
+def test_damaged_package_is_rejected(tmp_path: Path, layout: Layout) -> None:
+    damaged = package(tmp_path / "one")
+    (damaged.tree / "beehive").write_text("#!/bin/sh\necho evil\n")
+    with pytest.raises(RejectedError, match=r"^beehive/beehive: this tarball is damaged"):
+        place_files(Files(), layout, damaged)
+    assert not layout.root.exists()
+
+
+def test_program_from_pip_says_which_artefact_installs(layout: Layout) -> None:
+    with pytest.raises(RejectedError, match="from the file beehive-edge-VERSION-linux-ARCH"):
+        own_package(layout)
+
+
+@pytest.mark.parametrize("unit", UNITS, ids=lambda unit: unit.name)
+def test_units_for_systemd_239_have_only_what_it_documents(unit: Path) -> None:
+    settings = re.findall(r"(?m)^(\w+)=(.*)$", adapted(unit.read_text(), 239))
+    assert "ExecStart" in dict(settings)
+    assert {name for name, _ in settings} <= set(IN_239.split())
+    for name, value in settings:
+        if name in VALUES_IN_239:
+            assert set(value.removeprefix("~").split()) <= VALUES_IN_239[name]
+
+
+@pytest.mark.parametrize("version", [249, 252, None])
+def test_newer_or_unknown_systemd_gets_every_directive(version: int | None) -> None:
+    assert [unit.name for unit in UNITS if adapted(unit.read_text(), version) != unit.read_text()] == []
+
+
+@pytest.mark.parametrize(
+    ("library", "version"),
+    [
+        ("usr/lib/systemd/libsystemd-shared-239.so", 239),
+        ("lib/systemd/libsystemd-shared-245.so", 245),
+        ("usr/lib/aarch64-linux-gnu/systemd/libsystemd-shared-252.so", 252),
+        ("usr/lib64/systemd/libsystemd-shared-257.9-2.fc42.so", 257),
+        ("usr/lib/other.so", None),
+    ],
+)
+def test_units_are_installed_for_the_systemd_below_the_root(
+    tmp_path: Path, layout: Layout, library: str, version: int | None
+) -> None:
+    (layout.root / library).parent.mkdir(parents=True)
+    (layout.root / library).touch()
+    assert systemd_version(layout.root) == version
+    place_files(Files(), layout, package(tmp_path / "one"))
+    last = (layout.units / "beehive-edge.service").read_text().splitlines()[-1]
+    assert last == ("# Needs systemd 245: ProtectClock=yes" if version == 239 else "ProtectClock=yes")
