@@ -1,9 +1,12 @@
 """`make bench NAME=edge`: measure the agent's resource use and the overhead of an upgrade.
 
 The agent runs as a separate process, connected to a real CloudHub in this one. The benchmark measures the time until it
-responds on its socket, its resident memory, and how often its threads wake up while idle. It also times one upgrade
-without a download on a host in a directory, and subtracts the soak time and the target's own stop and start. The
-one-dir build is measured too if `make dist` has produced one.
+responds on its socket, its resident memory, and how often its threads wake up while idle. It does so for the program
+that the single file installs, for that file run directly, which unpacks itself first, and for the released tarball.
+Each round starts all three. It also times one upgrade without a download on a host in a directory, and subtracts the
+soak time and the target's own stop and start.
+
+The artefacts are built if they are not in the tests' cache. `python -m benchmarks.edge DIST` takes the file from DIST.
 """
 
 import asyncio
@@ -14,27 +17,29 @@ import sys
 import tarfile
 import tempfile
 import time
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Mapping, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 
 from msgspec import Struct
 
 from beehive.errors import UnavailableError
-from benchmarks.measure import table, write
+from benchmarks.measure import spread, table, write
 from modules.control.client import call
 from modules.control.requests import Hello, Status
 from tests.support.fakes.edge_host import NEW, EdgeHost, program
 from tests.support.fakes.peers import alone
 from tests.support.hub.loopback import hub
+from tests.support.servers.shipped import NATIVE, edge_file, package_in, released_tarball
 from tests.support.upgrader.driver import done, upgrader
 
-ROUNDS = 5
+ROUNDS = 15
 IDLE = 45.0
 """The idle seconds over which wake-ups are counted, after `SETTLE` seconds of settling."""
 SETTLE = 5.0
 SOAK = 1.0
-TOP = Path(__file__).resolve().parents[1]
+INSTALLED, DIRECT, RELEASED = "installed from the file", "the file itself", "released tarball"
+Command = Sequence[str]
 
 
 class Result(Struct):
@@ -43,12 +48,12 @@ class Result(Struct):
     what: str
     measurement: float
     unit: str
-    goal: float
+    goal: float | None
     note: str = ""
 
 
 @asynccontextmanager
-async def agent(command: Sequence[str], directory: Path, server: str) -> AsyncIterator[tuple[int, Path]]:
+async def agent(command: Command, directory: Path, server: str) -> AsyncIterator[tuple[int, Path]]:
     """Start an agent and yield its process ID and socket path."""
     place = directory / "control.sock"
     file = directory / "edge.yaml"
@@ -82,16 +87,22 @@ async def until_it_responds(place: Path) -> None:
             return
 
 
-async def ready_times(command: Sequence[str], directory: Path, server: str) -> tuple[list[float], list[float]]:
-    """Return the wall and CPU seconds from exec to the first response. The first, cold-cache round is dropped."""
-    took, worked = [], []
-    for _ in range(ROUNDS + 1):
-        began = time.monotonic()
-        async with agent(command, directory, server) as (pid, place):
-            await until_it_responds(place)
-            took.append(time.monotonic() - began)
-            worked.append(cpu_seconds(pid))
-    return took[1:], worked[1:]
+async def start_times(
+    ways: Mapping[str, Command], directory: Path, server: str
+) -> tuple[dict[str, list[float]], dict[str, list[float]]]:
+    """Return each way's wall and CPU seconds from exec to the first response. The first, cold round is dropped."""
+    names = list(ways)
+    took: dict[str, list[float]] = {name: [] for name in names}
+    worked: dict[str, list[float]] = {name: [] for name in names}
+    for turn in range(ROUNDS + 1):
+        for name in names[turn % len(names) :] + names[: turn % len(names)]:
+            began = time.monotonic()
+            async with agent(ways[name], directory, server) as (pid, place):
+                await until_it_responds(place)
+                if turn:
+                    took[name].append(time.monotonic() - began)
+                    worked[name].append(cpu_seconds(pid))
+    return took, worked
 
 
 def cpu_seconds(pid: int) -> float:
@@ -100,7 +111,7 @@ def cpu_seconds(pid: int) -> float:
     return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
 
 
-async def at_rest(command: Sequence[str], directory: Path, server: str) -> tuple[float, float]:
+async def at_rest(command: Command, directory: Path, server: str) -> tuple[float, float]:
     """Return a connected agent's resident megabytes and its thread wake-ups per 5 s."""
     async with agent(command, directory, server) as (pid, place):
         await until_it_responds(place)
@@ -120,7 +131,7 @@ def switches(pid: int) -> int:
 
 def resident(pid: int) -> float:
     """Return the process's resident memory in megabytes."""
-    return _number(Path(f"/proc/{pid}/status"), "VmRSS") / 1000
+    return _number(Path(f"/proc/{pid}/status"), "VmRSS") * 1024 / 1e6
 
 
 def _number(status: Path, name: str) -> int:
@@ -150,54 +161,56 @@ async def upgrade_cost(directory: Path) -> tuple[float, float]:
         await asyncio.to_thread(host.end)
 
 
-def one_dir_build(dist: Path, directory: Path) -> tuple[str, ...]:
-    """Unpack the newest tarball from `make dist` and return its command, or an empty tuple if there is none."""
-    made = sorted(dist.glob("beehive-*.tar.gz"), key=lambda path: path.stat().st_mtime)
-    if not made:
-        return ()
-    with tarfile.open(made[-1]) as archive:
-        archive.extractall(directory, filter="fully_trusted")
-    programs = [path for path in directory.rglob("beehive") if path.is_file() and not path.is_symlink()]
-    return (str(min(programs, key=lambda path: len(path.parts))),)
+def unpacked(archive: tarfile.TarFile, directory: Path) -> Command:
+    """Unpack a package, and return the command of the program that it installs."""
+    with archive:
+        archive.extractall(directory, filter="tar")
+    (program,) = directory.glob("*/beehive/beehive")
+    return (str(program),)
 
 
-async def measured(directory: Path, dist: Path) -> list[Result]:
+async def measured(directory: Path, ways: Mapping[str, Command]) -> list[Result]:
     """Run all measurements."""
     cost, own = await upgrade_cost(directory)
     results = [Result("upgrade overhead beyond stop, start and soak", cost, "s", 2, f"own stop and start {own:.2f} s")]
-    ways: dict[str, tuple[str, ...]] = {"venv": (str(Path(sys.executable).with_name("beehive")),)}
-    built = one_dir_build(dist, directory / "build")
-    if built:
-        ways["one-dir build"] = built
-    goals = {"venv": 0.8, "one-dir build": 0.6}
-    for way, command in ways.items():
-        place = directory / way
-        place.mkdir()
-        async with hub(place) as cloud:
-            await cloud.lead()
-            await cloud.join("edge-7", place / "pki")
-            times, worked = await ready_times(command, place, cloud.server)
-            spread = f"{min(times):.2f} to {max(times):.2f}, {statistics.median(worked):.2f} s of CPU"
-            results.append(Result(f"ready, {way}", statistics.median(times), "s", goals[way], spread))
+    place = directory / "agent"
+    place.mkdir()
+    async with hub(place) as cloud:
+        await cloud.lead()
+        await cloud.join("edge-7", place / "pki")
+        for what, times in zip(("start", "CPU to start"), await start_times(ways, place, cloud.server), strict=True):
+            results.append(Result(f"{what}, {RELEASED}", statistics.median(times[RELEASED]), "s", None))
+            for way, goal in ((INSTALLED, 1), (DIRECT, None)):
+                ratios = spread([ours / theirs for ours, theirs in zip(times[way], times[RELEASED], strict=True)])
+                note = f"{ratios.low:.2f} to {ratios.high:.2f}; {statistics.median(times[way]):.2f} s"
+                results.append(Result(f"{what}, {way}", ratios.median, "× released", goal, note))
+        for way, command in ways.items():
             memory, wakes = await at_rest(command, place, cloud.server)
-            results.append(Result(f"idle RSS, {way}", memory, "MB", 50, "connected"))
-            results.append(Result(f"wake-ups in 5 s, {way}", wakes, "", 1, f"connected, over {IDLE:g} s"))
+            has_goals = way != RELEASED
+            results.append(Result(f"idle RSS, {way}", memory, "MB", 50 if has_goals else None, "connected"))
+            results.append(Result(f"wake-ups in 5 s, {way}", wakes, "", 1 if has_goals else None, f"over {IDLE:g} s"))
     return results
 
 
 def main() -> None:
     """Run the benchmark as `python -m benchmarks.edge [DIST]`."""
-    dist = Path(sys.argv[1]) if len(sys.argv) > 1 else TOP / "dist"
-    with tempfile.TemporaryDirectory(prefix="beehive-bench-") as directory:
-        results = asyncio.run(measured(Path(directory), dist))
+    files = list(Path(sys.argv[1]).glob(f"beehive-edge-*-{NATIVE}")) if sys.argv[1:] else [edge_file()]
+    if not files:
+        sys.exit(f"{sys.argv[1]} has no file beehive-edge-VERSION-linux-{NATIVE}. To build it: make dist")
+    file = max(files, key=lambda path: path.stat().st_mtime).resolve()
+    with tempfile.TemporaryDirectory(prefix="beehive-bench-") as directory, tarfile.open(released_tarball()) as old:
+        ways = {
+            RELEASED: unpacked(old, Path(directory, "released")),
+            INSTALLED: unpacked(package_in(file), Path(directory, "installed")),
+            DIRECT: (str(file),),
+        }
+        results = asyncio.run(measured(Path(directory), ways))
     rows = [
-        (one.what, f"{one.measurement:.2f} {one.unit}".strip(), f"≤ {one.goal:g} {one.unit}".strip(), one.note,
-         "" if one.measurement <= one.goal else "MISSED")
+        (one.what, f"{one.measurement:.2f} {one.unit}".strip(), f"≤ {one.goal:g}" if one.goal else "", one.note,
+         "MISSED" if one.goal and one.measurement > one.goal else "")
         for one in results
     ]  # fmt: skip
     print(table(("what", "figure", "goal", "", ""), rows))
-    if not any("one-dir" in one.what for one in results):
-        print("the one-dir build was not measured: make dist first")
     write("edge", results)
 
 

@@ -6,8 +6,27 @@ import click
 
 from beehive_cli import edge_install, edge_join, edge_local, edition
 
+_REVOCATION = ("revoke", "revoked")
 
-@click.group()
+
+class Commands(click.Group):
+    """Imports the commands that talk to the cluster only when they are used, because that takes a second."""
+
+    def list_commands(self, context: click.Context) -> list[str]:
+        return sorted((*super().list_commands(context), *_REVOCATION))
+
+    def get_command(self, context: click.Context, name: str) -> click.Command | None:
+        if name not in _REVOCATION:
+            return super().get_command(context, name)
+        if not edition.has("revocation"):
+            return edition.placeholder(name)
+        from beehive_cli import revocation  # noqa: PLC0415
+
+        command: click.Command = getattr(revocation, name)
+        return command
+
+
+@click.group(cls=Commands)
 def edge() -> None:
     """Install, join, inspect and control this edge host, or revoke a host's certificates."""
 
@@ -70,11 +89,3 @@ def logs(file: str | None, socket: Path | None, count: int) -> None:
 
 edge.add_command(edge_install.install)
 edge.add_command(edge_install.uninstall)
-if edition.has("revocation"):
-    from beehive_cli import revocation
-
-    edge.add_command(revocation.revoke)
-    edge.add_command(revocation.revoked)
-else:
-    edge.add_command(edition.placeholder("revoke"))
-    edge.add_command(edition.placeholder("revoked"))

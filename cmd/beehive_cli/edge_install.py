@@ -29,12 +29,13 @@ class ScriptCommand(click.Command):
     """A command that a script passes its arguments to, and that reports wrong ones in that script's words."""
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        last = args[-1:]
         try:
             return super().parse_args(ctx, args)
         except click.NoSuchOption as error:
             raise click.UsageError(f"{error.option_name} is not an option.", ctx) from None
         except click.BadOptionUsage as error:
-            if args[-1:] != [error.option_name]:
+            if last != [error.option_name]:
                 raise
             raise click.UsageError(f"{error.option_name} needs a value.", ctx) from None
 

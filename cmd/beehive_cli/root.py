@@ -136,11 +136,12 @@ def _pass_on(context: click.Context, subcommand: str, given: dict[str, str]) -> 
 
     def defaults(command: click.Command | None) -> dict[str, Any]:
         if isinstance(command, click.Group):
-            return {name: defaults(child) for name, child in command.commands.items()}
+            return {name: defaults(command.get_command(context, name)) for name in command.list_commands(context)}
         parameters = command.params if command else ()
         return {one.name: given[flag] for one in parameters for flag in one.opts if one.name and flag in given}
 
-    context.default_map = {subcommand: defaults(beehive.get_command(context, subcommand))}
+    if given:
+        context.default_map = {subcommand: defaults(beehive.get_command(context, subcommand))}
 
 
 def _check_modules(mode: str, modules: str | None) -> None:

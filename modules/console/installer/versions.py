@@ -1,6 +1,8 @@
 """Puts a program's tree beside the installed ones and switches to it, so that a power cut leaves one complete."""
 
 import contextlib
+import ctypes
+import os
 import shutil
 from pathlib import Path
 
@@ -30,7 +32,7 @@ def _replace(files: Files, tree: Path, place: Path) -> None:
     for left in (new, old):
         files.remove_tree(left)
     try:
-        _copy(files, tree, new)
+        _copy(tree, new)
     except OSError:
         shutil.rmtree(new, ignore_errors=True)
         raise
@@ -41,21 +43,29 @@ def _replace(files: Files, tree: Path, place: Path) -> None:
     files.remove_tree(old)
 
 
-def _copy(files: Files, tree: Path, target: Path) -> None:
+def _copy(tree: Path, target: Path) -> None:
     """Copy a tree durably. Owners and SELinux labels are not copied, because they are those of a download."""
-    directories = []
     for path in (tree, *walk(tree)):
         copy = target / path.relative_to(tree)
         if path.is_symlink():
-            files.link(copy, link_text(path))
-        elif path.is_dir():
-            files.make_directory(copy)
-            copy.chmod(0o755)
-            directories.append(copy)
+            copy.symlink_to(link_text(path))
+            continue
+        if path.is_dir():
+            copy.mkdir()
         else:
-            files.write(copy, path.read_bytes(), 0o755 if path.stat().st_mode & 0o111 else 0o644)
-    for directory in directories:
-        files.sync(directory)
+            shutil.copyfile(path, copy)
+        copy.chmod(0o755 if path.stat().st_mode & 0o111 else 0o644)
+    _sync_file_system(target)
+
+
+def _sync_file_system(directory: Path) -> None:
+    """Write the directory's file system to disk. On a slow disk, syncing each of 800 files would take a minute."""
+    descriptor = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    try:
+        if ctypes.CDLL(None, use_errno=True).syncfs(descriptor):
+            raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), str(directory))
+    finally:
+        os.close(descriptor)
 
 
 def _is_running(tree: Path) -> bool:

@@ -19,7 +19,7 @@ from tests.support.hosts.shipped import AGENT, Bare, running_keadms
 from tests.support.servers.build import KUBECTL, build
 from tests.support.servers.images import installation_package
 from tests.support.servers.registry import Registry
-from tests.support.servers.shipped import tarball
+from tests.support.servers.shipped import edge_file, tarball
 from tests.support.servers.standins import edgecore
 
 # After a source change, the first test runs the build.
@@ -55,7 +55,7 @@ def registry(tmp_path: Path) -> Iterator[Registry]:
 
 @pytest.fixture
 def host(forge: HostFactory) -> Iterator[Bare]:
-    made = Bare(forge.machine(), edgecore(OLD), tarball())
+    made = Bare(forge.machine(), edgecore(OLD), edge_file())
     with (made.machine.root / "etc/hosts").open("a") as hosts:
         hosts.write(f"{ADDRESS} hub.example\n")
     for port in (10000, 10002):
@@ -90,7 +90,8 @@ def test_documented_installation_works(host: Bare, cluster: Cluster, registry: R
     cluster.add_node("edge-7", OLD)
     sit_down(host, cluster)
     (first,) = blocks("install.md", "The first job")
-    said = typed(host, first)
+    typed(host, "mkdir whole; tar xf beehive-*.tar.gz -C whole --strip-components=2; ln -s beehive whole/kubectl-nuj")
+    said = typed(host, f"PATH=/root/whole:$PATH; {first}")
     assert f"Would upgrade 1 of 1 node selected to {NEW}" in said
     assert re.search(r"^Job first is Completed after \d+s: 1 upgraded\.$", said, re.MULTILINE)
     assert host.running() == NEW
@@ -104,7 +105,8 @@ def test_documented_installation_works(host: Bare, cluster: Cluster, registry: R
 
 
 def sit_down(host: Bare, cluster: Cluster) -> None:
-    """Install kubectl and the administrator's kubeconfig on the host."""
+    """Put kubectl, the administrator's kubeconfig and the tarball with the job commands on the host."""
+    shutil.copy(tarball(), host.machine.path("/root"))
     shutil.copy(build(KUBECTL), host.machine.path("/usr/local/bin/kubectl"))
     host.network.forward(cluster.url.removeprefix("https://"))
     home = host.machine.path("/root/.kube")

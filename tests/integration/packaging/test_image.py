@@ -1,4 +1,4 @@
-"""The two images, built by buildah from the Dockerfile on a bare Debian, and run against the real kube-apiserver."""
+"""The images, built by buildah from the Dockerfile on a bare Debian, and run against the real kube-apiserver."""
 
 import json
 import os
@@ -9,12 +9,16 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
+import yaml
 
 from beehive.api.crd import crd
+from shipping.toolchain import ARCHITECTURES
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.buildah import Buildah
+from tests.support.servers.old_linux import emulating_arm64, oldest_root
 from tests.support.servers.processes import Daemon, wait_until, with_free_ports
-from tests.support.servers.shipped import TOP, Root, bare_root, tarball
+from tests.support.servers.registry import Registry
+from tests.support.servers.shipped import TOP, Root, bare_root, copy_source, edge_file, tarball
 from tests.support.servers.standins import standin
 from tests.support.typed_docs import blocks
 
@@ -166,3 +170,41 @@ def test_edgecore_image_builds_as_documented(buildah: Buildah, tmp_path: Path) -
     assert (root / "usr/local/bin/edgecore").read_bytes() == standin("v1.23.0").read_bytes()
     assert {path.name for path in (root / "usr/local/bin").iterdir()} == {"edgecore", "keadm"}
     assert (root / "usr/local/lib/beehive/package/beehive/beehive").exists()
+
+
+@pytest.mark.exhaustive
+def test_images_are_published_for_both_architectures_as_documented(tmp_path: Path) -> None:
+    """The base image is the oldest C library alone, because no Debian for arm64 is within reach."""
+    (tmp_path / "registry").mkdir()
+    (tmp_path / "images").mkdir()
+    registry, buildah = Registry.started(tmp_path / "registry"), Buildah(tmp_path / "images")
+    try:
+        clone = tmp_path / "clone"
+        copy_source(clone)
+        (clone / "dist").mkdir()
+        for name in ("Makefile", "Dockerfile", ".dockerignore"):
+            shutil.copy(TOP / name, clone)
+        for arch in ARCHITECTURES:
+            buildah.base(oldest_root(arch, tmp_path / arch), f"old-{arch}", arch)
+            for artefact in (tarball(arch), edge_file(arch)):
+                shutil.copy(artefact, clone / "dist")
+        buildah.push_list([f"old-{arch}" for arch in ARCHITECTURES], f"{registry.address}/debian:bookworm-slim")
+        buildah("tag", "localhost/base", "docker.io/library/python:3.11-bookworm")
+        (publish,) = blocks("platforms.md", "Publish to your registry")
+        buildah.type(publish.replace("registry.example", registry.address), clone, library=registry.address)
+
+        for image in ("beehive:0.1.0", "beehive-installation-package:v0.1.0", "beehive-agent:v0.1.0"):
+            listed = registry.skopeo("inspect", "--raw", "--tls-verify=false", f"docker://{registry.address}/{image}")
+            assert [one["platform"]["architecture"] for one in json.loads(listed)["manifests"]] == ["amd64", "arm64"]
+            for arch, machine in (("amd64", 62), ("arm64", 183)):
+                root = buildah.mount(
+                    f"{registry.address}/{image}", "--arch", arch, "--tls-verify=false", "--pull-always"
+                )
+                (program,) = (path for path in root.glob("usr/local/lib/**/beehive") if path.is_file())
+                assert program.read_bytes()[18] == machine
+                if (image, arch) == ("beehive:0.1.0", "arm64"):
+                    crd_text = subprocess.check_output([*emulating_arm64(tmp_path / "qemu"), program, "crd"], text=True)
+                    assert yaml.safe_load(crd_text) == crd()
+    finally:
+        buildah.remove()
+        registry.remove()

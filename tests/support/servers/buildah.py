@@ -1,12 +1,13 @@
 """Build images from the shipped Dockerfile with buildah, on a minimal Debian base."""
 
 import json
+import os
 import shutil
 import subprocess
 from pathlib import Path
 from typing import Any
 
-from tests.support.servers.shipped import TOP, bare_root, edge_file, tarball
+from tests.support.servers.shipped import NATIVE, TOP, bare_root, edge_file, tarball
 
 
 class Buildah:
@@ -17,7 +18,7 @@ class Buildah:
         self._policy = folder / "policy.json"
         self._policy.write_text(json.dumps({"default": [{"type": "insecureAcceptAnything"}]}))
         self.mounted: list[str] = []
-        self._base(bare_root())
+        self.base(bare_root(), "base", NATIVE)
 
     def __call__(self, *words: str | Path) -> str:
         store = ("--root", self._folder / "store", "--runroot", self._folder / "run", "--storage-driver", "overlay")
@@ -26,11 +27,33 @@ class Buildah:
         assert done.returncode == 0, f"buildah {words[0]}: {done.stderr[-2000:]}"
         return done.stdout.strip()
 
-    def _base(self, root: Path) -> None:
-        """Create the image `localhost/base` from this root file system."""
+    def base(self, root: Path, name: str, arch: str) -> None:
+        """Create the image `localhost/NAME` from this root file system."""
         container = self("from", "scratch")
+        self("config", "--arch", arch, container)
         self("add", "--quiet", container, root, "/")
-        self("commit", "--quiet", "--signature-policy", self._policy, "--rm", container, "localhost/base")
+        self("commit", "--quiet", "--signature-policy", self._policy, "--rm", container, f"localhost/{name}")
+
+    def push_list(self, names: list[str], place: str) -> None:
+        """Push images of different architectures as one manifest list, without TLS."""
+        self("manifest", "create", "list", *(f"containers-storage:localhost/{name}" for name in names))
+        self("manifest", "push", "--quiet", "--all", "--rm", "--tls-verify=false", "list", f"docker://{place}")
+
+    def type(self, script: str, directory: Path, library: str) -> None:
+        """Run shell commands that use this store. The plain HTTP registry `library` stands in for Docker Hub's."""
+        files = {
+            "CONTAINERS_STORAGE_CONF": f'[storage]\ndriver = "overlay"\ngraphroot = "{self._folder}/store"\n'
+            f'runroot = "{self._folder}/run"\n',
+            "CONTAINERS_REGISTRIES_CONF": f'[[registry]]\nlocation = "{library}"\ninsecure = true\n'
+            f'[[registry]]\nprefix = "docker.io/library"\nlocation = "{library}"\ninsecure = true\n',
+        }
+        for name, text in files.items():
+            (self._folder / name).write_text(text)
+        settings = {**os.environ, "BUILDAH_ISOLATION": "chroot", **{name: str(self._folder / name) for name in files}}
+        done = subprocess.run(
+            ["sh", "-euc", script], cwd=directory, env=settings, capture_output=True, text=True, check=False
+        )
+        assert done.returncode == 0, done.stderr[-3000:]
 
     def context(self) -> Path:
         """Prepare the build context: the Dockerfile and the built artifacts, including those of an earlier version."""
@@ -57,9 +80,9 @@ class Buildah:
         self("copy", "--quiet", "--chmod", "755", container, file, place)
         self("commit", "--quiet", "--signature-policy", self._policy, "--rm", container, made)
 
-    def mount(self, name: str) -> Path:
+    def mount(self, name: str, *options: str) -> Path:
         """Mount the image's root file system and return its path."""
-        self.mounted.append(self("from", "--signature-policy", self._policy, name))
+        self.mounted.append(self("from", "--signature-policy", self._policy, *options, name))
         return Path(self("mount", self.mounted[-1]))
 
     def packed(self, name: str) -> int:

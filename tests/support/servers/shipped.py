@@ -78,8 +78,8 @@ def tarball(arch: str = NATIVE) -> Path:
 
 
 def edge_file(arch: str = NATIVE) -> Path:
-    """Return the single file for edge hosts, or the one in $BEEHIVE_EDGE_FILE. Under the name keadm it is keadm."""
-    if (given := os.environ.get("BEEHIVE_EDGE_FILE")) and arch == NATIVE:
+    """Return the single file for edge hosts, or the one in $BEEHIVE_SINGLE_FILE. Under the name keadm it is keadm."""
+    if (given := os.environ.get("BEEHIVE_SINGLE_FILE")) and arch == NATIVE:
         return Path(given)
     (found,) = _made(f"edge-{arch}-{source_key()}", lambda out: _build(out, "edge", arch)).glob("beehive-edge-*")
     return found

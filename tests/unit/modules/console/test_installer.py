@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from beehive.errors import RejectedError
+from modules.console.installer import versions
 from modules.console.installer.install import place_files
 from modules.console.installer.layout import Layout
 from modules.console.installer.package import Package, own_package
@@ -51,7 +52,9 @@ def package(directory: Path, version: str = "1.2.3", program: str = "#!/bin/sh")
 
 
 @pytest.fixture
-def layout(tmp_path: Path) -> Layout:
+def layout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Layout:
+    monkeypatch.setattr(os, "sync", lambda: None)  # These would wait for all that other tests have written.
+    monkeypatch.setattr(versions, "_sync_file_system", lambda _: None)
     return Layout(tmp_path / "root")
 
 
@@ -91,14 +94,8 @@ def test_foreign_link_aborts_the_install_without_changes(tmp_path: Path, layout:
         place_files(Files(), layout, package(tmp_path / "one"))
     assert links(layout) == {name: "/opt/theirs"}
     assert not layout.lib.parent.exists()
-    uninstall_without_sync(layout)
+    uninstall(layout, purge=False)
     assert links(layout) == {name: "/opt/theirs"}
-
-
-def uninstall_without_sync(layout: Layout) -> None:
-    with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(os, "sync", lambda: None)
-        uninstall(layout, purge=False)
 
 
 def test_damaged_package_is_rejected(tmp_path: Path, layout: Layout) -> None:
