@@ -37,7 +37,7 @@ def freeze(tools: Toolchain, program: str, targets: Sequence[Architecture], work
     """Build `contents.FULL` or `contents.EDGE` for each target, in the empty directory `work`."""
     native, ours = this_machine(), work / "ours"
     packages = tools.packages(native)
-    tools.pip("--no-build-isolation", "--target", ours, SHIPPING.parent, path=packages)
+    tools.pip("--no-deps", "--no-build-isolation", "--target", ours, SHIPPING.parent, path=packages)
     order = {
         "entry": str(shutil.copy(SHIPPING / "beehive_entry.py", work)),  # its directory is searched for modules
         "roots": contents.roots(program, _modules(ours)),

@@ -83,7 +83,7 @@ class Toolchain:
         locks = [f"--requirement={one}" for one in LOCKS]
 
         def make(directory: Path) -> None:
-            self.pip("--require-hashes", *wheels, *tags, "--target", directory, *locks)
+            self.pip("--no-deps", "--require-hashes", *wheels, *tags, "--target", directory, *locks)
 
         return self._provided(
             f"packages-{architecture.name}", [*tags, *wheels, *(one.read_text() for one in LOCKS)], make
@@ -108,7 +108,7 @@ class Toolchain:
         return self._directory / "go-cache"
 
     def pip(self, *arguments: str | Path, path: Path | None = None) -> None:
-        """Run `pip install` without dependencies. `path` is a directory with the packages that building needs."""
+        """Run `pip install`. `path` is a directory with the packages that building needs."""
         _pip(self._installer(), *arguments, path=path)
 
     def _installer(self) -> Path:
@@ -117,7 +117,7 @@ class Toolchain:
 
         def make(directory: Path) -> None:
             venv.create(directory, with_pip=True)
-            _pip(directory / "bin" / "python", "--require-hashes", "--requirement", lock)
+            _pip(directory / "bin" / "python", "--no-deps", "--require-hashes", "--requirement", lock)
 
         return self._provided("installer", [sys.version, sys.base_prefix, lock.read_text()], make) / "bin" / "python"
 
@@ -139,5 +139,5 @@ class Toolchain:
 
 
 def _pip(python: Path, *arguments: str | Path, path: Path | None = None) -> None:
-    options = ("-q", "--no-compile", "--no-deps", "--disable-pip-version-check")
+    options = ("-q", "--no-compile", "--disable-pip-version-check")
     run([python, "-m", "pip", "install", *options, *arguments], {**os.environ, "PYTHONPATH": str(path or "")})

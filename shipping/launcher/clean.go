@@ -11,8 +11,11 @@ import (
 	"time"
 )
 
-// cleanerName is the name under which the launcher runs itself to remove the unpacked files.
-const cleanerName = "beehive-cleaner"
+// cleanerFlag makes the launcher remove the unpacked files. A name would not do, because an emulator may replace it.
+const cleanerFlag = "--remove-unpacked"
+
+// prefix begins the name of each directory that the launcher unpacks into.
+const prefix = ".beehive-"
 
 // startCleaner starts a process that removes directory when this process has ended, even if it was killed.
 // It learns that from a pipe whose other end stays open in this process.
@@ -23,7 +26,7 @@ func startCleaner(directory string) error {
 	}
 	defer syscall.Close(pipe[0])
 	defer syscall.Close(pipe[1])
-	_, err := syscall.ForkExec(self, []string{cleanerName, directory}, &syscall.ProcAttr{
+	_, err := syscall.ForkExec(self, []string{"beehive", cleanerFlag, directory}, &syscall.ProcAttr{
 		Dir: "/", Files: []uintptr{uintptr(pipe[0])}, Sys: &syscall.SysProcAttr{Setsid: true},
 	})
 	if err == nil {
@@ -33,6 +36,9 @@ func startCleaner(directory string) error {
 }
 
 func clean(directory string) {
+	if !strings.HasPrefix(filepath.Base(directory), prefix) {
+		return
+	}
 	signal.Ignore(syscall.SIGTERM, syscall.SIGINT, syscall.SIGHUP) // systemd signals all processes of a unit
 	io.Copy(io.Discard, os.Stdin)
 	for isInUse(directory) { // The program may have started copies of itself that outlive it.

@@ -23,8 +23,8 @@ const (
 var glibc string
 
 func main() {
-	if len(os.Args) == 2 && os.Args[0] == cleanerName {
-		clean(os.Args[1])
+	if len(os.Args) == 3 && os.Args[1] == cleanerFlag {
+		clean(os.Args[2])
 		return
 	}
 	fmt.Fprintf(os.Stderr, "beehive: %v\n", launch())
@@ -70,7 +70,7 @@ func launchFrom(parent string) error {
 	if mount.Flags&stNoexec != 0 {
 		return errors.New("it is mounted noexec")
 	}
-	directory, err := os.MkdirTemp(parent, ".beehive-")
+	directory, err := os.MkdirTemp(parent, prefix)
 	if err != nil {
 		return err
 	}
