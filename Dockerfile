@@ -3,28 +3,28 @@
 #   buildah build --format docker -t beehive:0.1.0 .                                                the cloud side
 #   buildah build --format docker --target installation-package -t …/installation-package:v0.1.0 .   an upgrade source
 #   buildah build --format docker --target agent -t …/beehive-agent:v0.1.0 .                         the agent alone
-# Add --platform linux/arm64 for the other architecture. No program of that architecture runs, so it needs no emulator.
+# The Makefile shows how to choose the architecture. No program of another one runs, so the build needs no emulator.
 # BUILDER is a Debian with Python 3.11, or a bare one if dist/ is complete. BASE needs only glibc 2.17 and zlib; neither
 # Python nor a shell is used at run time.
 ARG BUILDER=docker.io/library/python:3.11-bookworm
 ARG BASE=docker.io/library/debian:bookworm-slim
 
-FROM --platform=$BUILDPLATFORM ${BUILDER} AS source
-WORKDIR /src
-COPY . .
-
-FROM --platform=$BUILDPLATFORM source AS build
+FROM --platform=$BUILDPLATFORM ${BUILDER} AS build
 ARG VERSION=0.1.0
 ARG TARGETARCH
+WORKDIR /src
+COPY . .
 RUN set -e; mkdir -p dist /tree /empty; \
     arch=${TARGETARCH:-$(dpkg --print-architecture)}; packed=dist/beehive-$VERSION-linux-$arch.tar.gz; \
     [ -e "$packed" ] || python3 shipping/build.py --only tarball --arch "$arch" --out dist; \
     tar xzf "$packed" -C /tree --strip-components=1
 
 # The single file ends with a .tar.gz and its size in 16 digits.
-FROM --platform=$BUILDPLATFORM source AS build-tool
+FROM --platform=$BUILDPLATFORM ${BUILDER} AS build-tool
 ARG VERSION=0.1.0
 ARG TARGETARCH
+WORKDIR /src
+COPY . .
 RUN set -e; mkdir -p /tree; \
     arch=${TARGETARCH:-$(dpkg --print-architecture)}; file=dist/beehive-edge-$VERSION-linux-$arch; \
     [ -e "$file" ] || python3 shipping/build.py --only edge --arch "$arch" --out dist; \
@@ -32,7 +32,7 @@ RUN set -e; mkdir -p /tree; \
     head -c -16 /keadm | tail -c "$(tail -c 16 /keadm)" | tar xz -C /tree --strip-components=1
 
 # The smallest image from which the agent upgrades itself: the program of the single file, and nothing else.
-FROM scratch AS agent
+FROM --platform=$TARGETPLATFORM scratch AS agent
 ARG VERSION=0.1.0
 LABEL org.opencontainers.image.title="Beehive agent" \
       org.opencontainers.image.description="Upgrade source for the target beehive on edge hosts" \
@@ -42,7 +42,7 @@ COPY --from=build-tool /tree /usr/local/lib/beehive/package
 
 # The image that a NodeUpgradeJob installs from. It holds Beehive's tree, and the single file as keadm, which KubeEdge's
 # EdgeCore copies with the image's own sh, sleep and cp. To upgrade EdgeCore, add the new one as /usr/local/bin/edgecore.
-FROM ${BASE} AS installation-package
+FROM --platform=$TARGETPLATFORM ${BASE} AS installation-package
 ARG VERSION=0.1.0
 LABEL org.opencontainers.image.title="Beehive installation package" \
       org.opencontainers.image.description="Upgrade source for edge hosts: Beehive's tree, and its host tool as one file" \
@@ -51,7 +51,7 @@ LABEL org.opencontainers.image.title="Beehive installation package" \
 COPY --from=build /tree /usr/local/lib/beehive/package
 COPY --from=build-tool /keadm /usr/local/bin/keadm
 
-FROM ${BASE} AS cloud
+FROM --platform=$TARGETPLATFORM ${BASE} AS cloud
 ARG VERSION=0.1.0
 LABEL org.opencontainers.image.title="Beehive" \
       org.opencontainers.image.description="Upgrades the agents of edge nodes from one Kubernetes object" \

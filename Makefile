@@ -116,13 +116,15 @@ dist/beehive-edge-$(VERSION)-linux-%: $(SHIPPED) | .venv/.made
 
 IMAGE = beehive:$(VERSION)
 BUILDAH = buildah build --format docker --build-arg VERSION=$(VERSION)
+# With --platform, Debian 12's buildah would run the build stages on that platform too.
+PLATFORM = --build-arg TARGETPLATFORM=linux/$(1) --build-arg TARGETARCH=$(1)
 image: dist/beehive-$(VERSION)-linux-$(ARCH).tar.gz
-	@$(BUILDAH) --platform linux/$(ARCH) -t $(IMAGE) .
+	@$(BUILDAH) $(call PLATFORM,$(ARCH)) -t $(IMAGE) .
 
 REGISTRY = localhost
 # $(call LIST,TARGET,NAME) makes the manifest list NAME, with one image of the Dockerfile's TARGET for each architecture.
 LIST = buildah manifest rm $(2) >/dev/null 2>&1; \
-	for arch in $(ARCHES); do $(BUILDAH) --platform linux/$$arch --target $(1) --manifest $(2) . || exit; done
+	for arch in $(ARCHES); do $(BUILDAH) $(call PLATFORM,$$arch) --target $(1) --manifest $(2) . || exit; done
 images: dist
 	@$(call LIST,cloud,$(REGISTRY)/beehive:$(VERSION))
 	@$(call LIST,installation-package,$(REGISTRY)/beehive-installation-package:v$(VERSION))

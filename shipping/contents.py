@@ -17,24 +17,31 @@ _CLOUD_LIBRARIES = (
     "aetcd", "aiohttp", "cel", "google", "grpc", "httptools", "jwt", "kubernetes_asyncio", "picows", "pygments", "rich",
     "starlette", "tzdata", "uvicorn", "uvloop",
 )  # fmt: skip
+_CLOUD_MODULES = tuple(
+    f"modules.{name}"
+    for name in ("admission", "cloudhub", "digests", "etcdmanager", "informer", "inventory", "rollout")
+)
+"""A host needs only what their settings import, because one file may configure both modes."""
+_OPERATORS = ("ca", "demo", "etcd", "image", "job", "node", "revocation", "rollout", "token", "ui")
 _CLOUD_CODE = (
-    "modules.demo", "modules.ui", "modules.taskmanager.cloud", "modules.rollout.plan",
-    *(f"modules.console.{name}" for name in ("job", "node", "rollout")),
-    *(f"beehive_cli.{name}" for name in ("ca", "demo", "etcd", "job", "node", "revocation", "rollout", "token", "ui")),
+    "modules.demo", "modules.ui", "modules.taskmanager.cloud", *(f"{name}.module" for name in _CLOUD_MODULES),
+    *(f"modules.console.{name}" for name in ("etcd", "image", "job", "kube_client", "node", "rollout", "tokens")),
+    *(f"beehive_cli.{name}" for name in _OPERATORS),
 )  # fmt: skip
+_UNUSED_ON_HOSTS = ("_pydecimal", *(f"_codecs_{name}" for name in ("cn", "hk", "iso2022", "jp", "kr", "tw")))
 
-EXCLUDED = {FULL: _UNUSED, EDGE: (*_UNUSED, *_CLOUD_LIBRARIES, *_CLOUD_CODE)}
+EXCLUDED = {FULL: _UNUSED, EDGE: (*_UNUSED, *_UNUSED_ON_HOSTS, *_CLOUD_LIBRARIES, *_CLOUD_CODE)}
 """The modules and packages that each program omits."""
 
 IMPORTED_BY_NAME = ("uvloop", "httptools", "uvicorn.protocols.http.httptools_impl", "uvicorn.lifespan.off", "tzdata")
 """Modules that no import statement names."""
 
 
-def is_excluded(program: str, module: str) -> bool:
-    """Return whether the program omits this module."""
-    return any(f"{module}.".startswith(f"{name}.") for name in EXCLUDED[program])
-
-
 def roots(program: str, ours: list[str]) -> list[str]:
     """Return the modules from which the build follows imports. `ours` lists all of Beehive's modules."""
-    return sorted(name for name in (*ours, *IMPORTED_BY_NAME) if not is_excluded(program, name))
+    skipped = (*EXCLUDED[program], *(_CLOUD_MODULES if program == EDGE else ()))
+    return sorted(name for name in (*ours, *IMPORTED_BY_NAME) if not _is_within(name, skipped))
+
+
+def _is_within(module: str, packages: tuple[str, ...]) -> bool:
+    return any(f"{module}.".startswith(f"{name}.") for name in packages)

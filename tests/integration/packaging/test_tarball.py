@@ -100,7 +100,7 @@ def test_sbom_is_cyclonedx_and_complete(unpacked: Path) -> None:
     locked = set(re.findall(r"^([a-z0-9-]+)==(?!.*win32)", (TOP / "requirements.lock").read_text(), re.MULTILINE))
     build_only = {"editables", "hatchling", "packaging", "pathspec", "pluggy", "tomlkit", "trove-classifiers"}
     unused = {name.replace("_", "-") for name in EXCLUDED[FULL]} | ONLY_FOR_UNUSED
-    assert named >= locked - build_only - unused - {"hdiffpatch"}  # nothing imports it yet
+    assert named >= locked - build_only - unused
     system = {path.name.partition(".so")[0] for path in (tree / "beehive" / "lib").glob("lib*.so*")}
     assert {"libcrypto", "libssl", "libpython3.11"} <= system
     assert {"openssl", "python", "pyinstaller-bootloader", "zlib", "sqlite"} <= named

@@ -5,7 +5,7 @@ import sys
 
 import pytest
 
-from shipping.contents import EDGE, FULL, is_excluded, roots
+from shipping.contents import EDGE, FULL, roots
 from tests import TOP
 
 _WITHOUT_THE_EXCLUDED = """
@@ -36,4 +36,3 @@ def test_new_modules_are_included_unless_they_are_excluded() -> None:
     ours = ["modules.upgrader.new", "modules.ui.app", "modules.uix"]
     assert set(ours) & set(roots(EDGE, ours)) == {"modules.upgrader.new", "modules.uix"}
     assert set(ours) <= set(roots(FULL, ours))
-    assert (is_excluded(EDGE, "grpc.aio"), is_excluded(FULL, "grpc.aio")) == (True, False)
