@@ -15,7 +15,7 @@ import sys
 import tempfile
 from collections.abc import Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import IO
 from xml.etree import ElementTree
@@ -43,6 +43,8 @@ class Tier:
     """Commands in the virtual environment that must also succeed."""
     programs: Mapping[str, str] = field(default_factory=dict)
     """The Debian package of each required program, by program name."""
+    exhaustive_programs: Mapping[str, str] = field(default_factory=dict)
+    """The same for the programs that only its exhaustive tests need."""
     servers: bool = False
     """Whether the tier needs the real servers."""
     go: bool = False
@@ -95,6 +97,7 @@ TIERS = {
             "zsh": "zsh",
             "fish": "fish",
         },
+        exhaustive_programs={"qemu-aarch64-static": "qemu-user-static"},
         servers=True,
     ),
     "hosts": Tier(
@@ -174,7 +177,7 @@ def run(name: str, tier: Tier, expression: str, exhaustive: bool = False) -> str
     sys.stdout.write(f"== {name}\n")
     sys.stdout.flush()
     try:
-        prepare(name, tier)
+        prepare(name, replace(tier, programs={**tier.programs, **tier.exhaustive_programs}) if exhaustive else tier)
     except CannotRunError as problem:
         return f"failed: {problem}"
     return _test(tier, expression, exhaustive)
