@@ -7,6 +7,7 @@ import json
 import re
 import shutil
 import subprocess
+import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -142,13 +143,26 @@ def test_file_installs_below_a_root_and_removes_that_installation(host: Root) ->
     assert not (host.written / "usr/local").exists()
 
 
+_BOOT = """
+import os, pathlib, sys
+from beehive.config import Source, load
+from modules.upgrader.config import Config
+from modules.upgrader.host.host import Host
+host = Host(load({"upgrader": Config}, Source("", pathlib.Path(sys.argv[-1]).read_text()), others=True)["upgrader"])
+host.services.start(host.service)
+os.execv(sys.argv[1], sys.argv[1:])
+"""
+"""Starts the target and then the agent, which can inspect only the processes of its own user namespace."""
+
+
 @pytest.mark.exhaustive
 def test_arm64_agent_rolls_back_a_failed_upgrade_and_then_upgrades(cluster: Cluster, tmp_path: Path) -> None:
     """The agent and keadm are emulated, against the oldest C library. The upgraded program is this machine's.
 
     The emulator has no seccomp, so the program is one whose version is read from its build information.
     """
-    beehive = (*emulating_arm64(tmp_path / "emulator"), str(edge_file("arm64")))
+    emulating, file = emulating_arm64(tmp_path / "emulator"), str(edge_file("arm64"))
+    beehive = (*emulating, file)
     assert "aarch64-with-glibc2.17" in subprocess.check_output([*beehive, "version"], text=True)
     images = OciLayout(tmp_path / "images")
     images.add(NEW, installation_package(edgecore(NEW)))
@@ -166,7 +180,8 @@ def test_arm64_agent_rolls_back_a_failed_upgrade_and_then_upgrades(cluster: Clus
     join = ("edge", "join", "--cloud", f"https://127.0.0.1:{cluster.cloud.https_port}", "--node", "edge-7")
     subprocess.run([*beehive, *join, "--token-file", tmp_path / "token", "--config", settings], check=True)
     cluster.add_node("edge-7", OLD)
-    host.agent = agent = Child("the agent", (*beehive, "--mode", "edge", "--config", settings), tmp_path / "agent.log")
+    boot = (*emulating, sys.executable, "-c", _BOOT, file, "--mode", "edge", "--config", settings)
+    host.agent = agent = Child("the agent", boot, tmp_path / "agent.log")
 
     def outcome(job: str) -> tuple[str, str]:
         cluster.create_job(job, {"version": NEW, "nodeNames": ["edge-7"], "timeoutSeconds": 600})
@@ -175,7 +190,6 @@ def test_arm64_agent_rolls_back_a_failed_upgrade_and_then_upgrades(cluster: Clus
         return entry.phase, entry.reason_code or ""
 
     try:
-        host.start_program()
         wait_until(lambda: is_connected(cluster), 300, "The agent's connection", agent)
         assert outcome("rejected") == ("Failure", "RolledBack"), cluster.job("rejected").status
         assert host.starts() == [OLD, OLD]

@@ -191,7 +191,8 @@ def test_images_are_published_for_both_architectures_as_documented(tmp_path: Pat
         buildah.push_list([f"old-{arch}" for arch in ARCHITECTURES], f"{registry.address}/debian:bookworm-slim")
         buildah("tag", "localhost/base", "docker.io/library/python:3.11-bookworm")
         (publish,) = blocks("platforms.md", "Publish to your registry")
-        buildah.type(publish.replace("registry.example", registry.address), clone, library=registry.address)
+        here = publish.replace("registry.example", registry.address).replace("--all", "--all --tls-verify=false")
+        buildah.type(here, clone, library=registry.address)
 
         for image in ("beehive:0.1.0", "beehive-installation-package:v0.1.0", "beehive-agent:v0.1.0"):
             listed = registry.skopeo("inspect", "--raw", "--tls-verify=false", f"docker://{registry.address}/{image}")
