@@ -11,6 +11,7 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+import hdiffpatch
 import pytest
 
 from modules.demo.children import Child, wait_until
@@ -117,6 +118,14 @@ def test_file_runs_without_a_usable_tmp_and_leaves_nothing(host: Root) -> None:
     assert done.returncode == 70
     assert "Set TMPDIR to a writable directory" in done.stderr
     assert "/tmp: it is mounted noexec" in done.stderr
+
+
+def test_file_applies_a_delta_in_its_sandbox(host: Root) -> None:
+    old, new = b"version 1\n" * 100, b"version 2\n" * 100
+    (host.written / "old").write_bytes(old)
+    (host.written / "patch").write_bytes(hdiffpatch.diff(old, new, compression="zstd"))
+    done = host.sh("/edge -m modules.upgrader.host.patch_child 100000000 60 7 8 7</patch 8</old")
+    assert done.stdout == new.decode(), done.stderr
 
 
 def test_cloud_mode_names_the_artefact_to_use(host: Root) -> None:
