@@ -1,6 +1,5 @@
 """Keep downloading a job's image while its registry is unavailable, and report how far the download is."""
 
-import logging
 import math
 from collections import Counter
 from collections.abc import Callable
@@ -13,13 +12,11 @@ from modules.net.registry import RegistryUnavailableError
 from modules.upgrader import staging
 from modules.upgrader.checks import CheckFailure
 from modules.upgrader.host.host import Host
-from modules.upgrader.images import ImageRequest, in_full
-from modules.upgrader.images.request import DeltaUse
+from modules.upgrader.images import ImageRequest
 
 REPORT_INTERVAL = 15.0
 """The minimum seconds between two reports of the bytes received. Each report costs the cloud a status write."""
 _INITIAL_BACKOFF, _MAX_BACKOFF = 5.0, 60.0
-_log = logging.getLogger(__name__)
 
 
 class Download:
@@ -42,7 +39,7 @@ class Download:
         """Stage the image. Raise RejectedError or UnavailableError."""
         access = staging.access_of(self._host.config, self._progressed)
         access = replace(access, on_read=lambda source, size: self._read.update({source: size}))
-        access = replace(access, on_delta=lambda use: self._note(request, use))
+        access = replace(access, on_delta=lambda use: self._read.update([use.result]))
         delays = doubling(min(_INITIAL_BACKOFF, self._interval), min(_MAX_BACKOFF, self._timeout / 3))
         while True:
             try:
@@ -65,11 +62,6 @@ class Download:
         if now - self._reported_at >= self._interval:
             self._reported_at = now
             self._report(f"downloading{self._bytes(': ')}{self._limit()} (try {self._tries})")
-
-    def _note(self, request: ImageRequest, use: DeltaUse) -> None:
-        self._read[use.result] += 1
-        level = logging.INFO if use.result == "applied" else logging.WARNING
-        _log.log(level, "%s: %s", in_full(request.image, request.version), use.text)
 
     def _limit(self) -> str:
         rate = self._host.config.images.max_bytes_per_second

@@ -1,5 +1,6 @@
 """Stages the new binary: checks image policy and disk space, fetches and extracts it, and checks its version."""
 
+import logging
 from collections.abc import Callable
 from pathlib import Path
 
@@ -47,6 +48,7 @@ from modules.upgrader.images.request import Evidence
 from modules.upgrader.images.signatures import SignatureError, check_signed
 
 KEADM_IN_IMAGE = "/usr/local/bin/keadm"
+_log = logging.getLogger(__name__)
 
 
 class Extracted(Struct, frozen=True):
@@ -146,6 +148,9 @@ async def stage(host: Host, request: ImageRequest, access: Access | None = None)
         signers=await anyio.to_thread.run_sync(signing.signers_of, images, request.image),
         bases=await anyio.to_thread.run_sync(_delta_bases, layout) if images.deltas else (),
     )
+    if delta := fetched.delta:
+        level = logging.INFO if delta.result == "applied" else logging.WARNING
+        _log.log(level, "%s: %s", fetched.image.reference, delta.text)
     if layout.link:
         await anyio.to_thread.run_sync(_make_readable, layout, program)
     extracted = Extracted(

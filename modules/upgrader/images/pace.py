@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 _SLICES_PER_SECOND: Final = 4
 _MAX_CREDIT: Final = 0.25
 """The seconds of unused allowance that a transfer may catch up on, such as the time that writing to the disk took."""
-_MIN_BUFFER, _MAX_BUFFER = 64 * 1024, 208 * 1024
+_MIN_BUFFER, _MAX_BUFFER = 16 * 1024, 208 * 1024
 """The range in which the receive buffer is fixed. Linux grants no more by default."""
 _in_use: "weakref.WeakValueDictionary[tuple[str, int], Pace]" = weakref.WeakValueDictionary()
 
@@ -43,8 +43,9 @@ class Pace:
     def _fix_buffer(self, response: "httpx.Response") -> None:
         """Keep the kernel from growing the buffer, which the sender would fill in bursts that delay other traffic."""
         stream = response.extensions.get("network_stream")
-        if self.rate <= _MAX_BUFFER and stream and (connection := stream.get_extra_info("socket")):
-            connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, max(_MIN_BUFFER, self.rate))
+        size = max(_MIN_BUFFER, self.rate // 2)  # Linux doubles it, so it holds up to a second of data.
+        if size <= _MAX_BUFFER and stream and (connection := stream.get_extra_info("socket")):
+            connection.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, size)
 
 
 def shared(host: str, rate: int) -> Pace | None:

@@ -42,29 +42,28 @@ def check_room(patch: Patch, bases: Sequence[Path], work: Path, pending: int, li
         )
     if needed > (available := resources.mem_available()):
         raise RejectedError(f"Applying it needs {needed // MIB} MiB of memory, and {available // MIB} MiB are free.")
-    space, free = patch.blob.size + 2 * patch.size + pending, resources.disk_free(work) - limits.reserve
+    space, free = 2 * (patch.blob.size + patch.size) + pending, resources.disk_free(work) - limits.reserve
     if space > free:
         raise RejectedError(f"Applying it needs {space // MIB} MiB in {work}, and {max(0, free) // MIB} MiB are free.")
 
 
 def rebuild(patch: Patch, source: Extent, bases: Sequence[Path], to: Path, checkpoint: Checkpoint) -> Extent:
     """Write the uncompressed layer to `to` and verify it against its `diff_id`. Raises RejectedError or OSError."""
-    try:
+    with contextlib.ExitStack() as on_error:
+        on_error.callback(to.unlink, missing_ok=True)
         with contextlib.ExitStack() as opened:
-            inputs = [_copy(source, opened), *(opened.enter_context(base.open("rb")) for base in bases)]
+            copy = opened.enter_context(tempfile.TemporaryFile(dir=to.parent))
+            inputs = [_copy(source, copy), *(opened.enter_context(base.open("rb")) for base in bases)]
             output = opened.enter_context(to.open("wb"))
             digest = _run(memory_needed(patch, bases), inputs, output, patch.size, checkpoint)
         if digest != patch.diff_id:
             raise RejectedError(f"The patch gives a layer with the digest {digest[:19]}, not {patch.diff_id[:19]}.")
-    except BaseException:
-        to.unlink(missing_ok=True)
-        raise
+        on_error.pop_all()
     return Extent(to, 0, to.stat().st_size)
 
 
-def _copy(source: Extent, opened: contextlib.ExitStack) -> IO[bytes]:
-    """Return the patch as a file of its own, because it may be a part of an archive."""
-    file = opened.enter_context(os.fdopen(os.memfd_create("patch"), "w+b"))
+def _copy(source: Extent, file: IO[bytes]) -> IO[bytes]:
+    """Return the patch in a file of its own, because it may be a part of an archive."""
     with open_extent(source) as read:
         while data := read(MIB):
             file.write(data)
