@@ -3,14 +3,17 @@
 import base64
 import functools
 import json
+import subprocess
 from pathlib import Path
 
 import anyio.to_thread
 import pytest
 
 from tests.support.fakes.edge_host import NEW, OLD
+from tests.support.servers.cosign import Cosign, Format
 from tests.support.servers.images import OciLayout
 from tests.support.servers.registry import PASSWORD, USER, Registry
+from tests.support.typed_docs import blocks
 from tests.support.upgrader.delivery import (
     ARCHITECTURE,
     OTHER_ARCHITECTURE,
@@ -24,39 +27,55 @@ from tests.support.upgrader.delivery import (
     releases,
 )
 
-REPOSITORY = "kubeedge/installation-package"
-
 
 async def delta(name: str, *more: str) -> int:
     return await anyio.to_thread.run_sync(image_command, "delta", name, "--from", OLD, "--to", NEW, *more)
 
 
-def publish(registry: Registry, folder: Path) -> str:
+def publish(registry: Registry, repository: str, folder: Path) -> tuple[str, str]:
     layout = OciLayout(folder)
     index = releases(layout)
     for version in (OLD, NEW):
-        registry.push_layout(layout, REPOSITORY, version)
-    return platform_digest(layout, index)
+        registry.push_layout(layout, repository, version)
+    return index, platform_digest(layout, index)
 
 
-async def test_host_downloads_only_patches_from_a_registry_and_from_a_copy_of_it(
-    registry: Registry, tmp_path: Path, capsys: pytest.CaptureFixture[str]
+def copy_as_documented(name: str, folder: Path) -> Path:
+    """Type the commands of docs/delivery.md for an air-gapped cluster, and return the layout that they make."""
+    script = blocks("delivery.md", "Air-gapped clusters")[0].replace("registry.example/kubelet", name)
+    script = script.replace("v1.34.3", NEW).replace("list-tags", "list-tags --tls-verify=false")
+    script = script.replace("skopeo copy", "skopeo --insecure-policy copy --src-tls-verify=false")
+    environment = {"PATH": "/usr/bin:/bin", "HOME": str(folder)}
+    done = subprocess.run(
+        ["bash", "-euc", script], cwd=folder, env=environment, capture_output=True, text=True, check=False
+    )
+    assert done.returncode == 0, done.stderr
+    return folder / "layout"
+
+
+@pytest.mark.timeout(300)
+@pytest.mark.parametrize("format_", ["bundle", pytest.param("simple", marks=pytest.mark.exhaustive)])
+async def test_host_downloads_only_patches_of_a_signed_image_from_a_registry_and_from_a_copy_of_it(
+    registry: Registry, tmp_path: Path, capsys: pytest.CaptureFixture[str], format_: Format
 ) -> None:
-    pin, name = publish(registry, tmp_path / "built"), f"{registry.address}/{REPOSITORY}"
+    index, pin = publish(registry, f"deltas/{format_}", tmp_path / "built")
+    name = f"{registry.address}/deltas/{format_}"
+    key = Cosign(tmp_path / "key")
+    key.sign(name, index, format_)
     assert await delta(name, "--plain-http", "-o", "json") == 0
     patches = json.loads(capsys.readouterr().out)["patches"]
     assert {one["architecture"] for one in patches} == {ARCHITECTURE, OTHER_ARCHITECTURE}
     assert patches[0]["tag"] == f"{pin.replace(':', '-')}.delta"
 
-    for tag in (NEW, patches[0]["tag"]):
-        registry.pull(REPOSITORY, tag, tmp_path / "copy")
     sources = {
         "registry": {"registry": True, "insecure_hosts": (registry.address,)},
-        "local": {"layout": str(tmp_path / "copy")},
+        "local": {"layout": str(copy_as_documented(name, tmp_path))},
     }
     for source, settings in sources.items():
         host = old_host(tmp_path / source)
-        staged, counted = await download(configured(host, **settings), name, pin)
+        staged, counted = await download(
+            configured(host, signatures={name: (str(key.public_key),)}, **settings), name, pin
+        )
         assert (counted["applied"], staged.fallback) == (1, "")
         assert 0 < counted[source] < 2000
         assert host.layout.artefact(NEW).read_bytes() == edgecore(NEW)
@@ -67,8 +86,8 @@ async def test_host_downloads_only_patches_from_a_registry_and_from_a_copy_of_it
 async def test_delta_is_pushed_with_a_login_over_tls(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     registry = await anyio.to_thread.run_sync(functools.partial(Registry.started, tmp_path, secure=True))
     try:
-        publish(registry, tmp_path / "built")
-        name, logins = f"{registry.address}/{REPOSITORY}", tmp_path / "logins.json"
+        publish(registry, "private", tmp_path / "built")
+        name, logins = f"{registry.address}/private", tmp_path / "logins.json"
         options = ("--arch", ARCHITECTURE, "--ca-file", str(registry.ca_file), "--auth-file", str(logins))
         logins.write_text("{}")
         assert await delta(name, *options) == 1
