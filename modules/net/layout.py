@@ -11,7 +11,8 @@ from beehive.errors import RejectedError, UnavailableError
 from modules.net.reference import Repository, check_digest, parse_repository
 from modules.net.registry import ImageNotFoundError
 
-_NAMES = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
+NAMES = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
+"""The annotations in which an index names an image."""
 _MAX_BYTES = 4 * 1024 * 1024
 
 
@@ -78,13 +79,14 @@ class Layout:
 
 def fit(annotations: Mapping[str, str] | None, repository: Repository, tag: str) -> str:
     """Return how an index entry matches the image: "name" for the full name, "tag" for the tag alone, or ""."""
-    names = [text for key in _NAMES if (text := (annotations or {}).get(key))]
-    if any(_is_name(text, repository, tag) for text in names):
+    names = [text for key in NAMES if (text := (annotations or {}).get(key))]
+    if any(is_name(text, repository, tag) for text in names):
         return "name"
     return "tag" if names and all(text == tag for text in names) else ""
 
 
-def _is_name(text: str, repository: Repository, tag: str) -> bool:
+def is_name(text: str, repository: Repository, tag: str) -> bool:
+    """Return whether a name in a layout means this repository and tag."""
     name, colon, named_tag = text.rpartition(":")
     if not colon or named_tag != tag or "/" in named_tag:
         return False

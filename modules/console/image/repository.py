@@ -13,9 +13,10 @@ import msgspec
 from beehive.errors import RejectedError
 from modules.net import registry
 from modules.net.credentials import credentials_for
+from modules.net.layout import is_name
 from modules.net.reference import Repository
 from modules.upgrader.images.images import Images
-from modules.upgrader.images.layout import is_name, read_layout
+from modules.upgrader.images.layout import read_layout
 from modules.upgrader.images.manifest import MANIFEST_TYPES, Descriptor
 from modules.upgrader.images.registry import RegistryImages
 from modules.upgrader.images.request import Limits

@@ -7,11 +7,11 @@
 keeps the partial download. httpx and zstandard are imported on first use, not with this package.
 """
 
+from modules.net.reference import check_digest, in_full, parse_repository, tag_of
 from modules.upgrader.images.elf import host_architecture
 from modules.upgrader.images.fetch import fetch, resolve
 from modules.upgrader.images.manifest import architecture_of
 from modules.upgrader.images.policy import KUBEEDGE_ONLY, check_image
-from modules.upgrader.images.reference import check_digest, in_full, parse_repository, tag_of
 from modules.upgrader.images.request import Fetched, ImageRequest, Limits, PlacedFile, Resolved, WantedFile
 from modules.upgrader.images.sources import Access, ArchiveSource, LayoutSource, RegistrySource, Source
 

@@ -12,11 +12,11 @@ import anyio.to_thread
 import msgspec
 
 from beehive.errors import RejectedError, UnavailableError
+from modules.net.reference import Repository, parse_repository
 from modules.net.registry import ImageNotFoundError
 from modules.upgrader.images.images import Images
 from modules.upgrader.images.layout import LayoutImages, read_all
 from modules.upgrader.images.manifest import CONFIG, CONFIG_TYPES, LAYER_TYPES, MANIFEST_TYPES, Descriptor, decode
-from modules.upgrader.images.reference import Repository, parse_repository
 from modules.upgrader.images.request import Limits
 from modules.upgrader.images.tar import TarReader
 from modules.upgrader.images.unpack import Extent, open_extent

@@ -18,10 +18,10 @@ from msgspec import Struct
 
 from beehive.errors import RejectedError
 from modules.net.credentials import Credentials, Login, canonical
+from modules.net.reference import Repository
 from modules.net.registry import ImageNotFoundError, Tls
 from modules.upgrader.images.layout import DirectoryFiles, LayoutImages
 from modules.upgrader.images.manifest import Descriptor
-from modules.upgrader.images.reference import Repository
 from modules.upgrader.images.request import Limits
 from modules.upgrader.images.sources import RegistrySource, StoreSource
 

@@ -11,8 +11,8 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError
+from modules.net.reference import check_digest
 from modules.upgrader.images.manifest import MANIFEST_TYPES, Descriptor, decode
-from modules.upgrader.images.reference import check_digest
 
 ARTIFACT_TYPE: Final = "application/vnd.beehive.delta.v1+json"
 PATCH_TYPE: Final = "application/vnd.beehive.delta.patch.v1.hdiff"

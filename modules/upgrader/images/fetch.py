@@ -12,6 +12,7 @@ import msgspec
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError, UnavailableError
+from modules.net.reference import Repository, check_digest, parse_repository, tag_of
 from modules.net.registry import RegistryUnavailableError
 from modules.upgrader.images import partial, registry
 from modules.upgrader.images.archive import read_archive
@@ -19,7 +20,6 @@ from modules.upgrader.images.containerd import StoreImages
 from modules.upgrader.images.images import Images
 from modules.upgrader.images.layer_source import LayerSource, fallback
 from modules.upgrader.images.layout import read_layout
-from modules.upgrader.images.reference import Repository, check_digest, parse_repository, tag_of
 from modules.upgrader.images.request import (
     DeltaUse,
     Fetched,

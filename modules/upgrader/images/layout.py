@@ -8,14 +8,13 @@ import anyio.from_thread
 import anyio.to_thread
 
 from beehive.errors import RejectedError, UnavailableError
+from modules.net.layout import NAMES, fit
+from modules.net.reference import Repository, check_digest
 from modules.net.registry import ImageNotFoundError
 from modules.upgrader.images.decompress import CHUNK, Measured
 from modules.upgrader.images.manifest import Descriptor, Index, read_document
-from modules.upgrader.images.reference import Repository, check_digest, parse_repository
 from modules.upgrader.images.request import Limits
 from modules.upgrader.images.unpack import Extent, open_extent
-
-_NAMES = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
 
 
 class Files(Protocol):
@@ -66,7 +65,7 @@ class LayoutImages:
     async def referrers(self, digest: str) -> tuple[Descriptor, ...]:
         """Return the entries without a name. ORAS and `cosign save` store signatures so."""
         entries = await anyio.to_thread.run_sync(self._entries)
-        return tuple(entry for entry in entries if not set(_NAMES) & set(entry.annotations or ()))
+        return tuple(entry for entry in entries if not set(NAMES) & set(entry.annotations or ()))
 
     async def small(self, blob: Descriptor) -> bytes:
         return await anyio.to_thread.run_sync(self._small, blob)
@@ -87,20 +86,13 @@ class LayoutImages:
 
     def _entry(self, tag: str) -> Descriptor:
         entries = self._entries()
-        named = [entry for entry in entries if self._fit(entry, tag) == "name"]
-        found = named or [entry for entry in entries if self._fit(entry, tag) == "tag"]
+        named = [entry for entry in entries if fit(entry.annotations, self._repository, tag) == "name"]
+        found = named or [entry for entry in entries if fit(entry.annotations, self._repository, tag) == "tag"]
         if not found:
             raise ImageNotFoundError(f"{self.name} has no {self._repository.name}:{tag}.")
         if len({entry.digest for entry in found}) > 1:
             raise RejectedError(f"{self.name} has several images under the name {self._repository.name}:{tag}.")
         return found[0]
-
-    def _fit(self, entry: Descriptor, tag: str) -> str:
-        """Return how an index entry matches the image: "name" for the full name, "tag" for the tag alone, or ""."""
-        names = [text for key in _NAMES if (text := (entry.annotations or {}).get(key))]
-        if any(is_name(text, self._repository, tag) for text in names):
-            return "name"
-        return "tag" if names and all(text == tag for text in names) else ""
 
     def _small(self, blob: Descriptor) -> bytes:
         body = read_all(self._found(blob), self._limits.document)
@@ -136,14 +128,3 @@ def read_all(extent: Extent, limit: int) -> bytes:
 
 def _blob_name(digest: str) -> str:
     return f"blobs/{check_digest(digest).replace(':', '/')}"
-
-
-def is_name(text: str, repository: Repository, tag: str) -> bool:
-    """Return whether a name in a layout means this repository and tag."""
-    name, colon, named_tag = text.rpartition(":")
-    if not colon or named_tag != tag or "/" in named_tag:
-        return False
-    try:
-        return parse_repository(name) == repository
-    except RejectedError:
-        return False

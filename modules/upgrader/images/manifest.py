@@ -8,7 +8,7 @@ from typing import Final, TypeVar
 import msgspec
 
 from beehive.errors import RejectedError
-from modules.upgrader.images.reference import check_digest
+from modules.net.reference import check_digest
 from modules.upgrader.images.request import Limits
 
 INDEX_TYPES: Final = (

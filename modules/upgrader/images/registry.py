@@ -14,10 +14,10 @@ from msgspec.structs import replace
 from beehive.errors import RejectedError, UnavailableError
 from modules.net import registry
 from modules.net.credentials import Credentials, credentials_for
+from modules.net.reference import Repository
 from modules.net.registry import Endpoint, RegistryUnavailableError
 from modules.upgrader.images.manifest import CONFIG_TYPES, INDEX_TYPES, MANIFEST_TYPES, Descriptor, Index, read_document
 from modules.upgrader.images.partial import Partial
-from modules.upgrader.images.reference import Repository
 from modules.upgrader.images.request import MIB, Limits
 from modules.upgrader.images.sources import Access, RegistrySource
 from modules.upgrader.images.unpack import Extent

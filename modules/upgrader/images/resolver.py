@@ -6,6 +6,7 @@ import hashlib
 import msgspec
 
 from beehive.errors import RejectedError
+from modules.net.reference import check_digest, in_full, tag_of
 from modules.net.registry import ImageNotFoundError
 from modules.upgrader.images.images import Images
 from modules.upgrader.images.manifest import (
@@ -18,7 +19,6 @@ from modules.upgrader.images.manifest import (
     read_config,
     read_document,
 )
-from modules.upgrader.images.reference import check_digest, in_full, tag_of
 from modules.upgrader.images.request import ImageRequest, Limits, Resolved
 
 _NESTED = 3

@@ -366,6 +366,18 @@ async def test_transfers_leave_the_ports_slots_to_reports_and_have_their_own_lim
         await until(lambda: cloud.gauge(metrics.MIRROR_CONNECTIONS) == 0, "the hub has noticed", 60)
 
 
+@pytest.mark.exhaustive
+async def test_slow_transfer_outlasts_the_lifetime_of_a_connection(tmp_path, monkeypatch):
+    monkeypatch.setattr("modules.cloudhub.https_server.CONNECTION_LIFETIME", 10.0)
+    release = Release(tmp_path / "image")
+    async with (
+        mirror_hub(tmp_path, **release.settings, max_bytes_per_second=MB // 15) as cloud,
+        cloud.client(await cloud.node("edge-a")) as client,
+    ):
+        cloud.jobs = [job(OFFLINE, WAITING)]
+        assert (await client.get(release.blob)).content == release.layout.blob_path(release.layer).read_bytes()
+
+
 async def test_hub_without_a_mirror_announces_none(tmp_path):
     async with hub(tmp_path) as cloud:
         await cloud.lead()

@@ -9,7 +9,7 @@ from pathlib import Path
 import anyio.to_thread
 import pytest
 
-from beehive.errors import BeehiveError, UnavailableError
+from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from beehive.messages.uplink import CloudReached, LinkState
 from modules.edgehub.join import join
 from modules.informer import Config
@@ -19,6 +19,7 @@ from modules.upgrader.config import Cloud
 from modules.upgrader.images import Access, ImageRequest, RegistrySource, resolve
 from modules.upgrader.tool.cloud_report import Identity, load_identity, post
 from tests.support.hub.loopback import edge, hub, until
+from tests.support.hub.mirror import download
 from tests.support.servers.images import installation_package
 from tests.support.servers.squid import PASSWORD, Squid
 
@@ -58,6 +59,13 @@ async def test_join_session_and_report(squid, tmp_path, monkeypatch, where):
         identity = load_identity(tmp_path / "a", Cloud(), float("inf"))
         response = await anyio.to_thread.run_sync(post, identity, b"not a report", 30, setting)
         assert response.status == 400, response
+        with pytest.raises(RejectedError, match=r"The hub at hub.test:\d+ says: it is not a mirror"):
+            await download(
+                named(cloud.url, "hub.test").removeprefix("https://"),
+                tmp_path / "a",
+                "registry.example/kubelet",
+                proxy=setting,
+            )
 
 
 async def test_refusal_is_reported_as_the_proxys_without_the_password(squid, tmp_path):

@@ -1,0 +1,67 @@
+"""A signed release with a delta reaches a host through the hub: from a registry, and from the docs' air-gapped copy."""
+
+import asyncio
+import json
+import subprocess
+
+import pytest
+
+from beehive.messages.uplink import CloudReached
+from modules.upgrader import hub_mirror
+from tests.support.docs import blocks
+from tests.support.fakes.edge_host import NEW, OLD
+from tests.support.hub.channel import anyio_backend
+from tests.support.hub.loopback import edge
+from tests.support.hub.mirror import job, mirror_hub
+from tests.support.servers.cosign import Cosign
+from tests.support.servers.images import OciLayout
+from tests.support.upgrader.delivery import configured, download, edgecore, image_command, old_host, releases
+
+__all__ = ["anyio_backend"]
+
+
+def publish(registry, folder, name, format_):
+    """Convert Docker manifest lists as the docs say, make the delta and sign. Return the public key."""
+    layout, insecure = OciLayout(folder / "built"), ("--src-tls-verify=false", "--dest-tls-verify=false")
+    releases(layout)
+    for version in (OLD, NEW):
+        docker, converted = f"docker://{name}-docker:{version}", f"docker://{name}:{version}"
+        registry.skopeo("copy", "--all", "--format", "v2s2", *insecure, f"oci:{layout.folder}:{version}", docker)
+        registry.skopeo("copy", "--all", "--format", "oci", *insecure, docker, converted)
+    assert image_command("delta", name, "--from", OLD, "--to", NEW, "--plain-http") == 0
+    cosign = Cosign(folder / "cosign")
+    cosign.sign(name, json.loads(registry.skopeo("inspect", "--tls-verify=false", converted))["Digest"], format_)
+    return cosign.public_key
+
+
+def copy_as_documented(registry, folder, name):
+    settings = folder / ".config/containers/registries.conf"
+    settings.parent.mkdir(parents=True)
+    settings.write_text(f'[[registry]]\nlocation = "{registry.address}"\ninsecure = true\n')
+    script = blocks("delivery.md", "Air-gapped clusters")[0]
+    script = script.replace("registry.example/kubelet", name).replace("v1.34.3", NEW)
+    environment = {"HOME": str(folder), "PATH": "/usr/bin:/bin"}
+    subprocess.run(["bash", "-euo", "pipefail", "-c", script], cwd=folder, env=environment, check=True, timeout=200)
+
+
+@pytest.mark.exhaustive
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("format_", ["bundle", "simple"])
+async def test_host_gets_the_signature_and_only_the_patches_from_the_hub(registry, tmp_path, format_):
+    name = f"{registry.address}/mirror/signed-{format_}"
+    key = await asyncio.to_thread(publish, registry, tmp_path, name, format_)
+    await asyncio.to_thread(copy_as_documented, registry, tmp_path, name)
+    sources = {
+        "registry": {"allow": (name,), "insecure_hosts": (registry.address,)},
+        "air-gapped": {"layout": str(tmp_path / "layout")},
+    }
+    for source, settings in sources.items():
+        async with mirror_hub(tmp_path / source, **settings) as cloud:
+            cloud.jobs = [job(name, {"edge-a": "Pending"}, version=NEW)]
+            machine = old_host(tmp_path / source / "host")
+            host = configured(machine, registry=False, signatures={name: (str(key),)})
+            async with edge(await cloud.node("edge-a"), cloud.hub.server) as (_, peers):
+                hub_mirror.remember(host.config, (await peers.heard(CloudReached)).mirror)
+            _, counted = await download(host, name, timeout=60)
+            assert (counted["applied"], 0 < counted["hub"] < 2000) == (1, True), source
+            assert machine.layout.artefact(NEW).read_bytes() == edgecore(NEW)
