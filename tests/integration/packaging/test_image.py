@@ -22,7 +22,9 @@ from tests.support.servers.shipped import TOP, Root, bare_root, copy_source, edg
 from tests.support.servers.standins import standin
 from tests.support.typed_docs import blocks
 
-SIZE_LIMIT = PACKAGE_LIMIT = 90e6
+SIZE_LIMIT = 90e6
+PACKAGE_LIMIT = 105e6
+"""The base image, the tarball and the file for edge hosts, each at its own limit."""
 USER = "65532:65532"
 pytestmark = pytest.mark.timeout(900)  # the first test after a source change builds the tarball
 NOT_WANTED = ("python3", "pip", "pip3", "gcc", "cc", "make", "objdump", "curl", "wget")
