@@ -98,7 +98,7 @@ def released_tarball() -> Path:
         with tempfile.TemporaryDirectory(prefix="beehive-source-") as folder:
             _do(["git", "archive", "--output", f"{folder}/source.tar", COMMIT])
             _do(["tar", "xf", f"{folder}/source.tar", "-C", folder])
-            _do([sys.executable, f"{folder}/shipping/build.py", "--out", str(out)])
+            _do([sys.executable, "shipping/build.py", "--out", str(out)], Path(folder))  # it imports from there
 
     (found,) = _made(f"released-{COMMIT}", make).glob("*.tar.gz")
     return found
@@ -158,9 +158,9 @@ def _debootstrap(root: Path, packages: Sequence[str]) -> None:
         shutil.rmtree(root / waste, ignore_errors=True)
 
 
-def _do(command: Sequence[str]) -> None:
+def _do(command: Sequence[str], cwd: Path = TOP) -> None:
     done = subprocess.run(
-        command, cwd=TOP, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", check=False
+        command, cwd=cwd, stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace", check=False
     )
     if done.returncode:
         raise ShippingError(f"{' '.join(command)} failed: {(done.stderr.strip() or done.stdout.strip())[-2000:]}")
