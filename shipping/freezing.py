@@ -43,6 +43,8 @@ def freeze(tools: Toolchain, program: str, targets: Sequence[Architecture], work
         "roots": contents.roots(program, _modules(ours)),
         "excluded": contents.EXCLUDED[program],
         "targets": [_target(tools, target) for target in targets],
+        # Uncompressed modules load faster, and take less room in the compressed file, but more on the disk.
+        "compression": 0 if program == contents.EDGE else 6,
         "result": str(work / "result.json"),
     }
     (work / "order.json").write_text(json.dumps(order))

@@ -18,7 +18,7 @@ from tests.support.hosts.shipped import AGENT, TREE, Bare, ProcessObserver, runn
 from tests.support.servers.buildah import Buildah
 from tests.support.servers.images import installation_package
 from tests.support.servers.registry import Registry
-from tests.support.servers.shipped import edge_file, released_tarball, tarball
+from tests.support.servers.shipped import TOP, edge_file, released_tarball, tarball
 from tests.support.servers.standins import Variant, edgecore, standin
 
 pytestmark = pytest.mark.timeout(900)  # After a source change, the first test runs the build.
@@ -37,6 +37,9 @@ def bare(forge: HostFactory) -> Iterator[Make]:
     def make(*, packed: Callable[[], Path] | None = tarball, kubeedge: bool = True) -> Bare:
         host = Bare(forge.machine(), edgecore(OLD) if kubeedge else None, packed() if packed else None)
         made.append(host)
+        if packed is released_tarball:  # Its default admin port is EdgeCore's.
+            host.machine.path("/etc/beehive").mkdir()
+            shutil.copy(TOP / "configs/edge.yaml", host.machine.path("/etc/beehive"))
         host.machine.boot()
         assert host.machine.say("/usr/bin/python3", "--version").returncode != 0
         return host
@@ -433,7 +436,7 @@ def test_beehive_upgrades_itself_from_an_image_and_goes_back(
     buildah.push(as_version(buildah, source, "9.9.9", tmp_path / "image"), f"{image}:v9.9.9")
     host, installer = bare(packed=packed), f"{FILE} install" if packed is edge_file else f"{UNPACK} && {INSTALL}"
     code, said = host.say_to_shell(joining(host, cluster, cluster.cloud.join_token(), installer))
-    assert code == 0, said
+    assert code == 0, said + host.explain()
     images = {"allow": [image], "insecureHosts": [registry.address]}
     host.owner_allows({"soak": "1s", "images": images, "target": ITSELF, "limits": {"reserveBytes": 2**20}})
     host.machine.run("systemctl", "restart", AGENT)
