@@ -5,11 +5,9 @@ import os
 import platform
 from pathlib import Path
 
-from PyInstaller.archive.writers import ZlibArchiveWriter
 from PyInstaller.utils.hooks import collect_data_files, copy_metadata
 
 order = json.loads(Path(os.environ["ORDER"]).read_text())
-ZlibArchiveWriter._COMPRESSION_LEVEL = order["compression"]
 analysis = Analysis(  # noqa: F821
     [order["entry"]],
     hiddenimports=order["roots"],

@@ -43,8 +43,6 @@ def freeze(tools: Toolchain, program: str, targets: Sequence[Architecture], work
         "roots": contents.roots(program, _modules(ours)),
         "excluded": contents.EXCLUDED[program],
         "targets": [_target(tools, target) for target in targets],
-        # Uncompressed modules load faster, and take less room in the compressed file, but more on the disk.
-        "compression": 0 if program == contents.EDGE else 6,
         "result": str(work / "result.json"),
     }
     (work / "order.json").write_text(json.dumps(order))
@@ -53,6 +51,8 @@ def freeze(tools: Toolchain, program: str, targets: Sequence[Architecture], work
         "ORDER": str(work / "order.json"), "PYTHONPATH": f"{ours}:{packages}", "PYTHONHASHSEED": "0",
         "SOURCE_DATE_EPOCH": str(EPOCH), "PYTHONDONTWRITEBYTECODE": "1", "PYINSTALLER_CONFIG_DIR": str(work / "cache"),
     }  # fmt: skip
+    if program == contents.EDGE:  # Uncompressed modules load faster, and take less room in the compressed file.
+        settings["PYINSTALLER_ZLIB_COMPRESSION_LEVEL"] = "0"
     python = tools.runtime(native) / "bin" / f"python{PYTHON}"
     options = ("--noconfirm", "--log-level", "ERROR", "--distpath", work / "unused", "--workpath", work / "analysis")
     run([python, "-P", "-m", "PyInstaller", *options, SHIPPING / "beehive.spec"], settings)
