@@ -22,6 +22,8 @@ CAPACITY = Capacity(places=1000, places_each=128)
 CONNECTION_LIFETIME = 60.0
 """Seconds after which any connection is aborted. Only the mirror extends it, while a transfer makes progress."""
 _GRACE = 1.0
+_TCP_NOTSENT_LOWAT = 25
+"""Linux's number for this option. The shipped Python is built for glibc 2.17, so its `socket` lacks the name."""
 _UNSENT = 32 * 1024
 """The bytes of a transfer that may wait in this process, and again in the kernel, for a slow node."""
 
@@ -74,7 +76,7 @@ class _Protocol(H11Protocol):
         self.released.set()
         self.transport.set_write_buffer_limits(_UNSENT)
         with contextlib.suppress(OSError):
-            self.transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, _UNSENT)
+            self.transport.get_extra_info("socket").setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, _UNSENT)
 
     def keep_open(self) -> bool:
         self._ends_at = self.loop.time() + CONNECTION_LIFETIME
