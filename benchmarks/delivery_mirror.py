@@ -85,7 +85,7 @@ def _prepare(fleet: Fleet, identities: list[Path]) -> None:
     items = [
         {"apiVersion": "v1", "kind": "Node", "metadata": {"name": one.name, "labels": labels}} for one in identities
     ]
-    fleet.server.apply({"apiVersion": "v1", "kind": "List", "items": items})
+    fleet.server.apply(*items)
     cloud.start()
     cloud.wait_until_ready(120)
     token = cloud.join_token(len(identities))

@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-from modules.demo.children import Child, wait_until
+from modules.demo.children import COMMAND, Child, wait_until
 from modules.demo.cloud import Cloud, reserved_port
 from modules.demo.hosts import Host
 from tests.compat.released import TOP
@@ -63,7 +63,9 @@ class MixedFleet:
         """Start a cloud, replacing the running one if there is one."""
         self.cloud.end()
         self._cloud_command = beehive
-        arguments = (*beehive, "--mode", "cloud", "--config", str(self.cloud.config))
+        mirror = ("--set", "cloudhub.mirror.enabled=true", "--set", "cloudhub.mirror.allow=[]")
+        announced = mirror if beehive == COMMAND else ()  # The released agent must ignore the mirror.
+        arguments = (*beehive, "--mode", "cloud", "--config", str(self.cloud.config), *announced)
         self.cloud.process = Child("the cloud", arguments, self.cloud.log)
         self.cloud.wait_until_ready(60)
 

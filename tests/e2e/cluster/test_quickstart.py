@@ -1,6 +1,6 @@
 """docs/quickstart.md, typed word for word in a whole cluster with real kubelets, and faulty releases in that cluster.
 
-The tests share one installation. Each leaves every kubelet at the old version, and the last one uninstalls Beehive.
+The tests share one installation. Each leaves edge-7 and edge-8 at the old version, and the last one uninstalls Beehive.
 """
 
 import contextlib
@@ -8,9 +8,11 @@ import json
 import shutil
 
 import pytest
+import yaml
 
 from tests.support.cluster.agent_release import relabel, unable_to_connect
 from tests.support.cluster.cluster import SLEEP
+from tests.support.cluster.delivery import agent_counters, deliver, reaching_only_the_hub
 from tests.support.cluster.node import PAUSE
 from tests.support.cluster.quickstart import PAGE, build_and_load, install_agent, install_cloud
 from tests.support.docs import blocks
@@ -19,7 +21,9 @@ from tests.support.servers.processes import wait_until
 from tests.support.servers.standins import idle_kubelet
 
 OLD, NEW, FAULTY = "1.33.4", "1.34.3", "v1.34.9"
-EDGES = ("edge-7", "edge-8", "edge-9")
+PATCHED = "1.34.0"
+KUBELETS = {"edge-7": OLD, "edge-8": OLD, "edge-9": PATCHED}
+EDGES = tuple(KUBELETS)
 IMAGE, AGENT_IMAGE = "registry.example/kubelet", "registry.example/beehive-agent"
 
 pytestmark = pytest.mark.timeout(1800)  # on a fresh machine, the first test also builds the tarball and the hosts' disk
@@ -37,10 +41,10 @@ def versions(cluster, name="edge-7"):
 @pytest.fixture(scope="module")
 def containers(cluster, workstation):
     """Follow steps 1 to 5 for three edge nodes. Return the containers of a Pod that was running on edge-7 before."""
-    cloud, edges = cluster.add_node("cloud-1", NEW), [cluster.add_node(name, OLD) for name in EDGES]
+    cloud, edges = cluster.add_node("cloud-1", NEW), [cluster.add_node(*one) for one in KUBELETS.items()]
     cluster.wait_for_node("cloud-1", NEW)
-    for name in EDGES:
-        cluster.wait_for_node(name, OLD)
+    for name, version in KUBELETS.items():
+        cluster.wait_for_node(name, version)
     cluster.run_pod("workload", "edge-7")
     before = edges[0].containers()
     assert len(before) == 2, "the Pod's sandbox and its container"
@@ -55,7 +59,7 @@ def containers(cluster, workstation):
         printed = install_agent(workstation, edge)
         assert f"{edge.name} has joined" in printed
         assert edge.type(listing) in printed
-        assert f"kubelet  v{OLD}" in printed
+        assert f"kubelet  v{KUBELETS[edge.name]}" in printed
     for name in EDGES:
         wait_until(lambda name=name: versions(cluster, name), 120, f"the inventory of {name}", pause=1)
     (workstation.clone / "release").mkdir()
@@ -114,10 +118,13 @@ def test_real_kubelet_leaves_the_inventory_in_place(cluster, containers):
 
 @contextlib.contextmanager
 def with_settings(edge, upgrader):
-    """Run the agent with these lines added to its `upgrader` section."""
+    """Run the agent with these lines merged into its `upgrader` section."""
     settings = edge.machine.path("/etc/beehive/edge.yaml")
     before = settings.read_text()
-    settings.write_text(before + "".join(f"  {line}\n" for line in upgrader))
+    changed = yaml.safe_load(before)
+    for group, values in yaml.safe_load("\n".join(upgrader)).items():
+        changed["upgrader"][group] = {**changed["upgrader"].get(group, {}), **values}
+    settings.write_text(yaml.safe_dump(changed))
     edge.type("systemctl restart beehive-edge")
     yield
     settings.write_text(before)
@@ -171,14 +178,15 @@ def test_quickstart_rolls_back_on_the_host(cluster, containers, record_property)
 def faulty_rollout(cluster, workstation, containers, record_property, name, **spec):
     """Start a job with the faulty release and no tolerance, and afterwards check that it stopped at the first node."""
     others = {node: cluster.nodes[node].main_pid("kubelet") for node in EDGES[1:]}
+    nodes = EDGES[:2]  # For edge-9 it is a patch release, so it could start while the others wait for the skew check.
     cluster.create_job(
-        name, target="kubelet", version=FAULTY, image=IMAGE, nodeNames=EDGES, failureTolerate="0", **spec
+        name, target="kubelet", version=FAULTY, image=IMAGE, nodeNames=nodes, failureTolerate="0", **spec
     )
     yield
     cluster.wait_for_job(name, "Failure")
     record_property("transcript", workstation.type(f"beehive job describe {name}"))
     outcomes = [(entry["phase"], entry["reasonCode"]) for entry in cluster.entries(name).values()]
-    assert outcomes == [("Failure", "RolledBack"), ("Skipped", "BudgetExceeded"), ("Skipped", "BudgetExceeded")]
+    assert outcomes == [("Failure", "RolledBack"), ("Skipped", "BudgetExceeded")]
     assert_back_at_old_version(cluster, containers)
     assert {node: cluster.nodes[node].main_pid("kubelet") for node in EDGES[1:]} == others
 
@@ -212,6 +220,35 @@ def test_host_rolls_it_back_while_the_cloud_is_down(cluster, workstation, contai
         wait_until(lambda: OLD in edge.type("kubelet --version"), 300, "the host rolls back", pause=1)
         cluster.wait_for_node("edge-7", OLD)
         cluster.api.kubectl(*scale, "--replicas=2")
+
+
+def test_host_that_reaches_only_the_hub_upgrades_from_a_signed_delta(cluster, workstation, containers, record_property):
+    edge = cluster.nodes["edge-9"]
+    key, whole = deliver(cluster, workstation, PATCHED, NEW, unsigned=FAULTY)
+    edge.write("/etc/beehive/cosign.pub", key.read_text())
+    settings = [f"images: {{signatures: {{{IMAGE}: [/etc/beehive/cosign.pub]}}}}", "targets: {kubelet: {soak: 3s}}"]
+    job = {"target": "kubelet", "image": IMAGE, "nodeNames": [edge.name], "onOffline": "Wait"}
+    pinned = {"registryAPI": {"host": "registry.example", "token": ""}}
+    with reaching_only_the_hub(edge), with_settings(edge, settings):
+        cluster.create_job("closed", version=f"v{NEW}", imageDigestGatter=pinned, prefetch={}, suspend=True, **job)
+        wait_until(lambda: cluster.entries("closed").get(edge.name, {}).get("prefetch"), 300, "the prefetch", pause=1)
+        entry, counted = cluster.entries("closed")[edge.name], agent_counters(edge)
+        assert (entry["phase"], entry["prefetch"]) == ("Pending", "Done"), entry.get("reason")
+        assert (set(counted), counted["applied"]) == ({"hub", "applied"}, 1)
+        assert counted["hub"] < whole / 2
+        record_property("bytes", f"{counted['hub']:.0f} of {whole}")
+
+        workstation.type("beehive job resume closed")
+        cluster.wait_for_job("closed", "Completed")
+        entry = cluster.entries("closed")[edge.name]
+        assert (entry["phase"], entry["historicVersion"]) == ("Successful", f"v{PATCHED}"), entry
+        cluster.wait_for_node(edge.name, NEW)
+        assert agent_counters(edge) == counted, "the upgrade itself downloads nothing"
+
+        cluster.create_job("unsigned", version=FAULTY, **job)
+        cluster.wait_for_job("unsigned", "Failure")
+        assert "cannot supply a signed" in cluster.entries("unsigned")[edge.name]["reason"]
+        assert NEW in edge.type("kubelet --version")
 
 
 def pods_on(cluster, node, *selection):

@@ -337,10 +337,13 @@ async def test_hub_resumes_its_own_download_while_the_node_reads(tmp_path, range
     assert not ranges or upstream.sent < len(whole) + 1000
 
 
-async def test_transfers_leave_the_ports_slots_to_reports_and_have_their_own_limit(tmp_path):
-    """More transfers than one address has slots never end, because they are not read."""
+async def test_transfers_leave_the_ports_slots_to_reports_and_have_their_own_limit(tmp_path, monkeypatch):
+    """There are more transfers than one address has slots. They are too slow to end during the test."""
+    monkeypatch.setattr("modules.cloudhub.https_server.CONNECTION_LIFETIME", 3600.0)
     release, nodes = Release(tmp_path / "image", 4 * MB), CAPACITY.places_each // PER_NODE + 1
-    async with mirror_hub(tmp_path, **release.settings, max_connections=nodes * PER_NODE) as cloud:
+    async with mirror_hub(
+        tmp_path, **release.settings, max_connections=nodes * PER_NODE, max_bytes_per_second=10_000
+    ) as cloud:
         *busy, late = [await cloud.node(f"edge-{number}") for number in range(nodes + 1)]
         cloud.jobs = [job(OFFLINE, {node.name: "Pending" for node in (*busy, late)})]
         writers = []

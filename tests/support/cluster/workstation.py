@@ -18,11 +18,11 @@ grep -o '/[^ ]*/{PREFIX}[^ ]*/root ' /proc/self/mounts | xargs -r umount --lazy 
 mount --bind "$HOME/hosts" /etc/hosts
 cd "$HOME/clone"
 [ ! -e "$HOME/path" ] || PATH=$(cat "$HOME/path")
-trap 'echo "$PATH" > "$HOME/path"' EXIT
+trap 'echo "$PATH" > "$HOME/path.$$" && mv "$HOME/path.$$" "$HOME/path"' EXIT
 exec 2>&1
 """
 """Runs before each block. It releases the disks of test hosts, which a new mount namespace would keep mounted, and
-carries PATH from one block to the next, as one shell would."""
+carries PATH from one block to the next, as one shell would. Two blocks may run at once."""
 
 
 class Workstation:
