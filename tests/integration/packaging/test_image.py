@@ -155,7 +155,7 @@ def test_installation_package_has_tree_and_single_file_keadm(buildah: Buildah, t
     refused = host.run("keadm", "frobnicate")
     assert refused.returncode == 2
     alone = host.run("keadm", "ctl", "confirm")
-    assert (alone.returncode, "control.sock" in alone.stderr) == (70, True), alone.stderr
+    assert (alone.returncode, alone.stderr) == (1, "there are no valid upgrade tasks to execute\n")
     installed = host.run("/root/beehive/install.sh")
     assert installed.returncode == 0, installed.stderr
     shutil.rmtree(tmp_path / "host")
