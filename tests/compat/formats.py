@@ -40,7 +40,7 @@ FORMATS = {
 """Name -> its type in the released source, and the pattern of its files on a disk (empty if it has no file)."""
 
 _VARIANTS = 32
-_SCALARS = {inspect.BoolType: True, inspect.IntType: 7, inspect.FloatType: 2.5}
+_SCALARS = {inspect.BytesType: b"\xff", inspect.BoolType: True, inspect.IntType: 7, inspect.FloatType: 2.5}
 
 
 def samples(name: str) -> list[Any]:
