@@ -13,6 +13,7 @@ import yaml
 from tests.support.cluster.agent_release import relabel, unable_to_connect
 from tests.support.cluster.cluster import SLEEP
 from tests.support.cluster.delivery import agent_counters, deliver, reaching_only_the_hub
+from tests.support.cluster.network import GATEWAY
 from tests.support.cluster.node import PAUSE
 from tests.support.cluster.quickstart import PAGE, build_and_load, install_agent, install_cloud
 from tests.support.docs import blocks
@@ -249,6 +250,30 @@ def test_host_that_reaches_only_the_hub_upgrades_from_a_signed_delta(cluster, wo
         cluster.wait_for_job("unsigned", "Failure")
         assert "cannot supply a signed" in cluster.entries("unsigned")[edge.name]["reason"]
         assert NEW in edge.type("kubelet --version")
+
+
+@pytest.mark.exhaustive
+def test_hub_in_its_pod_downloads_from_a_registry_with_a_private_ca(cluster, workstation, containers):
+    """The registry needs no login, so this shows only that the hub can read the pull Secret."""
+    edge, own, whole = cluster.nodes["edge-8"], ("-n", "kubeedge"), build(kubernetes("kubelet", NEW)).stat().st_size
+    aliases = {"spec": {"template": {"spec": {"hostAliases": [{"ip": GATEWAY, "hostnames": ["registry.example"]}]}}}}
+    cluster.api.kubectl("patch", *own, "deploy", "beehive", "-p", json.dumps(aliases))  # The cluster has no DNS.
+    cluster.api.kubectl("create", *own, "secret", "generic", "ca", f"--from-file=ca.crt={cluster.registry.ca_file}")
+    login = ("--docker-server=registry.example", "--docker-username=bee", "--docker-password=hive")
+    cluster.api.kubectl("create", *own, "secret", "docker-registry", "login", *login)
+    values = (
+        "mirror.layoutVolume=null,mirror.pullSecret=login,secretMounts.ca=/ca,config.cloudhub.mirror.caFile=/ca/ca.crt"
+    )
+    workstation.type(f"{blocks('delivery.md', 'The hub as a mirror')[0].rstrip()} --set {values}")
+    wait_until(lambda: len(cluster.api.get("pods", *own)["items"]) == 2, 240, "the old replicas have ended", pause=1)
+    with reaching_only_the_hub(edge):
+        job = f"--target kubelet --image {IMAGE} --version v{NEW} --nodes {edge.name} --on-offline Wait"
+        workstation.type(f"beehive job create ahead {job} --prefetch 1 --suspend --yes")
+        wait_until(lambda: cluster.entries("ahead").get(edge.name, {}).get("prefetch"), 300, "the prefetch", pause=1)
+        entry = cluster.entries("ahead")[edge.name]
+        assert entry["prefetch"] == "Done", entry["reason"]
+        assert agent_counters(edge)["hub"] > whole / 5
+    cluster.api.kubectl("delete", "nuj", "ahead")
 
 
 def pods_on(cluster, node, *selection):

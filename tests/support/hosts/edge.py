@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
+import msgspec
 from msgspec.structs import replace
 
 from beehive.config import Duration
@@ -190,7 +191,7 @@ class Edge:
         layout.upgrade(version).mkdir(parents=True, exist_ok=True)
         self.lay(new, layout.artefact(version))
         extracted = Extracted(version, in_full("", version), None, self.digest(new), new.stat().st_size)
-        (layout.upgrade(version) / MANIFEST).write_bytes(json.dumps(_plain(extracted)).encode())
+        (layout.upgrade(version) / MANIFEST).write_bytes(msgspec.json.encode(extracted))
 
     def ask(self, new: Path, *, uid: str = UID, old_version: str = OLD, version: str = NEW) -> None:
         """Write the agent's request to keadm and make it the current attempt."""
@@ -293,10 +294,6 @@ class Edge:
         """Return the record and the relevant journal lines, for a failure message."""
         units = ("-u", "beehive-tool@*", "-u", "beehive-recover", "-u", "edgecore", "-u", "beehive-edge")
         return f"{self.record()}\n{self.machine.journal(*units)}"
-
-
-def _plain(extracted: Extracted) -> dict[str, Any]:
-    return {name: getattr(extracted, name) for name in extracted.__struct_fields__}
 
 
 def _put(path: Path, text: str, mode: int) -> None:
