@@ -48,8 +48,21 @@ def files(explicit: str, environment: Mapping[str, str]) -> list[Path]:
     """Return the files to merge. Only an explicit one is listed even if it does not exist."""
     if explicit:
         return [Path(explicit).expanduser()]
-    listed = (environment.get("KUBECONFIG") or "~/.kube/config").split(os.pathsep)
-    return [path for name in listed if name and (path := Path(name).expanduser()).exists()]
+    if listed := environment.get("KUBECONFIG"):
+        return [path for name in listed.split(os.pathsep) if name and _may_exist(path := Path(name).expanduser())]
+    try:
+        default = Path("~/.kube/config").expanduser()
+        return [default] if default.exists() else []
+    except (OSError, RuntimeError):  # A container's user may have no home directory, or another user's.
+        return []
+
+
+def _may_exist(path: Path) -> bool:
+    """Return False only for a missing file. Reading any other one reports what is wrong with it."""
+    try:
+        return path.exists()
+    except OSError:
+        return True
 
 
 def not_found(environment: Mapping[str, str]) -> ConfigError:

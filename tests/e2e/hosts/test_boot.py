@@ -184,7 +184,7 @@ def test_recovery_does_nothing_between_keadm_restarts(edge: Make) -> None:
     host.machine.run("systemctl", "start", RECOVER)
     between = host.record()
     assert between
-    assert (between.verdict, between.starts) == (None, 1), "neither it nor the tool has done anything"
+    assert (between.result, between.starts) == (None, 1), "neither it nor the tool has done anything"
     record = host.until_result()
     assert record.result
     assert (record.result.step, record.result.ok, record.starts) == ("Upgrade", True, 2), host.explain()

@@ -1,6 +1,7 @@
 """The informer's settings, connection setup, path validation and decoding."""
 
 import asyncio
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -15,7 +16,7 @@ from beehive.environment import Environment
 from beehive.errors import ConfigError, UnavailableError
 from beehive.journal import Journal
 from beehive.messages.kubernetes import PatchOperation
-from modules.informer import Config, make
+from modules.informer import Config, kubeconfig, make
 from modules.informer.config import Lease, checked
 from modules.informer.connection import Connection, explain
 from modules.informer.kinds import JOBS, NODES, header, secrets_in
@@ -261,3 +262,32 @@ def test_finished_job_deduplicates_strings(phase: str, copies: int) -> None:
     assert len({id(one.phase) for one in found}) == len({id(one.since) for one in found}) == copies
     named = {id(name) for name in read.spec.node_names or ()}
     assert ({id(one.node_name) for one in found} == named) == (copies == 1)
+
+
+@pytest.fixture
+def denied(monkeypatch):
+    """Deny access to everything below /private, as root is never denied."""
+    stat = os.stat
+
+    def checked(path, *arguments, **options):
+        if str(path).startswith("/private/"):
+            raise PermissionError(13, "Permission denied", str(path))
+        return stat(path, *arguments, **options)
+
+    monkeypatch.setattr(os, "stat", checked)
+
+
+def test_home_directory_that_cannot_be_entered_has_no_kubeconfig(denied, monkeypatch):
+    monkeypatch.setenv("HOME", "/private")
+    assert kubeconfig.files("", {}) == []
+
+
+def test_user_without_a_home_directory_has_no_kubeconfig(monkeypatch):
+    monkeypatch.delenv("HOME")
+    monkeypatch.setattr(os, "getuid", lambda: 1_234_567)
+    assert kubeconfig.files("", {}) == []
+
+
+def test_listed_kubeconfig_that_cannot_be_reached_is_not_skipped(denied):
+    """Skipping it could select another cluster."""
+    assert kubeconfig.files("", {"KUBECONFIG": "/private/config:/absent"}) == [Path("/private/config")]
