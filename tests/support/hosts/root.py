@@ -19,7 +19,7 @@ PACKAGES = (
     *("systemd", "systemd-sysv", "dbus", "ca-certificates", "iproute2"),
     *("libsqlite3-0", "libffi8", "libssl3", "libbz2-1.0", "liblzma5", "zlib1g"),  # Python links against these.
 )
-SIZE = "768M"
+SIZE = "896M"
 _FIRST_BOOT = "b7d1f3a25c9e4860a1d2c3b4e5f60718"
 """A fixed machine ID. Without one, systemd treats every boot after a power loss as the first boot."""
 _UNWANTED = ("apt-daily.timer", "apt-daily-upgrade.timer", "fstrim.timer", "e2scrub_all.timer", "e2scrub_reap.service")
