@@ -1,12 +1,11 @@
 """Build the request for an image's manifest, and convert the response to digests or to an error for the job."""
 
-import hashlib
-
 import msgspec
 from msgspec import Struct
 
 from beehive.api.limits import MAX_ARCHITECTURES
 from beehive.messages.images import Digests, DigestsResult, NoDigests
+from modules.net.reference import content_digest
 
 MAX_BYTES = 4 * 1024 * 1024
 """The maximum size of a manifest, following the OCI distribution specification."""
@@ -66,7 +65,7 @@ _document = msgspec.json.Decoder(_Document).decode
 
 def parse_response(response: RegistryResponse, source: str, image: str) -> DigestsResult:
     """Return the digests by architecture, or the reason there are none. `source` and `image` are used in messages."""
-    digest = f"sha256:{hashlib.sha256(response.body).hexdigest()}"
+    digest = content_digest(response.body)
     if response.digest.startswith("sha256:") and response.digest != digest:
         return NoDigests(f"{source} returned a manifest that does not match its Docker-Content-Digest")
     try:

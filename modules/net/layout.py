@@ -1,6 +1,5 @@
 """Looks up manifests in a directory in the OCI image layout, for the hub's mirror and for the digests of jobs."""
 
-import hashlib
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -8,7 +7,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.net.reference import Repository, check_digest, parse_repository
+from modules.net.reference import Repository, check_digest, content_digest, parse_repository
 from modules.net.registry import ImageNotFoundError
 
 NAMES = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
@@ -53,7 +52,7 @@ class Layout:
         """Return the verified manifest or index with this tag or digest."""
         digest = reference if reference.startswith("sha256:") else self._tagged(repository, reference)
         body = _read(self.path(digest))
-        if f"sha256:{hashlib.sha256(body).hexdigest()}" != digest:
+        if content_digest(body) != digest:
             raise RejectedError(f"{self.path(digest)} does not have its digest; delete it and copy the image again.")
         return body
 

@@ -4,6 +4,7 @@ Names are normalised as Docker does: the default registry is docker.io, where a 
 `library/`. The version overrides any tag or digest in `image`.
 """
 
+import hashlib
 import re
 
 import msgspec
@@ -96,6 +97,11 @@ def tag_of(version: str) -> str:
 def in_full(image: str, version: str) -> str:
     """Return the repository and tag, such as `docker.io/kubeedge/installation-package:v1.23.0`."""
     return f"{parse_repository(image).name}:{tag_of(version)}"
+
+
+def content_digest(data: bytes) -> str:
+    """Return the digest of a manifest or a blob."""
+    return f"sha256:{hashlib.sha256(data).hexdigest()}"
 
 
 def check_digest(digest: str) -> str:

@@ -1,12 +1,10 @@
 """Reads from a manifest or an index what it refers to. The mirror passes the bytes on unchanged."""
 
-import hashlib
-
 import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError
-from modules.net.reference import check_digest
+from modules.net.reference import check_digest, content_digest
 
 MAX_BYTES = 4 * 1024 * 1024
 INDEX, MANIFEST = "application/vnd.oci.image.index.v1+json", "application/vnd.oci.image.manifest.v1+json"
@@ -62,7 +60,7 @@ def parse(body: bytes, origin: str) -> Document:
     implied = MANIFEST if fields.manifests is None else INDEX
     return Document(
         body=body,
-        digest=f"sha256:{hashlib.sha256(body).hexdigest()}",
+        digest=content_digest(body),
         media_type=fields.media_type if fields.media_type in TYPES else implied,
         manifests=tuple(check_digest(entry.digest) for entry in fields.manifests or ()),
         blobs={check_digest(blob.digest): blob.size for blob in blobs},

@@ -1,7 +1,6 @@
 """Reads and writes one repository, in a registry or in an OCI layout."""
 
 import fcntl
-import hashlib
 import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -13,8 +12,8 @@ import msgspec
 from beehive.errors import RejectedError
 from modules.net import registry
 from modules.net.credentials import credentials_for
-from modules.net.layout import is_name
-from modules.net.reference import Repository
+from modules.net.layout import NAMES, is_name
+from modules.net.reference import Repository, content_digest
 from modules.upgrader.images.images import Images
 from modules.upgrader.images.layout import read_layout
 from modules.upgrader.images.manifest import MANIFEST_TYPES, Descriptor
@@ -22,8 +21,7 @@ from modules.upgrader.images.registry import RegistryImages
 from modules.upgrader.images.request import Limits
 from modules.upgrader.images.sources import Access
 
-_REF_NAME = "org.opencontainers.image.ref.name"
-_FULL_NAME = "io.containerd.image.name"
+_, _REF_NAME = NAMES
 
 
 class Writer(Protocol):
@@ -48,7 +46,7 @@ class Location(msgspec.Struct, frozen=True, kw_only=True):
 
 def describe(media_type: str, data: bytes) -> Descriptor:
     """Return the descriptor of a blob."""
-    return Descriptor(media_type, f"sha256:{hashlib.sha256(data).hexdigest()}", len(data))
+    return Descriptor(media_type, content_digest(data), len(data))
 
 
 @asynccontextmanager
@@ -134,4 +132,4 @@ class _LayoutWriter:
 
 
 def _names(entry: dict[str, Any]) -> list[str]:
-    return [name for key in (_FULL_NAME, _REF_NAME) if (name := (entry.get("annotations") or {}).get(key))]
+    return [name for key in NAMES if (name := (entry.get("annotations") or {}).get(key))]

@@ -2,7 +2,6 @@
 save`.
 """
 
-import hashlib
 import posixpath
 from collections.abc import Callable
 from pathlib import Path
@@ -12,7 +11,7 @@ import anyio.to_thread
 import msgspec
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.net.reference import Repository, parse_repository
+from modules.net.reference import Repository, content_digest, parse_repository
 from modules.net.registry import ImageNotFoundError
 from modules.upgrader.images.images import Images
 from modules.upgrader.images.layout import LayoutImages, read_all
@@ -137,7 +136,7 @@ class DockerImages:
 
     def _blob(self, name: str, media_type: str, digest: str) -> Descriptor:
         extent = self._files.find(posixpath.normpath(name))
-        digest = digest or f"sha256:{hashlib.sha256(read_all(extent, self._limits.document)).hexdigest()}"
+        digest = digest or content_digest(read_all(extent, self._limits.document))
         self._blobs[digest] = extent
         return Descriptor(media_type, digest, extent.size)
 

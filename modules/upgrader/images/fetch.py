@@ -104,16 +104,7 @@ async def fetch(
         return await anyio.to_thread.run_sync(_place, downloaded, wanted, request.architecture, limits)
 
     try:
-        downloaded = await download(bases)
-        try:
-            placed = await place(downloaded)
-        except RejectedError as error:
-            if len(downloaded.layers) == downloaded.found.image.layers:
-                raise
-            delta = fallback(f"The layers that it names are not enough: {error.reason}")
-            again = await download(())
-            downloaded = replace(again, received=downloaded.received + again.received, delta=delta)
-            placed = await place(downloaded)
+        downloaded, placed = await _download_and_place(download, place, bases)
     except RejectedError:
         await anyio.to_thread.run_sync(partial.clean, work)
         raise
@@ -121,6 +112,23 @@ async def fetch(
     if downloaded.delta:
         access.on_delta(downloaded.delta)
     return Fetched(image=downloaded.found.image, files=placed, received=downloaded.received, delta=downloaded.delta)
+
+
+async def _download_and_place(
+    download: Callable[[Sequence[Path]], Awaitable[_Downloaded]],
+    place: Callable[[_Downloaded], Awaitable[tuple[PlacedFile, ...]]],
+    bases: Sequence[Path],
+) -> tuple[_Downloaded, tuple[PlacedFile, ...]]:
+    """Download and extract. If a delta has left out a layer that is needed, do both again without the delta."""
+    first = await download(bases)
+    try:
+        return first, await place(first)
+    except RejectedError as error:
+        if len(first.layers) == first.found.image.layers:
+            raise
+        delta = fallback(f"The layers that it names are not enough: {error.reason}")
+    again = await download(())
+    return replace(again, received=first.received + again.received, delta=delta), await place(again)
 
 
 async def _accepted(images: Images, request: ImageRequest, limits: Limits, signers: Sequence[Signers]) -> Found:

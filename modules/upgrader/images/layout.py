@@ -1,6 +1,5 @@
 """Reads images from a local OCI layout, stored in a directory or a tar file."""
 
-import hashlib
 from pathlib import Path
 from typing import Protocol
 
@@ -9,7 +8,7 @@ import anyio.to_thread
 
 from beehive.errors import RejectedError, UnavailableError
 from modules.net.layout import NAMES, fit
-from modules.net.reference import Repository, check_digest
+from modules.net.reference import Repository, check_digest, content_digest
 from modules.net.registry import ImageNotFoundError
 from modules.upgrader.images.decompress import CHUNK, Measured
 from modules.upgrader.images.manifest import Descriptor, Index, read_document
@@ -96,7 +95,7 @@ class LayoutImages:
 
     def _small(self, blob: Descriptor) -> bytes:
         body = read_all(self._found(blob), self._limits.document)
-        if f"sha256:{hashlib.sha256(body).hexdigest()}" != blob.digest:
+        if content_digest(body) != blob.digest:
             raise RejectedError(f"{self.name} holds a file that does not have its digest {blob.digest}.")
         return body
 

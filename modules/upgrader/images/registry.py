@@ -1,6 +1,5 @@
 """Pulls images from a registry with the OCI distribution protocol, resuming interrupted layer downloads."""
 
-import hashlib
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
@@ -14,7 +13,7 @@ from msgspec.structs import replace
 from beehive.errors import RejectedError, UnavailableError
 from modules.net import registry
 from modules.net.credentials import Credentials, credentials_for
-from modules.net.reference import Repository
+from modules.net.reference import Repository, content_digest
 from modules.net.registry import Endpoint, RegistryUnavailableError
 from modules.upgrader.images.manifest import CONFIG_TYPES, INDEX_TYPES, MANIFEST_TYPES, Descriptor, Index, read_document
 from modules.upgrader.images.partial import Partial
@@ -83,7 +82,7 @@ class RegistryImages:
             body = await registry.read_bounded(response, self._limits.document)
             declared = response.headers.get("content-type", "").partition(";")[0].strip()
             stated = response.headers.get("docker-content-digest", "")
-        if stated.startswith("sha256:") and stated != f"sha256:{hashlib.sha256(body).hexdigest()}":
+        if stated.startswith("sha256:") and stated != content_digest(body):
             raise RejectedError(f"{self.name} returned a manifest that does not have its announced digest.")
         return body, declared
 
@@ -92,7 +91,7 @@ class RegistryImages:
             raise RejectedError(f"The image's configuration has {blob.size:,} bytes, more than are allowed.")
         async with self._http.get(f"blobs/{blob.digest}", {}) as response:
             body = await registry.read_bounded(response, self._limits.document)
-        if len(body) != blob.size or f"sha256:{hashlib.sha256(body).hexdigest()}" != blob.digest:
+        if len(body) != blob.size or content_digest(body) != blob.digest:
             what = "a configuration" if blob.media_type in CONFIG_TYPES else "a blob"
             raise RejectedError(f"{self.name} returned {what} that is not the one its manifest names.")
         return body

@@ -1,12 +1,11 @@
 """Resolves a tag or pinned digest to the manifest for one architecture."""
 
 import contextlib
-import hashlib
 
 import msgspec
 
 from beehive.errors import RejectedError
-from modules.net.reference import check_digest, in_full, tag_of
+from modules.net.reference import check_digest, content_digest, in_full, tag_of
 from modules.net.registry import ImageNotFoundError
 from modules.upgrader.images.images import Images
 from modules.upgrader.images.manifest import (
@@ -39,7 +38,7 @@ async def resolve_image(images: Images, request: ImageRequest, limits: Limits) -
     tag = tag_of(request.version)
     pin = check_digest(request.pin) if request.pin else ""
     body, declared = await _pinned(images, pin, tag) if pin else await images.document(tag)
-    top = digest = _digest(body)
+    top = digest = content_digest(body)
     document = read_document(body, declared)
     indexes = []
     for _ in range(_NESTED):
@@ -74,20 +73,18 @@ async def _pinned(images: Images, pin: str, tag: str) -> tuple[bytes, str]:
         with contextlib.suppress(ImageNotFoundError):
             now, _ = await images.document(tag)
             raise RejectedError(
-                f"{images.name} has nothing with the pinned digest {pin}; its tag {tag} is {_digest(now)}."
+                f"{images.name} has nothing with the pinned digest {pin}; its tag {tag} is {content_digest(now)}."
             ) from error
         raise
-    if _digest(body) != pin:
-        raise RejectedError(f"{images.name} returned a manifest with the digest {_digest(body)} where {pin} is pinned.")
+    if content_digest(body) != pin:
+        raise RejectedError(
+            f"{images.name} returned a manifest with the digest {content_digest(body)} where {pin} is pinned."
+        )
     return body, declared
 
 
 async def _listed(images: Images, entry: Descriptor) -> bytes:
     body, _ = await images.document(entry.digest)
-    if len(body) != entry.size or _digest(body) != entry.digest:
+    if len(body) != entry.size or content_digest(body) != entry.digest:
         raise RejectedError(f"{images.name} returned a manifest that is not the one its index names ({entry.digest}).")
     return body
-
-
-def _digest(body: bytes) -> str:
-    return f"sha256:{hashlib.sha256(body).hexdigest()}"

@@ -7,7 +7,6 @@ older format is a manifest at the tag `sha256-HEX.sig`.
 import base64
 import binascii
 import contextlib
-import hashlib
 from collections.abc import Iterator, Sequence
 from typing import Final
 
@@ -16,7 +15,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.net.reference import check_digest, tag_of
+from modules.net.reference import check_digest, content_digest, tag_of
 from modules.net.registry import ImageNotFoundError
 from modules.upgrader.images.containerd import StoreImages
 from modules.upgrader.images.images import Images
@@ -72,7 +71,7 @@ async def verified(images: Images, request: ImageRequest, found: Found, required
         )
     search = _Search(images)
     indexes = found.indexes or await search.index_at(tag_of(request.version), digest)
-    for subject in (*(f"sha256:{hashlib.sha256(body).hexdigest()}" for body in indexes), digest):
+    for subject in (*(content_digest(body) for body in indexes), digest):
         await search.collect(subject)
     evidence = Evidence(tuple(search.signatures), indexes)
     try:

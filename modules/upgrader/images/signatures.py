@@ -4,7 +4,6 @@ Both of cosign's formats sign a small JSON document that names an image's digest
 signature has been verified.
 """
 
-import hashlib
 import re
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Final
@@ -13,6 +12,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError
+from modules.net.reference import content_digest
 from modules.upgrader.images.manifest import Index, read_document
 from modules.upgrader.images.request import Evidence, Signature
 
@@ -81,7 +81,7 @@ def _covering(indexes: Sequence[bytes], manifest_digest: str) -> set[str]:
     for body in reversed(indexes):
         index = read_document(body)
         if isinstance(index, Index) and any(entry.digest in covering for entry in index.manifests):
-            covering.add(f"sha256:{hashlib.sha256(body).hexdigest()}")
+            covering.add(content_digest(body))
     return covering
 
 
