@@ -88,9 +88,11 @@ class Relay(socketserver.ThreadingTCPServer):
 
 def releases() -> Iterator[Release]:
     """Yield the releases whose programs are available."""
-    folder, versions = os.environ.get("KUBEEDGE_BIN"), ("v1.23.0", "v1.23.1")
-    files = {one: {path: Path(folder or "", one, Path(path).name) for path in (_EDGECORE, _KEADM)} for one in versions}
-    if not folder:
+    directory, versions = os.environ.get("KUBEEDGE_BIN"), ("v1.23.0", "v1.23.1")
+    files = {
+        one: {path: Path(directory or "", one, Path(path).name) for path in (_EDGECORE, _KEADM)} for one in versions
+    }
+    if not directory:
         print("KUBEEDGE_BIN is not set, so EdgeCore and its goal are not measured.", file=sys.stderr)
     elif missing := [str(file) for one in files.values() for file in one.values() if not file.is_file()]:
         sys.exit(f"KUBEEDGE_BIN lacks {', '.join(missing)}.")
@@ -101,9 +103,9 @@ def releases() -> Iterator[Release]:
     yield Release("kubelet", *kubelets, kubelets, {"kubelet": (_KUBELET,)})
 
 
-def publish(release: Release, registry: Registry, key: Cosign, folder: Path) -> float:
+def publish(release: Release, registry: Registry, key: Cosign, directory: Path) -> float:
     """Push both versions, sign the new one and make its delta. Return the CPU seconds that the delta took."""
-    layout, name = OciLayout(folder, gzip_level=6), f"{registry.address}/{release.repository}"
+    layout, name = OciLayout(directory, gzip_level=6), f"{registry.address}/{release.repository}"
     for version, programs in release.programs.items():
         layers = [_BASE, *({path: file} for path, file in programs.items())]
         digest = layout.add_index(version, {host_architecture(): layers})
@@ -139,10 +141,10 @@ def download(release: Release, installed: Sequence[str], relay: Relay, images: I
     return sum(size for _, size in reads[1:]) / max(1e-9, reads[-1][0] - reads[0][0])
 
 
-def measure(folder: Path) -> dict[str, dict[str, float]]:
+def measure(directory: Path) -> dict[str, dict[str, float]]:
     """Return the figures of each case."""
     results: dict[str, dict[str, float]] = {}
-    registry, key = Registry.started(folder), Cosign(folder / "key")
+    registry, key = Registry.started(directory), Cosign(directory / "key")
     with contextlib.ExitStack() as stack:
         stack.callback(registry.remove)
         relay = stack.enter_context(Relay(registry.address))
@@ -150,24 +152,24 @@ def measure(folder: Path) -> dict[str, dict[str, float]]:
         stack.callback(relay.shutdown)
         images = Images(insecure_hosts=(relay.address,), signatures={"**": (str(key.public_key),)})
         for release in releases():
-            making = publish(release, registry, key, folder / "built" / release.repository)
+            making = publish(release, registry, key, directory / "built" / release.repository)
             source = f"docker://{relay.address}/{release.repository}:{release.new}"
-            registry.skopeo("copy", "--src-tls-verify=false", source, f"dir:{tempfile.mkdtemp(dir=folder)}")
+            registry.skopeo("copy", "--src-tls-verify=false", source, f"dir:{tempfile.mkdtemp(dir=directory)}")
             skopeo = relay.take()
             for case, installed in release.hosts.items():
                 results[case] = {"skopeo": skopeo, "cpuToMake": making}
                 for how, settings in (("delta", images), ("full", replace(images, deltas=False))):
-                    download(release, installed, relay, settings, folder / "host")
+                    download(release, installed, relay, settings, directory / "host")
                     results[case][how] = relay.take()
         limited = replace(images, max_bytes_per_second=LIMIT)
-        results[case]["limitedRate"] = download(release, installed, relay, limited, folder / "host")
+        results[case]["limitedRate"] = download(release, installed, relay, limited, directory / "host")
     return results
 
 
 def main() -> None:
     """Measure, print the tables and write `.bench/delivery.json`."""
-    with tempfile.TemporaryDirectory(prefix="beehive-bench-") as folder:
-        results = measure(Path(folder))
+    with tempfile.TemporaryDirectory(prefix="beehive-bench-") as directory:
+        results = measure(Path(directory))
     rows = [
         (case, *(f"{one[how] / 1e6:.2f}" for how in ("skopeo", "full", "delta")), f"{one['delta'] / one['skopeo']:.3f}",
          f"{one['cpuToMake']:.0f}")

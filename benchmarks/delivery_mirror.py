@@ -45,13 +45,13 @@ _PIECE = 16384
 def run(nodes: int = NODES) -> dict[str, Any]:
     """Run the measurements, print their table, and return the figures."""
     with tempfile.TemporaryDirectory(prefix="beehive-mirror-") as name, contextlib.ExitStack() as cleanup:
-        folder = Path(name)
+        directory = Path(name)
         for part in ("api", "registry"):
-            (folder / part).mkdir()
-        cleanup.callback((server := ApiServer.started(folder / "api")).remove)
-        cleanup.callback((registry := Registry.started(folder / "registry")).remove)
-        cleanup.callback((fleet := Fleet(server, registry, standin, folder)).end)
-        identities = [folder / "nodes" / f"edge-{number}" for number in range(nodes + 1)]
+            (directory / part).mkdir()
+        cleanup.callback((server := ApiServer.started(directory / "api")).remove)
+        cleanup.callback((registry := Registry.started(directory / "registry")).remove)
+        cleanup.callback((fleet := Fleet(server, registry, standin, directory)).end)
+        identities = [directory / "nodes" / f"edge-{number}" for number in range(nodes + 1)]
         _prepare(fleet, identities)
         small, large = (_wave(fleet, identities, size) for size in (SMALL, LARGE))
         cut = uvloop.run(_over_a_bad_link(fleet, identities[0], large["payload"]))

@@ -33,7 +33,7 @@ LONG = ("tests/unit/modules/demo/", "tests/unit/modules/informer/", "tests/unit/
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
     for item in items:
-        if any(folder in item.path.as_posix() for folder in LONG):
+        if any(directory in item.path.as_posix() for directory in LONG):
             item.add_marker(pytest.mark.long)
 
 

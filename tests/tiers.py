@@ -36,7 +36,7 @@ FAILURES: list[str] = []
 class Tier:
     """One tier of tests."""
 
-    folders: tuple[str, ...]
+    directories: tuple[str, ...]
     workers: int = 3
     """The number of pytest processes. It exceeds the two cores that are assumed, because many tests mostly wait."""
     checks: tuple[str, ...] = ()
@@ -208,10 +208,10 @@ def _test(tier: Tier, expression: str, exhaustive: bool, output: IO[str] | None 
     broken = [check.split()[0] for check in checks if _code([str(BIN / check.split()[0]), *check.split()[1:]])]
     selection += [] if exhaustive else ["-m", "not exhaustive"]
     workers = ("-n", str(tier.workers), "--dist", "worksteal") if tier.workers else ()
-    with tempfile.TemporaryDirectory() as folder:
-        report = Path(folder, "junit.xml")
+    with tempfile.TemporaryDirectory() as directory:
+        report = Path(directory, "junit.xml")
         options = ("-q", f"--junitxml={report}", "-o", "junit_family=xunit1", *workers)  # It allows record_property.
-        code = _code([sys.executable, "-m", "pytest", *options, *tier.folders, *selection], output)
+        code = _code([sys.executable, "-m", "pytest", *options, *tier.directories, *selection], output)
         FAILURES.extend(_failures(report))
     if code == NO_TESTS and expression:
         return "nothing selected"

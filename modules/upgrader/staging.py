@@ -192,7 +192,7 @@ def _wanted(host: Host, program: Path) -> tuple[WantedFile, ...]:
         return (WantedFile(path=target.image_path, to=program, mode=0o755, policy=target.format),)
     inside = layout.executable.relative_to(layout.link)
     started = WantedFile(path=f"{target.image_path}/{inside}", to=program / inside, mode=0o755, policy=target.format)
-    return started, WantedFile(path=target.image_path, to=program, policy="any", folder=True)
+    return started, WantedFile(path=target.image_path, to=program, policy="any", directory=True)
 
 
 def _make_readable(layout: Layout, program: Path) -> None:

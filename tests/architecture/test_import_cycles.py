@@ -16,9 +16,9 @@ ROOTS = {"beehive": TOP / "beehive", "modules": TOP / "modules", "beehive_cli": 
 def files() -> dict[str, Path]:
     """Return the path of every source file by its dotted module name."""
     found = {}
-    for root, folder in ROOTS.items():
-        for path in folder.rglob("*.py"):
-            parts = [root, *path.relative_to(folder).with_suffix("").parts]
+    for root, directory in ROOTS.items():
+        for path in directory.rglob("*.py"):
+            parts = [root, *path.relative_to(directory).with_suffix("").parts]
             found[".".join(parts[:-1] if parts[-1] == "__init__" else parts)] = path
     return found
 

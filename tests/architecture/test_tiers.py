@@ -14,12 +14,12 @@ from tests.tiers import CannotRunError, Tier
 def test_tier_directories_exist() -> None:
     root = TOP
     for tier in tiers.TIERS.values():
-        assert all((root / folder).is_dir() for folder in tier.folders)
+        assert all((root / directory).is_dir() for directory in tier.directories)
 
 
 def test_every_test_directory_has_a_tier() -> None:
-    folders = [TOP / folder for tier in tiers.TIERS.values() for folder in tier.folders]
-    assert [path for path in (TOP / "tests").rglob("test_*.py") if not any(map(path.is_relative_to, folders))] == []
+    directories = [TOP / directory for tier in tiers.TIERS.values() for directory in tier.directories]
+    assert [path for path in (TOP / "tests").rglob("test_*.py") if not any(map(path.is_relative_to, directories))] == []
 
 
 @pytest.mark.parametrize(

@@ -1,6 +1,6 @@
 """The stored formats: their types, samples that use every field, and a check that reading loses nothing.
 
-This file runs on both sources. `python -m tests.compat.formats FOLDER` reads every stored file below the folder and
+This file runs on both sources. `python -m tests.compat.formats DIRECTORY` reads every stored file below it and
 prints which it read and what it lost.
 """
 
@@ -109,10 +109,10 @@ def lost(before: Any, after: Any, path: str = "$") -> Iterator[str]:
         yield f"{path} was {before!r} and is {after!r}"
 
 
-def stored_files(folder: Path) -> Iterator[tuple[str, Path]]:
-    """Every file of a known format below the folder, with the name of its format."""
+def stored_files(directory: Path) -> Iterator[tuple[str, Path]]:
+    """Every file of a known format below the directory, with the name of its format."""
     for name, (_, pattern) in FORMATS.items():
-        for path in sorted(folder.rglob(pattern)) if pattern else ():
+        for path in sorted(directory.rglob(pattern)) if pattern else ():
             yield name, path
 
 
@@ -124,11 +124,11 @@ def misread(name: str, value: Any) -> list[str]:
         return [str(error)]
 
 
-def _read_all(folder: Path) -> dict[str, Any]:
-    found = [(name, str(path), json.loads(path.read_bytes())) for name, path in stored_files(folder)]
-    for path in folder.glob("samples/*.json"):
+def _read_all(directory: Path) -> dict[str, Any]:
+    found = [(name, str(path), json.loads(path.read_bytes())) for name, path in stored_files(directory)]
+    for path in directory.glob("samples/*.json"):
         found += [(path.stem, str(path), value) for value in json.loads(path.read_bytes())]
-    for path in folder.rglob("requests/*.json"):
+    for path in directory.rglob("requests/*.json"):
         request, _ = internal("modules.upgrader.tool.request:read_request")(path)
         found.append(("keadm-settings", str(path), json.loads(bytes(request.settings))))
     problems = [f"{where}: {problem}" for name, where, value in found for problem in misread(name, value)]

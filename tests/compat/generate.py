@@ -44,10 +44,10 @@ def record_settings(released: Released) -> None:
     (GOLDEN / "settings").mkdir(exist_ok=True)
     (GOLDEN / "settings/defaults.yaml").write_text(released.run("beehive_cli", "config", "show"))
     for name in ("cloud.yaml", "edge.yaml"):
-        shutil.copy(released.folder / "configs" / name, GOLDEN / "settings")
+        shutil.copy(released.directory / "configs" / name, GOLDEN / "settings")
 
 
-def record_processes(released: Released, folder: Path) -> None:
+def record_processes(released: Released, directory: Path) -> None:
     from tests.compat.formats import stored_files  # noqa: PLC0415
     from tests.support.mixed_versions import MixedFleet  # noqa: PLC0415
     from tests.support.servers.apiserver import ApiServer  # noqa: PLC0415
@@ -58,14 +58,14 @@ def record_processes(released: Released, folder: Path) -> None:
         for path in (*(path for _, path in stored_files(host.directory)), pki / "ca.crt", pki / "node.pem"):
             target = GOLDEN / "disk" / moment / path.relative_to(host.directory)
             target.parent.mkdir(parents=True, exist_ok=True)
-            target.write_text(path.read_text().replace(str(folder), "/recorded"))
+            target.write_text(path.read_text().replace(str(directory), "/recorded"))
 
     def copy_object(name: str, *words: str) -> None:
         write(f"cluster/{name}.json", json.loads(server.kubectl("get", *words, "-o", "json")))
 
-    (folder / "server").mkdir()
-    server = ApiServer.started(folder / "server")
-    fleet = MixedFleet(server, folder, released.beehive)
+    (directory / "server").mkdir()
+    server = ApiServer.started(directory / "server")
+    fleet = MixedFleet(server, directory, released.beehive)
     try:
         fleet.start_cloud(released.beehive)
         host = fleet.add_host("edge-1", released.beehive)

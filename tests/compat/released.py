@@ -18,21 +18,21 @@ class MissingCommitError(Exception):
 
 
 class Released:
-    """The released source, unpacked into `folder`."""
+    """The released source, unpacked into `directory`."""
 
-    def __init__(self, folder: Path, repository: Path = TOP) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path, repository: Path = TOP) -> None:
+        self.directory = directory
         archive = subprocess.run(["git", "archive", COMMIT, *_PARTS], cwd=repository, capture_output=True, check=False)
         if archive.returncode:
             raise MissingCommitError(
                 f"The compatibility tests run the released commit {COMMIT}, which git cannot read in {repository} "
                 f"({archive.stderr.decode(errors='replace').strip()}). In a shallow clone, run `git fetch --unshallow`."
             )
-        folder.mkdir(parents=True, exist_ok=True)
-        subprocess.run(["tar", "-x", "-C", folder], input=archive.stdout, check=True)
+        directory.mkdir(parents=True, exist_ok=True)
+        subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
         # The archive has no tests, so `tests` still comes from this checkout.
-        path = os.pathsep.join(map(str, (folder, folder / "cmd", TOP)))
-        self.python = ("env", "-C", str(folder), f"PYTHONPATH={path}", f"{MARK}=1", sys.executable)
+        path = os.pathsep.join(map(str, (directory, directory / "cmd", TOP)))
+        self.python = ("env", "-C", str(directory), f"PYTHONPATH={path}", f"{MARK}=1", sys.executable)
         self.beehive = (*self.python, "-m", "beehive_cli")
 
     def run(self, module: str, *arguments: object) -> str:

@@ -28,7 +28,7 @@ import pytest
 from tests.support.etcd.cluster_with_cloud import EtcdEnvironment
 from tests.support.fleet import Build, Fleet
 from tests.support.servers import leftovers, standins
-from tests.support.servers.apiserver import ApiServer, remove_folder
+from tests.support.servers.apiserver import ApiServer, remove_directory
 from tests.support.servers.build import PROGRAMS
 from tests.support.servers.etcd import EtcdCluster
 from tests.support.servers.processes import PORTS
@@ -82,11 +82,11 @@ def own_apiserver(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> 
     yield from _apiserver(tmp_path_factory.mktemp("own-apiserver"))
 
 
-def _apiserver(folder: Path) -> Iterator[ApiServer]:
-    server = ApiServer.started(folder)
+def _apiserver(directory: Path) -> Iterator[ApiServer]:
+    server = ApiServer.started(directory)
     yield server
     server.remove()
-    remove_folder(folder)
+    remove_directory(directory)
 
 
 @pytest.fixture

@@ -72,12 +72,12 @@ def embedded(config: Config) -> Iterator[Embedded]:
 
 
 @contextmanager
-def subprocess_server(folder: Path, crd: Mapping[str, Any], *arguments: str) -> Iterator[str]:
+def subprocess_server(directory: Path, crd: Mapping[str, Any], *arguments: str) -> Iterator[str]:
     """Run a server as a subprocess, as the demo does, and yield its address."""
-    (folder / "crd.json").write_text(json.dumps(crd))
-    (folder / "token").write_text(f"{TOKEN}\n")
-    command = [sys.executable, "-m", "modules.demo.apiserver", f"--crd={folder / 'crd.json'}"]
-    command += [f"--token-file={folder / 'token'}", "--until-stdin-closes", *arguments]
+    (directory / "crd.json").write_text(json.dumps(crd))
+    (directory / "token").write_text(f"{TOKEN}\n")
+    command = [sys.executable, "-m", "modules.demo.apiserver", f"--crd={directory / 'crd.json'}"]
+    command += [f"--token-file={directory / 'token'}", "--until-stdin-closes", *arguments]
     pipe = subprocess.PIPE
     with subprocess.Popen(command, stdin=pipe, stdout=pipe, text=True) as process:
         assert process.stdin is not None

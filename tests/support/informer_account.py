@@ -13,12 +13,12 @@ ACCOUNT, NAMESPACE = "beehive", "kubeedge"
 RBAC = TOP / "configs" / "rbac.yaml"
 
 
-def reached(server: ApiServer, folder: Path, definition: bool = True) -> tuple[Config, Config]:
+def reached(server: ApiServer, directory: Path, definition: bool = True) -> tuple[Config, Config]:
     """Install the RBAC rules and optionally the CRD. Return the settings of the admin and of the ServiceAccount."""
     token = server.service_account_token(ACCOUNT, NAMESPACE, RBAC)
     if definition:
         install(server)
-    account, admin = folder / "token", folder / "admin-token"
+    account, admin = directory / "token", directory / "admin-token"
     account.write_text(f"{token}\n")
     admin.write_text(server.admin_token)
     base = Config(server=server.url, ca_file=str(server.ca_file), namespace=NAMESPACE)

@@ -74,7 +74,7 @@ class MixedFleet:
 
     def join(self, name: str, beehive: Command, executable: bytes, **upgrader: Any) -> Host:
         """Create a host with a Node and an identity, without starting anything on it."""
-        images = {"layout": str(self.images.folder), "registry": False}
+        images = {"layout": str(self.images.directory), "registry": False}
         host = _Host(name, self.directory / name, self.cloud, {"images": images, **upgrader})
         self.hosts.append(host)
         host.install(executable, 7)

@@ -12,8 +12,8 @@ from tests.support.browser import chromium, opened
 
 
 def main():
-    with tempfile.TemporaryDirectory() as folder, chromium() as browser:
-        demo = Child("the demo", (*COMMAND, "demo", "--ui"), Path(folder) / "demo.log")
+    with tempfile.TemporaryDirectory() as directory, chromium() as browser:
+        demo = Child("the demo", (*COMMAND, "demo", "--ui"), Path(directory) / "demo.log")
         try:
             address = wait_until(lambda: re.search(r"Open (\S+)\n", demo.log.read_text()), 180, "The address", demo)[1]
             with opened(browser, address, viewport={"width": 1100, "height": 600}) as page:

@@ -16,10 +16,10 @@ class Function(NamedTuple):
     lines: int
 
 
-def tracked(*folders: str, ending: str = "") -> list[Path]:
+def tracked(*directories: str, ending: str = "") -> list[Path]:
     """Return the tracked and new, unignored files below these directories."""
     listed = subprocess.run(
-        ["git", "ls-files", "--cached", "--others", "--exclude-standard", "--", *folders],
+        ["git", "ls-files", "--cached", "--others", "--exclude-standard", "--", *directories],
         cwd=TOP, capture_output=True, text=True, check=True,
     ).stdout.split("\n")  # fmt: skip
     return [TOP / name for name in listed if name and name.endswith(ending) and (TOP / name).is_file()]

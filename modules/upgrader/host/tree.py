@@ -57,7 +57,7 @@ def _line(path: Path, name: bytes) -> bytes:
     if stat.S_ISLNK(mode):
         kind, what = b"link", os.readlink(os.fsencode(path))  # noqa: PTH115
     elif stat.S_ISDIR(mode):
-        kind, what = b"folder", b""
+        kind, what = b"folder", b""  # This word is part of the digests that backups store.
     elif stat.S_ISREG(mode):
         kind, what = b"program" if mode & 0o111 else b"file", digest_of(path).encode()
     else:

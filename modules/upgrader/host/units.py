@@ -8,7 +8,12 @@ from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.service import Service, ServiceManager
 
-_FOLDERS = ("/etc/systemd/system", "/usr/local/lib/systemd/system", "/usr/lib/systemd/system", "/lib/systemd/system")
+_DIRECTORIES = (
+    "/etc/systemd/system",
+    "/usr/local/lib/systemd/system",
+    "/usr/lib/systemd/system",
+    "/lib/systemd/system",
+)
 _AT_BOOT = ("enabled", "enabled-runtime")
 _NOT_AT_BOOT = ("disabled", "masked", "masked-runtime")
 
@@ -64,7 +69,7 @@ def enable_as(services: ServiceManager, service: Service, now: str, before: str)
 def _place(layout: Layout, origin: str) -> Path:
     """Resolve the path of a saved unit file. Raises RejectedError if it is outside systemd's unit directories."""
     path = PurePosixPath(origin)
-    if ".." in path.parts or not any(path.is_relative_to(directory) for directory in _FOLDERS):
+    if ".." in path.parts or not any(path.is_relative_to(directory) for directory in _DIRECTORIES):
         raise RejectedError(f"The backup names a unit file at {origin}, outside systemd's unit directories")
     return layout.below(origin)
 

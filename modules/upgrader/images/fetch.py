@@ -95,7 +95,7 @@ async def fetch(
         async def use(images: Images) -> _Downloaded:
             found = await _accepted(images, request, limits, signers)
             source = LayerSource(images, found, work, stores, access, limits)
-            layers = await source.layers(starts, whole=any(file.folder for file in wanted))
+            layers = await source.layers(starts, whole=any(file.directory for file in wanted))
             return _Downloaded(found, layers, images.received, source.delta)
 
         return await _first(request, sources, access, limits, use)

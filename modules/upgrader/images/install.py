@@ -23,8 +23,8 @@ class Staged:
         self._head = b""
         self.beside = file.to.with_name(f".{file.to.name}.part")
         if file.to.is_dir() and not file.to.is_symlink():
-            raise RejectedError(f"{file.to} is a folder; {file.path} cannot be placed there.")
-        make_folders(file.to.parent, made)
+            raise RejectedError(f"{file.to} is a directory; {file.path} cannot be placed there.")
+        make_directories(file.to.parent, made)
         self.beside.unlink(missing_ok=True)
         self._handle = -1
 
@@ -84,8 +84,8 @@ class Staging:
         placed = tuple(staged.finish(architecture) for staged in self.files)
         for staged in self.files:
             staged.beside.rename(staged.file.to)
-        for folder in {staged.file.to.parent for staged in self.files}:
-            sync_folder(folder)
+        for directory in {staged.file.to.parent for staged in self.files}:
+            sync_directory(directory)
         self._done = True
         return placed
 
@@ -95,29 +95,29 @@ class Staging:
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
         for staged in self.files:
             staged.close()
-        for folder in [] if self._done else reversed(self._made):
+        for directory in [] if self._done else reversed(self._made):
             with contextlib.suppress(OSError):
-                folder.rmdir()
+                directory.rmdir()
 
 
-def sync_folder(folder: Path) -> None:
+def sync_directory(directory: Path) -> None:
     """Sync a directory's entries to disk."""
-    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+    handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
     try:
         os.fsync(handle)
     finally:
         os.close(handle)
 
 
-def make_folders(folder: Path, made: list[Path]) -> None:
+def make_directories(directory: Path, made: list[Path]) -> None:
     """Create a directory and its missing parents with mode 0700, and append each new one to `made`."""
-    for path in reversed(list(_missing(folder))):
+    for path in reversed(list(_missing(directory))):
         path.mkdir(mode=0o700)
         made.append(path)
-        sync_folder(path.parent)
+        sync_directory(path.parent)
 
 
-def _missing(folder: Path) -> Iterator[Path]:
-    while not folder.exists():
-        yield folder
-        folder = folder.parent
+def _missing(directory: Path) -> Iterator[Path]:
+    while not directory.exists():
+        yield directory
+        directory = directory.parent

@@ -53,7 +53,7 @@ class Tree:
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
-        self._root = Node("folder", -1)
+        self._root = Node("directory", -1)
         self._layers = 0
         self._nodes = 0
         self._names = 0
@@ -87,7 +87,11 @@ class Tree:
         if node.kind == "missing":
             raise RejectedError(f"{way} is a hard link to {_shown(node.target)}, which does not exist.")
         if node.kind != "file":
-            what = {"folder": "a folder", "sparse": "a sparse file", "special": "a device, pipe or unknown file type"}
+            what = {
+                "directory": "a directory",
+                "sparse": "a sparse file",
+                "special": "a device, pipe or unknown file type",
+            }
             raise RejectedError(f"{way} is {what.get(node.kind, node.kind)}, not a regular file.")
         if node.size > self._limits.file:
             raise RejectedError(f"{way} has {node.size:,} bytes, more than the {self._limits.file:,} that are allowed.")
@@ -100,15 +104,15 @@ class Tree:
     def below(self, path: str) -> list[str]:
         """Return the relative paths of all non-directory entries below a directory, to be resolved with `find`."""
         way = f"{path} in the image"
-        folder = self._walk(self._root, _split(path), way)
-        if folder is None or folder.kind != "folder":
-            raise RejectedError(f"The image has no folder {path}.")
+        directory = self._walk(self._root, _split(path), way)
+        if directory is None or directory.kind != "directory":
+            raise RejectedError(f"The image has no directory {path}.")
         names: list[str] = []
-        todo = [("", folder)]
+        todo = [("", directory)]
         while todo:
             above, node = todo.pop()
             for name, child in node.children.items():
-                if child.kind == "folder" and not child.contested:
+                if child.kind == "directory" and not child.contested:
                     todo.append((f"{above}{name}/", child))
                 else:
                     names.append(f"{above}{name}")
@@ -138,38 +142,40 @@ class Tree:
             raise RejectedError(f"The image has more than the {self._limits.entries:,} files that are allowed.")
 
     def _remove(self, above: list[str], mark: str) -> None:
-        folder: Node | None = self._root
+        directory: Node | None = self._root
         for part in above:
-            folder = folder.children.get(part) if folder else None
-        if folder is not None and folder.kind != "folder":
-            folder.contested = f"the image removes something below {_shown('/'.join(above))}, which is not a folder"
-        elif folder is not None and mark == _OPAQUE:
-            folder.children.clear()
-        elif folder is not None:
-            folder.children.pop(mark.removeprefix(_WHITEOUT), None)
+            directory = directory.children.get(part) if directory else None
+        if directory is not None and directory.kind != "directory":
+            directory.contested = (
+                f"the image removes something below {_shown('/'.join(above))}, which is not a directory"
+            )
+        elif directory is not None and mark == _OPAQUE:
+            directory.children.clear()
+        elif directory is not None:
+            directory.children.pop(mark.removeprefix(_WHITEOUT), None)
 
     def _add(self, layer: int, parts: list[str], number: int, member: Member) -> None:
         if not parts:
-            if member.kind != "folder":
-                raise RejectedError("The image replaces its root folder.")
+            if member.kind != "directory":
+                raise RejectedError("The image replaces its root directory.")
             return
-        folder = self._folder(parts[:-1], layer)
-        if folder is None:
+        directory = self._directory(parts[:-1], layer)
+        if directory is None:
             self._contest(parts, layer)
             return
-        before = folder.children.get(parts[-1])
-        if member.kind == "folder" and before is not None and before.kind == "folder":
+        before = directory.children.get(parts[-1])
+        if member.kind == "directory" and before is not None and before.kind == "directory":
             before.layer = layer
             return
         node = self._node(layer, number, member)
         if before is not None and before.layer == layer:
             node.contested = f"{_shown(member.name)} occurs twice in one layer"
-        folder.children[parts[-1]] = node
+        directory.children[parts[-1]] = node
 
     def _node(self, layer: int, number: int, member: Member) -> Node:
         if member.kind == "link":
             named = self._walk(self._root, _split(member.target), "", last=False)
-            if named is not None and named.kind != "folder":
+            if named is not None and named.kind != "directory":
                 return named.twin(layer)
             node = Node("missing", layer)
         else:
@@ -178,15 +184,15 @@ class Tree:
         node.executable = member.executable
         return node
 
-    def _folder(self, parts: list[str], layer: int) -> Node | None:
+    def _directory(self, parts: list[str], layer: int) -> Node | None:
         """Return the directory at `parts`, creating it if needed, or None if a component is not a directory."""
         node = self._root
         for part in parts:
             below = node.children.get(part)
             if below is None:
                 self._count()
-                below = node.children[part] = Node("folder", layer)
-            if below.kind != "folder":
+                below = node.children[part] = Node("directory", layer)
+            if below.kind != "directory":
                 return None
             below.layer = layer
             node = below
@@ -195,13 +201,13 @@ class Tree:
     def _contest(self, parts: list[str], layer: int) -> None:
         """Mark an entry below a non-directory as contested: some unpackers follow that parent and others replace it."""
         node, depth = self._root, 0
-        while (below := node.children.get(parts[depth])) and below.kind == "folder":
+        while (below := node.children.get(parts[depth])) and below.kind == "directory":
             node, depth = below, depth + 1
         link = node.children[parts[depth]]
         parent = _shown("/".join(parts[: depth + 1]))
-        link.contested = f"the image puts {_shown('/'.join(parts))} below {parent}, which is not a folder"
+        link.contested = f"the image puts {_shown('/'.join(parts))} below {parent}, which is not a directory"
         followed = self._walk(self._root, parts[:-1], "")
-        if followed is not None and followed.kind == "folder":
+        if followed is not None and followed.kind == "directory":
             self._count()
             implicit = Node("missing", layer)
             implicit.contested = link.contested
@@ -214,8 +220,8 @@ class Tree:
             part = todo.popleft()
             self._steps += 1
             if self._steps > _STEPS_PER_ENTRY * self._limits.entries:
-                raise RejectedError("The image's links lead through too many folders.")
-            if stack[-1].kind != "folder":
+                raise RejectedError("The image's links lead through too many directories.")
+            if stack[-1].kind != "directory":
                 return None
             if part == "..":
                 del stack[max(1, len(stack) - 1) :]

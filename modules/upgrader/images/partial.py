@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from beehive.errors import RejectedError
-from modules.upgrader.images.install import make_folders
+from modules.upgrader.images.install import make_directories
 from modules.upgrader.images.manifest import Descriptor
 from modules.upgrader.images.unpack import Extent
 
@@ -18,7 +18,7 @@ class Partial:
     """A partially downloaded blob."""
 
     def __init__(self, work: Path, blob: Descriptor) -> None:
-        make_folders(work, [])
+        make_directories(work, [])
         self._file = _file(work, blob)
         self._blob = blob
         self._hash = hashlib.sha256()
@@ -68,7 +68,7 @@ class Partial:
 
 def rebuilt(work: Path, diff_id: str) -> Path:
     """Return the path for a layer that is rebuilt from a patch. `sweep` and `clean` delete it."""
-    make_folders(work, [])
+    make_directories(work, [])
     return work / f"rebuilt-{diff_id.replace(':', '-')}{_SUFFIX}"
 
 

@@ -25,7 +25,7 @@ class WantedFile(msgspec.Struct, frozen=True, kw_only=True):
     policy: Policy = "elf"
     optional: bool = False
     """Whether to skip the file if the image does not contain it."""
-    folder: bool = False
+    directory: bool = False
     """Whether to extract everything below `path` into `to`. Executables get mode 0755, other files 0644, and links
     become regular files. `policy` applies only to files that are also requested individually.
     """

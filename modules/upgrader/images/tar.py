@@ -14,7 +14,7 @@ from beehive.errors import RejectedError
 
 Read = Callable[[int], bytes]
 """A function that returns up to n bytes, and empty bytes only at the end of the stream."""
-Kind = Literal["file", "folder", "symlink", "link", "sparse", "special"]
+Kind = Literal["file", "directory", "symlink", "link", "sparse", "special"]
 
 BLOCK: Final = 512
 _ZERO: Final = bytes(BLOCK)
@@ -28,7 +28,7 @@ _KINDS: Final[dict[bytes, Kind]] = {
     b"2": "symlink",
     b"3": "special",
     b"4": "special",
-    b"5": "folder",
+    b"5": "directory",
     b"6": "special",
     b"S": "sparse",
 }
@@ -88,10 +88,10 @@ class TarReader:
         kind = _KINDS.get(flag, "special")
         name = extras.name or extras.pax.get("GNU.sparse.name") or extras.pax.get("path") or _name(block)
         if flag == b"\0" and name.endswith("/"):
-            kind = "folder"
+            kind = "directory"
         if kind == "file" and any(key.startswith("GNU.sparse.") for key in extras.pax):
             kind = "sparse"
-        size = 0 if flag in _WITHOUT_DATA or kind == "folder" else _size(block, extras.pax)
+        size = 0 if flag in _WITHOUT_DATA or kind == "directory" else _size(block, extras.pax)
         if flag == b"S":
             self._skip_sparse_map(block)
         self._begin(size)

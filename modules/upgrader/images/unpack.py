@@ -50,11 +50,11 @@ def extract(
 ) -> tuple[PlacedFile, ...]:
     """Install all requested files or none. Raises RejectedError for a bad image, missing path or wrong architecture."""
     tree = read_tree(layers, limits, checkpoint)
-    folder = files[0].to.parent
+    directory = files[0].to.parent
     files = _spread(tree, files)
     nodes = [tree.find(file.path) for file in files]
     places = [node.place for node in nodes]
-    _check_space(folder, sum(node.size for node in nodes), limits)
+    _check_space(directory, sum(node.size for node in nodes), limits)
     with Staging() as staging:
         wanted: dict[int, dict[int, list[Staged]]] = {}
         for file, (layer_number, member) in zip(files, places, strict=True):
@@ -85,27 +85,27 @@ def read_layer(layer: Layer, limits: Limits) -> bytes:
     return content
 
 
-def _check_space(folder: Path, size: int, limits: Limits) -> None:
-    """Check before writing that `size` bytes are within the limit and fit on the file system of `folder`."""
+def _check_space(directory: Path, size: int, limits: Limits) -> None:
+    """Check before writing that `size` bytes are within the limit and fit on the file system of `directory`."""
     if size > limits.unpacked:
         raise RejectedError(
             f"The requested files of the image take {size:,} bytes, more than the {limits.unpacked:,} that are allowed."
         )
-    budget = max(0, disk_free(folder) - limits.reserve)
+    budget = max(0, disk_free(directory) - limits.reserve)
     if size > budget:
         raise UnavailableError(
-            f"{folder} has {budget:,} bytes free for the image's files, and {size:,} are needed; free some space and"
+            f"{directory} has {budget:,} bytes free for the image's files, and {size:,} are needed; free some space and"
             " try again."
         )
 
 
 def _spread(tree: Tree, files: Sequence[WantedFile]) -> list[WantedFile]:
     """Expand directory requests into single files. A file that is also requested individually keeps that request."""
-    named = [file for file in files if not file.folder and (not file.optional or tree.has(file.path))]
+    named = [file for file in files if not file.directory and (not file.optional or tree.has(file.path))]
     places = {file.to for file in named}
-    for folder in (file for file in files if file.folder):
-        for name in tree.below(folder.path):
-            path, to = f"{folder.path}/{name}", folder.to / name
+    for directory in (file for file in files if file.directory):
+        for name in tree.below(directory.path):
+            path, to = f"{directory.path}/{name}", directory.to / name
             if to not in places:
                 mode = 0o755 if tree.find(path).executable else 0o644
                 named.append(WantedFile(path=path, to=to, mode=mode, policy="any"))

@@ -49,12 +49,12 @@ def start_member(cluster, node, authority, peers):
     node.write(f"{PKI}/ca.crt", authority.cert_pem.bytes().decode())
     node.write(f"{PKI}/healthcheck-client.crt", client.cert_chain_pems[0].bytes().decode())
     node.write(f"{PKI}/healthcheck-client.key", client.private_key_pem.bytes().decode()).chmod(0o600)
-    own, ca = cluster.folder / f"{node.name}-etcd.pem", cluster.folder / "etcd-ca.pem"
+    own, ca = cluster.directory / f"{node.name}-etcd.pem", cluster.directory / "etcd-ca.pem"
     server.private_key_and_cert_chain_pem.write_to_path(str(own))
     authority.cert_pem.write_to_path(str(ca))
     url, peer = f"https://{node.address}:2379", f"http://{node.address}:2380"
     return node.namespace.start(
-        f"etcd-{node.name}", build(ETCD), f"--name={node.name}", f"--data-dir={cluster.folder / 'etcd' / node.name}",
+        f"etcd-{node.name}", build(ETCD), f"--name={node.name}", f"--data-dir={cluster.directory / 'etcd' / node.name}",
         f"--listen-client-urls=https://127.0.0.1:2379,{url}", f"--advertise-client-urls={url}",
         f"--listen-peer-urls={peer}", f"--initial-advertise-peer-urls={peer}", f"--initial-cluster={peers}",
         f"--cert-file={own}", f"--key-file={own}", f"--trusted-ca-file={ca}", "--client-cert-auth",

@@ -21,12 +21,12 @@ from tests.support.hosts.forge import HostFactory
 def forge(tmp_path_factory: pytest.TempPathFactory) -> Iterator[HostFactory]:
     """Yield the host factory after cleaning up aborted sessions. Fail if a mount, loop device or host is leaked."""
     remains.stop_abandoned_hosts(Path(tempfile.gettempdir()))
-    folder = Path(tempfile.mkdtemp(prefix=f"{remains.PREFIX}{uuid.uuid4().hex[:6]}-"))
-    remains.record_process(folder / remains.OWNER, os.getpid())
-    made = HostFactory(folder)
+    directory = Path(tempfile.mkdtemp(prefix=f"{remains.PREFIX}{uuid.uuid4().hex[:6]}-"))
+    remains.record_process(directory / remains.OWNER, os.getpid())
+    made = HostFactory(directory)
     yield made
     made.remove()
-    left = leftovers.found(folder) + [f"control group {one}" for name in made.names for one in groups.left(name)]
+    left = leftovers.found(directory) + [f"control group {one}" for name in made.names for one in groups.left(name)]
     assert not left, "the tests left something behind:\n  " + "\n  ".join(left)
 
 

@@ -19,9 +19,9 @@ from tests.support.hosts import remains
 from tests.support.hosts.machine import Machine
 from tests.support.hosts.root import base_image
 
-folder = Path(sys.argv[1])
-remains.record_process(folder / remains.OWNER, os.getpid())
-host = Machine(folder / "h0", base_image())
+directory = Path(sys.argv[1])
+remains.record_process(directory / remains.OWNER, os.getpid())
+host = Machine(directory / "h0", base_image())
 host.boot()
 print(host.name, flush=True)
 sys.stdin.read()
@@ -37,18 +37,18 @@ def parent() -> Iterator[Path]:
 
 
 def test_hosts_of_an_aborted_session_are_cleaned_up(parent: Path) -> None:
-    folder = parent / f"{remains.PREFIX}cut-off"
-    folder.mkdir()
+    directory = parent / f"{remains.PREFIX}cut-off"
+    directory.mkdir()
     pipe = subprocess.PIPE
-    with subprocess.Popen([sys.executable, "-c", _SESSION, folder], stdin=pipe, stdout=pipe, text=True) as session:
+    with subprocess.Popen([sys.executable, "-c", _SESSION, directory], stdin=pipe, stdout=pipe, text=True) as session:
         assert session.stdout
         name = session.stdout.readline().strip()
         assert name, "it has booted its host"
         assert remains.stop_abandoned_hosts(parent) == [], "it is at work"
         session.kill()
-    assert leftovers.found(folder), "killed, it left its host running"
-    assert remains.stop_abandoned_hosts(parent) == [str(folder)]
-    assert leftovers.found(folder) == []
+    assert leftovers.found(directory), "killed, it left its host running"
+    assert remains.stop_abandoned_hosts(parent) == [str(directory)]
+    assert leftovers.found(directory) == []
     assert groups.left(name) == []
 
 

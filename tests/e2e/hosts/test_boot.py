@@ -101,7 +101,7 @@ def test_invalid_settings_do_not_block_recovery(swapping: Edge) -> None:
 @pytest.mark.exhaustive
 def test_third_boot_without_a_result_rolls_back(swapping: Edge) -> None:
     machine = swapping.machine
-    cut = machine.folder / "cut"
+    cut = machine.directory / "cut"
     cut.mkdir()
     (cut / "stepping").touch()
     machine.shared["/cut"] = cut

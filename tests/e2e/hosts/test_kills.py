@@ -60,7 +60,7 @@ def host(forge: HostFactory) -> Iterator[Edge]:
     quick = made.machine.path("/etc/systemd/system/beehive-edge.service.d/quick.conf")
     quick.parent.mkdir()
     quick.write_text("[Service]\nRestartSec=0.2\nReadWritePaths=/cut\n")
-    cut = made.machine.folder / "cut"
+    cut = made.machine.directory / "cut"
     cut.mkdir()
     made.machine.shared["/cut"] = cut
     made.machine.boot()
@@ -70,7 +70,7 @@ def host(forge: HostFactory) -> Iterator[Edge]:
 
 def tried(host: Edge, number: int, kill: Kill) -> TaskReport:
     """Run one upgrade with one kill, and return the agent's final report."""
-    before, cut = host.running(), host.machine.folder / "cut"
+    before, cut = host.running(), host.machine.directory / "cut"
     version = (NEW if before == OLD else OLD) if kill.good else BAD
     program = standin(version, Variant.GOOD if kill.good else Variant.CRASHING)
     for left in ("at", "go"):

@@ -33,8 +33,8 @@ def host(forge: HostFactory) -> Iterator[Bare]:
 
 
 def test_single_file_keadm_upgrades_and_rolls_back(host: Bare) -> None:
-    for folder in ("/tmp", "/var/tmp"):
-        host.machine.run("mount", "-t", "tmpfs", "-o", "noexec,nosuid,nodev", "tmpfs", folder)
+    for directory in ("/tmp", "/var/tmp"):
+        host.machine.run("mount", "-t", "tmpfs", "-o", "noexec,nosuid,nodev", "tmpfs", directory)
     done = host.machine.say("/usr/local/bin/keadm", "upgrade", "edge", "--force", "--toVersion", NEW, timeout=120)
     assert done.returncode == 0, done.stderr + host.explain()
     assert host.running() == NEW

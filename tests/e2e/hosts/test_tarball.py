@@ -399,22 +399,22 @@ ITSELF = {**TARGET, "imagePath": PACKAGED}
 """The agent as the default target, as release 0.1.0 documented it. The cluster test uses the preset instead."""
 
 
-def as_version(buildah: Buildah, source: str, version: str, folder: Path) -> str:
+def as_version(buildah: Buildah, source: str, version: str, directory: Path) -> str:
     """Build an image whose metadata declares this version, and return its name.
 
     `source` is a target of the Dockerfile, or `released` for the program of the released tarball.
     """
     if source == "released":
-        subprocess.run(["tar", "xf", released_tarball(), "-C", folder, "--strip-components=1"], check=True)
-        (folder / "Dockerfile").write_text(f"FROM scratch\nCOPY beehive {PACKAGED}\n")
-        buildah.build(folder, source)
+        subprocess.run(["tar", "xf", released_tarball(), "-C", directory, "--strip-components=1"], check=True)
+        (directory / "Dockerfile").write_text(f"FROM scratch\nCOPY beehive {PACKAGED}\n")
+        buildah.build(directory, source)
     else:
         buildah.build(buildah.context(), source, "--target", source)
     (metadata,) = (buildah.mount(source) / PACKAGED.lstrip("/")).glob("lib/beehive-*.dist-info/METADATA")
     text = re.sub(r"^Version: .*$", f"Version: {version}", metadata.read_text(), count=1, flags=re.MULTILINE)
-    (folder / "METADATA").write_text(text)
+    (directory / "METADATA").write_text(text)
     place = f"{PACKAGED}/lib/{metadata.parent.name}/METADATA"
-    buildah.with_file(source, folder / "METADATA", place, f"{source}-{version}")
+    buildah.with_file(source, directory / "METADATA", place, f"{source}-{version}")
     return f"{source}-{version}"
 
 

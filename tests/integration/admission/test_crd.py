@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from tests import TOP
-from tests.support.servers.apiserver import ApiServer, remove_folder
+from tests.support.servers.apiserver import ApiServer, remove_directory
 from tests.support.servers.build import KUBE_APISERVER, OLD_KUBE_APISERVER
 from tests.support.servers.processes import wait_until
 from tests.vectors import vector
@@ -24,11 +24,11 @@ A, B = "sha256:" + "a" * 64, "sha256:" + "b" * 64
 @pytest.fixture(scope="module", params=[KUBE_APISERVER, OLD_KUBE_APISERVER], ids=lambda program: program.version)
 def apiserver(request, _programs, tmp_path_factory):
     """The newest and the oldest API server that are tested."""
-    folder = tmp_path_factory.mktemp("apiserver")
-    started = ApiServer.started(folder, request.param)
+    directory = tmp_path_factory.mktemp("apiserver")
+    started = ApiServer.started(directory, request.param)
     yield started
     started.remove()
-    remove_folder(folder)
+    remove_directory(directory)
 
 
 @pytest.fixture(scope="module")

@@ -16,7 +16,7 @@ from tests.support.contracts.installed import installed
 from tests.support.contracts.kubernetes_kubectl import Kubectl, KubectlContract
 from tests.support.contracts.rollout import CRD
 from tests.support.embedded_apiserver import TOKEN, subprocess_server
-from tests.support.servers.apiserver import ApiServer, remove_folder
+from tests.support.servers.apiserver import ApiServer, remove_directory
 from tests.support.servers.build import KUBECTL
 
 
@@ -31,31 +31,31 @@ class Served:
 
 
 @contextmanager
-def _kube_apiserver(folder: Path) -> Iterator[Served]:
-    server = ApiServer.started(folder)
+def _kube_apiserver(directory: Path) -> Iterator[Served]:
+    server = ApiServer.started(directory)
     try:
         installed(server, CRD)
         yield Served(server.url, server.admin_token, server.tls(), server.kubeconfig)
     finally:
         server.remove()
-        remove_folder(folder)
+        remove_directory(directory)
 
 
 @contextmanager
-def _embedded(folder: Path) -> Iterator[Served]:
+def _embedded(directory: Path) -> Iterator[Served]:
     """Run the embedded server with TLS, because kubectl sends no token over plain HTTP."""
     authority = trustme.CA()
     leaf = authority.issue_cert("127.0.0.1")
-    authority.cert_pem.write_to_path(str(folder / "ca.crt"))
-    leaf.private_key_and_cert_chain_pem.write_to_path(str(folder / "serving.pem"))
-    serving = folder / "serving.pem"
-    with subprocess_server(folder, CRD, f"--certificate={serving}", f"--key={serving}") as address:
-        tls = ssl.create_default_context(cafile=str(folder / "ca.crt"))
-        yield Served(address, TOKEN, tls, _kubeconfig(folder, address))
+    authority.cert_pem.write_to_path(str(directory / "ca.crt"))
+    leaf.private_key_and_cert_chain_pem.write_to_path(str(directory / "serving.pem"))
+    serving = directory / "serving.pem"
+    with subprocess_server(directory, CRD, f"--certificate={serving}", f"--key={serving}") as address:
+        tls = ssl.create_default_context(cafile=str(directory / "ca.crt"))
+        yield Served(address, TOKEN, tls, _kubeconfig(directory, address))
 
 
-def _kubeconfig(folder: Path, address: str) -> Path:
-    cluster = {"server": address, "certificate-authority": str(folder / "ca.crt")}
+def _kubeconfig(directory: Path, address: str) -> Path:
+    cluster = {"server": address, "certificate-authority": str(directory / "ca.crt")}
     kubeconfig = {
         "apiVersion": "v1",
         "kind": "Config",
@@ -64,7 +64,7 @@ def _kubeconfig(folder: Path, address: str) -> Path:
         "users": [{"name": "embedded", "user": {"token": TOKEN}}],
         "contexts": [{"name": "embedded", "context": {"cluster": "embedded", "user": "embedded"}}],
     }
-    path = folder / "kubeconfig"
+    path = directory / "kubeconfig"
     path.write_text(json.dumps(kubeconfig))
     return path
 

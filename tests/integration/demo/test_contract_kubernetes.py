@@ -12,20 +12,20 @@ from tests.support.contracts.installed import _served, installed
 from tests.support.contracts.kubernetes import KubernetesContract
 from tests.support.contracts.kubernetes_jobs import JOBS
 from tests.support.contracts.rollout import CRD, ROLLOUTS
-from tests.support.servers.apiserver import ApiServer, remove_folder
+from tests.support.servers.apiserver import ApiServer, remove_directory
 from tests.support.servers.processes import wait_until
 
 
 @pytest.fixture(scope="module")
 def real(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
     """A kube-apiserver with the contract's CRD. It is private to this module, because tests compact its history."""
-    folder = tmp_path_factory.mktemp("contract-apiserver")
-    server = ApiServer.started(folder)
+    directory = tmp_path_factory.mktemp("contract-apiserver")
+    server = ApiServer.started(directory)
     installed(server, CRD)
     installed(server, crd())
     yield server
     server.remove()
-    remove_folder(folder)
+    remove_directory(directory)
 
 
 @pytest.fixture(scope="module")

@@ -117,20 +117,20 @@ async def test_over_ipv6(cluster: EtcdCluster) -> None:
         relay.close()
 
 
-def other_ca(cluster: EtcdCluster, folder: Path) -> Identity:
+def other_ca(cluster: EtcdCluster, directory: Path) -> Identity:
     """Return an identity that trusts a CA which did not issue the members' certificates."""
-    file = folder / "other-ca.pem"
+    file = directory / "other-ca.pem"
     trustme.CA().cert_pem.write_to_path(str(file))
     return replace(cluster.client, ca=file)
 
 
-def expired(cluster: EtcdCluster, folder: Path) -> Identity:
+def expired(cluster: EtcdCluster, directory: Path) -> Identity:
     """Return an identity from the correct CA that has expired."""
     yesterday = datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=1)
     leaf = cluster.authority.issue_cert("127.0.0.1", not_after=yesterday)
-    leaf.cert_chain_pems[0].write_to_path(str(folder / "old.pem"))
-    leaf.private_key_pem.write_to_path(str(folder / "old-key.pem"))
-    return Identity(cluster.client.ca, folder / "old.pem", folder / "old-key.pem")
+    leaf.cert_chain_pems[0].write_to_path(str(directory / "old.pem"))
+    leaf.private_key_pem.write_to_path(str(directory / "old-key.pem"))
+    return Identity(cluster.client.ca, directory / "old.pem", directory / "old-key.pem")
 
 
 async def test_certificate_faults_have_distinct_messages(cluster: EtcdCluster, tmp_path: Path) -> None:

@@ -11,7 +11,7 @@ from modules.demo.children import wait_until
 from tests import TOP
 from tests.support.etcd.shared import DEPLOYMENTS, NAMES, Servers, apiserver_on
 from tests.support.fleet import NEW, REPOSITORY, beehive
-from tests.support.servers.apiserver import remove_folder
+from tests.support.servers.apiserver import remove_directory
 from tests.support.servers.etcd import EtcdCluster
 from tests.support.servers.processes import with_free_ports
 from tests.support.servers.prometheus import Prometheus
@@ -27,9 +27,9 @@ VARIANTS = ("chart-rke2", "chart-kubeadm")
 def servers(_programs, registry, standin, tmp_path_factory):
     patient = ("--heartbeat-interval=200", "--election-timeout=2500")  # a busy machine must not cause elections
     etcd = EtcdCluster.started(tmp_path_factory.mktemp("etcd") / "cluster", flags=patient)
-    folder = tmp_path_factory.mktemp("apiserver")
+    directory = tmp_path_factory.mktemp("apiserver")
     try:
-        api = apiserver_on(etcd, folder)
+        api = apiserver_on(etcd, directory)
         try:
             made = Servers(api, etcd, registry, standin, tmp_path_factory.mktemp("servers"))
             try:
@@ -40,7 +40,7 @@ def servers(_programs, registry, standin, tmp_path_factory):
                 made.end()
         finally:
             api.process.kill()
-            remove_folder(folder)
+            remove_directory(directory)
     finally:
         etcd.remove()
 

@@ -34,8 +34,8 @@ OFFLINE = "registry.example/kubelet"
 class Release:
     """An image for two architectures, in a layout and optionally in a registry."""
 
-    def __init__(self, folder, size=MB, registry=None):
-        self.program, self.layout = os.urandom(size), OciLayout(folder)
+    def __init__(self, directory, size=MB, registry=None):
+        self.program, self.layout = os.urandom(size), OciLayout(directory)
         self.path = f"mirror/{uuid.uuid4().hex}" if registry else "kubelet"
         self.image = f"{registry.address}/{self.path}" if registry else OFFLINE
         images = {"amd64": [{PROGRAM: self.program}], "arm64": [{PROGRAM: b"arm"}]}
@@ -43,7 +43,7 @@ class Release:
         self.platform = self.read(self.digest)["manifests"][0]["digest"]
         self.layer = self.layer_of(self.platform)
         self.blob = f"/v2/{self.path}/blobs/{self.layer}"
-        self.settings = {"layout": str(folder)}
+        self.settings = {"layout": str(directory)}
         if registry:
             registry.push_layout(self.layout, self.path, VERSION)
             self.settings = {"allow": (self.image,), "insecure_hosts": () if registry.secure else (registry.address,)}

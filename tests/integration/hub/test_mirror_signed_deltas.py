@@ -20,28 +20,28 @@ from tests.support.upgrader.delivery import configured, download, edgecore, imag
 __all__ = ["anyio_backend"]
 
 
-def publish(registry, folder, name, format_):
+def publish(registry, directory, name, format_):
     """Convert Docker manifest lists as the docs say, make the delta and sign. Return the public key."""
-    layout, insecure = OciLayout(folder / "built"), ("--src-tls-verify=false", "--dest-tls-verify=false")
+    layout, insecure = OciLayout(directory / "built"), ("--src-tls-verify=false", "--dest-tls-verify=false")
     releases(layout)
     for version in (OLD, NEW):
         docker, converted = f"docker://{name}-docker:{version}", f"docker://{name}:{version}"
-        registry.skopeo("copy", "--all", "--format", "v2s2", *insecure, f"oci:{layout.folder}:{version}", docker)
+        registry.skopeo("copy", "--all", "--format", "v2s2", *insecure, f"oci:{layout.directory}:{version}", docker)
         registry.skopeo("copy", "--all", "--format", "oci", *insecure, docker, converted)
     assert image_command("delta", name, "--from", OLD, "--to", NEW, "--plain-http") == 0
-    cosign = Cosign(folder / "cosign")
+    cosign = Cosign(directory / "cosign")
     cosign.sign(name, json.loads(registry.skopeo("inspect", "--tls-verify=false", converted))["Digest"], format_)
     return cosign.public_key
 
 
-def copy_as_documented(registry, folder, name):
-    settings = folder / ".config/containers/registries.conf"
+def copy_as_documented(registry, directory, name):
+    settings = directory / ".config/containers/registries.conf"
     settings.parent.mkdir(parents=True)
     settings.write_text(f'[[registry]]\nlocation = "{registry.address}"\ninsecure = true\n')
     script = blocks("delivery.md", "Air-gapped clusters")[0]
     script = script.replace("registry.example/kubelet", name).replace("v1.34.3", NEW)
-    environment = {"HOME": str(folder), "PATH": "/usr/bin:/bin"}
-    subprocess.run(["bash", "-euo", "pipefail", "-c", script], cwd=folder, env=environment, check=True, timeout=200)
+    environment = {"HOME": str(directory), "PATH": "/usr/bin:/bin"}
+    subprocess.run(["bash", "-euo", "pipefail", "-c", script], cwd=directory, env=environment, check=True, timeout=200)
 
 
 @pytest.mark.exhaustive

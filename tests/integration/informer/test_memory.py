@@ -86,9 +86,9 @@ def store(server: ApiServer, objects: Sequence[dict[str, Any]]) -> None:
         assert json.load(answer)["succeeded"]
 
 
-def measured(config: Config, folder: Path) -> Found:
+def measured(config: Config, directory: Path) -> Found:
     """Measure the informer in a separate process."""
-    path = folder / "reach.json"
+    path = directory / "reach.json"
     reach = {"server": config.server, "tokenFile": config.token_file, "caFile": config.ca_file}
     path.write_text(json.dumps({**reach, "namespace": NAMESPACE}))
     done = subprocess.run(

@@ -28,8 +28,8 @@ VERSION = "v1.23.0"
 
 @pytest.fixture(scope="module")
 def squid():
-    with tempfile.TemporaryDirectory(dir="/tmp") as folder:
-        proxy = Squid.started(Path(folder))
+    with tempfile.TemporaryDirectory(dir="/tmp") as directory:
+        proxy = Squid.started(Path(directory))
         yield proxy
         proxy.process.stop()
 

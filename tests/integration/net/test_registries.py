@@ -25,17 +25,17 @@ GOOD, BAD = ({"auth": base64.b64encode(f"{USER}:{word}".encode()).decode()} for 
 @pytest.fixture(scope="module")
 def private(tmp_path_factory):
     """A registry with TLS that accepts only the tokens of its token server."""
-    folder = tmp_path_factory.mktemp("private")
-    registry = Registry.started(folder, secure=True)
-    tokens = TokenServer(folder, folder / "serving.pem")
+    directory = tmp_path_factory.mktemp("private")
+    registry = Registry.started(directory, secure=True)
+    tokens = TokenServer(directory, directory / "serving.pem")
     digest = registry.push(REPOSITORY, VERSION, installation_package(PROGRAM))
     registry.process.stop()
     with tokens.running() as address:
-        config = (folder / "config.yml").read_text().partition("auth:")[0]
+        config = (directory / "config.yml").read_text().partition("auth:")[0]
         auth = f"realm: 'https://{address}/token', service: test, issuer: tokens, rootcertbundle: {tokens.bundle}"
-        (folder / "config.yml").write_text(f"{config}auth: {{token: {{{auth}}}}}\n")
-        (folder / "certs").mkdir()
-        shutil.copy(registry.ca_file, folder / "certs")
+        (directory / "config.yml").write_text(f"{config}auth: {{token: {{{auth}}}}}\n")
+        (directory / "certs").mkdir()
+        shutil.copy(registry.ca_file, directory / "certs")
         registry.start()
         yield registry, tokens, digest
         registry.remove()

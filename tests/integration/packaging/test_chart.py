@@ -35,12 +35,12 @@ Object = dict[str, Any]
 class Release:
     """A Helm release of the chart in one API server."""
 
-    def __init__(self, server: ApiServer, folder: Path) -> None:
-        self.server, self._folder = server, folder
+    def __init__(self, server: ApiServer, directory: Path) -> None:
+        self.server, self._directory = server, directory
 
     def helm(self, verb: str, *words: str, values: Mapping[str, Any] | None = None) -> str:
-        environment = {"PATH": "/usr/bin:/bin", "HOME": str(self._folder), "KUBECONFIG": str(self.server.kubeconfig)}
-        file = self._folder / "values.yaml"
+        environment = {"PATH": "/usr/bin:/bin", "HOME": str(self._directory), "KUBECONFIG": str(self.server.kubeconfig)}
+        file = self._directory / "values.yaml"
         file.write_text(yaml.safe_dump(dict(values or {})))
         given = ["--values", str(file)] if values is not None else []
         command = [str(HELM.path()), *verb.split(), "beehive", "--namespace", "kubeedge", *words, *given]
@@ -107,13 +107,13 @@ class Pod:
     There is no Pod network, so the ports are set in the environment and the API server calls the webhook by URL.
     """
 
-    def __init__(self, release: Release, name: str, folder: Path) -> None:
+    def __init__(self, release: Release, name: str, directory: Path) -> None:
         self.name, server = name, release.server
         template = release.get("deployment")["spec"]["template"]
         server.apply({"apiVersion": "v1", "kind": "Pod", "spec": template["spec"],
                       "metadata": {**template["metadata"], "name": name, "namespace": "kubeedge"}})  # fmt: skip
         (container,) = template["spec"]["containers"]
-        self.root = Root(folder / name, unpacked(), bare_root())
+        self.root = Root(directory / name, unpacked(), bare_root())
         config = release.get("configmap", "beehive-config")["data"]["cloud.yaml"]
         account = template["spec"]["serviceAccountName"]
         token = server.kubectl("create", "token", account, "-n", "kubeedge").strip()
@@ -136,7 +136,7 @@ class Pod:
         command, mounting = self.root.command(
             *self._in_environment("beehive", *container["args"]), read_only=True, writable="/var/lib/beehive", user=USER
         )
-        self.process = Daemon(name, command, folder, mounting)
+        self.process = Daemon(name, command, directory, mounting)
 
     def _in_environment(self, *words: str) -> list[str]:
         return ["env", *(f"{key}={value}" for key, value in self.environment.items()), *words]
@@ -174,7 +174,7 @@ def pods(release: Release, tmp_path: Path) -> Iterator[Callable[[str], Pod]]:
     yield start
     for pod in made:
         pod.process.stop()
-        shutil.rmtree(pod.root.folder)
+        shutil.rmtree(pod.root.directory)
 
 
 @pytest.fixture

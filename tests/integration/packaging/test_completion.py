@@ -20,10 +20,10 @@ zpty -d shell
 """A script that presses TAB in a zsh pseudo-terminal and prints the completed line."""
 
 
-def types(folder: Path, *words: str) -> str:
-    environment = {"PATH": f"{BIN}:/usr/bin:/bin", "HOME": str(folder), "LANG": "C.UTF-8", "TERM": "dumb"}
+def types(directory: Path, *words: str) -> str:
+    environment = {"PATH": f"{BIN}:/usr/bin:/bin", "HOME": str(directory), "LANG": "C.UTF-8", "TERM": "dumb"}
     done = subprocess.run(
-        words, cwd=folder, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60,
+        words, cwd=directory, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=60,
         check=False,
     )  # fmt: skip
     assert (done.returncode, done.stderr) == (0, ""), done
@@ -31,7 +31,7 @@ def types(folder: Path, *words: str) -> str:
 
 
 @pytest.fixture
-def folder(tmp_path: Path) -> Path:
+def directory(tmp_path: Path) -> Path:
     """A directory with both completion scripts, at the documented paths."""
     (tmp_path / "_beehive").write_text(types(tmp_path, "beehive", "completion", "zsh"))
     place = tmp_path / ".config/fish/completions/beehive.fish"
@@ -41,17 +41,19 @@ def folder(tmp_path: Path) -> Path:
 
 
 @pytest.mark.parametrize(("shell", "script"), [("zsh", "_beehive"), ("fish", ".config/fish/completions/beehive.fish")])
-def test_shell_parses_its_script(folder: Path, shell: str, script: str) -> None:
-    types(folder, shell, "--no-exec", script) if shell == "fish" else types(folder, shell, "-n", script)
+def test_shell_parses_its_script(directory: Path, shell: str, script: str) -> None:
+    types(directory, shell, "--no-exec", script) if shell == "fish" else types(directory, shell, "-n", script)
 
 
-def test_fish_completes_with_descriptions(folder: Path) -> None:
-    offered = dict(line.split("\t") for line in types(folder, "fish", "-c", "complete -C 'beehive job '").splitlines())
+def test_fish_completes_with_descriptions(directory: Path) -> None:
+    offered = dict(
+        line.split("\t") for line in types(directory, "fish", "-c", "complete -C 'beehive job '").splitlines()
+    )
     assert {"create", "describe", "watch", "abort"} <= offered.keys()
     assert offered["create"].startswith("Create a job")
-    assert types(folder, "fish", "-c", "complete -C 'beehive job desc'").split("\t")[0] == "describe"
-    assert types(folder, "fish", "-c", "complete -C 'beehive job list -o js'").strip() == "json"
+    assert types(directory, "fish", "-c", "complete -C 'beehive job desc'").split("\t")[0] == "describe"
+    assert types(directory, "fish", "-c", "complete -C 'beehive job list -o js'").strip() == "json"
 
 
-def test_zsh_completes_partial_input(folder: Path) -> None:
-    assert types(folder, "zsh", "-f", "-c", _AS_A_PERSON).strip() == "describe"
+def test_zsh_completes_partial_input(directory: Path) -> None:
+    assert types(directory, "zsh", "-f", "-c", _AS_A_PERSON).strip() == "describe"

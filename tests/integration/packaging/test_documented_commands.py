@@ -21,15 +21,15 @@ from tests.support.typed_docs import blocks
 class Shell:
     """A shell at the top of a clone, with helm and kubectl on the PATH and a kubeconfig for this API server."""
 
-    def __init__(self, server: ApiServer, folder: Path) -> None:
-        self._server, self._folder = server, folder
-        (folder / "bin").mkdir()
+    def __init__(self, server: ApiServer, directory: Path) -> None:
+        self._server, self._directory = server, directory
+        (directory / "bin").mkdir()
         for program in (HELM, KUBECTL):
-            (folder / "bin" / program.path().name.partition("-v")[0]).symlink_to(program.path())
-        (folder / "bin" / "beehive").symlink_to(Path(sys.executable).with_name("beehive"))
+            (directory / "bin" / program.path().name.partition("-v")[0]).symlink_to(program.path())
+        (directory / "bin" / "beehive").symlink_to(Path(sys.executable).with_name("beehive"))
 
     def types(self, block: str) -> str:
-        environment = {"PATH": f"{self._folder}/bin:/usr/bin:/bin", "HOME": str(self._folder),
+        environment = {"PATH": f"{self._directory}/bin:/usr/bin:/bin", "HOME": str(self._directory),
                        "KUBECONFIG": str(self._server.kubeconfig)}  # fmt: skip
         done = subprocess.run(
             ["/bin/bash", "-euc", block], cwd=TOP, env=environment, stdin=subprocess.DEVNULL, capture_output=True,

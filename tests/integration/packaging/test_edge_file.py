@@ -21,7 +21,7 @@ from shipping.toolchain import GLIBC, PYTHON, Toolchain, this_machine
 from tests import TOP
 from tests.support.servers.images import OciLayout, installation_package
 from tests.support.servers.old_linux import emulating_arm64, oldest_root
-from tests.support.servers.shipped import NATIVE, Root, bare_root, edge_file, package_in, toolchain_folder
+from tests.support.servers.shipped import NATIVE, Root, bare_root, edge_file, package_in, toolchain_directory
 from tests.support.servers.standins import edgecore
 
 pytestmark = pytest.mark.timeout(900)  # the first test after a source change runs the build
@@ -59,7 +59,7 @@ def test_file_is_small_and_has_only_what_a_host_needs(arch: str) -> None:
     assert f"OpenSSL {versions['openssl']} ".encode() in files["beehive/lib/libcrypto.so.3"]
     assert versions["python"].encode() in files[f"beehive/lib/libpython{PYTHON}.so.1.0"]
     assert b'OPENSSLDIR: "/etc/beehive/ssl"' in files["beehive/lib/libcrypto.so.3"]
-    for place in (TOP, toolchain_folder()):
+    for place in (TOP, toolchain_directory()):
         assert [name for name, content in files.items() if bytes(place) in content] == []
 
 
@@ -71,7 +71,7 @@ def test_shipped_python_has_every_system_call_that_the_source_names() -> None:
     named = re.findall(rf"\b({'|'.join(modules)})\.(\w+)", text)
     used = {f"{module}.{name}" for module, name in named if hasattr(modules[module], name)}
     assert "os.fsync" in used
-    python = Toolchain(toolchain_folder()).runtime(this_machine()) / f"bin/python{PYTHON}"
+    python = Toolchain(toolchain_directory()).runtime(this_machine()) / f"bin/python{PYTHON}"
     script = f"import {', '.join(modules)}; {'; '.join(sorted(used))}"
     done = subprocess.run([python, "-IB", "-c", script], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr.splitlines()[-1]
@@ -176,7 +176,7 @@ def test_arm64_agent_rolls_back_a_failed_upgrade_and_then_upgrades(cluster: Clus
     images = OciLayout(tmp_path / "images")
     images.add(NEW, installation_package(edgecore(NEW)))
     target = {"database": "", "start": ["{executable}", "--config", "{config}"]}
-    upgrader = {"images": {"layout": str(images.folder), "registry": False}, "target": target, "soak": "5s"}
+    upgrader = {"images": {"layout": str(images.directory), "registry": False}, "target": target, "soak": "5s"}
     host = Host("edge-7", tmp_path / "h", cluster.cloud, upgrader)
     host.install(edgecore(OLD).read_bytes(), 0)
     config, settings = host.directory / "etc/kubeedge/config/edgecore.yaml", str(host.directory / "edge.yaml")

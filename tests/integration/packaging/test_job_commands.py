@@ -24,14 +24,14 @@ EDGE = {"node-role.kubernetes.io/edge": "", "region": "west"}
 class Person:
     """A user with a shell and a kubeconfig."""
 
-    def __init__(self, server: ApiServer, folder: Path) -> None:
-        self.server, self._folder = server, folder
-        self._folder.mkdir(exist_ok=True)
+    def __init__(self, server: ApiServer, directory: Path) -> None:
+        self.server, self._directory = server, directory
+        self._directory.mkdir(exist_ok=True)
         for name in ("kubectl-nuj", "kubectl-beehive", "kubectl_complete-nuj", "kubectl_complete-beehive"):
-            (folder / name).symlink_to(BEEHIVE)
+            (directory / name).symlink_to(BEEHIVE)
 
     def types(self, *words: str | Path, kubeconfig: Path | None = None) -> subprocess.CompletedProcess[str]:
-        environment = {"PATH": f"{self._folder}:/usr/bin:/bin", "HOME": str(self._folder), "LANG": "C.UTF-8",
+        environment = {"PATH": f"{self._directory}:/usr/bin:/bin", "HOME": str(self._directory), "LANG": "C.UTF-8",
                        "KUBECONFIG": str(kubeconfig or self.server.kubeconfig)}  # fmt: skip
         return subprocess.run(
             words, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, timeout=90, check=False

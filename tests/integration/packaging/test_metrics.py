@@ -44,7 +44,7 @@ def admin(data: Path) -> str:
 @pytest.fixture(scope="module")
 def runner(tmp_path_factory: pytest.TempPathFactory, _programs: None) -> Iterator[ScenarioRunner]:
     """The embedded API server, a cloud with a real etcd, and two connected hosts."""
-    folder = tmp_path_factory.mktemp("metrics")
+    directory = tmp_path_factory.mktemp("metrics")
     etcd = EtcdCluster.started(tmp_path_factory.mktemp("etcd") / "cluster", size=1)
     who = etcd.client
     section = {
@@ -52,8 +52,8 @@ def runner(tmp_path_factory: pytest.TempPathFactory, _programs: None) -> Iterato
         "certFile": str(who.certificate), "keyFile": str(who.key),
     }  # fmt: skip
     try:
-        with running(folder, etcdmanager=section) as cluster:
-            runner = ScenarioRunner(SCENARIO, folder, cluster)
+        with running(directory, etcdmanager=section) as cluster:
+            runner = ScenarioRunner(SCENARIO, directory, cluster)
             try:
                 runner.set_up()
                 yield runner
@@ -66,10 +66,10 @@ def runner(tmp_path_factory: pytest.TempPathFactory, _programs: None) -> Iterato
 @pytest.fixture(scope="module")
 def prometheus(runner: ScenarioRunner, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Prometheus]:
     """A Prometheus that has scraped the scenario from start to end."""
-    folder = tmp_path_factory.mktemp("prometheus")
+    directory = tmp_path_factory.mktemp("prometheus")
     edge = runner.hosts["edge-1"].directory / "var/lib/beehive"
     targets = {"beehive": [admin(runner.cluster.cloud.directory / "data")], "beehive-edge": [admin(edge)]}
-    server = with_free_ports(lambda ports: Prometheus(folder, ports[0], targets, ALERTS), 1)
+    server = with_free_ports(lambda ports: Prometheus(directory, ports[0], targets, ALERTS), 1)
     try:
         wait_until(lambda: server.query("beehive_lease_held == 1"), 20, "a scrape")
         runner.run(lambda job, seconds: None)

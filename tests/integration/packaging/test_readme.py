@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.fleet import TOP
-from tests.support.servers.apiserver import ApiServer, remove_folder
+from tests.support.servers.apiserver import ApiServer, remove_directory
 from tests.support.servers.build import KUBECTL
 
 _CLONE_NEWNET = 0x40000000
@@ -38,19 +38,19 @@ def own_network():
 
 @pytest.fixture
 def server(own_network, _programs, tmp_path_factory):
-    folder = tmp_path_factory.mktemp("apiserver")
-    started = ApiServer.started(folder)
+    directory = tmp_path_factory.mktemp("apiserver")
+    started = ApiServer.started(directory)
     yield started
     started.remove()
-    remove_folder(folder)
+    remove_directory(directory)
 
 
-def end_program(folder):
+def end_program(directory):
     """Stop the sample program that the README's commands started, and its `sleep`."""
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
             words = (process / "cmdline").read_text().split("\0")
-            if any(word.startswith(f"{folder}/") and word.endswith("/bin/edgecore") for word in words[:2]):
+            if any(word.startswith(f"{directory}/") and word.endswith("/bin/edgecore") for word in words[:2]):
                 os.killpg(int(process.name), signal.SIGKILL)
 
 

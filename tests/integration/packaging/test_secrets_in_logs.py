@@ -36,15 +36,15 @@ def test_a_secret_in_a_log_would_be_found(tmp_path: Path) -> None:
 @pytest.fixture(scope="module")
 def played(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Path, Cluster]]:
     """A running cluster in which three hosts have been upgraded, with all processes at debug level."""
-    folder = tmp_path_factory.mktemp("logs")
+    directory = tmp_path_factory.mktemp("logs")
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("BEEHIVE_RUNTIME_LOGLEVEL", "debug")
-        with running(folder) as cluster:
-            runner = ScenarioRunner(SCENARIOS["rollback"], folder, cluster)
+        with running(directory) as cluster:
+            runner = ScenarioRunner(SCENARIOS["rollback"], directory, cluster)
             try:
                 runner.set_up()
                 assert runner.run(lambda job, seconds: None).deviations() == []
-                yield folder, cluster
+                yield directory, cluster
             finally:
                 runner.end()
 
@@ -63,39 +63,41 @@ def api(cluster: Cluster, path: str) -> Any:
 
 
 def test_logs_contain_no_token_or_key(played: tuple[Path, Cluster]) -> None:
-    folder, cluster = played
+    directory, cluster = played
     kept = api(cluster, f"/api/v1/namespaces/{NAMESPACE}/secrets")["items"]
     held = {key: base64.b64decode(value) for item in kept for key, value in item["data"].items()}
     assert len(held) >= 4, "the CA, the hub's key, the tokens' key"
-    logs = {path: path.read_bytes() for path in folder.rglob("*.log")}
+    logs = {path: path.read_bytes() for path in directory.rglob("*.log")}
     assert len(logs) >= 5
     assert any(b"node upgraded" in text for text in logs.values()), "they are the logs of this upgrade"
-    assert len(secrets(folder)) >= 5, "the API's token, the join token, the hosts' and the server's keys"
-    assert leaked_secrets(folder) == []
+    assert len(secrets(directory)) >= 5, "the API's token, the join token, the hosts' and the server's keys"
+    assert leaked_secrets(directory) == []
     for name, value in held.items():
         for form in (value, base64.b64encode(value), value.hex().encode()):
             assert [str(path) for path, text in logs.items() if len(form) > 20 and form in text] == [], name
 
 
 def test_statuses_events_and_responses_contain_no_secret(played: tuple[Path, Cluster]) -> None:
-    folder, cluster = played
+    directory, cluster = played
     config = str(cluster.cloud.config)
     told = [
         json.dumps(api(cluster, "/apis/operations.kubeedge.io/v1alpha2/nodeupgradejobs")),
         json.dumps(api(cluster, "/api/v1/nodes")), json.dumps(api(cluster, "/api/v1/events")),
         cluster.cloud.readyz(), command("config", "show", "--config", config),
         command("token", "list", "--config", config),
-        command("job", "describe", "demo", "--all", "--kubeconfig", str(folder / "kubeconfig")),
-        httpx.get(f"http://{(folder / 'cloud/data/admin.address').read_text().strip()}/metrics", trust_env=False).text,
+        command("job", "describe", "demo", "--all", "--kubeconfig", str(directory / "kubeconfig")),
+        httpx.get(
+            f"http://{(directory / 'cloud/data/admin.address').read_text().strip()}/metrics", trust_env=False
+        ).text,
     ]  # fmt: skip
     assert all(told)
-    for word, path in secrets(folder).items():
+    for word, path in secrets(directory).items():
         assert [text[:80] for text in told if word.decode() in text] == [], path
 
 
 def test_wrong_token_is_rejected_without_being_echoed(played: tuple[Path, Cluster], tmp_path: Path) -> None:
-    folder, cluster = played
-    deviations = (folder / "join.token").read_text().strip()[:-6] + "AAAAAA"
+    directory, cluster = played
+    deviations = (directory / "join.token").read_text().strip()[:-6] + "AAAAAA"
     (tmp_path / "wrong.token").write_text(deviations)
     url = f"https://127.0.0.1:{cluster.cloud.https_port}"
     words = ("edge", "join", "--cloud", url, "--node", "edge-9", "--token-file", str(tmp_path / "wrong.token"))
@@ -105,7 +107,7 @@ def test_wrong_token_is_rejected_without_being_echoed(played: tuple[Path, Cluste
         (*COMMAND, *words, "--config", str(config)), capture_output=True, text=True, timeout=60, check=False
     )
     assert done.returncode != 0
-    log = folder / "cloud" / "cloud.log"
+    log = directory / "cloud" / "cloud.log"
     wait_until(log.exists, 30, "the cloud's log")
     for said in (done.stdout, done.stderr, log.read_text()):
         assert deviations not in said
@@ -116,8 +118,8 @@ def test_cloud_logs_at_most_three_lines_per_node(played: tuple[Path, Cluster]) -
     """This counts all modules at info level and above. tests/unit/modules/taskmanager/cloud/test_log.py covers a
     thousand nodes.
     """
-    folder, _ = played
-    text = (folder / "cloud" / "cloud.log").read_text()
+    directory, _ = played
+    text = (directory / "cloud" / "cloud.log").read_text()
     story = text[text.index("job began") : text.index("job ended")].splitlines()[1:]
     told = [line for line in story if " DEBUG " not in line]
     nodes = [word for line in told for word in line.split() if word.startswith("node=")]

@@ -17,7 +17,7 @@ from modules.demo.cluster import Cluster, running
 from shipping.contents import EXCLUDED, FULL
 from shipping.inventory import may_be_shipped
 from shipping.packing import TOOL
-from tests.support.servers.shipped import TOP, Root, bare_root, copy_source, edge_file, tarball, toolchain_folder
+from tests.support.servers.shipped import TOP, Root, bare_root, copy_source, edge_file, tarball, toolchain_directory
 
 SIZE_LIMIT = 45e6
 """It has about 43 MB. The limit catches a dependency that is added by accident; the file for hosts has its own."""
@@ -122,7 +122,7 @@ def test_build_is_reproducible(packed: Path, tmp_path: Path) -> None:
         "--work",
         "work",
         "--tools",
-        str(toolchain_folder()),
+        str(toolchain_directory()),
     ]
     surroundings = {**os.environ, "TZ": "Pacific/Auckland", "LANG": "C", "PYTHONHASHSEED": "7", "USER": "somebody"}
     done = subprocess.run(command, cwd=tmp_path / "elsewhere", env=surroundings, umask=0o077, capture_output=True,
@@ -136,8 +136,8 @@ def test_build_is_reproducible(packed: Path, tmp_path: Path) -> None:
     assert made.read_bytes() == packed.read_bytes(), "not the files but how they are packed"
     with tarfile.open(made) as tar:
         contents = [stream.read() for one in tar if (stream := tar.extractfile(one))]
-    for place in (str(tmp_path), str(TOP), str(toolchain_folder())):
-        assert not [one for one in contents if place.encode() in one], "it names the folder where it was built"
+    for place in (str(tmp_path), str(TOP), str(toolchain_directory())):
+        assert not [one for one in contents if place.encode() in one], "it names the directory where it was built"
     shutil.rmtree(tmp_path / "elsewhere")
 
 

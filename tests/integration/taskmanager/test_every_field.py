@@ -1,7 +1,7 @@
 """Every spec field and every file in configs/examples runs through real cloud and agent processes.
 
 The processes load configs/cloud.yaml and configs/edge.yaml. The `--set` flags below are all that differs: addresses and
-folders, the service manager (these hosts are directories), load limits (the test machine is busy) and two waits.
+directories, the service manager (these hosts are directories), load limits (the test machine is busy) and two waits.
 """
 
 import json
@@ -27,7 +27,7 @@ from modules.upgrader.config import Config as UpgraderConfig
 from modules.upgrader.host.hosts import Hosts
 from shipping.manifests import render
 from tests.support.fleet import NEW, OLD, REPOSITORY, TOP
-from tests.support.servers.apiserver import ApiServer, remove_folder
+from tests.support.servers.apiserver import ApiServer, remove_directory
 from tests.support.servers.build import HELM
 from tests.support.servers.images import installation_package
 from tests.support.servers.registry import Registry
@@ -74,8 +74,8 @@ def leaves_of(schema, path=""):
 class Fleet:
     """One cloud and the hosts edge-1 and edge-2. The node `away` has no agent."""
 
-    def __init__(self, server, registry, folder):
-        self.server, self.registry, self.folder = server, registry, folder
+    def __init__(self, server, registry, directory):
+        self.server, self.registry, self.directory = server, registry, directory
         self.used, self.hosts, self.cloud = set(), {}, None
         self.ports = SimpleNamespace(**{name: reserved_port(self) for name in ("websocket", "https", "admission")})
         self.digests = {
@@ -116,9 +116,13 @@ class Fleet:
             wait_until(host.is_connected, 60, f"The connection of {host.name}", host.agent, self.cloud)
 
     def serve(self, name, config, settings, *more):
-        own = {"runtime.data": str(self.folder / name), "runtime.admin.port": 0, "informer.kubeconfig": self.kubeconfig}
+        own = {
+            "runtime.data": str(self.directory / name),
+            "runtime.admin.port": 0,
+            "informer.kubeconfig": self.kubeconfig,
+        }
         arguments = (*COMMAND, "--mode", "cloud", "--config", str(config), *flags(own | settings), *more)
-        return Child(name, arguments, self.folder / f"{name}.log")
+        return Child(name, arguments, self.directory / f"{name}.log")
 
     def example(self, name):
         self.used.add(name)
@@ -187,7 +191,7 @@ class Fleet:
 
 class Host(DemoHost):
     def __init__(self, name, fleet):
-        super().__init__(name, fleet.folder / name, None, {})
+        super().__init__(name, fleet.directory / name, None, {})
         self._https = f"https://127.0.0.1:{fleet.ports.https}"
         self._overrides = {
             "runtime.data": str(self.directory / "var/lib/beehive"), "runtime.admin.port": 0,
@@ -243,7 +247,7 @@ class Host(DemoHost):
 
 @pytest.fixture(scope="module")
 def shared(_programs, tmp_path_factory):
-    folder = tmp_path_factory.mktemp("every-field")
+    directory = tmp_path_factory.mktemp("every-field")
     servers, images = tmp_path_factory.mktemp("apiserver"), tmp_path_factory.mktemp("registry")
     server, registry = ApiServer.started(servers), Registry.started(images, secure=True)
     made = None
@@ -252,7 +256,7 @@ def shared(_programs, tmp_path_factory):
         settings = images / "config.yml"
         settings.write_text(settings.read_text().partition("auth:")[0])
         registry.start()
-        made = Fleet(server, registry, folder)
+        made = Fleet(server, registry, directory)
         made.start()
         yield made
     finally:
@@ -261,7 +265,7 @@ def shared(_programs, tmp_path_factory):
                 one.end()
         registry.remove()
         server.remove()
-        remove_folder(servers)
+        remove_directory(servers)
 
 
 @pytest.fixture

@@ -32,13 +32,13 @@ _PACE = Timing(work=0.3, repeat=0.5, look=0.2, flush=0.2)
 @pytest.fixture(scope="module")
 def place(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Path]:
     """Start a server with the CRD and the shipped RBAC rules, and yield the directory with its connection settings."""
-    folder = tmp_path_factory.mktemp("kill-sample")
+    directory = tmp_path_factory.mktemp("kill-sample")
     server = ApiServer.started(tmp_path_factory.mktemp("kill-apiserver"))
     try:
-        RolloutEnvironment(server, folder, ())
-        (folder / "url").write_text(server.url)
-        (folder / "ca").write_bytes(server.ca_file.read_bytes())
-        yield folder
+        RolloutEnvironment(server, directory, ())
+        (directory / "url").write_text(server.url)
+        (directory / "ca").write_bytes(server.ca_file.read_bytes())
+        yield directory
     finally:
         server.remove()
 
@@ -46,14 +46,14 @@ def place(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator
 class RealTheatre(CloudHarness):
     """The kill scenario on a real API server."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
         super().__init__(Environment(), TWENTY, FAILING, _PACE)
 
     def _open(self) -> Client:
-        url, ca = (self._folder / "url").read_text(), str(self._folder / "ca")
+        url, ca = (self._directory / "url").read_text(), str(self._directory / "ca")
         self.connection = Connection(
-            Config(server=url, ca_file=ca, token_file=str(self._folder / "admin-token"), namespace="kubeedge")
+            Config(server=url, ca_file=ca, token_file=str(self._directory / "admin-token"), namespace="kubeedge")
         )
         return Client(self.connection, 30)
 
@@ -83,12 +83,12 @@ def through(proxy: Proxy, effects: EffectLog) -> None:
     proxy.fail(lambda _: True, act)
 
 
-async def played(folder: Path, kill_at: int, after: bool) -> list[str]:
+async def played(directory: Path, kill_at: int, after: bool) -> list[str]:
     """Run and check one scenario. Return the first cloud's requests."""
-    harness = RealTheatre(folder)
-    trust = ssl.create_default_context(cafile=str(folder / "ca"))
-    async with harness.connection, Proxy((folder / "url").read_text(), trust) as proxy:
-        harness.reach = Config(server=proxy.address, token_file=str(folder / "token"), namespace="kubeedge")
+    harness = RealTheatre(directory)
+    trust = ssl.create_default_context(cafile=str(directory / "ca"))
+    async with harness.connection, Proxy((directory / "url").read_text(), trust) as proxy:
+        harness.reach = Config(server=proxy.address, token_file=str(directory / "token"), namespace="kubeedge")
         await harness.furnish(concurrency=7)
         effects, rest = EffectLog(kill_at, after), EffectLog(0, False)
         try:

@@ -221,22 +221,22 @@ def entry(field: RolloutEnvironment, job: str, node: str) -> Any:
 class TokenRegistry:
     """A real registry with TLS that accepts only tokens which the test has signed."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, directory: Path) -> None:
         self.authority = trustme.CA()
-        self.registry = Registry.started(folder)
+        self.registry = Registry.started(directory)
         self.digest = self.registry.push("kubeedge/pack", "v1.23.0", [{"a": b"b"}])
         self.registry.process.stop()
         leaf = self.authority.issue_cert("127.0.0.1")
-        self.authority.cert_pem.write_to_path(str(folder / "ca.crt"))
-        leaf.private_key_and_cert_chain_pem.write_to_path(str(folder / "serving.pem"))
+        self.authority.cert_pem.write_to_path(str(directory / "ca.crt"))
+        leaf.private_key_and_cert_chain_pem.write_to_path(str(directory / "serving.pem"))
         self._key = load_pem_private_key(leaf.private_key_pem.bytes(), None)
         self._leaf = x509.load_pem_x509_certificate(leaf.cert_chain_pems[0].bytes())
-        config = folder / "config.yml"
+        config = directory / "config.yml"
         config.write_text(
             f"{config.read_text()}"
-            f"  tls: {{certificate: {folder}/serving.pem, key: {folder}/serving.pem}}\n"
+            f"  tls: {{certificate: {directory}/serving.pem, key: {directory}/serving.pem}}\n"
             f"auth:\n  token:\n    realm: https://{self.registry.address}/token\n    service: pack\n    issuer: test\n"
-            f"    rootcertbundle: {folder}/ca.crt\n"
+            f"    rootcertbundle: {directory}/ca.crt\n"
         )
         self.registry.secure = True
         self.registry.start()

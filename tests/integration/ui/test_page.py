@@ -12,7 +12,7 @@ from shipping.manifests import render
 from tests.support import noderollouts
 from tests.support.browser import PHONE, Ui, chromium, opened
 from tests.support.fleet import NEW, OLD, REPOSITORY, Fleet, beehive
-from tests.support.servers.apiserver import ApiServer, remove_folder
+from tests.support.servers.apiserver import ApiServer, remove_directory
 from tests.support.servers.build import HELM
 from tests.support.servers.processes import wait_until
 
@@ -22,8 +22,8 @@ MARKUP = '<img src=x onerror="document.title=1"><b>bold</b>'
 
 @pytest.fixture(scope="module")
 def fleet(_programs, registry, standin, tmp_path_factory):
-    folder = tmp_path_factory.mktemp("apiserver")
-    server, made = ApiServer.started(folder), None
+    directory = tmp_path_factory.mktemp("apiserver")
+    server, made = ApiServer.started(directory), None
     try:
         made = Fleet(server, registry, standin, tmp_path_factory.mktemp("fleet"))
         noderollouts.install(server)
@@ -38,7 +38,7 @@ def fleet(_programs, registry, standin, tmp_path_factory):
         if made:
             made.end()
         server.remove()
-        remove_folder(folder)
+        remove_directory(directory)
 
 
 @pytest.fixture(scope="module")

@@ -32,25 +32,25 @@ async def delta(name: str, *more: str) -> int:
     return await anyio.to_thread.run_sync(image_command, "delta", name, "--from", OLD, "--to", NEW, *more)
 
 
-def publish(registry: Registry, repository: str, folder: Path) -> tuple[str, str]:
-    layout = OciLayout(folder)
+def publish(registry: Registry, repository: str, directory: Path) -> tuple[str, str]:
+    layout = OciLayout(directory)
     index = releases(layout)
     for version in (OLD, NEW):
         registry.push_layout(layout, repository, version)
     return index, platform_digest(layout, index)
 
 
-def copy_as_documented(name: str, folder: Path) -> Path:
+def copy_as_documented(name: str, directory: Path) -> Path:
     """Type the commands of docs/delivery.md for an air-gapped cluster, and return the layout that they make."""
     script = blocks("delivery.md", "Air-gapped clusters")[0].replace("registry.example/kubelet", name)
     script = script.replace("v1.34.3", NEW).replace("list-tags", "list-tags --tls-verify=false")
     script = script.replace("skopeo copy", "skopeo --insecure-policy copy --src-tls-verify=false")
-    environment = {"PATH": "/usr/bin:/bin", "HOME": str(folder)}
+    environment = {"PATH": "/usr/bin:/bin", "HOME": str(directory)}
     done = subprocess.run(
-        ["bash", "-euc", script], cwd=folder, env=environment, capture_output=True, text=True, check=False
+        ["bash", "-euc", script], cwd=directory, env=environment, capture_output=True, text=True, check=False
     )
     assert done.returncode == 0, done.stderr
-    return folder / "layout"
+    return directory / "layout"
 
 
 @pytest.mark.timeout(300)

@@ -48,7 +48,7 @@ def layout(tmp_path_factory: pytest.TempPathFactory) -> OciLayout:
 
 
 def digest_of(layout: OciLayout, tag: str = VERSION) -> str:
-    entries = json.loads((layout.folder / "index.json").read_text())["manifests"]
+    entries = json.loads((layout.directory / "index.json").read_text())["manifests"]
     return next(
         str(entry["digest"]) for entry in entries if entry["annotations"]["org.opencontainers.image.ref.name"] == tag
     )
@@ -138,7 +138,7 @@ async def test_private_ca_and_basic_authentication(
 
 async def test_zstd_layers(registry: Registry, layout: OciLayout, tmp_path: Path) -> None:
     packed, loose = tmp_path / "packed", tmp_path / "loose"
-    registry.skopeo("copy", "--dest-decompress", f"oci:{layout.folder}:v1.30.4-k3s1", f"dir:{loose}")
+    registry.skopeo("copy", "--dest-decompress", f"oci:{layout.directory}:v1.30.4-k3s1", f"dir:{loose}")
     registry.skopeo("copy", "--dest-compress-format=zstd", f"dir:{loose}", f"oci:{packed}:v1.30.4-k3s1")
     blobs = [path.read_bytes() for path in (packed / "blobs" / "sha256").iterdir()]
     assert sum(blob.startswith(b"\x28\xb5\x2f\xfd") for blob in blobs) == 2
@@ -153,7 +153,7 @@ async def test_local_sources_that_skopeo_wrote(
     registry: Registry, layout: OciLayout, tmp_path: Path, kind: str
 ) -> None:
     place = tmp_path / "place"
-    registry.skopeo("copy", f"oci:{layout.folder}:v1.30.4-k3s1", f"{kind}:{place}:{REPOSITORY}:{VERSION}")
+    registry.skopeo("copy", f"oci:{layout.directory}:v1.30.4-k3s1", f"{kind}:{place}:{REPOSITORY}:{VERSION}")
     source = LayoutSource(directory=place) if kind == "oci" else ArchiveSource(file=place)
     done = await take(tmp_path, asked(), Access(), source)
     assert (tmp_path / "host" / "edgecore").read_bytes() == BIG
@@ -265,11 +265,11 @@ async def test_unreachable_mirror_is_skipped(registry: Registry, layout: OciLayo
 async def test_a_blob_damaged_in_the_registry_is_refused(
     layout: OciLayout, tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    folder = tmp_path_factory.mktemp("damaged-registry")
-    registry = Registry.started(folder)
+    directory = tmp_path_factory.mktemp("damaged-registry")
+    registry = Registry.started(directory)
     try:
         registry.push_layout(layout, REPOSITORY, VERSION)
-        largest = max(folder.glob("images/**/data"), key=lambda path: path.stat().st_size)
+        largest = max(directory.glob("images/**/data"), key=lambda path: path.stat().st_size)
         content = bytearray(largest.read_bytes())
         content[len(content) // 2] ^= 1
         largest.write_bytes(content)
@@ -283,14 +283,14 @@ async def test_a_blob_damaged_in_the_registry_is_refused(
 async def test_bearer_tokens_of_a_real_registry(
     layout: OciLayout, tmp_path: Path, tmp_path_factory: pytest.TempPathFactory
 ) -> None:
-    folder = tmp_path_factory.mktemp("token-registry")
-    registry, tokens = Registry.started(folder), TokenServer(folder)
+    directory = tmp_path_factory.mktemp("token-registry")
+    registry, tokens = Registry.started(directory), TokenServer(directory)
     try:
         registry.push_layout(layout, REPOSITORY, VERSION)
         registry.process.stop()
         with tokens.running() as address:
             more = f"realm: 'http://{address}/token', service: test, issuer: tokens, rootcertbundle: {tokens.bundle}"
-            with (folder / "config.yml").open("a") as config:
+            with (directory / "config.yml").open("a") as config:
                 config.write(f"auth: {{token: {{{more}}}}}\n")
             registry.start()
             source = RegistrySource(host=registry.address)

@@ -55,7 +55,7 @@ def upgrade(edge: EdgeHost, new: bytes) -> int:
         "soak": "600ms",
         "stopTimeout": "1s",
         "target": target,
-        "images": {"layout": str(edge.images.folder), "registry": False},
+        "images": {"layout": str(edge.images.directory), "registry": False},
     }
     settings.write_text(json.dumps({"upgrader": section}))
     return main(["upgrade", "edge", "--toVersion", NEW, "--force", "--settings", str(settings)])

@@ -37,7 +37,7 @@ def upgrade(edge: EdgeHost) -> int:
         "soak": "600ms",
         "stopTimeout": "1s",
         "target": {"start": edge.config.target.start},
-        "images": {"layout": str(edge.images.folder), "registry": False},
+        "images": {"layout": str(edge.images.directory), "registry": False},
     }
     settings.write_text(json.dumps({"upgrader": section}))
     return main(["upgrade", "edge", "--toVersion", NEW, "--force", "--settings", str(settings)])

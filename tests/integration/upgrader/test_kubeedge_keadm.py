@@ -28,7 +28,7 @@ def tool(edge, *arguments):
     settings = edge.root / "edge.yaml"
     settings.write_text(
         f"upgrader: {{root: {edge.root}, serviceManager: process, soak: 200ms,"
-        f" images: {{layout: {edge.images.folder}, registry: false}},"
+        f" images: {{layout: {edge.images.directory}, registry: false}},"
         " target: {format: any, start: ['{executable}', --config, '{config}', '{database}']}}"
     )
     return main([*arguments, "--settings", str(settings)])

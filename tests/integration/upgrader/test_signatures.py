@@ -35,10 +35,10 @@ FORMATS = ("bundle", "simple")
 class Published:
     """A registry with the repositories `bundle` and `simple`, each signed in that format, and `unsigned`."""
 
-    def __init__(self, folder: Path) -> None:
-        self.registry = Registry.started(folder)
-        self.key, self.other_key = Cosign(folder / "key"), Cosign(folder / "other-key")
-        self.layout = OciLayout(folder / "built")
+    def __init__(self, directory: Path) -> None:
+        self.registry = Registry.started(directory)
+        self.key, self.other_key = Cosign(directory / "key"), Cosign(directory / "other-key")
+        self.layout = OciLayout(directory / "built")
         self.index = releases(self.layout)
         self.manifest = platform_digest(self.layout, self.index)
         for repository in (*FORMATS, "unsigned"):
@@ -56,12 +56,12 @@ class Published:
     def tag(self, format_: str) -> str:
         return self.index.replace(":", "-") + (".sig" if format_ == "simple" else "")
 
-    def copy(self, format_: str, folder: Path) -> Path:
+    def copy(self, format_: str, directory: Path) -> Path:
         """Copy the image and its signature into a layout, as docs/delivery.md does."""
-        self.registry.pull(format_, NEW, folder)
+        self.registry.pull(format_, NEW, directory)
         source = f"docker://{self.name(format_)}:{self.tag(format_)}"
-        self.registry.skopeo("copy", "--all", "--src-tls-verify=false", source, f"oci:{folder}:{self.tag(format_)}")
-        return folder
+        self.registry.skopeo("copy", "--all", "--src-tls-verify=false", source, f"oci:{directory}:{self.tag(format_)}")
+        return directory
 
     def host(self, edge: EdgeHost, *keys: Cosign, **settings: Any) -> Host:
         files = tuple(str(key.public_key) for key in keys or (self.key,))
@@ -111,15 +111,15 @@ async def test_unsigned_image_and_attestation_are_refused(published: Published, 
 async def test_signature_of_another_image_is_refused(
     published: Published, edge: EdgeHost, tmp_path: Path, format_: str
 ) -> None:
-    folder = published.copy(format_, tmp_path / "copy")
-    entries = json.loads((folder / "index.json").read_text())["manifests"]
-    layout = OciLayout(folder)
+    directory = published.copy(format_, tmp_path / "copy")
+    entries = json.loads((directory / "index.json").read_text())["manifests"]
+    layout = OciLayout(directory)
     other = layout.add(NEW, layers(NEW, seed=9))
     signature = entries[-1] | {"annotations": {"org.opencontainers.image.ref.name": published.tag(format_)}}
     moved = json.loads(json.dumps(signature).replace(published.index[7:], other[7:]))
-    index = json.loads((folder / "index.json").read_text())
-    (folder / "index.json").write_text(json.dumps(index | {"manifests": [*index["manifests"], moved]}))
-    host = published.host(edge, layout=str(folder))
+    index = json.loads((directory / "index.json").read_text())
+    (directory / "index.json").write_text(json.dumps(index | {"manifests": [*index["manifests"], moved]}))
+    host = published.host(edge, layout=str(directory))
     await refused(host, "", rf"its signature is for another image \({published.index[:19]}\)")
 
 
@@ -127,26 +127,26 @@ async def test_signature_of_another_image_is_refused(
 async def test_signature_arrives_in_a_layout_or_an_archive_and_a_corrupt_one_is_refused(
     published: Published, edge: EdgeHost, tmp_path: Path, format_: str
 ) -> None:
-    folder = published.copy(format_, tmp_path / "copy")
-    archive = shutil.make_archive(str(tmp_path / "image"), "tar", folder)
-    await download(published.host(old_host(tmp_path / "first"), layout=str(folder)), "", published.manifest)
+    directory = published.copy(format_, tmp_path / "copy")
+    archive = shutil.make_archive(str(tmp_path / "image"), "tar", directory)
+    await download(published.host(old_host(tmp_path / "first"), layout=str(directory)), "", published.manifest)
     await download(published.host(old_host(tmp_path / "second"), archive=archive))
 
-    manifest = document(folder, published.tag(format_))
-    manifest = document(folder, manifest["manifests"][0]["digest"]) if "manifests" in manifest else manifest
-    file = blob_file(folder, manifest["layers"][0]["digest"])
+    manifest = document(directory, published.tag(format_))
+    manifest = document(directory, manifest["manifests"][0]["digest"]) if "manifests" in manifest else manifest
+    file = blob_file(directory, manifest["layers"][0]["digest"])
     file.write_bytes(file.read_bytes().replace(b"a", b"b"))
     why = "A signature could not be read: Layout .* does not have its digest"
-    await refused(published.host(edge, layout=str(folder)), "", why)
+    await refused(published.host(edge, layout=str(directory)), "", why)
 
 
 async def test_sources_without_signatures_are_refused(published: Published, edge: EdgeHost, tmp_path: Path) -> None:
     name, saved = published.name("bundle"), tmp_path / "saved.tar"
-    published.registry.skopeo("copy", f"oci:{published.layout.folder}:{NEW}", f"docker-archive:{saved}:{name}:{NEW}")
+    published.registry.skopeo("copy", f"oci:{published.layout.directory}:{NEW}", f"docker-archive:{saved}:{name}:{NEW}")
     await refused(published.host(edge, archive=str(saved)), name, "'docker save' keeps no signatures")
 
     store = edge.root / "var/lib/containerd/io.containerd.content.v1.content"
-    shutil.copytree(published.layout.folder / "blobs", store / "blobs")
+    shutil.copytree(published.layout.directory / "blobs", store / "blobs")
     why = "containerd's store cannot supply a signed .*: containerd keeps no signatures"
     await refused(published.host(edge, containerd=True), name, why, published.index)
     _, counted = await download(
@@ -156,9 +156,9 @@ async def test_sources_without_signatures_are_refused(published: Published, edge
 
 
 async def test_bundle_is_found_through_the_referrers_api(published: Published, edge: EdgeHost, tmp_path: Path) -> None:
-    folder = published.copy("bundle", tmp_path / "copy")
-    listing = json.dumps(document(folder, published.tag("bundle"))).encode()
-    async with FakeRegistry(folder, "signed").running() as registry:  # It finds none of this layout's tags.
+    directory = published.copy("bundle", tmp_path / "copy")
+    listing = json.dumps(document(directory, published.tag("bundle"))).encode()
+    async with FakeRegistry(directory, "signed").running() as registry:  # It finds none of this layout's tags.
         name = f"{registry.address}/signed"
         host = published.host(edge, registry=True, insecure_hosts=(registry.address,))
         await refused(host, name, "it has no signature", published.index)
@@ -193,7 +193,7 @@ async def test_staged_image_is_checked_again_offline_against_the_current_keys(
 async def test_staged_image_without_a_signature_is_not_used_while_its_source_is_away(
     published: Published, edge: EdgeHost, tmp_path: Path
 ) -> None:
-    await download(configured(edge, layout=str(published.layout.folder)))
+    await download(configured(edge, layout=str(published.layout.directory)))
     away = str(tmp_path / "unmounted")
     await download(configured(edge, layout=away))
     with pytest.raises(UnavailableError, match=r"The staged \S+ cannot be used: it has no signature.* There is no "):

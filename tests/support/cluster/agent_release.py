@@ -24,10 +24,10 @@ def getregentry():
 def relabel(packed: Path, version: str, damage: Callable[[Path], None] = lambda _: None) -> Path:
     """Write a tarball beside `packed` whose program reports this version. `damage` may change its `lib` directory."""
     made = packed.with_name(re.sub(r"-[0-9.]+-", f"-{version}-", packed.name))
-    with tempfile.TemporaryDirectory(dir=packed.parent) as folder:
+    with tempfile.TemporaryDirectory(dir=packed.parent) as directory:
         with tarfile.open(packed) as tar:
-            tar.extractall(folder, filter="tar")
-        (tree,) = Path(folder).iterdir()
+            tar.extractall(directory, filter="tar")
+        (tree,) = Path(directory).iterdir()
         (metadata,) = tree.glob("beehive/lib/beehive-*.dist-info/METADATA")
         metadata.write_text(re.sub(r"(?m)^Version: .*$", f"Version: {version}", metadata.read_text(), count=1))
         damage(tree / "beehive/lib")

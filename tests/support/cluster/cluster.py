@@ -21,11 +21,11 @@ SLEEP = ("/bin/sh", "-c", "trap exit TERM INT; sleep 2000000000 & wait")
 class Cluster:
     """One cluster. `start` brings up the control plane, `add_node` adds hosts, and `close` leaves only logs."""
 
-    def __init__(self, folder: Path, forge: HostFactory) -> None:
-        self.folder, self._forge = folder, forge
-        self.network = Network(folder)
-        self.api = ControlPlane(folder, self.network)
-        self.registry = Registry(folder, self.network)
+    def __init__(self, directory: Path, forge: HostFactory) -> None:
+        self.directory, self._forge = directory, forge
+        self.network = Network(directory)
+        self.api = ControlPlane(directory, self.network)
+        self.registry = Registry(directory, self.network)
         self.nodes: dict[str, Node] = {}
         self._machines: list[Machine] = []
 
@@ -93,7 +93,7 @@ class Cluster:
         """Stop everything. Raises if a host's secret is found in one of its logs."""
         with contextlib.ExitStack() as cleanup:
             for data in ("etcd", "images"):
-                cleanup.callback(shutil.rmtree, self.folder / data, ignore_errors=True)
+                cleanup.callback(shutil.rmtree, self.directory / data, ignore_errors=True)
             cleanup.callback(self.network.close)
             for machine in self._machines:
                 cleanup.callback(machine.remove)

@@ -15,18 +15,18 @@ from tests.support.servers.keys import signing_key
 class ControlPlane:
     """The control plane of one cluster. It authorizes as kubeadm's does: Node, RBAC and NodeRestriction."""
 
-    def __init__(self, folder: Path, network: Network) -> None:
-        self._folder, self._network = folder, network
+    def __init__(self, directory: Path, network: Network) -> None:
+        self._directory, self._network = directory, network
         self._ca = trustme.CA()
-        self.ca_file = folder / "ca.crt"
+        self.ca_file = directory / "ca.crt"
         self._ca.cert_pem.write_to_path(str(self.ca_file))
         self.kubeconfig = self.credentials("admin", "system:masters")
 
     def start(self) -> None:
         """Start the four programs, and return when the API server is ready."""
-        folder, start = self._folder, self._network.start
-        start("etcd", build(ETCD), f"--data-dir={folder / 'etcd'}", "--unsafe-no-fsync")
-        serving, client, key = folder / "serving.pem", folder / "kubelet-client.pem", signing_key(folder)
+        directory, start = self._directory, self._network.start
+        start("etcd", build(ETCD), f"--data-dir={directory / 'etcd'}", "--unsafe-no-fsync")
+        serving, client, key = directory / "serving.pem", directory / "kubelet-client.pem", signing_key(directory)
         names = (GATEWAY, "10.96.0.1", "kubernetes.default.svc")
         self._ca.issue_cert(*names).private_key_and_cert_chain_pem.write_to_path(str(serving))
         self._issue("kube-apiserver", "system:masters").private_key_and_cert_chain_pem.write_to_path(str(client))
@@ -45,7 +45,7 @@ class ControlPlane:
         start(
             "kube-controller-manager", build(kubernetes("kube-controller-manager")), *alone,
             f"--kubeconfig={self.kubeconfig}", f"--root-ca-file={self.ca_file}",
-            f"--service-account-private-key-file={key}", f"--flex-volume-plugin-dir={folder / 'flex'}",
+            f"--service-account-private-key-file={key}", f"--flex-volume-plugin-dir={directory / 'flex'}",
         )  # fmt: skip
         scheduler = self.credentials("system:kube-scheduler")
         start("kube-scheduler", build(kubernetes("kube-scheduler")), *alone, f"--kubeconfig={scheduler}")
@@ -66,7 +66,7 @@ class ControlPlane:
             "clusters": [{"name": "test", "cluster": cluster}],
             "users": [{"name": "test", "user": proof}],
         }
-        path = self._folder / f"{user.replace(':', '-')}.kubeconfig"
+        path = self._directory / f"{user.replace(':', '-')}.kubeconfig"
         path.write_text(json.dumps(config))
         path.chmod(0o600)
         return path

@@ -36,7 +36,7 @@ def deliver(cluster: Cluster, workstation: Workstation, old: str, new: str, unsi
         workstation.type(f"beehive image delta {IMAGE} --from v{old} --to v{new}")
         restarted.result()
     image = json.loads(workstation.type(f"skopeo inspect --no-tags docker://{IMAGE}:v{new}"))
-    cosign = Cosign(cluster.folder / "cosign", prefix=cluster.network.enter)
+    cosign = Cosign(cluster.directory / "cosign", prefix=cluster.network.enter)
     cosign.sign(f"{GATEWAY}/kubelet", image["Digest"], "bundle", "--allow-insecure-registry")
     workstation.type(f"{copy}skopeo copy docker://$image:{unsigned} oci:layout:$image:{unsigned}")
     shutil.copytree(workstation.clone / "layout", layout, dirs_exist_ok=True)

@@ -36,7 +36,7 @@ class CloudCore:
     """CloudCore next to the control plane, with its task manager switched off as docs/beside-kubeedge.md says."""
 
     def __init__(self, cluster: Cluster) -> None:
-        self._cluster, folder = cluster, cluster.folder
+        self._cluster, directory = cluster, cluster.directory
         # CloudCore finds its own address by the default route. This one leads to an unused address on the bridge.
         cluster.network.shell("ip route add default via 192.0.2.253")
         cluster.api.kubectl("create", "namespace", "kubeedge")
@@ -44,8 +44,8 @@ class CloudCore:
         absent = ("tlsCAFile", "tlsCAKeyFile", "tlsCertFile", "tlsPrivateKeyFile")  # so it creates them as Secrets
         hub = {
             "advertiseAddress": [GATEWAY],
-            "unixsocket": {"enable": False, "address": f"unix://{folder}/cloudcore.sock"},
-            **{name: str(folder / "absent" / name) for name in absent},
+            "unixsocket": {"enable": False, "address": f"unix://{directory}/cloudcore.sock"},
+            **{name: str(directory / "absent" / name) for name in absent},
         }
         settings = {
             "apiVersion": "cloudcore.config.kubeedge.io/v1alpha2",
@@ -58,7 +58,7 @@ class CloudCore:
                 "taskManager": {"enable": False},
             },
         }
-        config = folder / "cloudcore.yaml"
+        config = directory / "cloudcore.yaml"
         config.write_text(json.dumps(settings))
         self._daemon = cluster.network.start("cloudcore", program(NEW, "cloudcore"), "--config", config)
         self._daemon.wait_ready(self._serves, 180)

@@ -15,9 +15,9 @@ SERVICES = "10.96.0.0/16"
 class Namespace:
     """A network namespace. A sleeping process holds it, so it disappears with the tests however they end."""
 
-    def __init__(self, name: str, folder: Path) -> None:
-        self._folder = folder
-        self._daemons = [Daemon(f"netns-{name}", ["unshare", "--net", "sleep", "infinity"], folder)]
+    def __init__(self, name: str, directory: Path) -> None:
+        self._directory = directory
+        self._daemons = [Daemon(f"netns-{name}", ["unshare", "--net", "sleep", "infinity"], directory)]
         holder = self._daemons[0]
         holder.start(lambda: Path(f"/proc/{holder.pid}/comm").read_text() == "sleep\n")
         self.pid = holder.pid
@@ -30,7 +30,7 @@ class Namespace:
         self, *argv: str | Path, stdin: str = "", environment: Mapping[str, str] | None = None, timeout: float = 330
     ) -> subprocess.CompletedProcess[str]:
         """Run a command in the namespace with a clean environment: no proxy setting of this machine applies."""
-        clean = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": str(self._folder), **(environment or {})}
+        clean = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": str(self._directory), **(environment or {})}
         return subprocess.run(
             [*self.enter, *argv], input=stdin, env=clean, capture_output=True, text=True, timeout=timeout, check=False
         )
@@ -42,8 +42,8 @@ class Namespace:
 
     def start(self, name: str, *argv: str | Path) -> Daemon:
         """Start a server in the namespace; it is stopped by `close`."""
-        clean = ("env", "-i", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", f"HOME={self._folder}")
-        daemon = Daemon(name, [*self.enter, *clean, *argv], self._folder)
+        clean = ("env", "-i", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", f"HOME={self._directory}")
+        daemon = Daemon(name, [*self.enter, *clean, *argv], self._directory)
         self._daemons.append(daemon)
         daemon.start()
         return daemon
@@ -57,14 +57,14 @@ class Namespace:
 class Network(Namespace):
     """The namespace of the control plane, which holds the bridge and routes between the nodes' Pod networks."""
 
-    def __init__(self, folder: Path) -> None:
-        super().__init__("site", folder)
+    def __init__(self, directory: Path) -> None:
+        super().__init__("site", directory)
         self.shell(f"ip link add lan type bridge; ip address add {GATEWAY}/24 dev lan; ip link set lan up")
         self._hosts: list[Namespace] = []
 
     def add_host(self, name: str) -> tuple[int, Namespace]:
         """Connect a new namespace to the bridge, and return its number with it."""
-        host = Namespace(name, self._folder)
+        host = Namespace(name, self._directory)
         self._hosts.append(host)
         number = len(self._hosts)
         self.shell(

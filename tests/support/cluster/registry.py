@@ -18,16 +18,20 @@ HOSTS_FILE = f"127.0.0.1 localhost\n{GATEWAY} {' '.join(NAMES)}\n"
 class Registry:
     """docker-registry with TLS on port 443. `ca_file` belongs in the system trust store of whoever uses it."""
 
-    def __init__(self, folder: Path, network: Network) -> None:
-        self._folder, self._network = folder, network
-        self.ca_file, serving, config = folder / "registry-ca.crt", folder / "registry.pem", folder / "registry.json"
+    def __init__(self, directory: Path, network: Network) -> None:
+        self._directory, self._network = directory, network
+        self.ca_file, serving, config = (
+            directory / "registry-ca.crt",
+            directory / "registry.pem",
+            directory / "registry.json",
+        )
         authority = trustme.CA()
         authority.cert_pem.write_to_path(str(self.ca_file))
         authority.issue_cert(*NAMES).private_key_and_cert_chain_pem.write_to_path(str(serving))
         settings = {
             "version": "0.1",
             "log": {"level": "error"},
-            "storage": {"filesystem": {"rootdirectory": str(folder / "images")}},
+            "storage": {"filesystem": {"rootdirectory": str(directory / "images")}},
             "http": {"addr": f"{GATEWAY}:443", "tls": {"certificate": str(serving), "key": str(serving)}},
         }
         config.write_text(json.dumps(settings))
@@ -36,9 +40,11 @@ class Registry:
 
     def push(self, name: str, layers: Sequence[Files], command: Sequence[str]) -> None:
         """Publish an image as `repository:tag`. It can be pulled under each of the registry's names."""
-        layout = OciLayout(Path(tempfile.mkdtemp(dir=self._folder)))
+        layout = OciLayout(Path(tempfile.mkdtemp(dir=self._directory)))
         layout.add("it", layers, command=command)
         target = f"docker://{GATEWAY}/{name}"
-        done = self._network.run("skopeo", "copy", "-q", "--dest-tls-verify=false", f"oci:{layout.folder}:it", target)
+        done = self._network.run(
+            "skopeo", "copy", "-q", "--dest-tls-verify=false", f"oci:{layout.directory}:it", target
+        )
         assert done.returncode == 0, done.stderr
-        shutil.rmtree(layout.folder)
+        shutil.rmtree(layout.directory)

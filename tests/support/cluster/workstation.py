@@ -29,10 +29,10 @@ class Workstation:
     """Where the commands of the documentation are typed."""
 
     def __init__(self, cluster: Cluster) -> None:
-        self._network, self._home = cluster.network, cluster.folder / "workstation"
+        self._network, self._home = cluster.network, cluster.directory / "workstation"
         self.clone = self._home / "clone"
-        for folder in ("bin", ".kube", "buildah", "clone/dist"):
-            (self._home / folder).mkdir(parents=True)
+        for directory in ("bin", ".kube", "buildah", "clone/dist"):
+            (self._home / directory).mkdir(parents=True)
         copy_source(self.clone)
         for name in ("Makefile", "Dockerfile", ".dockerignore"):
             shutil.copy(TOP / name, self.clone)

@@ -11,8 +11,8 @@ from modules.upgrader.host.service import Service, ServiceManager, ended
 from tests.support.fakes.edge_host import until
 
 
-def script(folder: Path, text: str) -> Path:
-    path = folder / "program"
+def script(directory: Path, text: str) -> Path:
+    path = directory / "program"
     path.write_text(f"#!/bin/sh\n{text}\n")
     path.chmod(0o755)
     return path

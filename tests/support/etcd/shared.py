@@ -39,14 +39,14 @@ exec "$@"
 """
 
 
-def apiserver_on(etcd: EtcdCluster, folder: Path) -> ApiServer:
+def apiserver_on(etcd: EtcdCluster, directory: Path) -> ApiServer:
     """Start a kube-apiserver that stores its data in this cluster."""
 
     def start(ports: list[int]) -> ApiServer:
-        server = ApiServer(folder, _Store(etcd), ports[0])
+        server = ApiServer(directory, _Store(etcd), ports[0])
         who = etcd.client
         tls = (f"--etcd-cafile={who.ca}", f"--etcd-certfile={who.certificate}", f"--etcd-keyfile={who.key}")
-        server.process = Daemon("kube-apiserver", (*server.process._argv, *tls), folder)
+        server.process = Daemon("kube-apiserver", (*server.process._argv, *tls), directory)
         server.start()
         return server
 
@@ -85,13 +85,13 @@ class Server(Host):
 class Servers(Fleet):
     """The three servers, a cloud, and the observers of the current deployment."""
 
-    def __init__(self, api: ApiServer, etcd: EtcdCluster, registry: Registry, build: Build, folder: Path) -> None:
-        super().__init__(api, registry, build, folder)
+    def __init__(self, api: ApiServer, etcd: EtcdCluster, registry: Registry, build: Build, directory: Path) -> None:
+        super().__init__(api, registry, build, directory)
         self.etcd = etcd
         self.observers: list[Child] = []
         self.observer_ports = [reserved_port(self) for _ in NAMES]
-        self._access = {"server": api.url, "tokenFile": str(folder / "token"), "caFile": str(api.ca_file)}
-        self.cloud = Cloud(folder / "cloud", self._access)
+        self._access = {"server": api.url, "tokenFile": str(directory / "token"), "caFile": str(api.ca_file)}
+        self.cloud = Cloud(directory / "cloud", self._access)
         self._deployed = ""
         self._reserved = contextlib.ExitStack()
 
@@ -119,8 +119,8 @@ class Servers(Fleet):
             holder.bind(("127.0.0.1", urlsplit(url).port))
 
     def _install(self, member: Member) -> Server:
-        folder, address = self._directory / "hosts" / member.name, self.registry.address
-        script = folder / "server.sh"
+        directory, address = self._directory / "hosts" / member.name, self.registry.address
+        script = directory / "server.sh"
         upgrader = {
             "images": {"insecureHosts": [address], "allow": [f"{address}/{REPOSITORY}"]},
             "target": {
@@ -128,11 +128,13 @@ class Servers(Fleet):
                 "start": ["/bin/sh", str(script), "{executable}", "--state", f"{{root}}/{STATE}"],
             },
         }
-        server = self.hosts[member.name] = Server(member.name, folder, self.cloud, upgrader)
+        server = self.hosts[member.name] = Server(member.name, directory, self.cloud, upgrader)
         server.member = member
         server.install(self._build(OLD).read_bytes(), 0)
         server.delay_member(0)
-        script.write_text(_SERVER.format(delay=folder / "delay", etcd=shlex.join(member.argv), log=folder / "etcd.log"))
+        script.write_text(
+            _SERVER.format(delay=directory / "delay", etcd=shlex.join(member.argv), log=directory / "etcd.log")
+        )
         return server
 
     def revive(self, *names: str) -> None:

@@ -99,7 +99,7 @@ class RecordingFiles(Files):
         there = path.exists()
         super().make_directory(path)
         if not there:
-            self._change(f"make folder {path.name}", {self._name(path): self._new(path, None)})
+            self._change(f"make directory {path.name}", {self._name(path): self._new(path, None)})
 
     def remove_tree(self, path: Path) -> None:
         gone = sorted(path.rglob("*"), reverse=True)
@@ -113,7 +113,7 @@ class RecordingFiles(Files):
         self._change(f"sync {directory.name}")
         number = self._number(directory)
         for index, change in enumerate(self.changes):
-            if any(folder == number for folder, _ in change.names):
+            if any(parent == number for parent, _ in change.names):
                 self._durable(index)
 
     def sync_all(self) -> None:
@@ -182,10 +182,10 @@ class RecordingFiles(Files):
         self._grow(tree, "", 0, names, contents)
         return tree
 
-    def _grow(self, tree: dict[str, tuple[int, Content]], path: str, folder: int, names: Mapping[Name, int],
+    def _grow(self, tree: dict[str, tuple[int, Content]], path: str, directory: int, names: Mapping[Name, int],
               contents: Mapping[int, Content]) -> None:  # fmt: skip
         for (parent, name), number in names.items():
-            if parent == folder:
+            if parent == directory:
                 there = self._content[number]
                 content = contents.get(number, b"" if isinstance(there, bytes) else there)
                 tree[f"{path}{name}"] = (self._mode[number], content)

@@ -55,7 +55,7 @@ class EdgeHost:
             start_timeout=Duration(5),
             stop_timeout=Duration(2),
             version_timeout=Duration(5),
-            images=Images(layout=str(layout.folder), registry=False),
+            images=Images(layout=str(layout.directory), registry=False),
             **settings,  # type: ignore[arg-type]
         )
         self.host = Host(self.config)
@@ -66,8 +66,8 @@ class EdgeHost:
             self.layout.link.parent.mkdir(parents=True)
             self.layout.link.with_name("0-installed").mkdir()
             self.layout.link.symlink_to("0-installed")
-        for folder in (self.layout.executable.parent, self.layout.config.parent, self.layout.database.parent):
-            folder.mkdir(parents=True, exist_ok=True)
+        for directory in (self.layout.executable.parent, self.layout.config.parent, self.layout.database.parent):
+            directory.mkdir(parents=True, exist_ok=True)
         self.layout.config.write_text("kind: EdgeCore\n")
         self.layout.database.write_text("7")
         self.install(program(OLD))

@@ -44,14 +44,14 @@ def data_of(layout: Layout) -> Path:
     return layout.database or layout.root / "var/lib/rancher/k3s/data.db"
 
 
-def lay_tree(folder: Path, text: str) -> None:
+def lay_tree(directory: Path, text: str) -> None:
     """Write a program that consists of several files, each of which names its version."""
-    (folder / "lib" / "deep").mkdir(parents=True)
-    (folder / "edgecore").write_text(text)
-    (folder / "edgecore").chmod(0o750)
-    (folder / "lib" / "part").write_text(text.split(maxsplit=1)[0])
-    (folder / "lib" / "deep" / "part").write_text(text.split(maxsplit=1)[0])
-    (folder / "lib" / "same").symlink_to("part")
+    (directory / "lib" / "deep").mkdir(parents=True)
+    (directory / "edgecore").write_text(text)
+    (directory / "edgecore").chmod(0o750)
+    (directory / "lib" / "part").write_text(text.split(maxsplit=1)[0])
+    (directory / "lib" / "deep" / "part").write_text(text.split(maxsplit=1)[0])
+    (directory / "lib" / "same").symlink_to("part")
 
 
 class Killed(BaseException):

@@ -62,7 +62,7 @@ def moments(
 ) -> Iterator[Cut]:
     """Yield every pause point of one upgrade in order, with a disk snapshot for the chosen ones."""
     host = forge.edge(new, soak=SOAK, shape=shape)
-    cut = host.machine.folder / "cut"
+    cut = host.machine.directory / "cut"
     cut.mkdir()
     (cut / "stepping").touch()
     host.machine.shared["/cut"] = cut
@@ -71,7 +71,7 @@ def moments(
         host.upgrade()
         number = 0
         while name := _reached(host, cut, number):
-            cut_here = Cut(run, number, name, shape, forge.folder / f"{run.replace(' ', '-')}-{number}.img")
+            cut_here = Cut(run, number, name, shape, forge.directory / f"{run.replace(' ', '-')}-{number}.img")
             if chosen(cut_here):
                 host.machine.snapshot(cut_here.disk)
             yield cut_here

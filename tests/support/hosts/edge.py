@@ -72,22 +72,22 @@ WITHOUT_PROBES = "kind: EdgeCore\nmodules: {edged: {enable: false}}\n"
 _BYSTANDER = "[Service]\nExecStart=/bin/sleep infinity\nRestart=always\n[Install]\nWantedBy=multi-user.target\n"
 
 
-def code(folder: Path) -> Path:
+def code(directory: Path) -> Path:
     """Copy and compile the source tree, so that later edits do not affect running hosts."""
     for name in _CODE:
         shutil.copytree(
-            REPOSITORY / name, folder / name, ignore=shutil.ignore_patterns("__pycache__", "programs", "test_*")
+            REPOSITORY / name, directory / name, ignore=shutil.ignore_patterns("__pycache__", "programs", "test_*")
         )
-    compileall.compile_dir(str(folder), quiet=2, stripdir=str(folder), prependdir="/opt/beehive", workers=1)
-    return folder
+    compileall.compile_dir(str(directory), quiet=2, stripdir=str(directory), prependdir="/opt/beehive", workers=1)
+    return directory
 
 
-def binds(code_folder: Path) -> dict[str, Path]:
+def binds(code_directory: Path) -> dict[str, Path]:
     """Return the read-only bind mounts that a host needs to run Beehive from source."""
     return {
         "/opt/python": Path(sys.base_prefix),
         "/opt/site-packages": Path(sysconfig.get_path("purelib")),
-        "/opt/beehive": code_folder,
+        "/opt/beehive": code_directory,
     }
 
 

@@ -15,11 +15,11 @@ from tests.support.servers.standins import standin
 class HostFactory:
     """The host factory of one test session."""
 
-    def __init__(self, folder: Path) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path) -> None:
+        self.directory = directory
         self.names: list[str] = []
         """The names of all machines created so far."""
-        self._binds = binds(code(folder / "code"))
+        self._binds = binds(code(directory / "code"))
         self._numbers = itertools.count()
         self._lock = threading.Lock()
 
@@ -31,7 +31,7 @@ class HostFactory:
         with self._lock:
             number = next(self._numbers)
         disk, visible = image or base or base_image(), None if base else self._binds
-        made = Machine(self.folder / f"h{number}", disk, visible, move=image is not None)
+        made = Machine(self.directory / f"h{number}", disk, visible, move=image is not None)
         self.names.append(made.name)
         return made
 
@@ -66,4 +66,4 @@ class HostFactory:
 
     def remove(self) -> None:
         """Delete the session's directory."""
-        shutil.rmtree(self.folder)
+        shutil.rmtree(self.directory)

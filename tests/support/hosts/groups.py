@@ -34,9 +34,9 @@ def make(name: str) -> list[Path]:
 def remove(groups: list[Path]) -> None:
     """Remove the groups of a host that has stopped, innermost first."""
     for group in groups:
-        for folder, _, _ in os.walk(group, topdown=False):
+        for directory, _, _ in os.walk(group, topdown=False):
             with contextlib.suppress(OSError):
-                Path(folder).rmdir()
+                Path(directory).rmdir()
 
 
 def left(name: str) -> list[str]:

@@ -22,14 +22,14 @@ _ENVIRONMENT = ("/usr/bin/env", "-i", "PATH=/usr/local/sbin:/usr/local/bin:/usr/
 
 
 class Machine:
-    """One test host, kept in its own `folder`. `binds` maps paths in the host to read-only local paths."""
+    """One test host, kept in its own `directory`. `binds` maps paths in the host to read-only local paths."""
 
     def __init__(
-        self, folder: Path, image: Path, binds: Mapping[str, Path] | None = None, *, move: bool = False
+        self, directory: Path, image: Path, binds: Mapping[str, Path] | None = None, *, move: bool = False
     ) -> None:
-        self.folder = folder
-        self.disk = folder / "disk.img"
-        self.root = folder / "root"
+        self.directory = directory
+        self.disk = directory / "disk.img"
+        self.root = directory / "root"
         self.binds = dict(binds or {})
         self.shared: dict[str, Path] = {}
         """Writable bind mounts, from paths in the host to local paths. Their content is not on the host's disk."""
@@ -40,7 +40,7 @@ class Machine:
         self.name = f"beehive-{uuid.uuid4().hex[:12]}"
         self._nspawn: subprocess.Popen[bytes] | None = None
         self._leader = 0
-        folder.mkdir(parents=True, exist_ok=True)
+        directory.mkdir(parents=True, exist_ok=True)
         if move:
             image.replace(self.disk)
         else:
@@ -70,7 +70,7 @@ class Machine:
     def boot(self) -> None:
         """Power on and wait until systemd has finished booting."""
         self.power_on()
-        _until(self.has_booted, f"{self.folder.name} boots", _BOOT, self._console)
+        _until(self.has_booted, f"{self.directory.name} boots", _BOOT, self._console)
 
     def power_on(self) -> None:
         """Start booting without waiting."""
@@ -80,7 +80,7 @@ class Machine:
         command = ["systemd-nspawn", "-q", "-D", str(self.root), "--boot", "--register=no", "--keep-unit"]
         enter = ["/bin/sh", "-c", groups.ENTER, "sh"]
         places = " ".join(str(group) for group in groups.make(self.name))
-        with (self.folder / "console.log").open("ab") as console:
+        with (self.directory / "console.log").open("ab") as console:
             self._nspawn = subprocess.Popen(
                 [
                     *enter,
@@ -118,12 +118,12 @@ class Machine:
         """Record the host's PIDs, so that a later session can stop it if this one is aborted."""
         assert self._nspawn is not None
         ours = [pid for pid in (self._nspawn.pid, self._leader) if pid]
-        remains.record_process(self.folder / remains.HOST, *ours, name=self.name)
+        remains.record_process(self.directory / remains.HOST, *ours, name=self.name)
 
     def pull_the_plug(self) -> None:
         """Simulate a power loss, discarding all writes that have not reached the disk."""
         self._kill()
-        beside = self.folder / "cut.img"
+        beside = self.directory / "cut.img"
         copy_image(self.disk, beside)  # Copy first, because unmounting would flush the lost writes.
         self.unmount()
         beside.replace(self.disk)
@@ -165,7 +165,7 @@ class Machine:
         self.unmount()
         if self.network:
             self.network.close()
-        shutil.rmtree(self.folder)
+        shutil.rmtree(self.directory)
         if told:
             raise HostsError("a secret got into a log:\n  " + "\n  ".join(told))
 
@@ -264,7 +264,7 @@ class Machine:
         return ["nsenter", f"--net={self.network.path}"] if self.network else []
 
     def _console(self) -> str:
-        return (self.folder / "console.log").read_text(errors="replace")[-2000:]
+        return (self.directory / "console.log").read_text(errors="replace")[-2000:]
 
 
 def copy_image(source: Path, target: Path) -> None:

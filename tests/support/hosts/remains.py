@@ -39,11 +39,11 @@ def living(place: Path) -> list[int]:
 
 def stop_abandoned_hosts(parent: Path) -> list[str]:
     """Clean up every session below `parent` whose process is gone, and return the removed directories."""
-    return [str(folder) for folder in parent.glob(f"{PREFIX}*") if _end_session(folder)]
+    return [str(directory) for directory in parent.glob(f"{PREFIX}*") if _end_session(directory)]
 
 
-def _end_session(folder: Path) -> bool:
-    owner = folder / OWNER
+def _end_session(directory: Path) -> bool:
+    owner = directory / OWNER
     try:
         file = owner.open("rb")
     except FileNotFoundError:  # The session is just starting.
@@ -52,9 +52,9 @@ def _end_session(folder: Path) -> bool:
         fcntl.flock(file, fcntl.LOCK_EX)  # Two test processes may try to clean up at once.
         if not owner.exists() or living(owner):
             return False
-        for host in folder.glob(f"*/{HOST}"):
+        for host in directory.glob(f"*/{HOST}"):
             _end(host)
-        shutil.rmtree(folder)
+        shutil.rmtree(directory)
     return True
 
 

@@ -29,7 +29,7 @@ class HostsError(Exception):
     """A test host could not be created or controlled."""
 
 
-def cache_folder() -> Path:
+def cache_directory() -> Path:
     """Return the directory in which the image is cached."""
     base = os.environ.get("XDG_CACHE_HOME") or str(Path.home() / ".cache")
     return Path(base) / "beehive" / "hosts"
@@ -38,16 +38,16 @@ def cache_folder() -> Path:
 def base_image(packages: Sequence[str] = PACKAGES, size: str = SIZE) -> Path:
     """Return the base image, building it if needed (about a minute). Concurrent callers wait for one build."""
     key = hashlib.sha256(repr((SUITE, tuple(packages), size, _UNWANTED)).encode()).hexdigest()[:12]
-    image = cache_folder() / f"{SUITE}-{key}.img"
-    with _locked(cache_folder() / f".{key}.lock"):
+    image = cache_directory() / f"{SUITE}-{key}.img"
+    with _locked(cache_directory() / f".{key}.lock"):
         if not image.exists():
             _make(image, packages, size)
     return image
 
 
 def _make(image: Path, packages: Sequence[str], size: str) -> None:
-    with tempfile.TemporaryDirectory(prefix=".making-", dir=image.parent) as folder:
-        root, disk = Path(folder, "root"), Path(folder, "disk")
+    with tempfile.TemporaryDirectory(prefix=".making-", dir=image.parent) as directory:
+        root, disk = Path(directory, "root"), Path(directory, "disk")
         _do(["debootstrap", "--variant=minbase", f"--include={','.join(packages)}", SUITE, str(root)])
         shutil.rmtree(root / "var/cache/apt/archives")
         shutil.rmtree(root / "usr/share/doc")

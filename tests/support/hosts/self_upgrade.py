@@ -81,11 +81,11 @@ class SelfUpgradingHost(Bare):
         return record.attempt is None and any(one.report.uid == self.uid for one in record.finished)
 
 
-def files_of(packed: Path, folder: Path) -> dict[str, Path]:
+def files_of(packed: Path, directory: Path) -> dict[str, Path]:
     """Unpack a tarball and return its program as the files of an image layer."""
     with tarfile.open(packed) as tar:
-        tar.extractall(folder, filter="tar")
-    (tree,) = folder.iterdir()
+        tar.extractall(directory, filter="tar")
+    (tree,) = directory.iterdir()
     program = tree / "beehive"
     layer = {f"{PACKED}/{path.relative_to(program)}": path for path in program.rglob("*") if path.is_file()}
     return {**layer, "/usr/local/bin/keadm": program / "beehive"}

@@ -18,7 +18,7 @@ class Stepping:
 
     def share(self, host: Edge) -> None:
         """Mount the control directory into the host. Call this before its first boot."""
-        self._cut = host.machine.folder / "cut"
+        self._cut = host.machine.directory / "cut"
         self._cut.mkdir()
         host.machine.shared["/cut"] = self._cut
         (self._cut / "stepping").write_text(self.moment)

@@ -51,6 +51,6 @@ def _lay(program: Path, place: Path) -> None:
 
 @cache
 def _digest(program: Path) -> str:
-    with tempfile.TemporaryDirectory() as folder:
-        _lay(program, Path(folder, "tree"))
-        return digest_of_tree(Path(folder, "tree"))
+    with tempfile.TemporaryDirectory() as directory:
+        _lay(program, Path(directory, "tree"))
+        return digest_of_tree(Path(directory, "tree"))

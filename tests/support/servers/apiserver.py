@@ -54,21 +54,21 @@ class ApiServer:
     automatically. Use ``process`` to pause, resume, stop or kill the server, and ``start`` to restart it.
     """
 
-    def __init__(self, folder: Path, etcd: Etcd, port: int, program: Packaged = KUBE_APISERVER) -> None:
+    def __init__(self, directory: Path, etcd: Etcd, port: int, program: Packaged = KUBE_APISERVER) -> None:
         self.etcd = etcd
         self.url = f"https://127.0.0.1:{port}"
         self.admin_token = secrets.token_hex(16)
-        self._folder = folder
-        self.ca_file, serving = folder / "ca.crt", serving_certificate(folder)
-        tokens = folder / "tokens.csv"
+        self._directory = directory
+        self.ca_file, serving = directory / "ca.crt", serving_certificate(directory)
+        tokens = directory / "tokens.csv"
         tokens.write_text(f'{self.admin_token},admin,admin,"system:masters"\n')
-        key = signing_key(folder)
+        key = signing_key(directory)
         argv: list[str | Path] = [
             program.path(),
             *_FLAGS,
             f"--etcd-servers={etcd.url}",
             f"--secure-port={port}",
-            f"--cert-dir={folder}",
+            f"--cert-dir={directory}",
         ]
         argv += [
             *serving,
@@ -76,16 +76,16 @@ class ApiServer:
             f"--service-account-signing-key-file={key}",
             f"--token-auth-file={tokens}",
         ]
-        self.process = Daemon("kube-apiserver", argv, folder)
+        self.process = Daemon("kube-apiserver", argv, directory)
         self.kubeconfig = self.kubeconfig_for(self.admin_token, "admin")
 
     @classmethod
-    def started(cls, folder: Path, program: Packaged = KUBE_APISERVER) -> "ApiServer":
+    def started(cls, directory: Path, program: Packaged = KUBE_APISERVER) -> "ApiServer":
         """Start an API server on an empty etcd, and wait until it is ready and has its default namespace."""
-        etcd = Etcd.started(folder)
+        etcd = Etcd.started(directory)
 
         def start(ports: list[int]) -> ApiServer:
-            server = cls(folder, etcd, ports[0], program)
+            server = cls(directory, etcd, ports[0], program)
             server.start()
             return server
 
@@ -160,7 +160,7 @@ class ApiServer:
 
     def _kubectl(self, *arguments: str, stdin: str | None, kubeconfig: Path | None) -> subprocess.CompletedProcess[str]:
         environment = {
-            "HOME": str(self._folder),
+            "HOME": str(self._directory),
             "PATH": "/usr/bin:/bin",
             "KUBECONFIG": str(kubeconfig or self.kubeconfig),
         }
@@ -180,7 +180,7 @@ class ApiServer:
 
     def kubeconfig_for(self, token: str, name: str) -> Path:
         """Write a kubeconfig file that uses ``token``, and return its path. The file is JSON, which is valid YAML."""
-        path = self._folder / f"{name}.kubeconfig"
+        path = self._directory / f"{name}.kubeconfig"
         context = {"name": "test", "context": {"cluster": "test", "user": name}}
         cluster = {"name": "test", "cluster": {"server": self.url, "certificate-authority": str(self.ca_file)}}
         user = {"name": name, "user": {"token": token}}
@@ -214,9 +214,9 @@ class ApiServer:
         return int(total)
 
 
-def remove_folder(folder: Path) -> None:
+def remove_directory(directory: Path) -> None:
     """Delete everything in a server's directory except its logs."""
-    for path in folder.iterdir():
+    for path in directory.iterdir():
         if path.is_dir():
             shutil.rmtree(path, ignore_errors=True)
         elif path.suffix != ".log":

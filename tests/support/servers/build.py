@@ -43,8 +43,8 @@ class Program:
     def key(self) -> str:
         """Return a key that identifies this exact build."""
         digest = hashlib.sha256()
-        folder = SERVERS / self.module
-        for path in sorted(p for p in folder.rglob("*") if p.suffix in {".go", ".mod", ".sum"}):
+        directory = SERVERS / self.module
+        for path in sorted(p for p in directory.rglob("*") if p.suffix in {".go", ".mod", ".sum"}):
             digest.update(path.read_bytes())
         digest.update(repr((self.package, sorted(self.values.items()))).encode())
         digest.update(b"" if self.trimpath else b"untrimmed")
@@ -52,7 +52,7 @@ class Program:
 
     def path(self) -> Path:
         """Return the path that the executable has once it is built."""
-        return cache_folder() / self.key() / self.name
+        return cache_directory() / self.key() / self.name
 
 
 @dataclass(frozen=True)
@@ -65,7 +65,7 @@ class Packaged:
 
     def path(self) -> Path:
         """Return the path that the executable has once it is installed."""
-        return cache_folder() / f"{self.package}-{self.version}" / "bin" / self.name
+        return cache_directory() / f"{self.package}-{self.version}" / "bin" / self.name
 
 
 def kubernetes(name: str, version: str = "1.34.3") -> Packaged:
@@ -86,7 +86,7 @@ TOXIPROXY = Program("toxiproxy", "v2.12.0", "toxiproxy", "github.com/Shopify/tox
 PROGRAMS = (ETCD, ETCDCTL, KUBECTL, KUBE_APISERVER, OLD_KUBE_APISERVER, HELM, COSIGN, TOXIPROXY)
 
 
-def cache_folder() -> Path:
+def cache_directory() -> Path:
     """Return the directory in the user's cache that holds the built programs."""
     base = os.environ.get("XDG_CACHE_HOME") or str(Path.home() / ".cache")
     return Path(base) / "beehive" / "servers"
@@ -97,7 +97,7 @@ def build(program: Program | Packaged) -> Path:
     target = program.path()
     if target.exists():
         return target
-    with _locked(cache_folder() / f".{program.package if isinstance(program, Packaged) else program.name}.lock"):
+    with _locked(cache_directory() / f".{program.package if isinstance(program, Packaged) else program.name}.lock"):
         if target.exists():
             return target
         if isinstance(program, Packaged):
@@ -119,12 +119,12 @@ def _install(program: Packaged, prefix: Path) -> None:
     partial.rename(prefix)
 
 
-def _compile(program: Program, folder: Path) -> None:
+def _compile(program: Program, directory: Path) -> None:
     go = find_go()
     flags = " ".join(["-s -w", *(f"-X {name}={value}" for name, value in sorted(program.values.items()))])
-    for broken_off in folder.parent.glob(f".{program.name}-*/"):
+    for broken_off in directory.parent.glob(f".{program.name}-*/"):
         shutil.rmtree(broken_off, ignore_errors=True)
-    beside = Path(tempfile.mkdtemp(prefix=f".{folder.name}.", dir=folder.parent))
+    beside = Path(tempfile.mkdtemp(prefix=f".{directory.name}.", dir=directory.parent))
     try:
         options = ["-mod=readonly", "-buildvcs=false", f"-ldflags={flags}", f"-o={beside / program.name}"]
         options += ["-trimpath"] if program.trimpath else []
@@ -134,7 +134,7 @@ def _compile(program: Program, folder: Path) -> None:
         if done.returncode:
             raise BuildError(f"{program.name} {program.version} does not build:\n{done.stderr.strip()[-2000:]}")
         beside.chmod(0o755)
-        beside.rename(folder)
+        beside.rename(directory)
     finally:
         shutil.rmtree(beside, ignore_errors=True)
 

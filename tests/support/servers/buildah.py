@@ -13,17 +13,24 @@ from tests.support.servers.shipped import NATIVE, TOP, bare_root, edge_file, tar
 class Buildah:
     """A private buildah image store."""
 
-    def __init__(self, folder: Path) -> None:
-        self._folder = folder
-        self._policy = folder / "policy.json"
+    def __init__(self, directory: Path) -> None:
+        self._directory = directory
+        self._policy = directory / "policy.json"
         self._policy.write_text(json.dumps({"default": [{"type": "insecureAcceptAnything"}]}))
         self.mounted: list[str] = []
         self.base(bare_root(), "base", NATIVE)
 
     def __call__(self, *words: str | Path) -> str:
-        store = ("--root", self._folder / "store", "--runroot", self._folder / "run", "--storage-driver", "overlay")
+        store = (
+            "--root",
+            self._directory / "store",
+            "--runroot",
+            self._directory / "run",
+            "--storage-driver",
+            "overlay",
+        )
         command: list[str | Path] = ["buildah", *store, *words]
-        done = subprocess.run(command, capture_output=True, text=True, check=False, cwd=self._folder)
+        done = subprocess.run(command, capture_output=True, text=True, check=False, cwd=self._directory)
         assert done.returncode == 0, f"buildah {words[0]}: {done.stderr[-2000:]}"
         return done.stdout.strip()
 
@@ -42,14 +49,18 @@ class Buildah:
     def type(self, script: str, directory: Path, library: str) -> None:
         """Run shell commands that use this store. The plain HTTP registry `library` stands in for Docker Hub's."""
         files = {
-            "CONTAINERS_STORAGE_CONF": f'[storage]\ndriver = "overlay"\ngraphroot = "{self._folder}/store"\n'
-            f'runroot = "{self._folder}/run"\n',
+            "CONTAINERS_STORAGE_CONF": f'[storage]\ndriver = "overlay"\ngraphroot = "{self._directory}/store"\n'
+            f'runroot = "{self._directory}/run"\n',
             "CONTAINERS_REGISTRIES_CONF": f'[[registry]]\nlocation = "{library}"\ninsecure = true\n'
             f'[[registry]]\nprefix = "docker.io/library"\nlocation = "{library}"\ninsecure = true\n',
         }
         for name, text in files.items():
-            (self._folder / name).write_text(text)
-        settings = {**os.environ, "BUILDAH_ISOLATION": "chroot", **{name: str(self._folder / name) for name in files}}
+            (self._directory / name).write_text(text)
+        settings = {
+            **os.environ,
+            "BUILDAH_ISOLATION": "chroot",
+            **{name: str(self._directory / name) for name in files},
+        }
         done = subprocess.run(
             ["sh", "-euc", script], cwd=directory, env=settings, capture_output=True, text=True, check=False
         )
@@ -57,7 +68,7 @@ class Buildah:
 
     def context(self) -> Path:
         """Prepare the build context: the Dockerfile and the built artifacts, including those of an earlier version."""
-        context = self._folder / "context"
+        context = self._directory / "context"
         if not context.exists():
             (context / "dist").mkdir(parents=True)
             shutil.copy(tarball(), context / "dist")
@@ -87,7 +98,7 @@ class Buildah:
 
     def packed(self, name: str) -> int:
         """Return the image's size in a registry, in bytes."""
-        out = self._folder / f"packed-{name}"
+        out = self._directory / f"packed-{name}"
         self("push", "--quiet", "--signature-policy", self._policy, name, f"oci:{out}")
         return sum(path.stat().st_size for path in (out / "blobs" / "sha256").iterdir())
 
@@ -102,4 +113,4 @@ class Buildah:
         """Delete the store's contents."""
         for container in self.mounted:
             self("rm", container)
-        shutil.rmtree(self._folder)
+        shutil.rmtree(self._directory)

@@ -47,8 +47,8 @@ class EtcdCluster:
     The members accept the identity ``client`` and reject ``stranger``. ``authority`` is their CA.
     """
 
-    def __init__(self, folder: Path, program: str | Path | None = None, flags: tuple[str, ...] = ()) -> None:
-        self._folder = folder
+    def __init__(self, directory: Path, program: str | Path | None = None, flags: tuple[str, ...] = ()) -> None:
+        self._directory = directory
         self._program = program or ETCD.path()
         self._flags = flags
         self.authority = trustme.CA()
@@ -58,14 +58,14 @@ class EtcdCluster:
 
     @classmethod
     def started(
-        cls, folder: Path, size: int = 3, program: str | Path | None = None, flags: tuple[str, ...] = ()
+        cls, directory: Path, size: int = 3, program: str | Path | None = None, flags: tuple[str, ...] = ()
     ) -> "EtcdCluster":
         """Start ``size`` voters and wait for a leader. Every member gets ``flags``, including those added later."""
 
         def start(ports: list[int]) -> EtcdCluster:
-            shutil.rmtree(folder, ignore_errors=True)
-            folder.mkdir(parents=True)
-            cluster = cls(folder, program, flags)
+            shutil.rmtree(directory, ignore_errors=True)
+            directory.mkdir(parents=True)
+            cluster = cls(directory, program, flags)
             names = [f"server-{number + 1}" for number in range(size)]
             peers = ",".join(f"{name}=https://127.0.0.1:{port}" for name, port in zip(names, ports[size:], strict=True))
             try:
@@ -85,7 +85,7 @@ class EtcdCluster:
         return self._write(name, self.authority)
 
     def _write(self, name: str, authority: trustme.CA) -> Identity:
-        identity = Identity(*(self._folder / f"{name}{ending}" for ending in ("-ca.pem", ".pem", "-key.pem")))
+        identity = Identity(*(self._directory / f"{name}{ending}" for ending in ("-ca.pem", ".pem", "-key.pem")))
         leaf = authority.issue_cert("127.0.0.1", "::1", "localhost", common_name=name)
         # Every identity trusts the cluster's CA, even the stranger.
         self.authority.cert_pem.write_to_path(str(identity.ca))
@@ -98,7 +98,7 @@ class EtcdCluster:
         client, peer, data = (
             f"https://127.0.0.1:{client_port}",
             f"https://127.0.0.1:{peer_port}",
-            self._folder / f"{name}.etcd",
+            self._directory / f"{name}.etcd",
         )
         argv: list[str | Path] = [self._program, f"--name={name}", f"--data-dir={data}", "--log-level=warn", *joining]
         argv += [f"--listen-client-urls={client}", f"--advertise-client-urls={client}"]
@@ -116,7 +116,7 @@ class EtcdCluster:
         ]
         argv.append("--peer-client-cert-auth")
         words = tuple(str(word) for word in argv)
-        member = Member(name, client, peer, Daemon(name, argv, self._folder), data, words)
+        member = Member(name, client, peer, Daemon(name, argv, self._directory), data, words)
         self.members.append(member)
         member.process.start()
         return member
@@ -135,7 +135,7 @@ class EtcdCluster:
         """Restart the member under another name, with its data."""
         member.process.kill()
         words = tuple(f"--name={name}" if word.startswith("--name=") else word for word in member.argv)
-        daemon = Daemon(f"{member.name}-renamed", words, self._folder)
+        daemon = Daemon(f"{member.name}-renamed", words, self._directory)
         renamed = replace(member, name=name, process=daemon, argv=words)
         self.members[self.members.index(member)] = renamed
         daemon.start()

@@ -23,12 +23,12 @@ def installation_package(edgecore: Path | bytes, keadm: Path | bytes = b"#!/bin/
 class OciLayout:
     """A directory in the OCI image layout. The same layers always give the same digests."""
 
-    def __init__(self, folder: Path, gzip_level: int = 1) -> None:
-        self.folder = folder
+    def __init__(self, directory: Path, gzip_level: int = 1) -> None:
+        self.directory = directory
         self._gzip_level = gzip_level
         self._index: list[dict[str, Any]] = []
-        (folder / "blobs" / "sha256").mkdir(parents=True, exist_ok=True)
-        (folder / "oci-layout").write_text('{"imageLayoutVersion": "1.0.0"}')
+        (directory / "blobs" / "sha256").mkdir(parents=True, exist_ok=True)
+        (directory / "oci-layout").write_text('{"imageLayoutVersion": "1.0.0"}')
 
     def add(self, tag: str, layers: Sequence[Files], architecture: str = "amd64", command: Sequence[str] = ()) -> str:
         """Add an image under ``tag``, and return the digest of its manifest."""
@@ -54,7 +54,7 @@ class OciLayout:
 
     def blob_path(self, digest: str) -> Path:
         """Return the path of the blob with this digest (``sha256:…``)."""
-        return self.folder / "blobs" / "sha256" / digest.removeprefix("sha256:")
+        return self.directory / "blobs" / "sha256" / digest.removeprefix("sha256:")
 
     def _name(self, tag: str, descriptor: dict[str, Any]) -> str:
         self._index = [
@@ -62,7 +62,7 @@ class OciLayout:
         ]
         self._index.append({**descriptor, "annotations": {"org.opencontainers.image.ref.name": tag}})
         kind = f"{_IMAGE}.index.v1+json"
-        (self.folder / "index.json").write_text(
+        (self.directory / "index.json").write_text(
             json.dumps({"schemaVersion": 2, "mediaType": kind, "manifests": self._index})
         )
         return str(descriptor["digest"])

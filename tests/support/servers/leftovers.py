@@ -16,16 +16,16 @@ def processes(mark: str) -> list[str]:
 
 def _marked(mark: str) -> Iterator[tuple[int, str]]:
     wanted = f"{MARK}={mark}".encode()
-    for folder in Path("/proc").iterdir():
-        if not folder.name.isdigit():
+    for directory in Path("/proc").iterdir():
+        if not directory.name.isdigit():
             continue
         try:
-            environment = (folder / "environ").read_bytes().split(b"\0")
-            command = (folder / "cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace").strip()
+            environment = (directory / "environ").read_bytes().split(b"\0")
+            command = (directory / "cmdline").read_bytes().replace(b"\0", b" ").decode(errors="replace").strip()
         except (OSError, ProcessLookupError):
             continue
         if wanted in environment:
-            yield int(folder.name), command
+            yield int(directory.name), command
 
 
 def listening(ports: set[int]) -> list[int]:
@@ -39,9 +39,9 @@ def listening(ports: set[int]) -> list[int]:
     return sorted(ports & found)
 
 
-def files(folder: Path) -> list[str]:
+def files(directory: Path) -> list[str]:
     """List the contents of a directory that should be empty."""
-    return sorted(path.name for path in folder.iterdir())
+    return sorted(path.name for path in directory.iterdir())
 
 
 def found(mark: str, ports: set[int], temporary: Path, patience: float = 0) -> list[str]:

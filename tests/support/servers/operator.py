@@ -8,7 +8,7 @@ from tests.support.servers.build import SERVERS
 from tests.support.servers.go import find_go, go_environment, install_go
 
 _MODULE = "github.com/prometheus-operator/prometheus-operator"
-_FOLDER = "example/prometheus-operator-crd"
+_DIRECTORY = "example/prometheus-operator-crd"
 
 
 def definition(plural: str) -> Path:
@@ -18,4 +18,4 @@ def definition(plural: str) -> Path:
     where = SERVERS / "prometheus-operator"
     done = subprocess.run(command, cwd=where, env=go_environment(), capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stdout + done.stderr
-    return Path(json.loads(done.stdout)["Dir"]) / _FOLDER / f"monitoring.coreos.com_{plural}.yaml"
+    return Path(json.loads(done.stdout)["Dir"]) / _DIRECTORY / f"monitoring.coreos.com_{plural}.yaml"

@@ -32,16 +32,16 @@ class PortTakenError(StartError):
 
 
 class Daemon:
-    """A server process whose output goes to ``FOLDER/NAME.log``. It dies with the thread that started it."""
+    """A server process whose output goes to ``DIRECTORY/NAME.log``. It dies with the thread that started it."""
 
     def __init__(
-        self, name: str, argv: Sequence[str | Path], folder: Path, environment: Mapping[str, str] | None = None
+        self, name: str, argv: Sequence[str | Path], directory: Path, environment: Mapping[str, str] | None = None
     ) -> None:
         self.name = name
-        self.log = folder / f"{name}.log"
+        self.log = directory / f"{name}.log"
         self._argv = [str(word) for word in argv]
-        self._folder = folder
-        self._environment = {**os.environ, "HOME": str(folder), **(environment or {})}
+        self._directory = directory
+        self._environment = {**os.environ, "HOME": str(directory), **(environment or {})}
         self._process: subprocess.Popen[bytes] | None = None
         STARTED.append(self)
 
@@ -73,7 +73,7 @@ class Daemon:
             ]
             self._process = subprocess.Popen(
                 command,
-                cwd=self._folder,
+                cwd=self._directory,
                 env=self._environment,
                 stdin=subprocess.DEVNULL,
                 stdout=log,

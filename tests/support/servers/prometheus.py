@@ -21,7 +21,13 @@ class Prometheus:
     """
 
     def __init__(
-        self, folder: Path, port: int, targets: dict[str, list[str]], rules: Path | None = None, *, start: bool = True
+        self,
+        directory: Path,
+        port: int,
+        targets: dict[str, list[str]],
+        rules: Path | None = None,
+        *,
+        start: bool = True,
     ) -> None:
         self.url = f"http://127.0.0.1:{port}"
         scrapes = [
@@ -30,10 +36,10 @@ class Prometheus:
         ]
         rule_files = [str(rules)] if rules else []
         config = {"global": {"evaluation_interval": "1s"}, "rule_files": rule_files, "scrape_configs": scrapes}
-        (folder / "prometheus.yml").write_text(json.dumps(config))
-        flags = (f"--config.file={folder}/prometheus.yml", f"--storage.tsdb.path={folder}/data",
+        (directory / "prometheus.yml").write_text(json.dumps(config))
+        flags = (f"--config.file={directory}/prometheus.yml", f"--storage.tsdb.path={directory}/data",
                  f"--web.listen-address=127.0.0.1:{port}")  # fmt: skip
-        self.process = Daemon("prometheus", ["/usr/bin/prometheus", *flags], folder)
+        self.process = Daemon("prometheus", ["/usr/bin/prometheus", *flags], directory)
         if start:
             self.start()
 
@@ -55,7 +61,7 @@ class Prometheus:
 
 
 @contextmanager
-def scraping(folder: Path, metrics: Callable[[], str]) -> Iterator[Prometheus]:
+def scraping(directory: Path, metrics: Callable[[], str]) -> Iterator[Prometheus]:
     """Yield a Prometheus that has not been started, and that will scrape what `metrics` returns."""
 
     class Handler(BaseHTTPRequestHandler):
@@ -71,9 +77,9 @@ def scraping(folder: Path, metrics: Callable[[], str]) -> Iterator[Prometheus]:
             pass
 
     with ThreadingHTTPServer(("127.0.0.1", 0), Handler) as exporter:
-        folder.mkdir()
+        directory.mkdir()
         targets = {"hosts": [f"127.0.0.1:{exporter.server_port}"]}
-        prometheus = Prometheus(folder, reserved_port(exporter), targets, start=False)
+        prometheus = Prometheus(directory, reserved_port(exporter), targets, start=False)
         threading.Thread(target=exporter.serve_forever, daemon=True).start()
         try:
             yield prometheus

@@ -19,7 +19,7 @@ _HTPASSWD = "bee:$2b$04$mbe35xTsFIUPZc1ndiRv2e.vg5TEYH/nd1GrcXeHotnGNeZVTDGRK\n"
 _CONFIG = """\
 version: 0.1
 log: {{level: warn, accesslog: {{disabled: false}}}}
-storage: {{filesystem: {{rootdirectory: {folder}/images}}, delete: {{enabled: true}}, redirect: {{disable: true}}}}
+storage: {{filesystem: {{rootdirectory: {directory}/images}}, delete: {{enabled: true}}, redirect: {{disable: true}}}}
 http:
   addr: 127.0.0.1:{port}
   secret: test
@@ -33,21 +33,23 @@ class Registry:
     ``process.log`` lists every request.
     """
 
-    def __init__(self, folder: Path, port: int, *, secure: bool) -> None:
+    def __init__(self, directory: Path, port: int, *, secure: bool) -> None:
         self.address = f"127.0.0.1:{port}"
         self.secure = secure
-        self.ca_file = folder / "ca.crt"
-        self._folder = folder
-        more = _secrets(folder) if secure else ""
-        (folder / "config.yml").write_text(_CONFIG.format(folder=folder, port=port, more=more))
-        self.process = Daemon("docker-registry", [_program("docker-registry"), "serve", folder / "config.yml"], folder)
+        self.ca_file = directory / "ca.crt"
+        self._directory = directory
+        more = _secrets(directory) if secure else ""
+        (directory / "config.yml").write_text(_CONFIG.format(directory=directory, port=port, more=more))
+        self.process = Daemon(
+            "docker-registry", [_program("docker-registry"), "serve", directory / "config.yml"], directory
+        )
 
     @classmethod
-    def started(cls, folder: Path, *, secure: bool = False) -> "Registry":
+    def started(cls, directory: Path, *, secure: bool = False) -> "Registry":
         """Start an empty registry and wait until it is ready."""
 
         def start(ports: list[int]) -> Registry:
-            registry = cls(folder, ports[0], secure=secure)
+            registry = cls(directory, ports[0], secure=secure)
             registry.start()
             return registry
 
@@ -68,14 +70,14 @@ class Registry:
 
     def push(self, repository: str, tag: str, layers: Sequence[Files]) -> str:
         """Push an image of ``layers`` as ``ADDRESS/repository:tag``, and return the digest of its manifest."""
-        layout = OciLayout(self._folder / "layout" / repository)
+        layout = OciLayout(self._directory / "layout" / repository)
         digest = layout.add(tag, layers)
-        self.copy(f"oci:{layout.folder}:{tag}", repository, tag)
+        self.copy(f"oci:{layout.directory}:{tag}", repository, tag)
         return digest
 
     def push_layout(self, layout: OciLayout, repository: str, tag: str) -> None:
         """Push the layout's ``tag``. An index is pushed with all of its images."""
-        self.copy(f"oci:{layout.folder}:{tag}", repository, tag)
+        self.copy(f"oci:{layout.directory}:{tag}", repository, tag)
 
     def copy(self, source: str, repository: str, tag: str) -> None:
         """Copy an image into this registry from any source that skopeo supports."""
@@ -88,10 +90,10 @@ class Registry:
             f"docker://{self.address}/{repository}:{tag}",
         )
 
-    def pull(self, repository: str, tag: str, folder: Path) -> None:
-        """Copy an image from this registry into an OCI layout in ``folder``."""
+    def pull(self, repository: str, tag: str, directory: Path) -> None:
+        """Copy an image from this registry into an OCI layout in ``directory``."""
         place = f"docker://{self.address}/{repository}:{tag}"
-        self.skopeo("copy", "--all", "--preserve-digests", *self._login("src"), place, f"oci:{folder}:{tag}")
+        self.skopeo("copy", "--all", "--preserve-digests", *self._login("src"), place, f"oci:{directory}:{tag}")
 
     def _login(self, side: str) -> list[str]:
         who = [f"--{side}-creds={USER}:{PASSWORD}"] if self.secure else []
@@ -99,8 +101,8 @@ class Registry:
 
     def skopeo(self, *arguments: str) -> str:
         """Run skopeo and return its output. Raise ``AssertionError`` with its error message on failure."""
-        command = [_program("skopeo"), "--insecure-policy", f"--tmpdir={self._folder}", *arguments]
-        environment = {"HOME": str(self._folder), "PATH": "/usr/bin:/bin", "XDG_RUNTIME_DIR": str(self._folder)}
+        command = [_program("skopeo"), "--insecure-policy", f"--tmpdir={self._directory}", *arguments]
+        environment = {"HOME": str(self._directory), "PATH": "/usr/bin:/bin", "XDG_RUNTIME_DIR": str(self._directory)}
         done = subprocess.run(command, capture_output=True, text=True, env=environment, check=False, timeout=90)
         assert done.returncode == 0, f"skopeo {' '.join(arguments)}: {done.stderr.strip()}"
         return done.stdout
@@ -108,8 +110,8 @@ class Registry:
     def remove(self) -> None:
         """Stop the registry and delete its images."""
         self.process.stop()
-        shutil.rmtree(self._folder / "images", ignore_errors=True)
-        shutil.rmtree(self._folder / "layout", ignore_errors=True)
+        shutil.rmtree(self._directory / "images", ignore_errors=True)
+        shutil.rmtree(self._directory / "layout", ignore_errors=True)
 
 
 def _program(name: str) -> str:
@@ -119,11 +121,11 @@ def _program(name: str) -> str:
     return found
 
 
-def _secrets(folder: Path) -> str:
+def _secrets(directory: Path) -> str:
     authority = trustme.CA()
     leaf = authority.issue_cert("127.0.0.1", "localhost")
-    authority.cert_pem.write_to_path(str(folder / "ca.crt"))
-    leaf.private_key_and_cert_chain_pem.write_to_path(str(folder / "serving.pem"))
-    (folder / "htpasswd").write_text(_HTPASSWD)
-    tls = f"  tls: {{certificate: {folder}/serving.pem, key: {folder}/serving.pem}}\n"
-    return f"{tls}auth: {{htpasswd: {{realm: test, path: {folder}/htpasswd}}}}\n"
+    authority.cert_pem.write_to_path(str(directory / "ca.crt"))
+    leaf.private_key_and_cert_chain_pem.write_to_path(str(directory / "serving.pem"))
+    (directory / "htpasswd").write_text(_HTPASSWD)
+    tls = f"  tls: {{certificate: {directory}/serving.pem, key: {directory}/serving.pem}}\n"
+    return f"{tls}auth: {{htpasswd: {{realm: test, path: {directory}/htpasswd}}}}\n"

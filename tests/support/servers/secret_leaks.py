@@ -12,16 +12,16 @@ _LOGS = re.compile(r"\.(log|stdout|stderr|out|err)(\.\d+)?$")
 _LARGEST = 256 * 1024
 
 
-def _files(folder: Path) -> Iterator[Path]:
-    for path in folder.rglob("*"):
+def _files(directory: Path) -> Iterator[Path]:
+    for path in directory.rglob("*"):
         if path.is_file() and not path.is_symlink():
             yield path
 
 
-def secrets(folder: Path) -> dict[bytes, Path]:
+def secrets(directory: Path) -> dict[bytes, Path]:
     """Map each token, and a line from the middle of each private key, to the file that contains it."""
     found: dict[bytes, Path] = {}
-    for path in _files(folder):
+    for path in _files(directory):
         if not _HOLDERS.search(path.name) or path.stat().st_size > _LARGEST:
             continue
         text = path.read_bytes()
@@ -35,14 +35,14 @@ def secrets(folder: Path) -> dict[bytes, Path]:
     return found
 
 
-def leaked_secrets(folder: Path) -> list[str]:
+def leaked_secrets(directory: Path) -> list[str]:
     """Return a message for each secret found in a log below the directory. The messages omit the secrets."""
-    return find_leaks(secrets(folder), logs(folder))
+    return find_leaks(secrets(directory), logs(directory))
 
 
-def logs(folder: Path) -> Iterator[tuple[str, bytes]]:
+def logs(directory: Path) -> Iterator[tuple[str, bytes]]:
     """Yield the name and contents of each log."""
-    return ((str(path), path.read_bytes()) for path in _files(folder) if _LOGS.search(path.name))
+    return ((str(path), path.read_bytes()) for path in _files(directory) if _LOGS.search(path.name))
 
 
 def find_leaks(known: Mapping[bytes, Path], texts: Iterable[tuple[str, bytes]]) -> list[str]:

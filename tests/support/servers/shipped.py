@@ -37,7 +37,7 @@ class ShippingError(Exception):
     """An artifact could not be built on this machine. The message says why."""
 
 
-def cache_folder() -> Path:
+def cache_directory() -> Path:
     base = os.environ.get("XDG_CACHE_HOME") or str(Path.home() / ".cache")
     return Path(base) / "beehive" / "shipped"
 
@@ -51,11 +51,11 @@ def source_key() -> str:
     return digest.hexdigest()[:16]
 
 
-def copy_source(folder: Path) -> None:
+def copy_source(directory: Path) -> None:
     """Copy all build inputs into a separate checkout."""
     for name in _sources():
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy2(TOP / name, folder / name, follow_symlinks=False)
+        (directory / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy2(TOP / name, directory / name, follow_symlinks=False)
 
 
 def _sources() -> list[str]:
@@ -64,9 +64,9 @@ def _sources() -> list[str]:
     return sorted(name for name in filter(None, listed) if (TOP / name).is_file())
 
 
-def toolchain_folder() -> Path:
+def toolchain_directory() -> Path:
     """Return the directory of the build's tools, which all checkouts share."""
-    return cache_folder().with_name("toolchain")
+    return cache_directory().with_name("toolchain")
 
 
 def tarball(arch: str = NATIVE) -> Path:
@@ -95,10 +95,10 @@ def released_tarball() -> Path:
     """Return the tarball of the released commit, made by that commit's own build."""
 
     def make(out: Path) -> None:
-        with tempfile.TemporaryDirectory(prefix="beehive-source-") as folder:
-            _do(["git", "archive", "--output", f"{folder}/source.tar", COMMIT])
-            _do(["tar", "xf", f"{folder}/source.tar", "-C", folder])
-            _do([sys.executable, "shipping/build.py", "--out", str(out)], Path(folder))  # it imports from there
+        with tempfile.TemporaryDirectory(prefix="beehive-source-") as directory:
+            _do(["git", "archive", "--output", f"{directory}/source.tar", COMMIT])
+            _do(["tar", "xf", f"{directory}/source.tar", "-C", directory])
+            _do([sys.executable, "shipping/build.py", "--out", str(out)], Path(directory))  # it imports from there
 
     (found,) = _made(f"released-{COMMIT}", make).glob("*.tar.gz")
     return found
@@ -110,14 +110,14 @@ def tarball_of(version: str) -> Path:
         return Path(given)
 
     def make(out: Path) -> None:
-        with tempfile.TemporaryDirectory(prefix="beehive-source-") as folder:
-            source = Path(folder)
+        with tempfile.TemporaryDirectory(prefix="beehive-source-") as directory:
+            source = Path(directory)
             copy_source(source)
             project = source / "pyproject.toml"
             before = project.read_text()
             project.write_text(re.sub(r'(?m)^version = ".*"$', f'version = "{version}"', before, count=1))
             build = [sys.executable, str(source / "shipping/build.py"), "--only", "tarball", "--out", str(out)]
-            _do([*build, "--tools", str(toolchain_folder())])
+            _do([*build, "--tools", str(toolchain_directory())])
 
     (found,) = _made(f"next-{version}-{source_key()}", make).glob("beehive-*-linux-*.tar.gz")
     return found
@@ -147,7 +147,7 @@ def bare_root(packages: Sequence[str] = ()) -> Path:
 
 
 def _build(out: Path, only: str, arch: str) -> None:
-    options = ("--only", only, "--arch", arch, "--out", str(out), "--tools", str(toolchain_folder()))
+    options = ("--only", only, "--arch", arch, "--out", str(out), "--tools", str(toolchain_directory()))
     _do([sys.executable, "shipping/build.py", *options])
 
 
@@ -168,20 +168,20 @@ def _do(command: Sequence[str], cwd: Path = TOP) -> None:
 
 def _made(name: str, make: Callable[[Path], None]) -> Path:
     """Return the cache directory with this name, building it if necessary. Remove the oldest ones of its kind."""
-    folder = cache_folder() / name
-    with _locked(cache_folder() / f".{name.partition('-')[0]}.lock"):
-        if not folder.exists():
-            beside = Path(tempfile.mkdtemp(prefix=".making-", dir=folder.parent))
+    directory = cache_directory() / name
+    with _locked(cache_directory() / f".{name.partition('-')[0]}.lock"):
+        if not directory.exists():
+            beside = Path(tempfile.mkdtemp(prefix=".making-", dir=directory.parent))
             try:
                 beside.chmod(0o755)
                 make(beside)
-                others = folder.parent.glob(f"{name.partition('-')[0]}-*")
+                others = directory.parent.glob(f"{name.partition('-')[0]}-*")
                 for old in sorted(others, key=lambda one: one.stat().st_mtime)[:-KEPT]:
                     shutil.rmtree(old, ignore_errors=True)
-                beside.rename(folder)
+                beside.rename(directory)
             finally:
                 shutil.rmtree(beside, ignore_errors=True)
-    return folder
+    return directory
 
 
 @contextmanager
@@ -203,18 +203,18 @@ exec chroot $AS "$UPPER/root" "$@"
 
 
 class Root:
-    """A writable overlay on a minimal root. Changes are kept in `folder` between commands."""
+    """A writable overlay on a minimal root. Changes are kept in `directory` between commands."""
 
-    def __init__(self, folder: Path, *layers: Path) -> None:
+    def __init__(self, directory: Path, *layers: Path) -> None:
         """Stack `layers`, with the first one on top."""
-        self.layers, self.folder = layers, folder
+        self.layers, self.directory = layers, directory
         for name in ("upper", "work", "root"):
-            (folder / name).mkdir(parents=True)
+            (directory / name).mkdir(parents=True)
 
     @property
     def written(self) -> Path:
         """The directory that holds the changes to the layers."""
-        return self.folder / "upper"
+        return self.directory / "upper"
 
     def command(
         self, *argv: str, read_only: bool = False, writable: str = "", user: str = ""
@@ -222,7 +222,7 @@ class Root:
         """Return the command line and environment that run `argv` inside the root, on the machine's network."""
         environment = {
             "PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "LANG": "C.UTF-8",
-            "LOWER": ":".join(map(str, self.layers)), "UPPER": str(self.folder),
+            "LOWER": ":".join(map(str, self.layers)), "UPPER": str(self.directory),
             "READ_ONLY": "yes" if read_only else "", "WRITABLE": writable, "AS": f"--userspec={user}" if user else "",
         }  # fmt: skip
         if mark := os.environ.get("BEEHIVE_TEST_SESSION"):

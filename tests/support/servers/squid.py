@@ -10,7 +10,7 @@ USER, PASSWORD = "bee", "p@ss/w:rd"
 NAMES = ("registry.test", "hub.test", "api.test", "forbidden.test")
 _CONFIG = """\
 http_port 127.0.0.1:{port}
-hosts_file {folder}/hosts
+hosts_file {directory}/hosts
 dns_nameservers 127.0.0.1
 visible_hostname proxy.test
 pid_filename none
@@ -21,8 +21,8 @@ netdb_filename none
 shutdown_lifetime 0 seconds
 max_filedescriptors 1024
 cache_log /dev/null
-access_log stdio:{folder}/access.txt
-auth_param basic program /bin/sh {folder}/login.sh
+access_log stdio:{directory}/access.txt
+auth_param basic program /bin/sh {directory}/login.sh
 auth_param basic children 1
 acl forbidden dstdomain -n forbidden.test
 acl known dstdomain -n .test
@@ -39,23 +39,23 @@ done
 
 
 class Squid:
-    """A proxy that requires a password. `folder` must be accessible to other users, because Squid drops root."""
+    """A proxy that requires a password. `directory` must be accessible to other users, because Squid drops root."""
 
-    def __init__(self, folder: Path, port: int) -> None:
+    def __init__(self, directory: Path, port: int) -> None:
         self.address = f"127.0.0.1:{port}"
         self.url = f"http://{USER}:{quote(PASSWORD, safe='')}@{self.address}"
-        self._log = folder / "access.txt"
-        folder.chmod(0o777)
-        (folder / "hosts").write_text(f"127.0.0.1 {' '.join(NAMES)}\n")
-        (folder / "login.sh").write_text(_LOGIN)
-        (folder / "squid.conf").write_text(_CONFIG.format(folder=folder, port=port))
-        command = ["/usr/sbin/squid", "-N", "-n", f"beehive{port}", "-f", folder / "squid.conf"]
-        self.process = Daemon("squid", command, folder)
+        self._log = directory / "access.txt"
+        directory.chmod(0o777)
+        (directory / "hosts").write_text(f"127.0.0.1 {' '.join(NAMES)}\n")
+        (directory / "login.sh").write_text(_LOGIN)
+        (directory / "squid.conf").write_text(_CONFIG.format(directory=directory, port=port))
+        command = ["/usr/sbin/squid", "-N", "-n", f"beehive{port}", "-f", directory / "squid.conf"]
+        self.process = Daemon("squid", command, directory)
         self.process.start(lambda: _listens(port))
 
     @classmethod
-    def started(cls, folder: Path) -> "Squid":
-        return with_free_ports(lambda ports: cls(folder, ports[0]), 1)
+    def started(cls, directory: Path) -> "Squid":
+        return with_free_ports(lambda ports: cls(directory, ports[0]), 1)
 
     def log(self) -> str:
         """Return the access log, which lists a tunnel when it has closed."""

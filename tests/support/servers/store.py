@@ -31,10 +31,10 @@ def healthy(url: str, context: ssl.SSLContext | None = None) -> bool:
 class Etcd:
     """A single member at ``url``, without TLS or fsync, that stores a kube-apiserver's data."""
 
-    def __init__(self, folder: Path, ports: list[int]) -> None:
+    def __init__(self, directory: Path, ports: list[int]) -> None:
         client, peer = (f"http://127.0.0.1:{port}" for port in ports)
         self.url = client
-        self.data = folder / "etcd"
+        self.data = directory / "etcd"
         argv: list[str | Path] = [
             ETCD.path(),
             "--name=store",
@@ -48,14 +48,14 @@ class Etcd:
             f"--initial-advertise-peer-urls={peer}",
             f"--initial-cluster=store={peer}",
         ]
-        self.process = Daemon("etcd", argv, folder)
+        self.process = Daemon("etcd", argv, directory)
 
     @classmethod
-    def started(cls, folder: Path) -> "Etcd":
-        """Start an empty member in ``folder`` and wait until it is ready."""
+    def started(cls, directory: Path) -> "Etcd":
+        """Start an empty member in ``directory`` and wait until it is ready."""
 
         def start(ports: list[int]) -> Etcd:
-            etcd = cls(folder, ports)
+            etcd = cls(directory, ports)
             etcd.start()
             return etcd
 

@@ -22,7 +22,7 @@ from cryptography.x509.oid import NameOID
 class TokenServer:
     """A token server for docker-registry, which expects a JWT with the certificate in its header."""
 
-    def __init__(self, folder: Path, certificate: Path | None = None) -> None:
+    def __init__(self, directory: Path, certificate: Path | None = None) -> None:
         self._tls = certificate
         self.style = ["anonymous"]
         """Any of `anonymous` (no login is needed), `gzip` and `redirect`."""
@@ -34,7 +34,7 @@ class TokenServer:
         builder = x509.CertificateBuilder(name, name, self._key.public_key(), x509.random_serial_number())
         builder = builder.not_valid_before(now - timedelta(days=1)).not_valid_after(now + timedelta(days=1))
         self._certificate = builder.sign(self._key, hashes.SHA256())
-        self.bundle = folder / "tokens.pem"
+        self.bundle = directory / "tokens.pem"
         self.bundle.write_bytes(self._certificate.public_bytes(serialization.Encoding.PEM))
         self.asked: list[tuple[str, str | None]] = []
 

@@ -37,11 +37,11 @@ class Proxy:
 
 
 @contextmanager
-def toxiproxy(folder: Path) -> Iterator[httpx.Client]:
+def toxiproxy(directory: Path) -> Iterator[httpx.Client]:
     """Run Toxiproxy and yield a client for its API."""
 
     def start(ports: list[int]) -> tuple[Daemon, int]:
-        daemon = Daemon("toxiproxy", [TOXIPROXY.path(), "-host", "127.0.0.1", "-port", str(ports[0])], folder)
+        daemon = Daemon("toxiproxy", [TOXIPROXY.path(), "-host", "127.0.0.1", "-port", str(ports[0])], directory)
         daemon.start(lambda: _answers(ports[0]))
         return daemon, ports[0]
 

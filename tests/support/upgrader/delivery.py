@@ -45,7 +45,7 @@ def releases(layout: OciLayout) -> str:
 
 def platform_digest(layout: OciLayout, index: str) -> str:
     """Return the digest of this machine's manifest in an index that `releases` added."""
-    return str(document(layout.folder, index)["manifests"][0]["digest"])
+    return str(document(layout.directory, index)["manifests"][0]["digest"])
 
 
 def document(layout: Path, reference: str) -> dict[str, Any]:

@@ -47,7 +47,7 @@ def file(name: str, data: bytes = b"") -> Entry:
     return Entry(name, data=data)
 
 
-def folder(name: str) -> Entry:
+def directory(name: str) -> Entry:
     return Entry(name, tarfile.DIRTYPE)
 
 

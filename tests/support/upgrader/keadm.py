@@ -13,7 +13,7 @@ def settings(host: EdgeHost) -> str:
     path.write_text(
         f"edgehub: {{nodeName: edge-1}}\nupgrader:\n  root: {host.root}\n  serviceManager: process\n"
         f"  soak: 100ms\n  stopTimeout: 2s\n  target: {{format: any, start: {start}}}\n"
-        f"  images: {{layout: {host.images.folder}, registry: false}}\n"
+        f"  images: {{layout: {host.images.directory}, registry: false}}\n"
     )
     return str(path)
 

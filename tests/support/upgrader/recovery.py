@@ -24,13 +24,13 @@ def run(host: EdgeHost) -> int:
     return main(["recover", "edge", "--settings", str(place)])
 
 
-def given_up(host: EdgeHost, folder: Path) -> Plan:
+def given_up(host: EdgeHost, directory: Path) -> Plan:
     """Leave the host with the new binary installed and a record without a result, and return the plan."""
     artefact = host.layout.artefact(NEW)
     artefact.parent.mkdir(parents=True)
     artefact.write_bytes(host.layout.executable.read_bytes().replace(OLD.encode(), NEW.encode()))
     plan = msgspec.structs.replace(
-        MemoryHost(folder / "memory").plan(),
+        MemoryHost(directory / "memory").plan(),
         old_digest=digest_of(host.layout.executable),
         new_digest=digest_of(artefact),
     )

@@ -26,20 +26,20 @@ def synced(monkeypatch: pytest.MonkeyPatch) -> list[Path]:
     return found
 
 
-def stored(folder: Path) -> None:
-    identity.store(folder, identity.About("edge-a", "https://cloud:10002"), b"ca", b"certificate", b"key")
+def stored(directory: Path) -> None:
+    identity.store(directory, identity.About("edge-a", "https://cloud:10002"), b"ca", b"certificate", b"key")
 
 
-def asked(folder: Path) -> None:
-    join._key(folder)
+def asked(directory: Path) -> None:
+    join._key(directory)
 
 
-def kept(folder: Path) -> None:
-    Journal(folder).save("attempt", {"uid": "6b1f"})
+def kept(directory: Path) -> None:
+    Journal(directory).save("attempt", {"uid": "6b1f"})
 
 
-def begun(folder: Path) -> None:
-    runtime._make_usable(folder, (), Source())
+def begun(directory: Path) -> None:
+    runtime._make_usable(directory, (), Source())
 
 
 @pytest.mark.parametrize("act", [stored, asked, kept, begun])

@@ -51,7 +51,7 @@ def test_corrupt_record_is_quarantined(tmp_path: Path, content: bytes) -> None:
 
 def replaced_by(path: Path, what: str, patch: pytest.MonkeyPatch) -> None:
     """Replace the record with a directory, a symlink, a FIFO or a file that another user owns."""
-    if what == "folder":
+    if what == "directory":
         path.unlink()
         path.mkdir()
     elif what == "link":
@@ -66,7 +66,7 @@ def replaced_by(path: Path, what: str, patch: pytest.MonkeyPatch) -> None:
         patch.setattr(os, "geteuid", lambda: 4711)
 
 
-@pytest.mark.parametrize("what", ["folder", "link", "pipe", "a stranger's"])
+@pytest.mark.parametrize("what", ["directory", "link", "pipe", "a stranger's"])
 def test_untrusted_file_is_quarantined_unread(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, what: str) -> None:
     journal = Journal(tmp_path)
     journal.save("task", Record("theirs"))

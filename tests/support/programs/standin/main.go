@@ -88,9 +88,9 @@ func stateDirectory() string {
 	}
 	root := "/"
 	if executable, err := os.Executable(); err == nil {
-		folder := filepath.Dir(executable)
+		directory := filepath.Dir(executable)
 		for _, place := range []string{"/usr/local/bin", "/usr/bin"} {
-			if prefix, found := strings.CutSuffix(folder, place); found {
+			if prefix, found := strings.CutSuffix(directory, place); found {
 				root = prefix
 				break
 			}

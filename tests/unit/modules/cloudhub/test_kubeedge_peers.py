@@ -12,9 +12,9 @@ def warnings_in(caplog):
 async def test_connected_edgecore_raises_a_warning_logged_once(tmp_path, caplog):
     async with hub(tmp_path) as cloud:
         await cloud.lead()
-        folder = await cloud.join("edge-a", tmp_path / "a")
+        directory = await cloud.join("edge-a", tmp_path / "a")
         for _ in range(2):
-            async with await raw(cloud.server, folder, own=False):
+            async with await raw(cloud.server, directory, own=False):
                 await until(lambda: cloud.module.warning, "the hub warns")
                 assert all(part in cloud.module.warning for part in ("EdgeCore", "edge-a", "Ready", PAGE))
             await until(lambda: not cloud.module.warning, "the warning ends with the session")
@@ -24,10 +24,10 @@ async def test_connected_edgecore_raises_a_warning_logged_once(tmp_path, caplog)
 async def test_warning_ends_when_an_agent_replaces_edgecore(tmp_path):
     async with hub(tmp_path) as cloud:
         await cloud.lead()
-        folder = await cloud.join("edge-a", tmp_path / "a")
-        async with await raw(cloud.server, folder, own=False):
+        directory = await cloud.join("edge-a", tmp_path / "a")
+        async with await raw(cloud.server, directory, own=False):
             await until(lambda: cloud.module.warning, "the hub warns")
-            async with await raw(cloud.server, folder):
+            async with await raw(cloud.server, directory):
                 await until(lambda: cloud.counted("replaced"), "the agent has the session")
                 assert cloud.module.warning == ""
 

@@ -230,9 +230,11 @@ async def test_socket_mode_depends_on_the_group_setting(place: Path) -> None:
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")
 async def test_unauthorised_user_gets_an_error() -> None:
-    with tempfile.TemporaryDirectory(prefix="beehive-control-") as folder:  # pytest's directories are private to root.
-        place = Path(folder) / "control.sock"
-        Path(folder).chmod(0o755)
+    with tempfile.TemporaryDirectory(
+        prefix="beehive-control-"
+    ) as directory:  # pytest's directories are private to root.
+        place = Path(directory) / "control.sock"
+        Path(directory).chmod(0o755)
         async with serving(place) as peers:
             place.chmod(0o666)
             assert json.loads(await asked_by(4711, place)) == {
@@ -244,9 +246,9 @@ async def test_unauthorised_user_gets_an_error() -> None:
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root can become somebody else")
 async def test_only_group_members_can_connect() -> None:
     group = next(one for one in grp.getgrall() if one.gr_gid not in (0, os.getegid()))
-    with tempfile.TemporaryDirectory(prefix="beehive-control-") as folder:
-        place = Path(folder) / "control.sock"
-        Path(folder).chmod(0o755)
+    with tempfile.TemporaryDirectory(prefix="beehive-control-") as directory:
+        place = Path(directory) / "control.sock"
+        Path(directory).chmod(0o755)
         async with serving(place, group=group.gr_name):
             decided = json.loads(await asked_by(4711, place, group.gr_gid))
             assert decided == {"decided": {"job": "north", "version": "v1.23.0", "confirmed": True}}
@@ -293,12 +295,12 @@ async def test_second_agent_reports_that_the_socket_is_in_use(place: Path) -> No
 
 
 async def test_long_socket_path_works(tmp_path: Path) -> None:
-    place = tmp_path / ("long" * 30) / ("folder" * 20) / "control.sock"
+    place = tmp_path / ("long" * 30) / ("directory" * 20) / "control.sock"
     async with serving(place):
         assert "node" in await answer(place, Status())
 
 
 def test_missing_socket_raises_unavailable(tmp_path: Path) -> None:
-    for place in (tmp_path / "nothing", tmp_path / "no" / "folder", tmp_path):
+    for place in (tmp_path / "nothing", tmp_path / "no" / "directory", tmp_path):
         with pytest.raises(UnavailableError, match=f"cannot connect to {place}"):
             ask(place, b"{}", 1.0)

@@ -24,11 +24,11 @@ upgrader: {{root: {0}, serviceManager: process}}
 class Agent:
     """A `beehive --mode edge` process whose host is a directory."""
 
-    def __init__(self, folder: Path) -> None:
-        self.file = folder / "edge.yaml"
-        self.file.write_text(CONFIG.format(folder))
-        self.socket = folder / "data" / "control.sock"
-        self.log = folder / "agent.log"
+    def __init__(self, directory: Path) -> None:
+        self.file = directory / "edge.yaml"
+        self.file.write_text(CONFIG.format(directory))
+        self.socket = directory / "data" / "control.sock"
+        self.log = directory / "agent.log"
         self.process: subprocess.Popen[bytes] | None = None
 
     def start(self) -> None:
@@ -42,9 +42,9 @@ class Agent:
         return self.process.wait(30)
 
 
-def spoil(folder: Path, how: str) -> None:
+def spoil(directory: Path, how: str) -> None:
     """Damage the journals as a faulty disk, a user or another version might."""
-    journal = folder / "data" / "journal"
+    journal = directory / "data" / "journal"
     if how == "a file in its place":
         journal.mkdir(parents=True)
         for module in ("taskmanager", "edgehub"):
@@ -53,7 +53,7 @@ def spoil(folder: Path, how: str) -> None:
     for name in ("taskmanager/attempt.json", "edgehub/report-u1-1.json"):
         place = journal / name
         place.parent.mkdir(parents=True)
-        if how == "a folder":
+        if how == "a directory":
             place.mkdir()
         elif how == "a stranger's" and os.geteuid() == 0:
             place.write_text("{}")
@@ -102,7 +102,7 @@ def test_commands_work_before_and_after_an_agent_restart(agent: Agent, capsys: p
     assert not agent.socket.exists()
 
 
-@pytest.mark.parametrize("how", ["empty", "half", "newer", "a folder", "a stranger's", "a file in its place"])
+@pytest.mark.parametrize("how", ["empty", "half", "newer", "a directory", "a stranger's", "a file in its place"])
 def test_agent_survives_and_reports_a_corrupt_journal(
     tmp_path: Path, how: str, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -11,7 +11,7 @@ from modules.etcdmanager.distributions import DISTRIBUTIONS
 
 
 @pytest.fixture(autouse=True)
-def folders(tmp_path, monkeypatch):
+def directories(tmp_path, monkeypatch):
     moved = {
         name: msgspec.structs.replace(one, certificates=str(tmp_path / name)) for name, one in DISTRIBUTIONS.items()
     }

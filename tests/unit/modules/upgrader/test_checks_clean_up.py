@@ -23,7 +23,7 @@ async def check(host: EdgeHost, version: str, *items: str) -> StepDone:
     return await Steps(host.host, lambda _: None).run(run_step("Check", version=version, check_items=items))
 
 
-def folders(host: EdgeHost) -> list[str]:
+def directories(host: EdgeHost) -> list[str]:
     return sorted(path.name for path in host.layout.upgrades.iterdir())
 
 
@@ -33,7 +33,7 @@ async def test_repeated_checks_keep_two_staged_versions(edge: Make) -> None:
         version = f"v1.2{number}.0"
         host.offer(program(version), version)
         assert (await check(host, version)).ok
-    assert folders(host) == ["v1.26.0", "v1.27.0"]
+    assert directories(host) == ["v1.26.0", "v1.27.0"]
 
 
 async def test_repeated_check_does_not_fetch_the_same_image(edge: Make, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -90,7 +90,7 @@ async def test_cleanup_is_skipped_while_the_host_is_locked(edge: Make) -> None:
     mine = run_step("Check")
     with held(host.layout.lock, Holder(job="north", uid=mine.uid, attempt=mine.attempt, step="Upgrade")):
         assert (await check(host, NEW)).ok
-    assert folders(host) == [".v1.9.0.new", NEW]
+    assert directories(host) == [".v1.9.0.new", NEW]
 
 
 async def test_staged_copy_of_the_installed_version_is_kept(edge: Make) -> None:
@@ -101,4 +101,4 @@ async def test_staged_copy_of_the_installed_version_is_kept(edge: Make) -> None:
     for version in ("v1.23.0", "v1.24.0", "v1.25.0"):
         host.offer(program(version), version)
         assert (await check(host, version)).ok
-    assert folders(host) == [OLD, "v1.25.0"]
+    assert directories(host) == [OLD, "v1.25.0"]

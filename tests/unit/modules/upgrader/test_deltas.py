@@ -47,41 +47,41 @@ _KEY = "io.kubeedge.beehive.delta."
 class Published:
     """A layout with two releases and the delta between them, which a test may damage."""
 
-    def __init__(self, folder: Path, manifest: str) -> None:
-        self.folder, self.manifest, self.tag = folder, manifest, artifact.tag_for(manifest)
-        self.delta = document(folder, self.tag)
+    def __init__(self, directory: Path, manifest: str) -> None:
+        self.directory, self.manifest, self.tag = directory, manifest, artifact.tag_for(manifest)
+        self.delta = document(directory, self.tag)
         self.patch: dict[str, Any] = self.delta["layers"][0]
         """The patch for EdgeCore's layer."""
-        self.sizes = [layer["size"] for layer in document(folder, manifest)["layers"]]
+        self.sizes = [layer["size"] for layer in document(directory, manifest)["layers"]]
 
     def replace_patch(self, data: bytes) -> None:
-        self.patch |= OciLayout(self.folder).blob(data, artifact.PATCH_TYPE)
+        self.patch |= OciLayout(self.directory).blob(data, artifact.PATCH_TYPE)
 
     def save(self) -> None:
-        index = json.loads((self.folder / "index.json").read_text())
+        index = json.loads((self.directory / "index.json").read_text())
         entry = next(one for one in index["manifests"] if self.tag in one["annotations"].values())
-        entry |= OciLayout(self.folder).blob(json.dumps(self.delta).encode(), entry["mediaType"])
-        (self.folder / "index.json").write_text(json.dumps(index))
+        entry |= OciLayout(self.directory).blob(json.dumps(self.delta).encode(), entry["mediaType"])
+        (self.directory / "index.json").write_text(json.dumps(index))
 
     def patch_file(self) -> Path:
-        return blob_file(self.folder, self.patch["digest"])
+        return blob_file(self.directory, self.patch["digest"])
 
 
-def make(folder: Path, *more: str, origin: str = OLD) -> int:
-    return image_command("delta", f"oci:{folder}", "--from", origin, "--to", NEW, *more)
+def make(directory: Path, *more: str, origin: str = OLD) -> int:
+    return image_command("delta", f"oci:{directory}", "--from", origin, "--to", NEW, *more)
 
 
 @pytest.fixture(scope="module")
 def original(tmp_path_factory: pytest.TempPathFactory) -> Published:
     layout = OciLayout(tmp_path_factory.mktemp("deltas"))
     manifest = platform_digest(layout, releases(layout))
-    assert make(layout.folder, "--arch", ARCHITECTURE) == 0
-    return Published(layout.folder, manifest)
+    assert make(layout.directory, "--arch", ARCHITECTURE) == 0
+    return Published(layout.directory, manifest)
 
 
 @pytest.fixture
 def published(original: Published, tmp_path: Path) -> Published:
-    return Published(shutil.copytree(original.folder, tmp_path / "layout"), original.manifest)
+    return Published(shutil.copytree(original.directory, tmp_path / "layout"), original.manifest)
 
 
 @pytest.fixture
@@ -100,7 +100,7 @@ async def test_host_without_keadm_rebuilds_its_layer_from_the_program_and_skips_
 ) -> None:
     caplog.set_level("INFO")
     host = old_host(tmp_path / "bare", with_keadm=False)
-    staged, counted = await download(configured(host, layout=str(published.folder)))
+    staged, counted = await download(configured(host, layout=str(published.directory)))
     assert_staged(host)
     assert (counted["applied"], staged.fallback) == (1, "")
     assert 100_000 < counted["local"] < 105_000  # the part of keadm that EdgeCore does not have
@@ -145,7 +145,7 @@ async def test_bad_delta_falls_back_and_says_why(
     damage, why = DAMAGE[kind]
     damage(published)
     published.save()
-    staged, counted = await download(configured(host, layout=str(published.folder)))
+    staged, counted = await download(configured(host, layout=str(published.directory)))
     assert_staged(host)
     assert staged.fallback.startswith("downloaded in full, because the delta failed: ")
     assert why in staged.fallback
@@ -158,10 +158,10 @@ async def test_host_with_another_build_or_without_deltas_downloads_everything(
 ) -> None:
     patched = old_host(tmp_path / "patched", with_keadm=False)
     patched.install(edgecore(OLD) + b"# a local build\n")
-    staged, counted = await download(configured(patched, layout=str(published.folder)))
+    staged, counted = await download(configured(patched, layout=str(published.directory)))
     assert staged.fallback.endswith(f"the installed program is not one that the delta was made from ({OLD})")
     assert counted == {"local": sum(published.sizes), "unmatched": 1}
-    _, counted = await download(configured(old_host(tmp_path / "off"), layout=str(published.folder), deltas=False))
+    _, counted = await download(configured(old_host(tmp_path / "off"), layout=str(published.directory), deltas=False))
     assert counted == {"local": sum(published.sizes)}
 
 
@@ -170,7 +170,7 @@ async def test_host_that_is_short_of_room_for_the_patch_downloads_the_layer(
     published: Published, host: EdgeHost, monkeypatch: pytest.MonkeyPatch, name: str, why: str
 ) -> None:
     monkeypatch.setattr(patcher, "resources", type("Short", (), {**vars(resources), name: lambda *_: 1000}))
-    staged, _ = await download(configured(host, layout=str(published.folder)))
+    staged, _ = await download(configured(host, layout=str(published.directory)))
     assert_staged(host)
     assert why in staged.fallback
 
@@ -182,7 +182,7 @@ async def test_patch_that_claims_more_memory_than_it_announced_is_stopped(
     published.replace_patch(hdiffpatch.diff(edgecore(OLD), bytes(12_000_000), compression="zlib"))
     published.save()
     monkeypatch.setattr(patcher, "_WORKING_MEMORY", 4_000_000)
-    staged, _ = await download(configured(host, layout=str(published.folder)))
+    staged, _ = await download(configured(host, layout=str(published.directory)))
     assert_staged(host)
     assert "bytes of memory that it may use" in staged.fallback
 
@@ -208,22 +208,22 @@ async def test_layer_above_the_program_is_never_skipped(tmp_path: Path, host: Ed
     layout, fixed = OciLayout(tmp_path / "layout"), edgecore(NEW, seed=8)
     layout.add(OLD, layers(OLD), ARCHITECTURE)
     flawed = layout.add(NEW, layers(NEW), ARCHITECTURE)
-    assert await anyio.to_thread.run_sync(make, layout.folder) == 0
-    index = (layout.folder / "index.json").read_text()
+    assert await anyio.to_thread.run_sync(make, layout.directory) == 0
+    index = (layout.directory / "index.json").read_text()
     delta = json.loads(index)["manifests"][-1]
     pin = layout.add(NEW, [*layers(NEW), {"/usr/local/bin/edgecore": fixed}], ARCHITECTURE)
-    entries = json.loads((layout.folder / "index.json").read_text())["manifests"]
+    entries = json.loads((layout.directory / "index.json").read_text())["manifests"]
     moved = json.loads(json.dumps(delta).replace(flawed[7:], pin[7:]))
-    (layout.folder / "index.json").write_text(json.dumps({"manifests": [*entries, moved]}))
-    _, counted = await download(configured(host, layout=str(layout.folder)), pin=pin)
+    (layout.directory / "index.json").write_text(json.dumps({"manifests": [*entries, moved]}))
+    _, counted = await download(configured(host, layout=str(layout.directory)), pin=pin)
     assert counted["applied"] == 1
     assert host.layout.artefact(NEW).read_bytes() == fixed
 
 
 def _serving(published: Published) -> FakeRegistry:
-    index = (published.folder / "index.json").read_text()
-    (published.folder / "index.json").write_text(index.replace('ref.name":"', 'ref.name":"kubeedge/edge:'))
-    return FakeRegistry(published.folder, "kubeedge/edge")
+    index = (published.directory / "index.json").read_text()
+    (published.directory / "index.json").write_text(index.replace('ref.name":"', 'ref.name":"kubeedge/edge:'))
+    return FakeRegistry(published.directory, "kubeedge/edge")
 
 
 async def test_outage_resumes_the_patch_instead_of_falling_back(
@@ -262,7 +262,7 @@ async def test_registry_that_fails_only_for_the_patch_serves_the_layer(published
 
 async def test_upgrade_reports_a_fallback_in_its_message_and_its_metric(published: Published, host: EdgeHost) -> None:
     published.patch_file().write_bytes(bytes(published.patch["size"]))
-    module = upgrader(host, images=replace(host.config.images, layout=str(published.folder)))
+    module = upgrader(host, images=replace(host.config.images, layout=str(published.directory)))
     host.start()
     try:
         async with alone(module) as peers:
@@ -282,17 +282,17 @@ async def test_upgrade_reports_a_fallback_in_its_message_and_its_metric(publishe
 def test_patches_from_several_versions_add_up_and_a_repeated_run_changes_nothing(
     published: Published, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    index = json.loads((published.folder / "index.json").read_text())
-    layout = OciLayout(published.folder)
+    index = json.loads((published.directory / "index.json").read_text())
+    layout = OciLayout(published.directory)
     layout.add("v1.21.0", layers("v1.21.0"), ARCHITECTURE)
-    index["manifests"] += json.loads((published.folder / "index.json").read_text())["manifests"]
-    (published.folder / "index.json").write_text(json.dumps(index))
-    assert make(published.folder, origin="v1.21.0") == 0
+    index["manifests"] += json.loads((published.directory / "index.json").read_text())["manifests"]
+    (published.directory / "index.json").write_text(json.dumps(index))
+    assert make(published.directory, origin="v1.21.0") == 0
     assert "Skipping s390x: v1.21.0 is not built for it." in capsys.readouterr().err
-    merged = document(published.folder, published.tag)
+    merged = document(published.directory, published.tag)
     assert [one["annotations"][f"{_KEY}from"] for one in merged["layers"]] == [OLD] * 3 + ["v1.21.0"] * 3
-    assert make(published.folder, origin="v1.21.0") == 0
-    assert document(published.folder, published.tag) == merged
+    assert make(published.directory, origin="v1.21.0") == 0
+    assert document(published.directory, published.tag) == merged
 
 
 def test_one_layer_with_both_programs_is_patched_from_both(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -71,7 +71,7 @@ async def test_upgrade_files_are_private(edge: Make, open_umask: None) -> None:
     ]
     assert open_ones == []
     for program in programs:
-        assert not _is_open(program.parent), "a program keeps its mode, in a folder that is root's alone"
+        assert not _is_open(program.parent), "a program keeps its mode, in a directory that is root's alone"
 
 
 @pytest.mark.parametrize("name", HOSTILE)

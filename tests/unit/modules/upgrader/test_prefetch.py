@@ -32,7 +32,7 @@ async def result(peers):
 @asynccontextmanager
 async def stalled(host):
     """Run the upgrader with a prefetch whose download has begun and does not go on until `flows` is set."""
-    registry, flows = FakeRegistry(host.images.folder, IMAGE), asyncio.Event()
+    registry, flows = FakeRegistry(host.images.directory, IMAGE), asyncio.Event()
     digest = host.offer(program(NEW))
 
     def change(asked, answer):

@@ -142,14 +142,14 @@ def test_keadm_run_by_hand_refuses_an_unsigned_image(
 @pytest.mark.long
 async def test_key_that_is_withdrawn_after_the_check_stops_the_upgrade(edge: Make, key_file: Path) -> None:
     host = edge()
-    digest = json.loads((host.images.folder / "index.json").read_text())["manifests"][0]["digest"]
+    digest = json.loads((host.images.directory / "index.json").read_text())["manifests"][0]["digest"]
     signed = signature(digest)
     layer = host.images.blob(signed.payload, "application/vnd.dev.cosign.simplesigning.v1+json")
     layer["annotations"] = {"dev.cosignproject.cosign/signature": base64.b64encode(signed.value).decode()}
     manifest = json.dumps({"config": host.images.blob(b"{}", "application/json"), "layers": [layer]}).encode()
-    index = json.loads((host.images.folder / "index.json").read_text())
+    index = json.loads((host.images.directory / "index.json").read_text())
     index["manifests"].append(host.images.blob(manifest, "application/vnd.oci.image.manifest.v1+json"))  # unnamed
-    (host.images.folder / "index.json").write_text(json.dumps(index))
+    (host.images.directory / "index.json").write_text(json.dumps(index))
     async with alone(upgrader(host, images=replace(host.config.images, signatures={IMAGE: (str(key_file),)}))) as peers:
         assert (await done(peers, "Check")).ok
         key_file.write_bytes(public(ec.generate_private_key(ec.SECP256R1())))

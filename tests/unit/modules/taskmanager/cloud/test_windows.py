@@ -17,8 +17,8 @@ FIRST, SECOND = 600, 1800
 class Night:
     """A job for one node whose windows open after `FIRST` and `SECOND` seconds. Its timeout is far shorter."""
 
-    def __init__(self, environment, folder):
-        self.system = Simulation(environment, folder)
+    def __init__(self, environment, directory):
+        self.system = Simulation(environment, directory)
         self.now = environment.now
         self.began = self.now() // 60 * 60
         self.system.add_host("a", OLD)

@@ -112,21 +112,21 @@ def test_interrupted_backup_is_complete_or_absent(layout: Layout, monkeypatch: p
 @pytest.mark.parametrize(
     ("damage", "problem"),
     [
-        (lambda folder: (folder / "edgecore").write_bytes(b"other"), "damaged: edgecore"),
-        (lambda folder: (folder / "edgecore.yaml").unlink(), "damaged: edgecore.yaml"),
-        (lambda folder: (folder / "manifest.json").write_text("{"), "no readable manifest.json"),
-        (lambda folder: (folder / "manifest.json").unlink(), "There is no backup"),
+        (lambda directory: (directory / "edgecore").write_bytes(b"other"), "damaged: edgecore"),
+        (lambda directory: (directory / "edgecore.yaml").unlink(), "damaged: edgecore.yaml"),
+        (lambda directory: (directory / "manifest.json").write_text("{"), "no readable manifest.json"),
+        (lambda directory: (directory / "manifest.json").unlink(), "There is no backup"),
         (
-            lambda folder: (folder / "manifest.json").write_text(
+            lambda directory: (directory / "manifest.json").write_text(
                 '{"version":"v1.22.0","files":[{"role":"executable","name":"../../../etc/passwd","origin":"/"}]}'
             ),
             "names a file outside itself",
         ),
         (
-            lambda folder: (folder / "manifest.json").write_text('{"version":"v1.22.0","files":[]}'),
+            lambda directory: (directory / "manifest.json").write_text('{"version":"v1.22.0","files":[]}'),
             "contains no program",
         ),
-        (lambda folder: (folder / "manifest.json").write_text('{"version":"v9.9.9","files":[]}'), "holds v9.9.9"),
+        (lambda directory: (directory / "manifest.json").write_text('{"version":"v9.9.9","files":[]}'), "holds v9.9.9"),
     ],
 )
 def test_invalid_backup_is_rejected(layout: Layout, damage: object, problem: str) -> None:

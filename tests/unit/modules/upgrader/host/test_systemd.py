@@ -13,16 +13,16 @@ from modules.upgrader.host.systemd import SystemdServices
 EDGECORE = Service("edgecore")
 _SYSTEMCTL = """#!/bin/sh
 # Says that the connection was lost where `lost` names the command; a line there is one failure.
-echo "$1" >> {folder}/asked
-if [ "$(sed -n 1p {folder}/lost)" = "$1" ]; then
-    sed -i 1d {folder}/lost
+echo "$1" >> {directory}/asked
+if [ "$(sed -n 1p {directory}/lost)" = "$1" ]; then
+    sed -i 1d {directory}/lost
     echo "Failed to wait for response: Connection reset by peer" >&2
     exit 1
 fi
 case $1 in
-    start) echo active > {folder}/state ;;
-    stop) echo inactive > {folder}/state ;;
-    show) echo "ActiveState=$(cat {folder}/state)"; echo "MainPID=4021" ;;
+    start) echo active > {directory}/state ;;
+    stop) echo inactive > {directory}/state ;;
+    show) echo "ActiveState=$(cat {directory}/state)"; echo "MainPID=4021" ;;
 esac
 """
 
@@ -31,7 +31,7 @@ esac
 def losing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., SystemdServices]:
     """Return a factory for managers whose `systemctl` loses its connection on the given commands, in order."""
     program = tmp_path / "systemctl"
-    program.write_text(_SYSTEMCTL.format(folder=tmp_path))
+    program.write_text(_SYSTEMCTL.format(directory=tmp_path))
     program.chmod(0o755)
     monkeypatch.setenv("PATH", str(tmp_path), prepend=":")
     monkeypatch.setattr(systemd, "_BOOTED", tmp_path)
@@ -44,8 +44,8 @@ def losing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., Sys
     return make
 
 
-def asked(folder: Path) -> list[str]:
-    return (folder / "asked").read_text().split()
+def asked(directory: Path) -> list[str]:
+    return (directory / "asked").read_text().split()
 
 
 def test_status_is_retried(losing: Callable[..., SystemdServices]) -> None:

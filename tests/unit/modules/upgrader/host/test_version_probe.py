@@ -16,11 +16,11 @@ from modules.upgrader.images import manifest
 
 @pytest.fixture
 def program(tmp_path: Path) -> Callable[[str], Path]:
-    folder = tmp_path / "closed"
-    folder.mkdir(mode=0o700)
+    directory = tmp_path / "closed"
+    directory.mkdir(mode=0o700)
 
     def write(text: str) -> Path:
-        path = folder / "edgecore"
+        path = directory / "edgecore"
         path.write_text(f"#!/bin/sh\n{text}\n")
         path.chmod(0o755)
         return path

@@ -21,8 +21,8 @@ from tests.support.upgrader.image_builder import (
     MANIFEST,
     Entry,
     Layout,
+    directory,
     file,
-    folder,
     header,
     link,
     program,
@@ -68,12 +68,12 @@ LAYERS: list[tuple[str, list[bytes], str]] = [
     ("hard link to nothing", [tar(link(NAME, "/etc/shadow"))], "hard link to '/etc/shadow', which does not exist"),
     ("symlink to the host", [tar(symlink(NAME, "/etc/passwd"))], "has no /usr/local/bin/keadm"),
     ("symlink above the root", [tar(symlink(NAME, "../" * 30 + "etc/passwd"))], "has no /usr/local/bin/keadm"),
-    ("folder is a symlink to the host", [tar(symlink("usr", "/proc/self/root/bin"), GOOD)], "is ambiguous"),
+    ("directory is a symlink to the host", [tar(symlink("usr", "/proc/self/root/bin"), GOOD)], "is ambiguous"),
     ("symlink loop", [tar(symlink("usr", "usr"))], "too many links"),
     ("device", [tar(special(NAME, tarfile.CHRTYPE))], "is a device"),
     ("pipe", [tar(special(NAME, tarfile.FIFOTYPE))], "is a device, pipe"),
     ("device by hard link", [tar(special("d", tarfile.BLKTYPE), link(NAME, "d"))], "is a device"),
-    ("folder", [tar(folder(NAME))], "is a folder"),
+    ("directory", [tar(directory(NAME))], "is a directory"),
     ("twice", [tar(GOOD, file(NAME, program(text=b"evil")))], "occurs twice in one layer"),
     ("sparse giant", [header(NAME, 0, b"S") + END], "is a sparse file"),
     ("giant", [header("big", 10 << 30) + END], "unpacks to more than"),
@@ -82,7 +82,7 @@ LAYERS: list[tuple[str, list[bytes], str]] = [
     ("cut in the header", [tar(GOOD)[:300]], "truncated"),
     ("no tar", [b"#!/bin/sh\nrm -rf /\n" * 100], "corrupt header|invalid number"),
     ("removed", [tar(GOOD), tar(file("usr/local/bin/.wh.keadm"))], "has no /usr/local/bin/keadm"),
-    ("removed folder", [tar(GOOD), tar(file("usr/.wh..wh..opq"))], "has no /usr/local/bin/keadm"),
+    ("removed directory", [tar(GOOD), tar(file("usr/.wh..wh..opq"))], "has no /usr/local/bin/keadm"),
     ("script", [tar(file(NAME, b"#!/bin/sh\nexec /bin/real-keadm\n"))], "is not an ELF executable"),
     ("empty", [tar(file(NAME))], "is not an ELF executable"),
     ("other machine", [tar(file(NAME, program("arm64")))], "is built for arm64, this host is amd64"),
@@ -127,7 +127,7 @@ async def test_links_count_towards_the_extracted_size(tmp_path: Path, named: Cal
     entries = [file("lib/bee/0", bytes(10_000)), *(named(f"lib/bee/{n}", "/lib/bee/0") for n in range(1, 20))]
     Layout(tmp_path / "layout").add(tar(*entries))
     before = tree(tmp_path)
-    files = [WantedFile(path="/lib/bee", to=tmp_path / "host", policy="any", folder=True)]
+    files = [WantedFile(path="/lib/bee", to=tmp_path / "host", policy="any", directory=True)]
     sources = [LayoutSource(directory=tmp_path / "layout")]
     with pytest.raises(RejectedError, match=r"take 200,000 bytes, more than the 199,999 that are allowed"):
         await fetch(request(), files, sources, tmp_path / "work", limits=Limits(unpacked=199_999))

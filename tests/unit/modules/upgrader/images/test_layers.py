@@ -10,7 +10,7 @@ from beehive.errors import RejectedError
 from modules.upgrader.images.layers import Tree
 from modules.upgrader.images.request import Limits
 from modules.upgrader.images.tar import Member
-from tests.support.upgrader.image_builder import Entry, file, folder, link, special, symlink
+from tests.support.upgrader.image_builder import Entry, directory, file, link, special, symlink
 
 LIMITS = Limits()
 
@@ -18,7 +18,7 @@ LIMITS = Limits()
 def member(entry: Entry) -> Member:
     kinds = {
         tarfile.REGTYPE: "file",
-        tarfile.DIRTYPE: "folder",
+        tarfile.DIRTYPE: "directory",
         tarfile.SYMTYPE: "symlink",
         tarfile.LNKTYPE: "link",
         tarfile.GNUTYPE_SPARSE: "sparse",
@@ -34,7 +34,7 @@ def lay(*layers: list[Entry], limits: Limits = LIMITS) -> Tree:
     return tree
 
 
-F, D, S, H = file, folder, symlink, link
+F, D, S, H = file, directory, symlink, link
 
 FOUND = [
     ("plain", [[F("a")]], (0, 0)),
@@ -58,8 +58,8 @@ FOUND = [
     ("hard link keeps what its first name was", [[F("b"), H("a", "b")], [F("b")]], (0, 0)),
     ("hard link to a symlink", [[F("c"), S("b", "c"), H("a", "b")]], (0, 0)),
     ("hard link to a symlink follows it anew", [[F("c"), S("b", "c"), H("a", "b")], [F("c")]], (1, 0)),
-    ("hard link through a linked folder", [[F("d/b"), S("e", "d"), H("a", "e/b")]], (0, 0)),
-    ("file over folder", [[F("a/x")], [F("a")]], (1, 0)),
+    ("hard link through a linked directory", [[F("d/b"), S("e", "d"), H("a", "e/b")]], (0, 0)),
+    ("file over directory", [[F("a/x")], [F("a")]], (1, 0)),
     ("bookkeeping of aufs", [[F(".wh..wh.plnk/1.2"), F("a")]], (0, 1)),
 ]
 
@@ -75,18 +75,18 @@ def test_top_level_path_resolves_to_the_right_entry(layers: list[list[Entry]], p
 
 
 DEEP = [
-    ("through a linked folder", [[F("usr/bin/p"), S("bin", "usr/bin")]], "/bin/p", (0, 0)),
+    ("through a linked directory", [[F("usr/bin/p"), S("bin", "usr/bin")]], "/bin/p", (0, 0)),
     ("dots and slashes", [[F("./x//./p")]], "/x/p", (0, 0)),
-    ("opaque folder", [[F("d/p"), F("d/q")], [F("d/.wh..wh..opq"), F("d/q")]], "/d/q", (1, 1)),
+    ("opaque directory", [[F("d/p"), F("d/q")], [F("d/.wh..wh..opq"), F("d/q")]], "/d/q", (1, 1)),
     ("opaque after its own entries", [[F("d/p")], [F("d/p"), F("d/.wh..wh..opq")]], "/d/p", (1, 0)),
-    ("folder again keeps its files", [[F("d/p")], [D("d/")]], "/d/p", (0, 0)),
-    ("folder over symlink", [[F("x/p"), S("d", "x")], [D("d"), F("d/p")]], "/d/p", (1, 1)),
-    ("folder over file", [[F("d")], [D("d"), F("d/p")]], "/d/p", (1, 1)),
-    ("symlink over folder", [[F("d/p"), F("x/p")], [S("d", "x")]], "/d/p", (0, 1)),
-    ("mark takes a whole folder", [[F("d/p")], [F(".wh.d"), F("d/p")]], "/d/p", (1, 1)),
+    ("directory again keeps its files", [[F("d/p")], [D("d/")]], "/d/p", (0, 0)),
+    ("directory over symlink", [[F("x/p"), S("d", "x")], [D("d"), F("d/p")]], "/d/p", (1, 1)),
+    ("directory over file", [[F("d")], [D("d"), F("d/p")]], "/d/p", (1, 1)),
+    ("symlink over directory", [[F("d/p"), F("x/p")], [S("d", "x")]], "/d/p", (0, 1)),
+    ("mark takes a whole directory", [[F("d/p")], [F(".wh.d"), F("d/p")]], "/d/p", (1, 1)),
     ("relative link up and down", [[F("opt/v1/p"), S("usr/bin/p", "../../opt/v1/p")]], "/usr/bin/p", (0, 0)),
-    ("absolute link in a folder", [[F("opt/p"), F("usr/opt/p"), S("usr/p", "/opt/p")]], "/usr/p", (0, 0)),
-    ("link to a link in another folder", [[F("r/p"), S("a/l", "../b/l"), S("b/l", "../r")]], "/a/l/p", (0, 0)),
+    ("absolute link in a directory", [[F("opt/p"), F("usr/opt/p"), S("usr/p", "/opt/p")]], "/usr/p", (0, 0)),
+    ("link to a link in another directory", [[F("r/p"), S("a/l", "../b/l"), S("b/l", "../r")]], "/a/l/p", (0, 0)),
 ]
 
 
@@ -96,11 +96,11 @@ def test_nested_path_resolves_to_the_right_entry(layers: list[list[Entry]], path
 
 
 GONE = [
-    ("opaque folder", [[F("d/p")], [F("d/.wh..wh..opq")]]),
-    ("mark on the folder", [[F("d/p")], [F(".wh.d")]]),
-    ("file in place of the folder", [[F("d/p")], [F("d")]]),
-    ("folder is a dangling link", [[S("d", "nowhere")]]),
-    ("file used as folder by a link", [[F("f"), S("d", "f")]]),
+    ("opaque directory", [[F("d/p")], [F("d/.wh..wh..opq")]]),
+    ("mark on the directory", [[F("d/p")], [F(".wh.d")]]),
+    ("file in place of the directory", [[F("d/p")], [F("d")]]),
+    ("directory is a dangling link", [[S("d", "nowhere")]]),
+    ("file used as directory by a link", [[F("f"), S("d", "f")]]),
     ("up out of a file", [[F("f"), F("p"), S("d", "f/..")]]),
 ]
 
@@ -112,7 +112,7 @@ def test_removed_or_unreachable_path_is_not_found(layers: list[list[Entry]]) -> 
 
 
 NOT_A_FILE = [
-    ([D("p")], "is a folder, not a regular file"),
+    ([D("p")], "is a directory, not a regular file"),
     ([special("p", tarfile.CHRTYPE)], "is a device"),
     ([special("p", tarfile.BLKTYPE)], "is a device"),
     ([special("p", tarfile.FIFOTYPE)], "is a device, pipe"),
@@ -137,8 +137,8 @@ def test_only_regular_files_are_accepted(entries: list[Entry], reason: str) -> N
 CONTESTED = [
     ("twice in a layer", [[F("p"), F("p")]], "/p"),
     ("twice, once with a dot", [[F("p"), F("./p")]], "/p"),
-    ("file, then folder", [[F("p"), D("p"), F("p/x")]], "/p/x"),
-    ("folder with files, then file", [[F("p/x"), F("p")]], "/p"),
+    ("file, then directory", [[F("p"), D("p"), F("p/x")]], "/p/x"),
+    ("directory with files, then file", [[F("p/x"), F("p")]], "/p"),
     ("file, then link", [[F("q"), F("p"), S("p", "q")]], "/p"),
     ("file, then hard link", [[F("q"), F("p"), H("p", "q")]], "/p"),
     ("hard link to what is there twice", [[F("q"), F("q"), H("p", "q")]], "/p"),
@@ -239,7 +239,7 @@ def test_link_resolution_work_is_limited() -> None:
 NAMES = st.sampled_from(["a", "b", "c"])
 PATHS = st.lists(NAMES, min_size=1, max_size=3).map("/".join)
 LAYER = st.lists(
-    st.tuples(PATHS, st.sampled_from(["file", "folder", "gone", "opaque"])), max_size=6, unique_by=lambda e: e[0]
+    st.tuples(PATHS, st.sampled_from(["file", "directory", "gone", "opaque"])), max_size=6, unique_by=lambda e: e[0]
 )
 
 
@@ -252,7 +252,7 @@ def as_entries(layer: list[tuple[str, str]]) -> list[Entry] | None:
     for path, kind in layer:
         above, _, last = path.rpartition("/")
         marks = {"gone": f"{above}/.wh.{last}", "opaque": f"{path}/.wh..wh..opq"}
-        entries.append(folder(path) if kind == "folder" else file(marks.get(kind, path)))
+        entries.append(directory(path) if kind == "directory" else file(marks.get(kind, path)))
     return entries
 
 
@@ -266,12 +266,12 @@ def slow_model(layers: list[list[tuple[str, str]]]) -> dict[str, tuple[int, int]
                 files.pop(gone, None)
         for place, (path, kind) in enumerate(layer):
             above = [path[:at] for at, character in enumerate(path) if character == "/"]
-            if kind in ("file", "folder") and any(a in files for a in above):
+            if kind in ("file", "directory") and any(a in files for a in above):
                 return None
             if kind == "file":
                 files = {f: p for f, p in files.items() if not f.startswith(f"{path}/")}
                 files[path] = (number, place)
-            elif kind == "folder":
+            elif kind == "directory":
                 files.pop(path, None)
     return files
 
@@ -294,7 +294,7 @@ def test_overlay_matches_the_reference_model(layers: list[list[tuple[str, str]]]
 
 ANY = st.one_of(
     st.builds(file, PATHS),
-    st.builds(folder, PATHS),
+    st.builds(directory, PATHS),
     st.builds(symlink, PATHS, st.sampled_from(["a", "/a", "../b", "/../../b/c", "a/../c", "c/b", ".", "/"])),
     st.builds(link, PATHS, PATHS),
     st.builds(file, PATHS.map(lambda path: f"{path}/.wh..wh..opq")),
@@ -316,7 +316,7 @@ def test_below_lists_only_the_directorys_files() -> None:
         [
             Member("a/bin/run", "file", "", 1, True),
             Member("a/text", "file", "", 1),
-            Member("a/empty", "folder", "", 0),
+            Member("a/empty", "directory", "", 0),
             Member("a/link", "symlink", "text", 0),
             Member("ab/other", "file", "", 1),
         ]
@@ -326,5 +326,5 @@ def test_below_lists_only_the_directorys_files() -> None:
     tree.apply([Member("a/.wh.text", "file", "", 0), Member("a/more", "file", "", 0), Member("a/most", "file", "", 0)])
     with pytest.raises(RejectedError, match="more than the 3 files"):
         tree.below("/a")
-    with pytest.raises(RejectedError, match="no folder /a/more"):
+    with pytest.raises(RejectedError, match="no directory /a/more"):
         tree.below("/a/more")

@@ -21,8 +21,8 @@ from tests.support.upgrader.image_builder import (
     KEADM,
     REPOSITORY,
     Layout,
+    directory,
     file,
-    folder,
     link,
     program,
     request,
@@ -46,7 +46,7 @@ async def take(tmp_path: Path, source: Source | None = None, *files: WantedFile,
 @pytest.mark.parametrize("how", ["", "+gzip", "+zstd"])
 async def test_file_is_found_through_links_and_layers(tmp_path: Path, how: str) -> None:
     """As in a distribution, /bin is a symlink, and the file links to a version that a later layer replaces."""
-    base = tar(folder("usr/"), folder("usr/bin/"), symlink("bin", "usr/bin"), file("opt/v1/keadm", b"old"))
+    base = tar(directory("usr/"), directory("usr/bin/"), symlink("bin", "usr/bin"), file("opt/v1/keadm", b"old"))
     middle = tar(file("opt/v2/keadm", program(text=b"v2")), file("opt/.wh.v1"), link("opt/same", "opt/v2/keadm"))
     top = tar(symlink("usr/bin/keadm", "../../opt/v2/keadm"), symlink("opt/latest", "/opt/same"))
     Layout(tmp_path / "layout").add(base, middle, top, how=how)
@@ -110,7 +110,7 @@ async def test_directory_at_the_destination_is_rejected(tmp_path: Path) -> None:
     Layout(tmp_path / "layout").add(GOOD)
     (tmp_path / "out" / "keadm" / "full").mkdir(parents=True)
     before = tree(tmp_path)
-    with pytest.raises(RejectedError, match=r"out/keadm is a folder; /usr/local/bin/keadm cannot be placed there"):
+    with pytest.raises(RejectedError, match=r"out/keadm is a directory; /usr/local/bin/keadm cannot be placed there"):
         await take(tmp_path)
     assert tree(tmp_path) == before
 
@@ -129,7 +129,7 @@ async def test_syncs_and_renames_are_ordered_for_durability(tmp_path: Path, monk
     real_sync, real_rename = os.fsync, Path.rename
 
     def sync(handle: int) -> None:
-        kind = "folder" if stat.S_ISDIR(os.fstat(handle).st_mode) else "file"
+        kind = "directory" if stat.S_ISDIR(os.fstat(handle).st_mode) else "file"
         steps.append(f"sync {kind} {Path(os.readlink(f'/proc/self/fd/{handle}')).name}")
         real_sync(handle)
 
@@ -141,8 +141,8 @@ async def test_syncs_and_renames_are_ordered_for_durability(tmp_path: Path, monk
     monkeypatch.setattr(Path, "rename", rename)
     await take(tmp_path, None, wanted(tmp_path / "out" / "k"), wanted(tmp_path / "out" / "e", "/edgecore"))
     assert steps == [
-        f"sync folder {tmp_path.name}", "sync file .k.part", "sync file .e.part", "rename k", "rename e",
-        "sync folder out",
+        f"sync directory {tmp_path.name}", "sync file .k.part", "sync file .e.part", "rename k", "rename e",
+        "sync directory out",
     ]  # fmt: skip
 
 

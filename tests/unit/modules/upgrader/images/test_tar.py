@@ -9,12 +9,12 @@ from hypothesis import strategies as st
 
 from beehive.errors import RejectedError
 from modules.upgrader.images.tar import BLOCK, TarReader
-from tests.support.upgrader.image_builder import Entry, file, folder, header, link, special, symlink, tar
+from tests.support.upgrader.image_builder import Entry, directory, file, header, link, special, symlink, tar
 from tests.support.upgrader.streams import slowly
 
 KINDS = {
     tarfile.REGTYPE: "file",
-    tarfile.DIRTYPE: "folder",
+    tarfile.DIRTYPE: "directory",
     tarfile.SYMTYPE: "symlink",
     tarfile.LNKTYPE: "link",
     tarfile.CHRTYPE: "special",
@@ -47,7 +47,7 @@ NAME = st.text(st.characters(exclude_characters="\0", exclude_categories=["Cs"])
 )
 ENTRY = st.one_of(
     st.builds(file, NAME, st.binary(max_size=1500)),
-    st.builds(folder, NAME),
+    st.builds(directory, NAME),
     st.builds(symlink, NAME, NAME),
     st.builds(link, NAME, NAME),
     st.builds(special, NAME, st.sampled_from([tarfile.CHRTYPE, tarfile.FIFOTYPE])),

@@ -13,9 +13,9 @@ from tests.support.upgrader.image_builder import KEADM, file, packed, program, t
 PLAIN = tar(file(KEADM.lstrip("/"), program()))
 
 
-def layer(folder: Path, stored: bytes, digest: bytes, diff_id: bytes = PLAIN) -> Layer:
+def layer(directory: Path, stored: bytes, digest: bytes, diff_id: bytes = PLAIN) -> Layer:
     """Write `stored` as a layer whose expected digests are computed from `digest` and `diff_id`."""
-    place = folder / "layer"
+    place = directory / "layer"
     place.write_bytes(b"before" + stored + b"after")
     names = [f"sha256:{hashlib.sha256(data).hexdigest()}" for data in (digest, diff_id)]
     return Layer(Extent(place, 6, len(stored)), *names)

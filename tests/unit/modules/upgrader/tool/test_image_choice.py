@@ -52,7 +52,7 @@ def test_staged_image_is_used_offline_only_for_the_same_name(edge: Make, capsys:
     for other in (("--image", "example/other"), ("--image-digest", f"sha256:{'0' * 64}")):
         assert rehearsed_alone(host, *other) == 1
         assert "127.0.0.1:9 cannot be reached" in capsys.readouterr().err
-    host.images.folder.rename(host.root / "unmounted")
+    host.images.directory.rename(host.root / "unmounted")
     assert keadm(host, *UPGRADE, "--dry-run") == 0
     assert "use the program already staged" in capsys.readouterr().out
 

@@ -44,8 +44,8 @@ from tests.support.upgrader.power_cuts import (
 def place() -> Iterator[Path]:
     """Provide a temporary directory, in memory if possible, because thousands of small hosts are written to it."""
     memory = Path("/dev/shm")
-    with tempfile.TemporaryDirectory(prefix="beehive-cuts-", dir=memory if memory.is_dir() else None) as folder:
-        yield Path(folder)
+    with tempfile.TemporaryDirectory(prefix="beehive-cuts-", dir=memory if memory.is_dir() else None) as directory:
+        yield Path(directory)
 
 
 @pytest.fixture(autouse=True)

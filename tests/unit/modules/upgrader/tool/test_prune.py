@@ -39,13 +39,13 @@ def history(host: MemoryHost, older: int) -> None:
         program = host.layout.artefact(version)
         program.parent.mkdir(parents=True)
         program.write_text(f"{version} good")
-        for folder in (host.layout.backup(version), program.parent):
-            (folder / "manifest.json").touch()
-            os.utime(folder / "manifest.json", ns=(number, number))
+        for directory in (host.layout.backup(version), program.parent):
+            (directory / "manifest.json").touch()
+            os.utime(directory / "manifest.json", ns=(number, number))
     (host.layout.artefact(NEW).parent / "manifest.json").touch()
 
 
-def folders(place: Path) -> list[str]:
+def directories(place: Path) -> list[str]:
     return sorted(path.name for path in place.iterdir())
 
 
@@ -55,8 +55,8 @@ def test_finished_attempt_keeps_two_and_its_backup(tmp_path: Path) -> None:
     (host.layout.backups / "v1.9.9").mkdir()  # made by KubeEdge's keadm, without a manifest
     result = finish(host, UpgradeExecutor(host, "6b1f-0", host.record()))
     assert result.step == "Upgrade"
-    assert folders(host.layout.backups) == [OLD, "v1.4.0", "v1.9.9"]
-    assert folders(host.layout.upgrades) == [NEW, "v1.4.0"]
+    assert directories(host.layout.backups) == [OLD, "v1.4.0", "v1.9.9"]
+    assert directories(host.layout.upgrades) == [NEW, "v1.4.0"]
     assert load_backup(host.layout, OLD).version == OLD
 
 
@@ -66,8 +66,8 @@ def test_files_of_an_unfinished_attempt_are_kept(tmp_path: Path) -> None:
     other = replace(host.plan(), uid="other", from_version="v1.0.0", to_version="v1.1.0", backup="v1.0.0")
     save_record(host.disk, host.layout, "other-0", Record(plan=other, phase=Phase.VERIFY))
     finish(host, UpgradeExecutor(host, "6b1f-0", host.record()))
-    assert {OLD, "v1.0.0", "v1.1.0"} == set(folders(host.layout.backups))
-    assert {NEW, "v1.0.0", "v1.1.0"} == set(folders(host.layout.upgrades))
+    assert {OLD, "v1.0.0", "v1.1.0"} == set(directories(host.layout.backups))
+    assert {NEW, "v1.0.0", "v1.1.0"} == set(directories(host.layout.upgrades))
 
 
 def test_failed_pruning_does_not_affect_the_result(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -81,4 +81,4 @@ def test_failed_pruning_does_not_affect_the_result(tmp_path: Path, monkeypatch: 
     tool.run()
     monkeypatch.setattr(host.disk, "remove_tree", refuse)
     assert finish(host, tool).step == "Upgrade"
-    assert len(folders(host.layout.backups)) == 6, "nothing half is left: they are all there"
+    assert len(directories(host.layout.backups)) == 6, "nothing half is left: they are all there"

@@ -15,16 +15,16 @@ from modules.upgrader.tool import main
 from tests.support.fakes.edge_host import IMAGE, NEW, OLD, EdgeHost, program
 from tests.support.servers.images import Files
 
-FOLDER = "/usr/local/lib/edgecore/package"
+DIRECTORY = "/usr/local/lib/edgecore/package"
 TARGET = Target(
     format="any",
     start=("{executable}", "--config", "{config}", "{database}"),
     link="/usr/local/lib/edgecore/current",
     tool_link="/usr/local/lib/edgecore/tool",
     executable="/usr/local/lib/edgecore/current/bin/edgecore",
-    image_path=FOLDER,
+    image_path=DIRECTORY,
 )
-REST: Files = {f"{FOLDER}/lib/part": b"part", f"{FOLDER}/lib/empty": b"", f"{FOLDER}2/other": b"not wanted"}
+REST: Files = {f"{DIRECTORY}/lib/part": b"part", f"{DIRECTORY}/lib/empty": b"", f"{DIRECTORY}2/other": b"not wanted"}
 
 
 @pytest.fixture
@@ -36,7 +36,9 @@ def edge(tmp_path: Path) -> Iterator[EdgeHost]:
 
 
 def offer(edge: EdgeHost, content: bytes, *more: Files) -> None:
-    edge.images.add(NEW, [{**REST, f"{FOLDER}/bin/edgecore": content, "/usr/local/bin/keadm": b"#!/bin/sh\n"}, *more])
+    edge.images.add(
+        NEW, [{**REST, f"{DIRECTORY}/bin/edgecore": content, "/usr/local/bin/keadm": b"#!/bin/sh\n"}, *more]
+    )
 
 
 def keadm(edge: EdgeHost, *arguments: str) -> int:
@@ -49,7 +51,7 @@ def keadm(edge: EdgeHost, *arguments: str) -> int:
         "executable": TARGET.executable,
         "imagePath": TARGET.image_path,
     }
-    images = {"layout": str(edge.images.folder), "registry": False}
+    images = {"layout": str(edge.images.directory), "registry": False}
     section = {"root": str(edge.root), "serviceManager": "process", "soak": "100ms", "stopTimeout": "2s"}
     settings.write_text(json.dumps({"upgrader": {**section, "target": target, "images": images}}))
     return main([*arguments, "--settings", str(settings)])
@@ -82,7 +84,7 @@ def test_crashing_version_is_rolled_back(edge: EdgeHost, capsys: pytest.CaptureF
 
 def test_restaging_leaves_no_files_of_the_previous_image(edge: EdgeHost) -> None:
     request = staging.image_request(IMAGE, NEW, None)
-    offer(edge, program(NEW), {f"{FOLDER}/stale": b"of the first"})
+    offer(edge, program(NEW), {f"{DIRECTORY}/stale": b"of the first"})
     first = asyncio.run(staging.stage(edge.host, request))
     offer(edge, program(NEW))
     second = asyncio.run(staging.stage(edge.host, request))
@@ -96,17 +98,17 @@ def test_restaging_leaves_no_files_of_the_previous_image(edge: EdgeHost) -> None
 def test_staged_tree_is_accessible_to_the_probe_user(edge: EdgeHost) -> None:
     offer(edge, program(NEW))
     asyncio.run(staging.stage(edge.host, staging.image_request(IMAGE, NEW, None)))
-    folder = edge.layout.artefact(NEW)
-    assert {path.stat().st_mode & 0o777 for path in (folder, folder / "bin", folder / "lib")} == {0o755}
-    assert {path.stat().st_mode & 0o777 for path in (folder.parent, folder.parent.parent)} == {0o711}
+    directory = edge.layout.artefact(NEW)
+    assert {path.stat().st_mode & 0o777 for path in (directory, directory / "bin", directory / "lib")} == {0o755}
+    assert {path.stat().st_mode & 0o777 for path in (directory.parent, directory.parent.parent)} == {0o711}
 
 
 @pytest.mark.parametrize(
     ("layer", "problem"),
     [
-        ({f"{FOLDER}/lib/.wh.part": b"", f"{FOLDER}/lib/part/below": b""}, ""),
-        ({"/usr/local/lib/edgecore/.wh.package": b""}, "no folder"),
-        ({f"{FOLDER}/.wh.bin": b""}, "The image has no"),
+        ({f"{DIRECTORY}/lib/.wh.part": b"", f"{DIRECTORY}/lib/part/below": b""}, ""),
+        ({"/usr/local/lib/edgecore/.wh.package": b""}, "no directory"),
+        ({f"{DIRECTORY}/.wh.bin": b""}, "The image has no"),
     ],
 )
 def test_whiteouts_apply_to_directory_targets(edge: EdgeHost, layer: Files, problem: str) -> None:
