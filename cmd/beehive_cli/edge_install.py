@@ -10,13 +10,13 @@ import click
 
 from beehive.errors import EXIT_BUSY, EXIT_FAILED, BeehiveError
 from beehive_cli import edge_join
-from modules.console.installer import host
-from modules.console.installer.install import Cloud
-from modules.console.installer.install import install as install_on
-from modules.console.installer.layout import Layout
-from modules.console.installer.package import own_package
-from modules.console.installer.uninstall import uninstall as uninstall_from
 from modules.edgehub.config import Config as Uplink
+from modules.installer import host
+from modules.installer.install import Cloud
+from modules.installer.install import install as install_on
+from modules.installer.layout import Layout
+from modules.installer.package import own_package
+from modules.installer.uninstall import uninstall as uninstall_from
 
 _HOST = r"\[[0-9a-fA-F:]*\]|[A-Za-z0-9.-]+"
 _URL = re.compile(rf"https://({_HOST})(:[0-9]{{1,5}})?/*")

@@ -5,7 +5,7 @@ import subprocess
 from pathlib import Path
 
 from beehive.errors import BeehiveError, RejectedError
-from modules.console.installer.layout import Layout
+from modules.installer.layout import Layout
 
 
 class UpgradingError(BeehiveError):

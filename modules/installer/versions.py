@@ -6,7 +6,7 @@ import os
 import shutil
 from pathlib import Path
 
-from modules.console.installer.layout import link_text
+from modules.installer.layout import link_text
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.tree import digest_of_tree, walk
 

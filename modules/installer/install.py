@@ -6,11 +6,11 @@ from pathlib import Path
 from typing import NamedTuple
 
 from beehive.errors import BeehiveError, RejectedError
-from modules.console.installer import host, units, versions
-from modules.console.installer.host import say, systemctl
-from modules.console.installer.layout import AGENT, COMMANDS, PROGRAM, RECOVER, Layout, link_text
-from modules.console.installer.package import Package
 from modules.edgehub.config import Config as Uplink
+from modules.installer import host, units, versions
+from modules.installer.host import say, systemctl
+from modules.installer.layout import AGENT, COMMANDS, PROGRAM, RECOVER, Layout, link_text
+from modules.installer.package import Package
 from modules.upgrader.host.files import Files
 
 _PLACEHOLDER = '"cloud.example:10000"'

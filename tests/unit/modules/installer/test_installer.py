@@ -10,12 +10,12 @@ from pathlib import Path
 import pytest
 
 from beehive.errors import RejectedError
-from modules.console.installer import versions
-from modules.console.installer.install import place_files
-from modules.console.installer.layout import Layout
-from modules.console.installer.package import Package, own_package
-from modules.console.installer.uninstall import uninstall
-from modules.console.installer.units import adapted, systemd_version
+from modules.installer import versions
+from modules.installer.install import place_files
+from modules.installer.layout import Layout
+from modules.installer.package import Package, own_package
+from modules.installer.uninstall import uninstall
+from modules.installer.units import adapted, systemd_version
 from modules.upgrader.host.files import Files
 from shipping.packing import checksums
 from tests import TOP

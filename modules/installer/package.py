@@ -5,7 +5,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from beehive.errors import RejectedError
-from modules.console.installer.layout import Layout
+from modules.installer.layout import Layout
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.names import checked_name
 

@@ -2,8 +2,8 @@
 
 import contextlib
 
-from modules.console.installer import host
-from modules.console.installer.layout import AGENT, COMMANDS, PROGRAM, RECOVER, RECOVER_AGAIN, TOOL, Layout, link_text
+from modules.installer import host
+from modules.installer.layout import AGENT, COMMANDS, PROGRAM, RECOVER, RECOVER_AGAIN, TOOL, Layout, link_text
 from modules.upgrader.host.files import Files
 
 
