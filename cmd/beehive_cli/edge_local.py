@@ -6,7 +6,6 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 import click
-import msgspec
 
 from beehive.config import load
 from beehive.environment import Environment
@@ -16,7 +15,7 @@ from beehive.messages.host import ConfirmationResult, GiveConfirmation
 from beehive.runtime import sections
 from beehive_cli.serve import read
 from modules import control, edgehub, taskmanager, upgrader
-from modules.console.output import columns, wrapped
+from modules.console.output import columns, serialized, wrapped
 from modules.control.client import call
 from modules.control.requests import ControlRequest, ControlResponse, Decide, Logs, Status
 from modules.registry import MODULES
@@ -77,7 +76,7 @@ def status(file: str | None, socket: Path | None, output: str | None) -> None:
         link=response.link,
     )
     if output == "json":
-        click.echo(msgspec.json.format(msgspec.json.encode(status_view), indent=2).decode())
+        click.echo(serialized(status_view, output))
         return
     for line in wrapped(lines(status_view, now), columns(), NAME):
         click.echo(line)

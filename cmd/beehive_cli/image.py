@@ -7,13 +7,11 @@ from collections.abc import Sequence
 from pathlib import Path
 
 import click
-import msgspec
-import yaml
 
 from beehive.errors import RejectedError
 from modules.console.image.delta import DeltaMaker, StoredPatch
 from modules.console.image.repository import Location, opened
-from modules.console.output import table
+from modules.console.output import serialized, table
 from modules.net.reference import parse_repository, tag_of, without_tag
 
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
@@ -89,12 +87,8 @@ def _logins() -> Path | None:
 
 
 def _print(stored: Sequence[StoredPatch], output: str | None) -> None:
-    if output == "json":
-        click.echo(msgspec.json.format(msgspec.json.encode({"patches": stored}), indent=2).decode())
-    elif output:
-        click.echo(
-            yaml.safe_dump(msgspec.json.decode(msgspec.json.encode({"patches": stored})), sort_keys=False), nl=False
-        )
+    if output:
+        click.echo(serialized({"patches": stored}, output))
     else:
         rows = [
             (one.architecture, one.from_version, str(one.layer), _mb(one.layer_bytes), _mb(one.patch_bytes),

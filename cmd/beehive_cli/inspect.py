@@ -8,12 +8,12 @@ from typing import Any
 
 import click
 import msgspec
-import yaml
 
 from beehive.config import Duration, former_paths, load
 from beehive.runtime import sections
 from beehive_cli import edition
 from beehive_cli.serve import read
+from modules.console.output import serialized
 from modules.console.routes import mermaid, table
 from modules.net.proxy import without_credentials
 from modules.registry import MODULES
@@ -80,9 +80,7 @@ def show(file: str | None, option: str | None, output: str) -> None:
         plain[section]["proxy"] = without_credentials(plain[section]["proxy"], "***@")
     if output == "json":
         _use_former_names(plain)
-        click.echo(msgspec.json.format(msgspec.json.encode(plain), indent=2).decode())
-    else:
-        click.echo(yaml.safe_dump(plain, sort_keys=False), nl=False)
+    click.echo(serialized(plain, output))
 
 
 def _use_former_names(plain: dict[str, Any]) -> None:

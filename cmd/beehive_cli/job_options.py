@@ -7,8 +7,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple, TypeVar
 
 import click
-import msgspec
-import yaml
 
 from beehive.api.nodeupgradejob import GROUP, KIND
 from beehive.config import load
@@ -19,7 +17,7 @@ from beehive_cli.serve import read
 from modules.console.job import render
 from modules.console.job.client import Found, Jobs
 from modules.console.kube_client import reached
-from modules.console.output import columns
+from modules.console.output import columns, serialized
 from modules.informer.client import Client
 from modules.registry import MODULES
 from modules.taskmanager.codes import one_line
@@ -136,12 +134,7 @@ def now() -> float:
 
 def show(value: object, output: str) -> None:
     """Print an object as JSON or YAML."""
-    if output == "json":
-        click.echo(msgspec.json.format(msgspec.json.encode(value), indent=2).decode())
-    else:
-        click.echo(
-            yaml.safe_dump(_without_managed_fields(value), sort_keys=False, allow_unicode=True, width=120), nl=False
-        )
+    click.echo(serialized(value if output == "json" else _without_managed_fields(value), output))
 
 
 def _without_managed_fields(value: object) -> object:

@@ -1,10 +1,13 @@
-"""Format tables, wrapped text and times for a terminal or a pipe."""
+"""Format tables, wrapped text, times, JSON and YAML for a terminal or a pipe."""
 
 import re
 import shutil
 import sys
 import textwrap
 from collections.abc import Iterable, Iterator, Sequence
+
+import msgspec
+import yaml
 
 from beehive.environment import from_rfc3339
 
@@ -13,6 +16,15 @@ _MIN_WIDTH = 24
 _SHORT_NAME = 12
 """The width up to which a name always shares its line with the rest of its row."""
 _BELOW = "    "
+
+
+def serialized(value: object, output: str) -> str:
+    """Return a value as `-o json` or `-o yaml` prints it, without the final line break."""
+    encoded = msgspec.json.encode(value)
+    if output == "json":
+        return msgspec.json.format(encoded, indent=2).decode()
+    text = yaml.safe_dump(msgspec.json.decode(encoded), sort_keys=False, allow_unicode=True, width=120)
+    return text.removesuffix("\n")
 
 
 def table(rows: Sequence[Sequence[str]], *, screen: int | None = None, gap: int = 3) -> list[str]:

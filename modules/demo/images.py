@@ -10,15 +10,13 @@ from typing import Any
 
 import msgspec
 
+from modules.net import oci
+
 Content = bytes | Path
 """The content of a file in the image, or the path of a local file with that content."""
 Files = Mapping[str, tuple[Content, int]]
 """The content and mode of each file, by its path in the image."""
 
-_INDEX = "application/vnd.oci.image.index.v1+json"
-_MANIFEST = "application/vnd.oci.image.manifest.v1+json"
-_CONFIG = "application/vnd.oci.image.config.v1+json"
-_LAYER = "application/vnd.oci.image.layer.v1.tar+gzip"
 _NAME = "org.opencontainers.image.ref.name"
 
 
@@ -32,7 +30,7 @@ def write_layout(directory: Path, repository: str, tag: str, platforms: Mapping[
         name, _, variant = architecture.partition("/")
         platform = {"architecture": name, "os": "linux"} | ({"variant": variant} if variant else {})
         manifests.append(_write_image(directory, platform, files) | {"platform": platform})
-    index = _write_json(directory, _INDEX, {"schemaVersion": 2, "mediaType": _INDEX, "manifests": manifests})
+    index = _write_json(directory, oci.INDEX, {"schemaVersion": 2, "mediaType": oci.INDEX, "manifests": manifests})
     _name_it(directory, f"{repository}:{tag}", index)
     return str(index["digest"])
 
@@ -72,11 +70,11 @@ def _entry(name: str, kind: bytes, mode: int) -> tarfile.TarInfo:
 
 def _write_image(directory: Path, platform: dict[str, str], files: Files) -> dict[str, Any]:
     plain = tar_of(files)
-    layer = write_blob(directory, _LAYER, gzip.compress(plain, mtime=0))
+    layer = write_blob(directory, oci.GZIP_LAYER, gzip.compress(plain, mtime=0))
     diff_id = f"sha256:{hashlib.sha256(plain).hexdigest()}"
-    config = _write_json(directory, _CONFIG, platform | {"rootfs": {"type": "layers", "diff_ids": [diff_id]}})
-    manifest = {"schemaVersion": 2, "mediaType": _MANIFEST, "config": config, "layers": [layer]}
-    return _write_json(directory, _MANIFEST, manifest)
+    config = _write_json(directory, oci.CONFIG, platform | {"rootfs": {"type": "layers", "diff_ids": [diff_id]}})
+    manifest = {"schemaVersion": 2, "mediaType": oci.MANIFEST, "config": config, "layers": [layer]}
+    return _write_json(directory, oci.MANIFEST, manifest)
 
 
 def _write_json(directory: Path, media_type: str, document: object) -> dict[str, Any]:
@@ -89,7 +87,7 @@ def _name_it(directory: Path, name: str, index: dict[str, Any]) -> None:
     others = [entry for entry in entries if entry.get("annotations", {}).get(_NAME) != name]
     named = [*others, index | {"annotations": {_NAME: name}}]
     _write(directory / "oci-layout", b'{"imageLayoutVersion":"1.0.0"}')
-    _write(file, msgspec.json.encode({"schemaVersion": 2, "mediaType": _INDEX, "manifests": named}))
+    _write(file, msgspec.json.encode({"schemaVersion": 2, "mediaType": oci.INDEX, "manifests": named}))
 
 
 def _write(file: Path, data: bytes) -> None:

@@ -5,13 +5,9 @@ from msgspec import Struct
 
 from beehive.api.limits import MAX_ARCHITECTURES
 from beehive.messages.images import Digests, DigestsResult, NoDigests
+from modules.net.oci import INDEX, INDEX_TYPES, MANIFEST, MANIFEST_TYPES
 from modules.net.reference import content_digest
 
-MAX_BYTES = 4 * 1024 * 1024
-"""The maximum size of a manifest, following the OCI distribution specification."""
-INDEX_TYPES = ("application/vnd.oci.image.index.v1+json", "application/vnd.docker.distribution.manifest.list.v2+json")
-MANIFEST_TYPES = ("application/vnd.oci.image.manifest.v1+json", "application/vnd.docker.distribution.manifest.v2+json")
-ACCEPT = ", ".join(INDEX_TYPES + MANIFEST_TYPES)
 _DEFAULT_ARCHITECTURES = ("amd64", "arm64")
 """The architectures pinned for a single manifest, which names no platform. v1alpha1's `value` pins the same ones."""
 _DOCKER_HUB = ("docker.io", "index.docker.io", "registry-1.docker.io")
@@ -73,7 +69,7 @@ def parse_response(response: RegistryResponse, source: str, image: str) -> Diges
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         return NoDigests(f"{source} did not return an image manifest")
     kind = document.media_type or response.content_type.partition(";")[0].strip()
-    kind = kind or (MANIFEST_TYPES if document.manifests is None else INDEX_TYPES)[0]  # It is optional in a layout.
+    kind = kind or (MANIFEST if document.manifests is None else INDEX)  # It is optional in a layout.
     if kind in INDEX_TYPES and document.manifests is not None:
         return _of_index(document.manifests, digest, source, image)
     if kind in MANIFEST_TYPES and document.layers is not None:

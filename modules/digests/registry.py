@@ -5,8 +5,8 @@ from pathlib import Path
 import anyio
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.digests.manifest import ACCEPT, MAX_BYTES, RegistryResponse
-from modules.net import registry
+from modules.digests.manifest import RegistryResponse
+from modules.net import oci, registry
 from modules.net.credentials import canonical
 
 _CONNECT_SHARE = 0.45
@@ -31,9 +31,9 @@ async def fetch_manifest(
         with anyio.fail_after(timeout):
             async with (
                 registry.opened(endpoint, repository) as client,
-                client.get(f"manifests/{tag}", {"Accept": ACCEPT}) as response,
+                client.get(f"manifests/{tag}", {"Accept": oci.ACCEPT}) as response,
             ):
-                body = await registry.read_bounded(response, MAX_BYTES)
+                body = await registry.read_bounded(response, oci.MAX_MANIFEST_BYTES)
     except TimeoutError:
         raise UnavailableError(f"Registry {host} did not respond within {timeout:g} s.") from None
     except registry.ImageNotFoundError:

@@ -7,12 +7,12 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError, UnavailableError
+from modules.net.oci import MAX_MANIFEST_BYTES
 from modules.net.reference import Repository, check_digest, content_digest, parse_repository
 from modules.net.registry import ImageNotFoundError
 
 NAMES = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
 """The annotations in which an index names an image."""
-_MAX_BYTES = 4 * 1024 * 1024
 
 
 class _Entry(Struct, frozen=True):
@@ -98,11 +98,11 @@ def is_name(text: str, repository: Repository, tag: str) -> bool:
 def _read(path: Path) -> bytes:
     try:
         with path.open("rb") as file:
-            body = file.read(_MAX_BYTES + 1)
+            body = file.read(MAX_MANIFEST_BYTES + 1)
     except FileNotFoundError:
         raise ImageNotFoundError(f"There is no {path}.") from None
     except OSError as error:
         raise UnavailableError(f"{path} cannot be read: {error.strerror}.") from None
-    if len(body) > _MAX_BYTES:
-        raise RejectedError(f"{path} has more than the {_MAX_BYTES:,} bytes that a manifest may have.")
+    if len(body) > MAX_MANIFEST_BYTES:
+        raise RejectedError(f"{path} has more than the {MAX_MANIFEST_BYTES:,} bytes that a manifest may have.")
     return body

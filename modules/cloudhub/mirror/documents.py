@@ -4,16 +4,8 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError
+from modules.net.oci import INDEX, INDEX_TYPES, MANIFEST, MANIFEST_TYPES
 from modules.net.reference import check_digest, content_digest
-
-MAX_BYTES = 4 * 1024 * 1024
-INDEX, MANIFEST = "application/vnd.oci.image.index.v1+json", "application/vnd.oci.image.manifest.v1+json"
-TYPES = (
-    INDEX,
-    MANIFEST,
-    "application/vnd.docker.distribution.manifest.list.v2+json",
-    "application/vnd.docker.distribution.manifest.v2+json",
-)
 
 
 class _Descriptor(Struct, frozen=True, rename="camel"):
@@ -61,7 +53,7 @@ def parse(body: bytes, origin: str) -> Document:
     return Document(
         body=body,
         digest=content_digest(body),
-        media_type=fields.media_type if fields.media_type in TYPES else implied,
+        media_type=fields.media_type if fields.media_type in INDEX_TYPES + MANIFEST_TYPES else implied,
         manifests=tuple(check_digest(entry.digest) for entry in fields.manifests or ()),
         blobs={check_digest(blob.digest): blob.size for blob in blobs},
         subject=fields.subject.digest if fields.subject else "",

@@ -14,7 +14,7 @@ from modules.cloudhub.mirror.cache import BlobCache
 from modules.cloudhub.mirror.errors import DeniedError
 from modules.cloudhub.mirror.permissions import Grant
 from modules.cloudhub.mirror.shared_calls import SharedCalls
-from modules.net import credentials, registry
+from modules.net import credentials, oci, registry
 from modules.net.layout import Layout
 from modules.net.reference import Repository, matches
 from modules.net.registry import ImageNotFoundError
@@ -126,9 +126,9 @@ class RegistrySource:
     async def _document(self, path: str) -> bytes:
         async with (
             registry.opened(self._endpoint, self._repository.path) as client,
-            client.get(path, {"Accept": ", ".join(documents.TYPES)}) as response,
+            client.get(path, {"Accept": oci.ACCEPT}) as response,
         ):
-            return await registry.read_bounded(response, documents.MAX_BYTES)
+            return await registry.read_bounded(response, oci.MAX_MANIFEST_BYTES)
 
     async def blob(self, digest: str, size: int) -> Blob:
         return await self._cache.get(digest, size, lambda: self._download(digest, size))

@@ -16,6 +16,7 @@ from starlette.types import Receive, Scope, Send
 from beehive.errors import BeehiveError
 from modules.cloudhub.metrics import MirrorUsage
 from modules.cloudhub.mirror.blob import Blob
+from modules.net.allowance import Allowance
 
 _MIN_PIECE, _MAX_PIECE = 256, 64 * 1024
 _MAX_CREDIT = 0.1
@@ -29,7 +30,7 @@ class Pacer:
         self._rate, self._usage = rate, usage
         self._turn = asyncio.Lock()
         self._waiting = 0
-        self._free_at = 0.0
+        self._allowance = Allowance(rate, _MAX_CREDIT)
 
     async def read(self, file: int, offset: int, wanted: int) -> bytes:
         """Wait for a turn, and read at most `wanted` bytes to send. Raises OSError."""
@@ -51,8 +52,7 @@ class Pacer:
     async def _pace(self, size: int) -> None:
         if self._rate:
             now = asyncio.get_running_loop().time()
-            self._free_at = max(self._free_at, now - _MAX_CREDIT) + size / self._rate
-            await asyncio.sleep(self._free_at - now)
+            await asyncio.sleep(self._allowance.reserve(size, now) - now)
 
 
 class BlobResponse(Response):

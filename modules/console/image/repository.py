@@ -13,10 +13,11 @@ from beehive.errors import RejectedError
 from modules.net import registry
 from modules.net.credentials import credentials_for
 from modules.net.layout import NAMES, is_name
+from modules.net.oci import MANIFEST
 from modules.net.reference import Repository, content_digest
 from modules.upgrader.images.images import Images
 from modules.upgrader.images.layout import read_layout
-from modules.upgrader.images.manifest import MANIFEST_TYPES, Descriptor
+from modules.upgrader.images.manifest import Descriptor
 from modules.upgrader.images.registry import RegistryImages
 from modules.upgrader.images.request import Limits
 from modules.upgrader.images.sources import Access
@@ -82,7 +83,7 @@ class _RegistryWriter:
         await self._client.send("PUT", address, data)
 
     async def put_manifest(self, tag: str, body: bytes) -> None:
-        await self._client.send("PUT", f"manifests/{tag}", body, MANIFEST_TYPES[0])
+        await self._client.send("PUT", f"manifests/{tag}", body, MANIFEST)
 
 
 class _LayoutWriter:
@@ -93,7 +94,7 @@ class _LayoutWriter:
         self._replace(self._directory / "blobs" / blob.digest.replace(":", "/"), data)
 
     async def put_manifest(self, tag: str, body: bytes) -> None:
-        manifest = describe(MANIFEST_TYPES[0], body)
+        manifest = describe(MANIFEST, body)
         await self.put_blob(manifest, body)
         lock = os.open(self._directory, os.O_RDONLY | os.O_DIRECTORY)
         try:

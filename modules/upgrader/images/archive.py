@@ -11,11 +11,12 @@ import anyio.to_thread
 import msgspec
 
 from beehive.errors import RejectedError, UnavailableError
+from modules.net.oci import DOCKER_CONFIG, DOCKER_LAYER, DOCKER_MANIFEST
 from modules.net.reference import Repository, content_digest, parse_repository
 from modules.net.registry import ImageNotFoundError
 from modules.upgrader.images.images import Images
 from modules.upgrader.images.layout import LayoutImages, read_all
-from modules.upgrader.images.manifest import CONFIG, CONFIG_TYPES, LAYER_TYPES, MANIFEST_TYPES, Descriptor, decode
+from modules.upgrader.images.manifest import CONFIG, Descriptor, decode
 from modules.upgrader.images.request import Limits
 from modules.upgrader.images.tar import TarReader
 from modules.upgrader.images.unpack import Extent, open_extent
@@ -115,15 +116,15 @@ class DockerImages:
                 f"{self.name} comes from 'docker save' and keeps no digest; use an OCI archive for a pin."
             )
         saved = self._saved(reference)
-        config = self._blob(saved.config, CONFIG_TYPES[1], "")
+        config = self._blob(saved.config, DOCKER_CONFIG, "")
         body = read_all(self._blobs[config.digest], self._limits.document)
         diff_ids = decode(CONFIG, body, "The image's configuration").rootfs.diff_ids
         if len(diff_ids) != len(saved.layers):
             raise RejectedError(f"{self.name} is corrupt: its configuration lists a different number of layers.")
         pairs = zip(saved.layers, diff_ids, strict=True)
-        layers = [self._blob(name, LAYER_TYPES[3], diff_id) for name, diff_id in pairs]
-        manifest = {"schemaVersion": 2, "mediaType": MANIFEST_TYPES[1], "config": config, "layers": layers}
-        return msgspec.json.encode(manifest), MANIFEST_TYPES[1]
+        layers = [self._blob(name, DOCKER_LAYER, diff_id) for name, diff_id in pairs]
+        manifest = {"schemaVersion": 2, "mediaType": DOCKER_MANIFEST, "config": config, "layers": layers}
+        return msgspec.json.encode(manifest), DOCKER_MANIFEST
 
     def _saved(self, tag: str) -> _Saved:
         body = read_all(self._files.find("manifest.json"), self._limits.document)

@@ -11,8 +11,9 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError
+from modules.net import oci
 from modules.net.reference import check_digest
-from modules.upgrader.images.manifest import MANIFEST_TYPES, Descriptor, decode
+from modules.upgrader.images.manifest import Descriptor, decode
 
 ARTIFACT_TYPE: Final = "application/vnd.beehive.delta.v1+json"
 PATCH_TYPE: Final = "application/vnd.beehive.delta.patch.v1.hdiff"
@@ -102,7 +103,7 @@ def write_delta(delta: Delta, config: Descriptor) -> bytes:
 
     return msgspec.json.encode({
         "schemaVersion": 2,
-        "mediaType": MANIFEST_TYPES[0],
+        "mediaType": oci.MANIFEST,
         "config": described(config),
         "layers": [{**described(patch.blob), "annotations": notes(patch)} for patch in delta.patches],
         "annotations": {f"{_KEY}lowest-layer": str(delta.lowest)},

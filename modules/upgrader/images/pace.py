@@ -7,6 +7,8 @@ from typing import TYPE_CHECKING, Final
 
 import anyio
 
+from modules.net.allowance import Allowance
+
 if TYPE_CHECKING:
     import httpx
 
@@ -23,7 +25,7 @@ class Pace:
 
     def __init__(self, rate: int) -> None:
         self.rate = rate
-        self._free_at = float("-inf")
+        self._allowance = Allowance(rate, _MAX_CREDIT)
 
     async def body(self, response: "httpx.Response") -> AsyncIterator[bytes]:
         """Yield a response's body at the rate. The slices are small, so that a slow download still shows progress."""
@@ -37,8 +39,7 @@ class Pace:
 
     async def take(self, size: int) -> None:
         """Wait until `size` more bytes are within the rate."""
-        self._free_at = max(self._free_at, anyio.current_time() - _MAX_CREDIT) + size / self.rate
-        await anyio.sleep_until(self._free_at)
+        await anyio.sleep_until(self._allowance.reserve(size, anyio.current_time()))
 
     def _fix_buffer(self, response: "httpx.Response") -> None:
         """Keep the kernel from growing the buffer, which the sender would fill in bursts that delay other traffic."""

@@ -13,9 +13,10 @@ from msgspec.structs import replace
 from beehive.errors import RejectedError, UnavailableError
 from modules.net import registry
 from modules.net.credentials import Credentials, credentials_for
+from modules.net.oci import ACCEPT, CONFIG_TYPES, INDEX
 from modules.net.reference import Repository, content_digest
 from modules.net.registry import Endpoint, RegistryUnavailableError
-from modules.upgrader.images.manifest import CONFIG_TYPES, INDEX_TYPES, MANIFEST_TYPES, Descriptor, Index, read_document
+from modules.upgrader.images.manifest import Descriptor, Index, read_document
 from modules.upgrader.images.partial import Partial
 from modules.upgrader.images.request import MIB, Limits
 from modules.upgrader.images.sources import Access, RegistrySource
@@ -24,7 +25,6 @@ from modules.upgrader.images.unpack import Extent
 if TYPE_CHECKING:
     import httpx
 
-_ACCEPT: Final = ", ".join(MANIFEST_TYPES + INDEX_TYPES)
 _MAX_BACKOFF: Final = 30.0
 _LOOKUP_ATTEMPTS: Final = 3
 _CONTENT_RANGE: Final = re.compile(r"bytes ([0-9]+)-[0-9]+/(?:[0-9]+|\*)")
@@ -73,12 +73,12 @@ class RegistryImages:
         await self._small(blob)
 
     async def _referrers(self, digest: str) -> tuple[Descriptor, ...]:
-        async with self._http.get(f"referrers/{digest}", {"Accept": INDEX_TYPES[0]}) as response:
+        async with self._http.get(f"referrers/{digest}", {"Accept": INDEX}) as response:
             index = read_document(await registry.read_bounded(response, self._limits.document))
         return index.manifests if isinstance(index, Index) else ()
 
     async def _document(self, reference: str) -> tuple[bytes, str]:
-        async with self._http.get(f"manifests/{reference}", {"Accept": _ACCEPT}) as response:
+        async with self._http.get(f"manifests/{reference}", {"Accept": ACCEPT}) as response:
             body = await registry.read_bounded(response, self._limits.document)
             declared = response.headers.get("content-type", "").partition(";")[0].strip()
             stated = response.headers.get("docker-content-digest", "")

@@ -6,6 +6,7 @@ from typing import Literal
 import msgspec
 
 from beehive.errors import RejectedError
+from modules.net.oci import MAX_MANIFEST_BYTES
 
 MIB = 1024 * 1024
 
@@ -50,7 +51,7 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     """The maximum number of files and directories in all layers, including implied parent directories."""
     names: int = 16 * MIB
     """The maximum total length of all entry names."""
-    document: int = 4 * MIB
+    document: int = MAX_MANIFEST_BYTES
     """The maximum size of an index, manifest, configuration or token response."""
     layers: int = 128
     patch_memory: int = 1024 * MIB

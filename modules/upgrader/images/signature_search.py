@@ -15,11 +15,12 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError, UnavailableError
+from modules.net.oci import MANIFEST_TYPES
 from modules.net.reference import check_digest, content_digest, tag_of
 from modules.net.registry import ImageNotFoundError
 from modules.upgrader.images.containerd import StoreImages
 from modules.upgrader.images.images import Images
-from modules.upgrader.images.manifest import MANIFEST_TYPES, Descriptor, Index, decode, read_document
+from modules.upgrader.images.manifest import Descriptor, Index, decode, read_document
 from modules.upgrader.images.request import Evidence, ImageRequest, Signature
 from modules.upgrader.images.resolver import Found
 from modules.upgrader.images.signatures import (

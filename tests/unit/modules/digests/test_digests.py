@@ -17,8 +17,9 @@ from beehive.environment import Environment
 from beehive.errors import ConfigError
 from beehive.messages.images import Digests, DigestsResult, LookUpDigests, NoDigests
 from modules.digests.config import Config
-from modules.digests.manifest import INDEX_TYPES, MANIFEST_TYPES, MAX_BYTES, address, repository
+from modules.digests.manifest import address, repository
 from modules.digests.module import DigestsModule
+from modules.net.oci import INDEX_TYPES, MANIFEST_TYPES, MAX_MANIFEST_BYTES
 from tests.support.fakes.listener import listening
 from tests.support.fakes.peers import alone
 from tests.vectors import vector
@@ -169,7 +170,7 @@ async def test_oversized_body_is_not_read(tmp_path: Path, announced: bool) -> No
     async with Registry(serve).running() as host:
         found = await looked_up(host, tmp_path)
     assert found == NoDigests("127.0.0.1 returned more than the 4,194,304 bytes that are allowed.")
-    assert sent < 8 * MAX_BYTES
+    assert sent < 8 * MAX_MANIFEST_BYTES
 
 
 @pytest.mark.long

@@ -5,9 +5,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from beehive.errors import RejectedError
+from modules.net.oci import INDEX_TYPES, MANIFEST_TYPES
 from modules.upgrader.images.manifest import (
-    INDEX_TYPES,
-    MANIFEST_TYPES,
     Descriptor,
     Index,
     Platform,
