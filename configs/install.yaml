@@ -2331,7 +2331,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 spec:
   podSelector:
     matchLabels:
@@ -2355,7 +2355,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 spec:
   minAvailable: 1
   selector:
@@ -2380,7 +2380,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 data:
   cloud.yaml: |
     admission:
@@ -2425,7 +2425,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [operations.kubeedge.io]
@@ -2444,7 +2444,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 rules:
   - apiGroups: [operations.kubeedge.io]
     resources: [nodeupgradejobs]
@@ -2563,7 +2563,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 spec:
   type: LoadBalancer
   externalTrafficPolicy: Local
@@ -2590,7 +2590,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
     beehive/port: metrics
 spec:
   clusterIP: None
@@ -2630,7 +2630,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.1.0"
+    app.kubernetes.io/version: "0.3.0"
 spec:
   replicas: 2
   # Replace one Pod at a time, and always keep one available.
@@ -2645,7 +2645,7 @@ spec:
         app.kubernetes.io/name: beehive
         app.kubernetes.io/component: cloud
         app.kubernetes.io/instance: beehive
-        app.kubernetes.io/version: "0.1.0"
+        app.kubernetes.io/version: "0.3.0"
       annotations:
         checksum/config: 4d439f88abd55a63ea0e31eabf684944a7c8183acda4a9fa9cd1e512da7c4399
     spec:
@@ -2660,7 +2660,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: beehive
-          image: beehive:0.1.0
+          image: beehive:0.3.0
           imagePullPolicy: IfNotPresent
           args: [--mode, cloud, --config, /etc/beehive/cloud.yaml]
           env:

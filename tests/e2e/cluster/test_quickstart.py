@@ -10,6 +10,7 @@ import shutil
 import pytest
 import yaml
 
+from tests import VERSION
 from tests.support.cluster.agent_release import relabel, unable_to_connect
 from tests.support.cluster.cluster import SLEEP
 from tests.support.cluster.delivery import agent_counters, deliver, reaching_only_the_hub
@@ -140,28 +141,32 @@ def test_next_job_upgrades_the_agent_and_a_bad_release_rolls_back(cluster, works
     wait_until(lambda: "beehive/cordon" not in node()["metadata"]["annotations"], 60, "no job holds it", pause=1)
     kubelet = edge.main_pid("kubelet")
     cluster.api.kubectl("label", "node", "edge-7", "node-role.kubernetes.io/edge-")
-    relabel(workstation.tarball, "0.2.0")
-    workstation.type(publish)
-    create, watch = upgrade.splitlines()
+    relabel(workstation.tarball, "9.0.0")
+    workstation.type(publish.replace(VERSION, "9.0.0"))
+    create, watch = upgrade.replace(VERSION, "9.0.0").splitlines()
     workstation.type(create)
     wait_until(lambda: "beehive/cordon" in node()["metadata"]["annotations"], 120, "the job holds the node")
     assert not node()["spec"].get("unschedulable"), "a cordon is written together with that annotation"
     record_property("transcript", workstation.type(watch))
     entry = cluster.entries("agents")["edge-7"]
-    assert (entry["phase"], entry["historicVersion"], entry["currentVersion"]) == ("Successful", "v0.1.0", "v0.2.0")
+    assert (entry["phase"], entry["historicVersion"], entry["currentVersion"]) == (
+        "Successful",
+        f"v{VERSION}",
+        "v9.0.0",
+    )
     assert "ignored probes" not in entry.get("reason", "")
-    assert json.loads(edge.type("beehive edge status -o json"))["agent"] == "0.2.0"
-    wait_until(lambda: versions(cluster).get("beehive") == "v0.2.0", 120, "the inventory follows", pause=1)
+    assert json.loads(edge.type("beehive edge status -o json"))["agent"] == "9.0.0"
+    wait_until(lambda: versions(cluster).get("beehive") == "v9.0.0", 120, "the inventory follows", pause=1)
 
-    relabel(workstation.tarball, "0.3.0", unable_to_connect)
-    workstation.type(publish.replace("0.2.0", "0.3.0"))
+    relabel(workstation.tarball, "9.1.0", unable_to_connect)
+    workstation.type(publish.replace(VERSION, "9.1.0"))
     with with_settings(edge, ["probing: {timeout: 20s}", "targets: {beehive: {soak: 3s}}"]):
-        cluster.create_job("bad", target="beehive", version="v0.3.0", image=AGENT_IMAGE, nodeNames=["edge-7"])
+        cluster.create_job("bad", target="beehive", version="v9.1.0", image=AGENT_IMAGE, nodeNames=["edge-7"])
         cluster.wait_for_job("bad", "Failure")
     entry = cluster.entries("bad")["edge-7"]
-    assert (entry["reasonCode"], entry["currentVersion"]) == ("RolledBack", "v0.2.0"), entry
+    assert (entry["reasonCode"], entry["currentVersion"]) == ("RolledBack", "v9.0.0"), entry
     assert "did not pass probe cloud" in entry["reason"]
-    assert json.loads(edge.type("beehive edge status -o json"))["agent"] == "0.2.0"
+    assert json.loads(edge.type("beehive edge status -o json"))["agent"] == "9.0.0"
     assert (edge.main_pid("kubelet"), edge.containers()) == (kubelet, containers)
     cluster.api.kubectl("label", "node", "edge-7", "node-role.kubernetes.io/edge=")
 

@@ -12,6 +12,7 @@ from pathlib import Path
 import pytest
 
 from beehive.api.crd import NAME as CRD
+from tests import VERSION
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import HELM, KUBECTL
 from tests.support.servers.shipped import TOP
@@ -107,7 +108,7 @@ def test_beehive_upgrades_as_documented(shell: Shell, own_apiserver: ApiServer) 
     )
     assert "has been upgraded" in shell.types(cloud)
     image = own_apiserver.kubectl("-n", "kubeedge", "get", "deploy", "beehive", "-o", "jsonpath={..image}")
-    assert image == "registry.example/beehive:0.2.0"
+    assert image == f"registry.example/beehive:{VERSION}"
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "beehive-1", "namespace": "kubeedge"},
            "spec": {"containers": [{"name": "beehive", "image": image}]}}  # fmt: skip
     own_apiserver.apply(pod)

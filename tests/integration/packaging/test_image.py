@@ -13,6 +13,7 @@ import yaml
 
 from beehive.api.crd import crd
 from shipping.toolchain import ARCHITECTURES
+from tests import VERSION
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.buildah import Buildah
 from tests.support.servers.old_linux import emulating_arm64, oldest_root
@@ -196,7 +197,7 @@ def test_images_are_published_for_both_architectures_as_documented(tmp_path: Pat
         here = publish.replace("registry.example", registry.address).replace("--all", "--all --tls-verify=false")
         buildah.type(here, clone, library=registry.address)
 
-        for image in ("beehive:0.1.0", "beehive-installation-package:v0.1.0", "beehive-agent:v0.1.0"):
+        for image in (f"beehive:{VERSION}", f"beehive-installation-package:v{VERSION}", f"beehive-agent:v{VERSION}"):
             listed = registry.skopeo("inspect", "--raw", "--tls-verify=false", f"docker://{registry.address}/{image}")
             assert [one["platform"]["architecture"] for one in json.loads(listed)["manifests"]] == ["amd64", "arm64"]
             for arch, machine in (("amd64", 62), ("arm64", 183)):
@@ -205,7 +206,7 @@ def test_images_are_published_for_both_architectures_as_documented(tmp_path: Pat
                 )
                 (program,) = (path for path in root.glob("usr/local/lib/**/beehive") if path.is_file())
                 assert program.read_bytes()[18] == machine
-                if (image, arch) == ("beehive:0.1.0", "arm64"):
+                if (image, arch) == (f"beehive:{VERSION}", "arm64"):
                     crd_text = subprocess.check_output([*emulating_arm64(tmp_path / "qemu"), program, "crd"], text=True)
                     assert yaml.safe_load(crd_text) == crd()
     finally:

@@ -3,7 +3,6 @@
 import importlib.metadata
 import json
 import re
-import tomllib
 from pathlib import Path
 from typing import Any
 
@@ -12,6 +11,7 @@ import yaml
 
 from beehive_cli.frozen import clean, requested_module
 from modules.upgrader.host import process_supervisor
+from shipping import version
 from shipping.inventory import inventory, licence, may_be_shipped
 from shipping.native import libraries
 from shipping.packing import artefact, require_glibc
@@ -123,14 +123,18 @@ def test_system_libraries_are_identified_or_fail_the_build(tmp_path: Path) -> No
 
 
 def test_version_is_the_same_everywhere() -> None:
-    version = tomllib.loads((TOP / "pyproject.toml").read_text())["project"]["version"]
-    chart = yaml.safe_load((TOP / "configs/helm/beehive/Chart.yaml").read_text())
-    assert (chart["version"], chart["appVersion"]) == (version, version)
-    for file in ("Dockerfile", "docs/install.md", "docs/quickstart.md", "configs/install.yaml"):
-        text = (TOP / file).read_text()
-        named = re.findall(r"VERSION=v?(\d+\.\d+\.\d+)|(?:beehive|package)[:-]v?(\d+\.\d+\.\d+)", text)
-        assert {one or two for one, two in named} == {version}, file
-    assert importlib.metadata.version("beehive") == version
+    current = version.current()
+    assert list(version.outdated(current)) == [], "run `make version`"
+    assert importlib.metadata.version("beehive") == current, "run `make setup`"
+
+
+def test_new_version_replaces_every_copy_and_no_past_release() -> None:
+    changed = {str(path.relative_to(TOP)): text for path, text in version.outdated("77.8.9").items()}
+    chart = yaml.safe_load(changed["configs/helm/beehive/Chart.yaml"])
+    assert (chart["version"], chart["appVersion"]) == ("77.8.9", "77.8.9")
+    for file in ("Dockerfile", "configs/install.yaml", "docs/quickstart.md"):
+        assert version.current() not in changed[file], file
+    assert "elease 0.1.0" in changed["docs/upgrading-beehive.md"]
 
 
 def test_chart_values_are_documented_and_in_the_schema() -> None:
