@@ -3,6 +3,8 @@
 ``make test`` calls ``python -m tests.tiers``, and ``make test-all`` adds ``--all``, which includes the tests marked
 ``exhaustive``. ``-k EXPRESSION`` selects tests as in pytest, and skips a tier's other checks. A tier that cannot run
 counts as failed, with a message that says what to install. To add a tier, add an entry to ``TIERS``.
+
+With ``--resume``, each tier leaves out the tests that have passed in an earlier run (``tests/support/progress.py``).
 """
 
 import argparse
@@ -13,6 +15,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Mapping, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
@@ -20,6 +23,7 @@ from pathlib import Path
 from typing import IO
 from xml.etree import ElementTree
 
+from tests.support import progress, stopping
 from tests.support.servers import build
 from tests.support.servers.go import BuildError, install_go
 
@@ -30,6 +34,8 @@ NO_TESTS = 5
 """pytest's exit code when nothing was selected."""
 FAILURES: list[str] = []
 """The failed tests of all tiers. They are repeated at the end, because a CI system may keep only the last lines."""
+TIMES: list[str] = []
+"""How long each tier took, and how many of its tests passed."""
 
 
 @dataclass(frozen=True)
@@ -172,18 +178,18 @@ def _install(name: str, packages: list[str]) -> None:
             raise CannotRunError(f"{wanted}; doing so failed: {done.stderr.strip()[-500:]}")
 
 
-def run(name: str, tier: Tier, expression: str, exhaustive: bool = False) -> str:
-    """Prepare and run one tier. Return ``passed``, ``failed``, ``nothing selected``, or why it cannot run."""
+def run(name: str, tier: Tier, expression: str, exhaustive: bool = False, logs: Path | None = None) -> str:
+    """Prepare and run a tier. Return ``passed``, ``failed``, ``stopped``, ``nothing selected`` or why it cannot run."""
     sys.stdout.write(f"== {name}\n")
     sys.stdout.flush()
     try:
         prepare(name, replace(tier, programs={**tier.programs, **tier.exhaustive_programs}) if exhaustive else tier)
     except CannotRunError as problem:
         return f"failed: {problem}"
-    return _test(tier, expression, exhaustive)
+    return _test(name, tier, expression, exhaustive, logs)
 
 
-def run_all(names: Sequence[str], expression: str, exhaustive: bool) -> dict[str, str]:
+def run_all(names: Sequence[str], expression: str, exhaustive: bool, logs: Path | None = None) -> dict[str, str]:
     """Run the tiers in order, with the first background tier beside the others. Return each tier's result."""
     beside = next((name for name in names if TIERS[name].background), "") if len(names) > 1 else ""
     with ThreadPoolExecutor() as pool, tempfile.TemporaryFile("w+", errors="replace") as output:
@@ -191,33 +197,51 @@ def run_all(names: Sequence[str], expression: str, exhaustive: bool) -> dict[str
         if beside:
             with contextlib.suppress(CannotRunError):  # it then takes its turn, and `run` reports the problem
                 prepare(beside, TIERS[beside])
-                started = pool.submit(_test, TIERS[beside], expression, exhaustive, output)
+                started = pool.submit(_test, beside, TIERS[beside], expression, exhaustive, logs, output)
         results = {
-            name: run(name, TIERS[name], expression, exhaustive) for name in names if not (started and name == beside)
+            name: run(name, TIERS[name], expression, exhaustive, logs)
+            for name in names
+            if not (started and name == beside) and not stopping.STOPPED.is_set()
         }
         if started:
             results[beside] = started.result()
             output.seek(0)
             sys.stdout.write(f"== {beside}\n{output.read()}")
-    return {name: results[name] for name in names}
+    return {name: results[name] for name in names if name in results}
 
 
-def _test(tier: Tier, expression: str, exhaustive: bool, output: IO[str] | None = None) -> str:
+def _test(
+    name: str, tier: Tier, expression: str, exhaustive: bool, logs: Path | None, output: IO[str] | None = None
+) -> str:
+    began = time.monotonic()
     selection = ["-k", expression] if expression else []
     checks = () if expression else tier.checks
     broken = [check.split()[0] for check in checks if _code([str(BIN / check.split()[0]), *check.split()[1:]])]
     selection += [] if exhaustive else ["-m", "not exhaustive"]
     workers = ("-n", str(tier.workers), "--dist", "worksteal") if tier.workers else ()
     with tempfile.TemporaryDirectory() as directory:
-        report = Path(directory, "junit.xml")
+        report, log = Path(directory, "junit.xml"), (logs or Path(directory)) / f"{name}.jsonl"
+        earlier = progress.read(log)
         options = ("-q", f"--junitxml={report}", "-o", "junit_family=xunit1", *workers)  # It allows record_property.
-        code = _code([sys.executable, "-m", "pytest", *options, *tier.directories, *selection], output)
+        plugin = ("-p", progress.__name__, f"--progress={log}")
+        code = _code([sys.executable, "-m", "pytest", *options, *plugin, *tier.directories, *selection], output)
         FAILURES.extend(_failures(report))
+        _note_counts(name, time.monotonic() - began, earlier, progress.read(log)[len(earlier) :])
+    if stopping.STOPPED.is_set():
+        return "stopped"
     if code == NO_TESTS and expression:
         return "nothing selected"
-    if code:
+    if code and not (code == NO_TESTS and progress.passed(earlier)):
         broken.append("pytest")
     return f"failed: {', '.join(broken)}" if broken else "passed"
+
+
+def _note_counts(name: str, seconds: float, earlier: list[progress.Entry], now: list[progress.Entry]) -> None:
+    failed = sum(one.outcome == progress.FAILED for one in now)
+    before = f", {len(progress.passed(earlier))} passed earlier" if earlier else ""
+    TIMES.append(f"{name}: {progress.duration(seconds)}, {len(progress.passed(now))} passed, {failed} failed{before}")
+    repeated = progress.passed(earlier + now) & {one.name for one in earlier if one.outcome == progress.FAILED}
+    TIMES.extend(f"PASSED ONLY WHEN REPEATED {test}" for test in sorted(repeated))
 
 
 def _failures(report: Path) -> list[str]:
@@ -232,7 +256,7 @@ def _failures(report: Path) -> list[str]:
 
 
 def _code(command: list[str], output: IO[str] | None = None) -> int:
-    return subprocess.run(command, stdout=output, stderr=output, check=False).returncode
+    return stopping.run(command, stdout=output, stderr=output)
 
 
 def summary(results: Mapping[str, str]) -> str:
@@ -257,6 +281,7 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("tiers", nargs="*", metavar="TIERS", help=f"any of {', '.join(TIERS)}")
     parser.add_argument("-k", dest="expression", default="")
     parser.add_argument("--all", action="store_true", help="include the exhaustive tests")
+    parser.add_argument("--resume", choices=progress.RESUME, help="the source whose earlier passes are not repeated")
     asked = parser.parse_args(arguments)
     asked.tiers = ["integration" if name == "real" else name for name in asked.tiers]  # its former name
     if unknown := [name for name in asked.tiers if name not in TIERS]:
@@ -265,9 +290,12 @@ def main(arguments: Sequence[str]) -> int:
     if asked.all:
         os.environ.update(EXHAUSTIVE | dict(os.environ))
     names = dict.fromkeys(asked.tiers or default_tiers())
-    results = run_all(list(names), asked.expression, asked.all)
-    sys.stdout.writelines(f"{line}\n" for line in (*FAILURES, summary(results)))
-    return 0 if succeeded(results) else 1
+    logs = progress.DIRECTORY / ("test-all" if asked.all else "test") if asked.resume else None
+    warning = progress.open_logs(logs, asked.resume) if logs else ""
+    with stopping.stoppable():
+        results = run_all(list(names), asked.expression, asked.all, logs)
+    sys.stdout.writelines(f"{line}\n" for line in (*TIMES, warning, *FAILURES, summary(results)) if line)
+    return 0 if succeeded(results) and not stopping.STOPPED.is_set() else 1
 
 
 if __name__ == "__main__":

@@ -2,27 +2,39 @@
 
 The mutations are in `mutants.toml`. One that no test detects shows a gap in the tests. `test_mutants.py` finds those
 whose line no longer exists.
+
+A test can also fail or time out because the machine is busy. A mutation therefore counts as detected only if one test
+fails with it, passes without it, and fails with it again. A run continues where the last one on this source stopped.
 """
 
 # ruff: noqa: T201
 
+import argparse
 import concurrent.futures
+import contextlib
 import queue
 import shutil
-import subprocess
 import sys
 import tempfile
+import time
 import tomllib
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from tests.support import progress, stopping
+from tests.support.progress import PASSED, Entry
 from tests.support.source_tree import relative, tracked
 
 FILE = Path(__file__).with_name("mutants.toml")
 WORKERS = 2
-LIMIT = 300.0
-"""The timeout in seconds for one mutant's tests. A mutation that makes them hang counts as detected."""
+HANG = 20.0
+"""After this many seconds, a test is suspected to hang."""
+SLOWER = 10
+"""A test hangs if it takes this many times longer with the mutation than it has just taken without it."""
+LIMIT = 1800.0
+"""The timeout in seconds of one pytest process. Reaching it decides nothing."""
+DETECTED, SURVIVED = "detected", "survived"
 PARTS = ("beehive", "modules", "cmd", "tests", "configs", "shipping", "benchmarks", "pyproject.toml")
 
 
@@ -66,68 +78,123 @@ def mutated(mutant: Mutant, text: str) -> str:
 
 
 def copy_to(directory: Path) -> None:
-    """Copy the project's tracked and new files to `place`."""
+    """Copy the project's tracked and new files to the directory."""
     for path in tracked(*PARTS):
         target = directory / relative(path)
         target.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy2(path, target)
 
 
-def tested(directory: Path, tests: Sequence[str], *options: str) -> str:
-    """Run the tests and return `green`, `red`, or the reason why they could not run."""
-    command = [sys.executable, "-B", "-m", "pytest", "-q", "-x", "-p", "no:cacheprovider", *options, *tests]
-    try:
-        done = subprocess.run(command, cwd=directory, capture_output=True, text=True, timeout=LIMIT, check=False)
-    except subprocess.TimeoutExpired:
-        return "red"
-    if done.returncode in (0, 1):
-        return "green" if done.returncode == 0 else "red"
-    return f"pytest ended with {done.returncode}: {(done.stdout + done.stderr)[-300:]}"
+class UndecidedError(Exception):
+    """The tests show neither that a mutation is detected nor that it survives."""
 
 
-def run_mutant(mutant: Mutant, directory: Path) -> str:
-    """Apply the mutation, run its tests and restore the file."""
+def first_failure(directory: Path, tests: Sequence[str], log: Path, timeout: float) -> str:
+    """Run the tests that the log does not show as passed. Return the first that fails or times out, if any."""
+    options = ("-q", "-x", "-p", "no:cacheprovider", "-p", progress.__name__, f"--progress={log}")
+    limit = (f"--timeout={timeout}", "--timeout-method=thread")  # It ends the process, which no library can catch.
+    command = [sys.executable, "-B", "-m", "pytest", *options, *limit, *tests]
+    known = len(progress.read(log))
+    with tempfile.TemporaryFile("w+", errors="replace") as output:
+        code = stopping.run(command, LIMIT, cwd=directory, stdout=output, stderr=output)
+        logged = progress.read(log)[known:]
+        if code == 0 or (code == 5 and known):
+            return ""
+        if code == 1 and logged and logged[-1].outcome != PASSED:
+            return logged[-1].name
+        output.seek(0)
+        raise UndecidedError(f"pytest ended with {code}: {' '.join(output.read().split())[-300:]}")
+
+
+@contextlib.contextmanager
+def applied(mutant: Mutant, directory: Path) -> Iterator[None]:
     path = directory / mutant.file
     whole = path.read_text(encoding="utf-8")
     path.write_text(mutated(mutant, whole), encoding="utf-8")
     try:
-        return tested(directory, mutant.tests)
+        yield
     finally:
         path.write_text(whole, encoding="utf-8")
 
 
-def main(keywords: Sequence[str]) -> int:
-    """Run the selected mutants. Return 0 if the tests detected all of them."""
-    chosen = [mutant for mutant in load() if all(word in mutant.name for word in keywords)]
-    with tempfile.TemporaryDirectory(prefix="beehive-mutants-") as directory:
-        directories: queue.SimpleQueue[Path] = queue.SimpleQueue()
-        for number in range(WORKERS):
-            copy = Path(directory, str(number))
-            copy_to(copy)
-            directories.put(copy)
-        tests = sorted({test for mutant in chosen for test in mutant.tests})
-        before = tested(Path(directory, "0"), tests)
-        if before != "green":
-            print(f"the tests fail even without a mutation: {before}")
-            return 1
-        return _report(chosen, directories)
-
-
-def _report(chosen: Sequence[Mutant], directories: "queue.SimpleQueue[Path]") -> int:
-    def work(mutant: Mutant) -> str:
-        directory = directories.get()
+def run_mutant(mutant: Mutant, directory: Path) -> str:
+    """Return `detected`, `survived`, or the reason why the tests decide neither. The file is restored."""
+    with tempfile.TemporaryDirectory() as logs:
         try:
-            return run_mutant(mutant, directory)
-        finally:
-            directories.put(directory)
+            return _judge(mutant, directory, Path(logs, "mutated"), Path(logs, "original"))
+        except (UndecidedError, ValueError) as problem:
+            return f"undecided: {problem}"
 
-    unnoticed = 0
-    with concurrent.futures.ThreadPoolExecutor(WORKERS) as pool:
-        for mutant, result in zip(chosen, pool.map(work, chosen), strict=True):
-            unnoticed += result != "red"
-            print(f"{'noticed' if result == 'red' else result:<10} {mutant.name}", flush=True)
-    print(f"{len(chosen) - unnoticed} of {len(chosen)} mutations were detected")
-    return 1 if unnoticed or not chosen else 0
+
+def _judge(mutant: Mutant, directory: Path, log: Path, original_log: Path) -> str:
+    while True:  # Each round logs at least one more test as passed.
+        with applied(mutant, directory):
+            test = first_failure(directory, mutant.tests, log, HANG)
+        if not test:
+            return SURVIVED
+        if first_failure(directory, [test], original_log, LIMIT):
+            raise UndecidedError(f"{test} fails even without the mutation")
+        timeout = max(HANG, SLOWER * progress.read(original_log)[-1].seconds)
+        with applied(mutant, directory):
+            if first_failure(directory, [test], log, timeout):
+                return DETECTED
+        progress.append(log, Entry(test, PASSED))
+
+
+def run_all(chosen: Sequence[Mutant], log: Path) -> None:
+    """Run the mutants in copies of the project, and log each result."""
+    copies: queue.SimpleQueue[Path] = queue.SimpleQueue()
+
+    def work(mutant: Mutant) -> None:
+        if stopping.STOPPED.is_set():
+            return
+        copy, began = copies.get(), time.monotonic()
+        try:
+            result = run_mutant(mutant, copy)
+        finally:
+            copies.put(copy)
+        if not stopping.STOPPED.is_set():
+            progress.append(log, Entry(mutant.name, result, round(time.monotonic() - began, 2)))
+            print(f"{result:<10} {mutant.name}", flush=True)
+
+    with tempfile.TemporaryDirectory(prefix="beehive-mutants-") as directory:
+        for number in range(WORKERS):
+            copy_to(Path(directory, str(number)))
+            copies.put(Path(directory, str(number)))
+        with concurrent.futures.ThreadPoolExecutor(WORKERS) as pool:
+            list(pool.map(work, chosen))
+
+
+def results(log: Path) -> dict[str, str]:
+    """Return the latest result of each mutant."""
+    return {entry.name: entry.outcome for entry in progress.read(log)}
+
+
+def main(arguments: Sequence[str]) -> int:
+    """Run the selected mutants. Return 0 if the tests detected all of them."""
+    parser = argparse.ArgumentParser(prog="make mutants")
+    parser.add_argument("words", nargs="*")
+    parser.add_argument("--resume", choices=progress.RESUME, default="same")
+    asked, began = parser.parse_args(arguments), time.monotonic()
+    chosen = [mutant for mutant in load() if all(word in mutant.name for word in asked.words)]
+    log = progress.DIRECTORY / "mutants/results.jsonl"
+    warning = progress.open_logs(log.parent, asked.resume)
+    earlier = results(log)
+    left = [mutant for mutant in chosen if earlier.get(mutant.name) != DETECTED]
+    with stopping.stoppable():
+        run_all(left, log)
+    latest = results(log)
+    found = {mutant.name: latest.get(mutant.name, "not run") for mutant in chosen}
+    missed = {name: result for name, result in found.items() if result != DETECTED}
+    if warning:
+        print(warning)
+    for name, result in sorted(missed.items(), key=lambda one: one[1]):
+        print(f"{name}: {result}")
+    print(
+        f"mutants: {len(found) - len(missed)} of {len(found)} detected ({len(chosen) - len(left)} of them earlier), "
+        f"{list(missed.values()).count('not run')} not run, in {progress.duration(time.monotonic() - began)}"
+    )
+    return 1 if missed or not chosen else 0
 
 
 if __name__ == "__main__":

@@ -6,6 +6,7 @@ import pytest
 
 from tests.architecture import mutants
 from tests.architecture.mutants import Mutant, lines_of, load, mutated
+from tests.support import progress
 from tests.support.source_tree import TOP
 
 ALL = load()
@@ -53,20 +54,58 @@ def test_missing_or_duplicate_line_is_rejected() -> None:
             mutated(fault(old, "pass"), SOURCE.replace("2", "1"))
 
 
+@pytest.fixture
+def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
+    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")  # for a faster start
+    monkeypatch.setenv("PYTEST_PLUGINS", "pytest_timeout")
+    (tmp_path / "one.py").write_text(SOURCE)
+    (tmp_path / "test_one.py").write_text(TEST)
+    return tmp_path
+
+
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("mutant", "result"),
     [
-        (fault("return 1", "return 3"), "red"),
-        (fault("return 2", "return 3"), "green"),
-        (fault("return 1", "return (", "test_one.py"), "pytest ended with 2"),
+        (fault("return 1", "return 3"), "detected"),
+        (fault("return 2", "return 3"), "survived"),
+        (fault("return 1", "return ("), "undecided: pytest ended with 2"),
     ],
 )
-def test_only_test_failure_counts_and_file_is_restored(
-    tmp_path: Path, mutant: Mutant, result: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")  # for a faster start
-    (tmp_path / "one.py").write_text(SOURCE)
-    (tmp_path / "test_one.py").write_text(TEST)
-    assert mutants.run_mutant(mutant, tmp_path).startswith(result)
-    assert (tmp_path / "one.py").read_text() == SOURCE
+def test_only_test_failure_counts_and_file_is_restored(project: Path, mutant: Mutant, result: str) -> None:
+    assert mutants.run_mutant(mutant, project).startswith(result)
+    assert (project / "one.py").read_text() == SOURCE
+
+
+ONCE = "import os, time\ndef test_busy():\n    if not os.path.exists('ran'):\n        os.mkdir('ran')\n        {}\n"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("tests", "mutant", "result"),
+    [
+        (ONCE.format("time.sleep(600)") + TEST, fault("return 2", "return 3"), "survived"),
+        (ONCE.format("assert False") + TEST, fault("return 1", "return 3"), "detected"),
+        (TEST, fault("return 1", "while True: pass"), "detected"),
+        (TEST.replace("== 1", "== 5"), fault("return 1", "return 3"), "undecided: test_one.py::test_f fails even"),
+    ],
+    ids=["slow once", "fails once", "hangs", "always fails"],
+)
+def test_failure_counts_only_if_the_mutation_causes_it(project, monkeypatch, tests, mutant, result):
+    monkeypatch.setattr(mutants, "HANG", 2.0)
+    (project / "test_one.py").write_text(tests)
+    assert mutants.run_mutant(mutant, project).startswith(result)
+
+
+def test_second_run_repeats_only_what_was_not_detected(tmp_path, monkeypatch, capsys):
+    outcomes, ran = {"caught": "detected", "missed": "survived"}, []
+    monkeypatch.setattr(progress, "DIRECTORY", tmp_path)
+    monkeypatch.setattr(progress, "source_digest", lambda: "unchanged")
+    monkeypatch.setattr(mutants, "load", lambda: [Mutant(why, "one.py", "", "", ()) for why in outcomes])
+    monkeypatch.setattr(mutants, "copy_to", lambda _: None)
+    monkeypatch.setattr(mutants, "run_mutant", lambda mutant, _: ran.append(mutant.why) or outcomes[mutant.why])
+    assert (mutants.main([]), mutants.main([])) == (1, 1)
+    assert sorted(ran) == ["caught", "missed", "missed"]
+    missed, total = capsys.readouterr().out.splitlines()[-2:]
+    assert missed == "one.py: missed: survived"
+    assert total.startswith("mutants: 1 of 2 detected (1 of them earlier), 0 not run, in ")

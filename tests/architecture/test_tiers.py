@@ -1,6 +1,7 @@
 """`make test` reports what it ran. A tier that cannot run fails with advice instead of being skipped."""
 
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -8,6 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests import TOP, tiers
+from tests.support import progress
 from tests.tiers import CannotRunError, Tier
 
 
@@ -177,3 +179,43 @@ def test_last_lines_name_the_failed_tests_of_every_tier(project, monkeypatch, ca
         "FAILED test_bad at test_first.py:2: ValueError: the cause",
         "tiers: first failed: pytest, second passed; not run: none",
     ]
+
+
+COUNTING = """import os
+def test_good(): open('runs', 'a').write('x')
+def test_repaired(): assert os.path.exists('repaired')
+"""
+
+
+@pytest.mark.long
+def test_resumed_run_repeats_only_what_has_not_passed_on_this_source(project, monkeypatch, capfd):
+    def resume(source, how="same"):
+        monkeypatch.setattr(progress, "source_digest", lambda: source)
+        monkeypatch.setattr(tiers, "TIMES", [])
+        capfd.readouterr()
+        return tiers.main(["--resume", how]), len((project / "runs").read_text())
+
+    (project / "test_it.py").write_text(COUNTING)
+    monkeypatch.setattr(tiers, "TIERS", {"only": Tier((".",), workers=0)})
+    monkeypatch.setattr(progress, "DIRECTORY", project / "progress")
+    assert resume("first") == (1, 1)
+    (project / "repaired").touch()
+    assert resume("first") == (0, 1)
+    assert re.search(
+        r"only: .* s, 1 passed, 0 failed, 1 passed earlier\nPASSED ONLY WHEN REPEATED test_it.py::test_repaired",
+        capfd.readouterr().out,
+    )
+    assert resume("second", "any") == (0, 1)
+    assert "from another state of the source" in capfd.readouterr().out
+    assert resume("second") == (0, 2)
+
+
+@pytest.mark.long
+def test_stopped_run_cleans_up_and_names_what_did_not_run(project):
+    stops = "import os, time\ndef test_it():\n    try:\n        os.kill(os.getppid(), 15)\n        time.sleep(600)\n"
+    (project / "test_it.py").write_text(f"{stops}    finally:\n        open('cleaned', 'w').close()\n")
+    both = "t.TIERS = dict.fromkeys(['first', 'second'], t.Tier(('.',), workers=0))"
+    command = [sys.executable, "-c", f"from tests import tiers as t; {both}; raise SystemExit(t.main([]))"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout.splitlines()[-1]) == (1, "tiers: first stopped; not run: second")
+    assert (project / "cleaned").exists()
