@@ -5,12 +5,14 @@ docstrings; its keys are written in camelCase (`rename="camel"`). A section can 
 against each other. A section that derives from `Settings` can list the former names of renamed settings.
 """
 
+import functools
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any, Protocol, TypeVar, runtime_checkable
 
 import msgspec
+import yaml
 from msgspec import Struct
 
 from beehive import documents
@@ -28,6 +30,7 @@ __all__ = [
     "environment_names",
     "former_paths",
     "load",
+    "read_source",
     "where",
 ]
 
@@ -48,7 +51,7 @@ _MAX_DURATION = 36525 * 86400
 
 
 class Source(Struct, frozen=True):
-    """The sources of settings, in rising order of precedence: the file, the environment and the flags."""
+    """The sources of settings, in rising order of precedence: drop-ins, the file, the environment and the flags."""
 
     name: str = "configuration"
     """The file's name, for error messages."""
@@ -56,6 +59,8 @@ class Source(Struct, frozen=True):
     environment: Mapping[str, str] = {}
     flags: Mapping[str, str] = {}
     """Values from the command line, keyed by dotted path."""
+    drop_ins: tuple[tuple[str, str], ...] = ()
+    """The name and text of each file that supplies what the file leaves out. A later one outranks an earlier one."""
 
 
 def load(sections: Mapping[str, type[Struct]], source: Source, *, others: bool = False) -> dict[str, Any]:
@@ -84,15 +89,33 @@ def text_of(source: Source, path: str) -> str:
     if (value := source.flags.get(path, source.environment.get(_variable(path)))) is not None:
         return value
     reader = Reader()
-    node = reader.parse(source.text)
+    node = _document(source, reader)
     for key in path.split("."):
         node = reader.mapping(node, "").get(key, ("", None))[1] if node is not None else None
     value = getattr(node, "value", "")
     return value if isinstance(value, str) and not getattr(node, "tag", "").endswith(":null") else ""
 
 
+def _document(source: Source, reader: Reader) -> yaml.Node | None:
+    """Return the file merged over its drop-ins."""
+    layers = (*(reader.parse(text, name) for name, text in source.drop_ins), reader.parse(source.text))
+    return functools.reduce(_merged, layers)
+
+
+def _merged(lower: yaml.Node | None, upper: yaml.Node | None) -> yaml.Node | None:
+    """Merge mappings key by key. Any other value of `upper`, including a list, replaces that of `lower`."""
+    if upper is None or (isinstance(lower, yaml.MappingNode) and documents.type_of(upper) == "null"):
+        return lower
+    if not (isinstance(lower, yaml.MappingNode) and isinstance(upper, yaml.MappingNode)):
+        return upper
+    below, replaced = {str(key.value): value for key, value in lower.value}, {str(key.value) for key, _ in upper.value}
+    entries = [(key, value) for key, value in lower.value if str(key.value) not in replaced]
+    entries += [(key, _merged(below.get(str(key.value)), value)) for key, value in upper.value]
+    return yaml.MappingNode(upper.tag, entries, upper.start_mark)
+
+
 def _loaded(sections: Mapping[str, type[Struct]], source: Source, reader: Reader, others: bool) -> dict[str, Any]:
-    root = reader.parse(source.text)
+    root = _document(source, reader)
     tree = reader.mapping(root, "") if root is not None else {}
     for name, (where, _) in tree.items():
         if name not in sections and not others:
@@ -233,6 +256,18 @@ def _override(values: dict[str, Any], kind: type[Struct], section: str, source: 
                 inner = inner.setdefault(key, {})
             inner[last] = reader.text(text, leaves[path], where, written)
             reader.lines[path] = where
+
+
+def drop_in_directory(path: Path) -> Path:
+    """Return the directory whose `*.yaml` files are the drop-ins of a settings file."""
+    return path.with_name(f"{path.name}.d")
+
+
+def read_source(path: Path) -> Source:
+    """Return a settings file with its drop-ins. Raises ConfigError if one of them cannot be read."""
+    text, directory = read_file(path), drop_in_directory(path)
+    found = sorted(directory.glob("[!.]*.yaml"))
+    return Source(str(path), text, drop_ins=tuple((f"{directory.name}/{one.name}", read_file(one)) for one in found))
 
 
 def read_file(path: Path) -> str:

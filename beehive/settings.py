@@ -4,7 +4,7 @@ import difflib
 import inspect
 import operator
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Annotated, Any, ClassVar, Literal, get_args, get_origin
 
 import msgspec
@@ -106,6 +106,8 @@ class Reader:
         self.problems: list[Problem] = []
         self.lines: dict[str, str] = {}
         """Where each setting was set, keyed by dotted path."""
+        self._drop_ins: dict[yaml.Node, str] = {}
+        """The name of the drop-in that each node is from. The nodes of the main file are not listed."""
 
     def add_problem(self, where: str, path: str, text: str) -> None:
         """Record a problem."""
@@ -115,30 +117,36 @@ class Reader:
         """Record that one source gives a setting under both its former and its current name."""
         self.add_problem(where, former, f"is the former name of {current}, which is also set ({other}); remove one")
 
-    def parse(self, text: str) -> yaml.Node | None:
-        """Parse a file into a node tree. Return None if it is empty or invalid."""
+    def parse(self, text: str, drop_in: str = "") -> yaml.Node | None:
+        """Parse a file, or the drop-in with this name, into a node tree. Return None if it is empty or invalid."""
         try:
             nodes = documents.parse(text)
         except documents.DocumentError as error:
-            self.add_problem(f"line {error.line}" if error.line else "file", "", f"not YAML: {error}")
+            where = f"line {error.line}" if error.line else "file"
+            self.add_problem(f"{drop_in} {where}".lstrip(), "", f"not YAML: {error}")
             return None
+        if drop_in:
+            self._drop_ins |= {inner: drop_in for node in nodes for inner in _walk(node)}
         for other in nodes[1:2]:
-            self.add_problem(_line(other), "", "a second document begins here; remove the --- before it")
+            self.add_problem(self._line(other), "", "a second document begins here; remove the --- before it")
         return nodes[0] if nodes else None
+
+    def _line(self, node: yaml.Node) -> str:
+        return f"{self._drop_ins.get(node, '')} line {node.start_mark.line + 1}".lstrip()
 
     def mapping(self, node: yaml.Node, path: str) -> dict[str, tuple[str, yaml.Node]]:
         """Return each key's location and value node. Duplicate keys are recorded as problems."""
         if not isinstance(node, yaml.MappingNode):
             if not (isinstance(node, yaml.ScalarNode) and node.tag.endswith(":null")):
-                self.add_problem(_line(node), path, "expected settings below it, one `name: value` per line")
+                self.add_problem(self._line(node), path, "expected settings below it, one `name: value` per line")
             return {}
         found: dict[str, tuple[str, yaml.Node]] = {}
         for key, value in node.value:
             if key.value in found:
                 self.add_problem(
-                    _line(key), join(path, key.value), f"is set twice, first in {found[key.value][0]}; remove one"
+                    self._line(key), join(path, key.value), f"is set twice, first in {found[key.value][0]}; remove one"
                 )
-            found[str(key.value)] = (_line(key), value)
+            found[str(key.value)] = (self._line(key), value)
         return found
 
     def struct(self, node: yaml.Node, kind: type[Struct], path: str) -> dict[str, Any]:
@@ -197,6 +205,14 @@ class Reader:
             return msgspec.UNSET
 
 
+def _walk(node: yaml.Node) -> Iterator[yaml.Node]:
+    """Yield a node and, if it is a mapping, the keys and values at every level below it."""
+    yield node
+    for entry in node.value if isinstance(node, yaml.MappingNode) else ():
+        for inner in entry:
+            yield from _walk(inner)
+
+
 def is_struct(kind: Any) -> bool:
     """Return whether the type is a group of settings."""
     return isinstance(kind, type) and issubclass(kind, Struct)
@@ -239,7 +255,3 @@ def _explain(value: object, kind: Any, error: Exception) -> str:
 
 def _lower(text: str) -> str:
     return text[:1].lower() + text[1:]
-
-
-def _line(node: yaml.Node) -> str:
-    return f"line {node.start_mark.line + 1}"

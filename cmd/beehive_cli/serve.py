@@ -5,9 +5,10 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 import click
+from msgspec.structs import replace
 
 from beehive import runtime
-from beehive.config import Source, read_file
+from beehive.config import Source, read_source
 from beehive_cli.admin_port import avoiding_edgecore
 from modules.digests.config import with_mirror_layout
 from modules.inventory.config import with_offline_after
@@ -19,8 +20,8 @@ def read(file: str | None, flags: Mapping[str, str]) -> Source:
     """Return the configuration sources. Raise ConfigError if the file cannot be read."""
     if context := click.get_current_context(silent=True):
         flags = {**context.meta.get("--set", {}), **flags}  # given before the subcommand
-    text = "" if file is None else read_file(Path(file))
-    source = Source("the configuration" if file is None else file, text, os.environ, flags)
+    source = Source() if file is None else read_source(Path(file))
+    source = replace(source, name="the configuration" if file is None else file, environment=os.environ, flags=flags)
     return avoiding_edgecore(with_offline_after(with_mirror_layout(with_agent_proxy(source))))
 
 

@@ -18,6 +18,9 @@ A process reads a YAML file (`--config FILE`), then the environment, then its fl
 one. Unknown settings are errors: `beehive config check FILE` lists every problem with its line, and a process that
 finds one prints the same messages and exits with code 78. `beehive config show FILE` prints the effective settings.
 
+The files `FILE.d/*.yaml` are drop-ins, which are read in the order of their names. FILE outranks them all. Groups of
+settings are merged key by key, and a list replaces a list. Releases before 0.3.0 ignore drop-ins.
+
 `cloudhub.websocket.port` is written as `cloudhub: {websocket: {port: 10000}}` in a file, as
 `BEEHIVE_CLOUDHUB_WEBSOCKET_PORT=10000` in the environment, and as `--set cloudhub.websocket.port=10000` on the command
 line. Durations need a unit: `250ms`, `30s`, `5m`, `1h`, `7d`. A file may hold the sections of both modes; each process

@@ -69,9 +69,10 @@ def _settings_or_default(arguments: argparse.Namespace) -> Config:
 def _settings(arguments: argparse.Namespace) -> Config:
     """Load the `upgrader` section of the agent's configuration file and apply the flags on top."""
     path: Path = arguments.settings or _SETTINGS
-    text = configuration.read_file(path) if path.exists() or arguments.settings is not None else ""
+    is_needed = path.exists() or arguments.settings is not None
+    source = configuration.read_source(path) if is_needed else configuration.Source(str(path))
     flags = {"upgrader.root": arguments.root} if arguments.root else {}
-    source = configuration.Source(name=str(path), text=text, flags=flags)
+    source = replace(source, flags=flags)
     loaded: Config = configuration.load({"upgrader": Config}, with_agent_proxy(source), others=True)["upgrader"]
     if "target" in arguments:  # The other commands concern all targets.
         loaded = Targets(loaded).settings(arguments.target)
