@@ -12,19 +12,28 @@ from modules.upgrader.host.tree import digest_of_tree, walk
 
 
 def switch(files: Files, lib: Path, tree: Path, version: str) -> bool:
-    """Make `tree` the current version, and keep only the previous one. Return whether the program has changed."""
-    was = link_text(lib / "current")
-    changed = was != version or digest_of_tree(tree) != digest_of_tree(lib / version)
-    if changed:
-        _replace(files, tree, lib / version)
-    for name in ("current", "tool"):  # A version that was installed by hand is trusted to run keadm.
-        if link_text(lib / name) != version:
-            files.replace_with(lib / name, lambda new: files.link(new, version))
-    if was != version:
+    """Make `tree` the current program, and keep only the previous one. Return whether the program has changed."""
+    was, digest = link_text(lib / "current"), digest_of_tree(tree)
+    name = _name_for(lib, version, digest)
+    is_missing = digest_of_tree(lib / name) != digest
+    if is_missing:
+        _replace(files, tree, lib / name)
+    for link in ("current", "tool"):  # A version that was installed by hand is trusted to run keadm.
+        if link_text(lib / link) != name:
+            files.replace_with(lib / link, lambda new: files.link(new, name))
+    if was != name:
         for old in lib.iterdir():
-            if old.is_dir() and not old.is_symlink() and old.name not in (version, was) and not _is_running(old):
+            if old.is_dir() and not old.is_symlink() and old.name not in (name, was) and not _is_running(old):
                 files.remove_tree(old)
-    return changed
+    return is_missing or was != name
+
+
+def _name_for(lib: Path, version: str, digest: str) -> str:
+    """Return the name of a build's directory: its version, with its digest if another build has that version."""
+    with_digest = f"{version}+{digest.removeprefix('sha256:')[:12]}"
+    if (lib / with_digest).exists() or digest_of_tree(lib / version) not in ("", digest):
+        return with_digest
+    return version
 
 
 def _replace(files: Files, tree: Path, place: Path) -> None:

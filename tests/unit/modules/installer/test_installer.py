@@ -69,11 +69,22 @@ def test_every_command_links_to_the_current_version(tmp_path: Path, layout: Layo
     assert not place_files(Files(), layout, package(tmp_path / "again"))
 
 
-def test_another_build_of_the_same_version_replaces_it(tmp_path: Path, layout: Layout) -> None:
-    place_files(Files(), layout, package(tmp_path / "one"))
-    assert place_files(Files(), layout, package(tmp_path / "two", program="other"))
-    assert layout.program.read_text() == "other\n"
-    assert {path.name for path in layout.lib.iterdir()} == {"1.2.3", "current", "tool", "uninstall.sh"}
+def test_another_build_of_the_same_version_is_installed_beside_it(tmp_path: Path, layout: Layout) -> None:
+    def install(program: str) -> tuple[bool, list[str]]:
+        changed = place_files(Files(), layout, package(tmp_path / program, program=program))
+        assert layout.program.read_text() == (layout.lib / "tool/beehive").read_text() == f"{program}\n"
+        trees = (path for path in layout.lib.iterdir() if path.is_dir() and not path.is_symlink())
+        return changed, sorted((path / "beehive").read_text().strip() for path in trees)
+
+    assert install("one") == (True, ["one"])
+    assert install("two") == (True, ["one", "two"])
+    assert install("two") == (False, ["one", "two"])
+    assert install("one") == (True, ["one", "two"])
+    assert install("two") == (True, ["one", "two"])
+    assert install("three") == (True, ["three", "two"])
+    assert install("three") == (False, ["three", "two"]), "also now that no directory has the plain version's name"
+    layout.program.write_text("damaged")
+    assert install("three") == (True, ["three", "two"])
 
 
 def test_modes_do_not_depend_on_the_umask(tmp_path: Path, layout: Layout) -> None:
