@@ -88,7 +88,7 @@ bench: .venv/.dev
 	@OPENSSL_CONF=/dev/null $(BIN)/python -m benchmarks.$(NAME)
 
 docs: .venv/.dev
-	@$(BIN)/python -m modules.console.docgen docs
+	@$(BIN)/python -m tests.support.docgen.pages docs
 
 screenshot: .venv/.dev
 	@$(BIN)/python -m tests.support.screenshot

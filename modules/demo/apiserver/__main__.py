@@ -59,7 +59,6 @@ def _parser() -> argparse.ArgumentParser:
     parser.add_argument("--bookmark-seconds", type=float, default=60.0, help="time between bookmarks of a watch")
     parser.add_argument("--namespace", action="append", default=[], help="a namespace that exists from the start")
     parser.add_argument("--until-stdin-closes", action="store_true", help="exit when standard input is closed")
-    parser.add_argument("--faults", action="store_true", help="serve /faults, with which tests inject faults")
     return parser
 
 
@@ -74,7 +73,6 @@ def _config(options: argparse.Namespace) -> Config:
         history=options.history,
         bookmark_every=options.bookmark_seconds,
         namespaces=options.namespace,
-        faults=options.faults,
     )
 
 

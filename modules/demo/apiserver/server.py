@@ -10,7 +10,7 @@ from typing import Any, Self
 
 import uvicorn
 
-from modules.demo.apiserver import builtin, faults
+from modules.demo.apiserver import builtin
 from modules.demo.apiserver.application import Application
 from modules.demo.apiserver.kinds import from_crd
 
@@ -42,8 +42,6 @@ class Config:
     """Seconds between the bookmarks of a watch."""
     namespaces: Sequence[str] = ()
     """Namespaces to create at startup, in addition to the four that every cluster has."""
-    faults: bool = False
-    """Whether to serve ``/faults``, through which tests inject faults."""
     now: Callable[[], datetime] = field(default=_utc_now)
 
 
@@ -128,11 +126,10 @@ class Server:
         await asyncio.shield(self._task)
 
     def _uvicorn_config(self) -> uvicorn.Config:
-        application = self.application.asgi()
         return uvicorn.Config(
-            faults.Faults(application) if self._config.faults else application,
+            self.application.asgi(),
             loop="none",
-            http=faults.Protocol if self._config.faults else "httptools",
+            http="httptools",
             ws="none",
             lifespan="off",
             log_level="warning",

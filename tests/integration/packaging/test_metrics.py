@@ -19,12 +19,12 @@ import yaml
 
 from beehive.metrics import CORE_METRICS
 from beehive.module_metrics import Metric
-from modules.console.docgen import declared, names
 from modules.demo.cluster import running
 from modules.demo.runner import ScenarioRunner
 from modules.demo.scenarios import NEWEST_SCHEMA, OLD, HostPlan, Scenario
 from modules.registry import MODULES
 from tests import TOP
+from tests.support.docgen.pages import declared, names
 from tests.support.servers.etcd import EtcdCluster
 from tests.support.servers.processes import wait_until, with_free_ports
 from tests.support.servers.prometheus import Prometheus

@@ -10,10 +10,10 @@ import yaml
 from beehive.api.reasons import NONE, OTHER, REASONS, bounded
 from beehive.metrics import CORE_METRICS
 from beehive.module_metrics import COUNTER, HISTOGRAM, Metric
-from modules.console.docgen import declared, pages
 from modules.registry import MODULES
 from modules.taskmanager import codes
 from tests import TOP
+from tests.support.docgen.pages import declared, pages
 
 DOCS = TOP / "docs"
 METRICS: list[Metric] = [*CORE_METRICS, *(metric for spec in MODULES for metric in declared(spec))]

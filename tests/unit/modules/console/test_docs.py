@@ -13,9 +13,9 @@ from msgspec.inspect import is_struct_type
 from beehive.metrics import CORE_METRICS
 from beehive.runtime import sections
 from beehive_cli.root import beehive
-from modules.console.docgen import declared, names
 from modules.registry import MODULES
 from tests import TOP
+from tests.support.docgen.pages import declared, names
 
 PAPERS = sorted([*(TOP / "docs").glob("*.md"), TOP / "README.md"])
 TEXTS = {path.name: path.read_text(encoding="utf-8") for path in PAPERS}

@@ -13,7 +13,7 @@ from beehive.metrics import CORE_METRICS
 from beehive.module import ModuleSpec
 from beehive.module_metrics import COUNTER, HISTOGRAM, Metric
 from beehive.runtime import sections
-from modules.console import crd_reference, settings
+from tests.support.docgen import crd_reference, settings
 
 _METRICS = """\
 # Metrics
