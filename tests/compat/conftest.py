@@ -1,8 +1,13 @@
 import pytest
 
-from tests.compat.released import Released
+from tests.compat.released import RELEASES, Released
+
+
+@pytest.fixture(scope="session", params=RELEASES, ids=str)
+def release(request):
+    return request.param
 
 
 @pytest.fixture(scope="session")
-def released(tmp_path_factory):
-    return Released(tmp_path_factory.mktemp("released"))
+def released(release, tmp_path_factory):
+    return Released(release, tmp_path_factory.mktemp("released"))

@@ -1,11 +1,12 @@
 """The stored formats: their types, samples that use every field, and a check that reading loses nothing.
 
-This file runs on both sources. `python -m tests.compat.formats DIRECTORY` reads every stored file below it and
+This file runs on every source. `python -m tests.compat.formats DIRECTORY` reads every stored file below it and
 prints which it read and what it lost.
 """
 
 import enum
 import json
+import os
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -16,6 +17,7 @@ from msgspec import inspect
 
 from modules.upgrader.config import from_json, to_json
 from tests.compat.internals import internal
+from tests.compat.released import FIRST, MARK
 
 FORMATS = {
     "journal": ("modules.taskmanager.record:Record", "taskmanager/attempt.json"),
@@ -37,7 +39,13 @@ FORMATS = {
     "etcd-learner": ("modules.etcdmanager.records:OwnRecord", ""),
     "etcd-report": ("modules.etcdmanager.report:Report", ""),
 }
-"""Name -> its type in the released source, and the pattern of its files on a disk (empty if it has no file)."""
+"""Name -> its type as first released, and the pattern of its files on a disk (empty if it has no file)."""
+if os.environ.get(MARK) != FIRST.version:
+    FORMATS |= {
+        "rollout": ("beehive.api.noderollout:NodeRollout", ""),
+        "inventory": ("beehive.api.inventory:Inventory", ""),
+        "hub-mirror": ("beehive.messages.uplink:HubMirror", "upgrader/hub-mirror.json"),
+    }
 
 _VARIANTS = 32
 _SCALARS = {inspect.BytesType: b"\xff", inspect.BoolType: True, inspect.IntType: 7, inspect.FloatType: 2.5}
@@ -126,8 +134,9 @@ def misread(name: str, value: Any) -> list[str]:
 
 def _read_all(directory: Path) -> dict[str, Any]:
     found = [(name, str(path), json.loads(path.read_bytes())) for name, path in stored_files(directory)]
-    for path in directory.glob("samples/*.json"):
-        found += [(path.stem, str(path), value) for value in json.loads(path.read_bytes())]
+    for name in FORMATS:
+        for path in directory.glob(f"samples/{name}.json"):
+            found += [(name, str(path), value) for value in json.loads(path.read_bytes())]
     for path in directory.rglob("requests/*.json"):
         request, _ = internal("modules.upgrader.tool.request:read_request")(path)
         found.append(("keadm-settings", str(path), json.loads(bytes(request.settings))))

@@ -4,6 +4,7 @@
 """
 
 import json
+import os
 import sys
 from pathlib import Path
 from typing import Any
@@ -11,8 +12,9 @@ from typing import Any
 import msgspec
 
 from beehive.api.nodeupgradejob import ActionResult
-from beehive.messages import wire
+from beehive.messages import tasks, wire
 from beehive.messages.tasks import CancelTask, Hello, ReportSeen, SendSnapshot, StartTask, TaskReport, TaskSpec
+from tests.compat.released import FIRST, MARK
 
 NOW = 1_790_000_000.25
 UID = "6b1f2c34-0000-4000-8000-000000000000"
@@ -63,7 +65,36 @@ def written() -> dict[str, str]:
                "ToVersion": "v1.23.0", "Reason": "it crashed"}  # fmt: skip
     for status in ("upgrade_success", "upgrade_failed_rollback_success", "upgrade_failed_rollback_failed"):
         frames[f"post-{status}"] = json.dumps({**verdict, "Status": status}).encode()
+    if os.environ.get(MARK) != FIRST.version:
+        frames |= _added_in_0_2(attempt, spec, final, to)
     return {name: frame.decode() for name, frame in frames.items()}
+
+
+def _added_in_0_2(attempt: dict[str, Any], spec: TaskSpec, final: TaskReport, to: tuple[Any, ...]) -> dict[str, bytes]:
+    from beehive.api.inventory import Inventory, TargetInfo  # noqa: PLC0415
+
+    named, job = msgspec.structs.replace(spec, target="kubelet"), {"job": "north", "uid": UID}
+    back = msgspec.structs.replace(named, rollback=True)
+    unhealthy = tasks.RollBackTask(**attempt, revision=5, spec=named, from_version="v1.22.0", reason="not Ready")
+    inventory = Inventory(
+        agent_version="v0.1.0", architecture="amd64", os="Debian GNU/Linux 12 (bookworm)", default_target="kubelet",
+        capabilities=("rollback", "targets", "prefetch"), trusted_cas=("c" * 64,),
+        certificate_ends="2027-09-21T14:13:20Z",
+        targets=(
+            TargetInfo(name="kubelet", version="v1.33.4", shown_by_node=True, kubernetes=True),
+            TargetInfo(name="beehive", version="v0.1.0", agent=True),
+        ),
+    )  # fmt: skip
+    return {
+        "down-start-target": wire.to_edge(StartTask(**attempt, spec=named, lease_seconds=1.0), *to),
+        "down-start-rollback": wire.to_edge(StartTask(**attempt, spec=back, lease_seconds=1.0), *to),
+        "down-roll-back": wire.to_edge(unhealthy, *to),
+        "down-prefetch": wire.to_edge(tasks.PrefetchTask(**job, spec=named), *to),
+        "down-prefetch-stop": wire.to_edge(tasks.PrefetchTask(**job, spec=None), *to),
+        "up-prefetch-report": wire.to_cloud(tasks.PrefetchReport(**job, result="Failed", reason="no space"), *to),
+        "up-report-log": wire.to_cloud(msgspec.structs.replace(final, log=("panic: é", "exit 2")), *to),
+        "up-inventory": wire.inventory_frame(inventory, *to[1:]),
+    }
 
 
 def read(name: str, frame: str) -> Any:
@@ -71,6 +102,8 @@ def read(name: str, frame: str) -> Any:
     if name.startswith("post"):
         return json.loads(msgspec.json.encode(wire.verdict(frame.encode(), NOW)))
     message = wire.from_edge(frame.encode(), "edge-1") if name.startswith("up") else wire.from_cloud(frame.encode())
+    if name == "up-inventory":
+        message = wire.inventory_in(message.body)
     return json.loads(msgspec.json.encode(message))
 
 

@@ -1,5 +1,6 @@
-"""Finds internal names, which may move, in the released source and in today's source alike."""
+"""Finds internal names, which may move, in each released source and in today's source alike."""
 
+import contextlib
 import os
 import pkgutil
 from typing import Any
@@ -14,11 +15,18 @@ MOVED: dict[str, str] = {
     "modules.admission.keys:keys": "modules.admission.cert_source:keys",
     "modules.cloudhub.vault:Vault": "modules.cloudhub.secret_store:SecretStore",
     "modules.console.papers:declared": "modules.console.docgen:declared",
+    "modules.console.docgen:declared": "tests.support.docgen.pages:declared",
     "modules.taskmanager.cordon:cordon_of": "modules.taskmanager.cloud.plan.cordon:cordon_of",
 }
-"""`module:name` in the released source -> where it is today. Add a line here when you move or rename an internal."""
+"""`module:name` in a released source -> where it went next. Add a line here when you move or rename an internal."""
 
 
 def internal(released_name: str) -> Any:
-    """The object that had this name in the released source. Never use it for a public name: those must not move."""
-    return pkgutil.resolve_name(released_name if MARK in os.environ else MOVED.get(released_name, released_name))
+    """The object that was first released under this name. Never use it for a public name: those must not move."""
+    name = released_name
+    while name in MOVED:
+        if MARK in os.environ:
+            with contextlib.suppress(ImportError, AttributeError):
+                return pkgutil.resolve_name(name)
+        name = MOVED[name]
+    return pkgutil.resolve_name(name)

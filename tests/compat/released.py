@@ -1,16 +1,45 @@
-"""The source of the released commit, taken from git, and how to run it with the libraries of this environment."""
+"""The list of releases, and how to run the source of one, taken from git, with the libraries of this environment."""
 
+import json
 import os
 import subprocess
 import sys
+import tomllib
 from pathlib import Path
+from typing import Any, NamedTuple
 
-COMMIT = "60e62f8"
 TOP = Path(__file__).resolve().parents[2]
-GOLDEN = Path(__file__).with_name("golden")
 MARK = "RUNS_RELEASED_SOURCE"
-"""Environment variable that is set in every process that runs the released source."""
+"""The environment variable that names the release in every process that runs a released source."""
 _PARTS = ("beehive", "modules", "cmd", "configs", "pyproject.toml")
+
+
+class Release(NamedTuple):
+    """A released commit."""
+
+    version: str
+    commit: str
+
+    @property
+    def golden(self) -> Path:
+        """The directory of what its code stored, sent and offered."""
+        return Path(__file__).with_name("golden") / self.version
+
+    def recorded(self, name: str) -> Any:
+        """Return the content of one of its golden JSON files."""
+        return json.loads((self.golden / name).read_bytes())
+
+    def __str__(self) -> str:
+        return self.version
+
+
+RELEASES = (
+    Release("0.1.0", "60e62f8"),
+    Release("0.2.0", "98f43fa"),
+)
+"""Oldest first. After adding a line, run `python -m tests.compat.generate`."""
+FIRST, *LATER = RELEASES
+"""The first release has no rollouts, targets, inventory, prefetches or deltas."""
 
 
 class MissingCommitError(Exception):
@@ -18,26 +47,32 @@ class MissingCommitError(Exception):
 
 
 class Released:
-    """The released source, unpacked into `directory`."""
+    """The source of a release, unpacked into `directory`."""
 
-    def __init__(self, directory: Path, repository: Path = TOP) -> None:
-        self.directory = directory
-        archive = subprocess.run(["git", "archive", COMMIT, *_PARTS], cwd=repository, capture_output=True, check=False)
+    def __init__(self, release: Release, directory: Path, repository: Path = TOP) -> None:
+        self.release, self.directory, commit = release, directory, release.commit
+        archive = subprocess.run(["git", "archive", commit, *_PARTS], cwd=repository, capture_output=True, check=False)
         if archive.returncode:
             raise MissingCommitError(
-                f"The compatibility tests run the released commit {COMMIT}, which git cannot read in {repository} "
+                f"The compatibility tests run the released commit {commit}, which git cannot read in {repository} "
                 f"({archive.stderr.decode(errors='replace').strip()}). In a shallow clone, run `git fetch --unshallow`."
             )
         directory.mkdir(parents=True, exist_ok=True)
         subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
+        reported = tomllib.loads((directory / "pyproject.toml").read_text())["project"]["version"]
+        metadata = directory / f"beehive-{reported}.dist-info/METADATA"  # or it would report the installed version
+        metadata.parent.mkdir()
+        metadata.write_text(f"Metadata-Version: 2.1\nName: beehive\nVersion: {reported}\n")
         # The archive has no tests, so `tests` still comes from this checkout.
         path = os.pathsep.join(map(str, (directory, directory / "cmd", TOP)))
-        self.python = ("env", "-C", str(directory), f"PYTHONPATH={path}", f"{MARK}=1", sys.executable)
+        self.python = ("env", "-C", str(directory), f"PYTHONPATH={path}", f"{MARK}={release}", sys.executable)
         self.beehive = (*self.python, "-m", "beehive_cli")
 
     def run(self, module: str, *arguments: object) -> str:
         """The output of `python -m MODULE ARGUMENTS` on the released source, which must succeed."""
         command = (*self.python, "-m", module, *map(str, arguments))
         done = subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False)
-        assert done.returncode == 0, f"{COMMIT}: {module} ended with {done.returncode}:\n{done.stdout}{done.stderr}"
+        assert done.returncode == 0, (
+            f"{self.release}: {module} ended with {done.returncode}:\n{done.stdout}{done.stderr}"
+        )
         return done.stdout

@@ -39,7 +39,12 @@ def facts(top: Path) -> dict[str, list[str]]:
         "metrics": _metrics(),
         "reasons": (f"{code} {reason.phase}" for code, reason in REASONS.items()),
         "routes": (f"{method.upper()} {path}" for path, methods in routes.items() for method in methods),
-        "crd": _crd(),
+        "crd": _crd(crd()),
+        **{
+            f"crd-{path.stem}": _crd(yaml.safe_load(path.read_text()))
+            for path in top.glob("configs/crd/*.yaml")
+            if path.stem != "nodeupgradejobs"
+        },
         "helm-values": (
             *_keys(yaml.safe_load((chart / "values.yaml").read_text()), "values.yaml "),
             *_schema(json.loads((chart / "values.schema.json").read_bytes()), "schema "),
@@ -80,8 +85,8 @@ def _metrics() -> Iterator[str]:
         yield from (f"{metric.name} label {label}" for label in metric.labels)
 
 
-def _crd() -> Iterator[str]:
-    spec = crd()["spec"]
+def _crd(definition: Any) -> Iterator[str]:
+    spec = definition["spec"]
     yield f"scope {spec['scope']}"
     for key, value in spec["names"].items():
         yield from (f"{key} {name}" for name in (value if isinstance(value, list) else [value]))

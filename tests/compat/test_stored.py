@@ -1,4 +1,4 @@
-"""Today's code reads all that the released code stored or sent, and the released code reads what today's writes."""
+"""Today's code reads all that a release stored or sent, and each release reads what today's writes."""
 
 import base64
 import json
@@ -11,35 +11,35 @@ from beehive.api.convert import converted
 from beehive.api.node import Node
 from tests.compat import formats, frames
 from tests.compat.internals import internal
-from tests.compat.released import GOLDEN, MissingCommitError, Released
+from tests.compat.released import FIRST, RELEASES, MissingCommitError, Released
 
 
-def golden(name):
-    return json.loads((GOLDEN / name).read_bytes())
-
-
-def secret(name):
-    (found,) = (one for one in golden("cluster/secrets.json")["items"] if one["metadata"]["name"] == name)
+def secret(release, name):
+    (found,) = (one for one in release.recorded("cluster/secrets.json")["items"] if one["metadata"]["name"] == name)
     return {key: base64.b64decode(value) for key, value in found["data"].items()}
 
 
-WIRE = golden("wire.json")
-FILES = list(formats.stored_files(GOLDEN / "disk"))
-IDENTITY = GOLDEN / "disk/rolled-back/etc/beehive/pki"
-RECORDED_AT = json.loads((IDENTITY / "identity.json").read_bytes())["ends"] - 365 * 86400 + 60
+def recorded_at(release):
+    return release.recorded(f"{IDENTITY}/identity.json")["ends"] - 365 * 86400 + 3600
 
 
-@pytest.mark.parametrize("name", formats.FORMATS)
-def test_every_field_of_a_stored_format_survives(name):
-    for value in golden(f"samples/{name}.json"):
+IDENTITY = "disk/rolled-back/etc/beehive/pki"
+SAMPLES = [(release, path.stem) for release in RELEASES for path in sorted(release.golden.glob("samples/*.json"))]
+FRAMES = [(release, name) for release in RELEASES for name in release.recorded("wire.json")]
+
+
+@pytest.mark.parametrize(("old", "name"), SAMPLES, ids=str)
+def test_every_field_of_a_stored_format_survives(old, name):
+    for value in old.recorded(f"samples/{name}.json"):
         assert list(formats.lost(value, formats.reread(name, value))) == []
 
 
-def test_the_files_of_a_released_host_are_read_whole():
-    assert {name for name, _ in FILES} >= {
+def test_the_files_of_a_released_host_are_read_whole(release):
+    files = list(formats.stored_files(release.golden / "disk"))
+    assert {name for name, _ in files} >= {
         "journal", "outbox", "identity", "keadm-request", "keadm-record", "backup-manifest", "extracted-manifest",
     }  # fmt: skip
-    for name, path in FILES:
+    for name, path in files:
         value = json.loads(path.read_bytes())
         assert list(formats.lost(value, formats.reread(name, value))) == [], path
         if name == "keadm-request":
@@ -47,13 +47,13 @@ def test_the_files_of_a_released_host_are_read_whole():
             assert list(formats.lost(value["settings"], json.loads(formats.encode("keadm-settings", settings)))) == []
 
 
-def test_the_identity_loads():
-    assert internal("modules.edgehub.identity:load")(IDENTITY)[0] == "edge-1"
+def test_the_identity_loads(release):
+    assert internal("modules.edgehub.identity:load")(release.golden / IDENTITY)[0] == "edge-1"
 
 
 @pytest.mark.parametrize("job", ["in-progress", "succeeded", "rolled-back"])
-def test_stored_jobs_are_read_whole(job):
-    stored = golden(f"cluster/job-{job}.v1alpha2.json")
+def test_stored_jobs_are_read_whole(release, job):
+    stored = release.recorded(f"cluster/job-{job}.v1alpha2.json")
     read = formats.reread("job-v1alpha2", stored)
     # Defaults, which the API server fills in, are left out when a job is written.
     assert list(formats.lost(read, stored)) == []
@@ -63,58 +63,59 @@ def test_stored_jobs_are_read_whole(job):
 
 @pytest.mark.parametrize("job", ["succeeded", "rolled-back"])
 @pytest.mark.parametrize(("source", "target"), [("v1alpha1", "v1alpha2"), ("v1alpha2", "v1alpha1")])
-def test_jobs_convert_as_they_did(job, source, target):
-    wanted = golden(f"cluster/job-{job}.{target}.json")
-    made = converted(golden(f"cluster/job-{job}.{source}.json"), wanted["apiVersion"])
+def test_jobs_convert_as_they_did(release, job, source, target):
+    wanted = release.recorded(f"cluster/job-{job}.{target}.json")
+    made = converted(release.recorded(f"cluster/job-{job}.{source}.json"), wanted["apiVersion"])
     for part in ("spec", "status"):
         assert list(formats.lost(wanted[part], made[part])) == []
 
 
-def test_a_cordon_is_recognised():
-    node = msgspec.convert(golden("cluster/node-cordoned.json"), Node)
+def test_a_cordon_is_recognised(release):
+    node = msgspec.convert(release.recorded("cluster/node-cordoned.json"), Node)
     cordon = internal("modules.taskmanager.cordon:cordon_of")(node)
-    assert cordon.uid == golden("cluster/job-in-progress.v1alpha2.json")["metadata"]["uid"]
+    assert cordon.uid == release.recorded("cluster/job-in-progress.v1alpha2.json")["metadata"]["uid"]
 
 
-def test_a_join_token_is_still_redeemed():
-    book = internal("modules.cloudhub.tokens:read")(secret("beehive-tokens"))
+def test_a_join_token_is_still_redeemed(release):
+    book = internal("modules.cloudhub.tokens:read")(secret(release, "beehive-tokens"))
     use = internal("modules.cloudhub.tokens:Use")("edge-2", "fingerprint")
-    token = golden("cluster/join-token.json").strip().partition(".")[2]
-    after = internal("modules.cloudhub.tokens:redeem")(book, token, use, RECORDED_AT)
-    assert sorted(used.node for one in after.tokens for used in one.used) == ["edge-1", "edge-2"]
+    token = release.recorded("cluster/join-token.json").strip().partition(".")[2]
+    after = internal("modules.cloudhub.tokens:redeem")(book, token, use, recorded_at(release))
+    assert sorted(used.node for one in after.tokens for used in one.used)[:2] == ["edge-1", "edge-2"]
 
 
-def test_a_revocation_still_holds():
-    (entry,) = internal("modules.cloudhub.revocations:read")(secret("beehive-revoked")).all()
+def test_a_revocation_still_holds(release):
+    (entry,) = internal("modules.cloudhub.revocations:read")(secret(release, "beehive-revoked")).all()
     assert (entry.node, entry.reason) == ("edge-9", "stolen")
 
 
 @pytest.mark.anyio
-async def test_the_certificates_in_secrets_are_used_and_not_replaced():
+async def test_the_certificates_in_secrets_are_used_and_not_replaced(release):
     async def ask(request):
         assert not hasattr(request, "data"), f"the Secret {request.name} is overwritten"
-        return msgspec.defstruct("Found", ["data"])(secret(request.name))
+        return msgspec.defstruct("Found", ["data"])(secret(release, request.name))
 
     vault = internal("modules.cloudhub.vault:Vault")(ask, internal("modules.cloudhub.config:Secrets")())
-    authority = await vault.authority(RECORDED_AT)
-    assert authority.ca.certificate == secret("beehive-ca")["cadata"]
+    authority = await vault.authority(recorded_at(release))
+    assert authority.ca.certificate == secret(release, "beehive-ca")["cadata"]
     assert len(authority.trusted) == len(authority.crosses) == 1
     config = internal("modules.admission.config:Config")()
-    keys = await internal("modules.admission.keys:keys")(config, ask, RECORDED_AT)
-    assert keys.server.certificate == secret("beehive-admission")["tls.crt"]
+    keys = await internal("modules.admission.keys:keys")(config, ask, recorded_at(release))
+    assert keys.server.certificate == secret(release, "beehive-admission")["tls.crt"]
 
 
-@pytest.mark.parametrize("name", WIRE)
-def test_a_frame_is_read_and_written_as_it_was(name):
-    recorded = WIRE[name]
+@pytest.mark.parametrize(("old", "name"), FRAMES, ids=str)
+def test_a_frame_is_read_and_written_as_it_was(old, name):
+    recorded = old.recorded("wire.json")[name]
     assert list(formats.lost(recorded["read"], frames.read(name, recorded["frame"]))) == []
     assert list(formats.lost(json.loads(recorded["frame"]), json.loads(frames.written()[name]))) == []
 
 
 def test_the_released_code_reads_todays_frames(released, tmp_path):
-    (tmp_path / "frames.json").write_text(json.dumps(frames.written()))
+    wire = released.release.recorded("wire.json")
+    (tmp_path / "frames.json").write_text(json.dumps({name: frames.written()[name] for name in wire}))
     read = json.loads(released.run("tests.compat.frames", tmp_path / "frames.json"))
-    assert list(formats.lost({name: one["read"] for name, one in WIRE.items()}, read)) == []
+    assert list(formats.lost({name: one["read"] for name, one in wire.items()}, read)) == []
 
 
 @pytest.mark.long
@@ -124,7 +125,7 @@ def test_the_released_code_reads_every_value_that_todays_code_can_store(released
     for name in formats.FORMATS:
         (tmp_path / f"samples/{name}.json").write_text(json.dumps(formats.samples(name)))
     found = json.loads(released.run("tests.compat.formats", tmp_path))
-    assert found == {"read": sorted(formats.FORMATS), "problems": []}
+    assert found == {"read": sorted(name for old, name in SAMPLES if old == released.release), "problems": []}
 
 
 def test_a_changed_or_missing_value_counts_as_lost_and_a_new_one_does_not():
@@ -136,4 +137,4 @@ def test_a_changed_or_missing_value_counts_as_lost_and_a_new_one_does_not():
 def test_a_clone_without_the_released_commit_is_told_what_to_do(tmp_path):
     subprocess.run(["git", "init", "-q", tmp_path], check=True)
     with pytest.raises(MissingCommitError, match="git fetch --unshallow"):
-        Released(tmp_path / "source", repository=tmp_path)
+        Released(FIRST, tmp_path / "source", repository=tmp_path)

@@ -1,18 +1,28 @@
-"""Everything public in the released commit still works. Additions pass; removals fail."""
+"""Everything public in each release still works. Additions pass; removals fail."""
 
-import json
 import re
 
 import pytest
 import yaml
 
+from beehive.api.version import is_newer
 from beehive.config import Source, load
 from beehive.runtime import sections
 from modules.registry import MODULES
+from tests import VERSION
 from tests.compat import python_api, surface
-from tests.compat.released import GOLDEN, TOP
+from tests.compat.released import RELEASES, TOP
 
-API = json.loads((GOLDEN / "python-api.json").read_bytes())
+TOPICS = [(release, path.stem) for release in RELEASES for path in sorted(release.golden.glob("surface/*.txt"))]
+
+
+def test_the_version_is_newer_than_every_release():
+    assert [one.version for one in RELEASES if not is_newer(VERSION, one.version)] == [], "raise it in pyproject.toml"
+
+
+def test_the_changelog_has_a_section_for_this_version_and_each_release():
+    headings = re.findall(r"^## (\S+)", (TOP / "CHANGELOG.md").read_text(), re.MULTILINE)
+    assert headings == [VERSION, *(one.version for one in reversed(RELEASES))]
 
 
 @pytest.fixture(scope="module")
@@ -20,22 +30,23 @@ def facts():
     return surface.facts(TOP)
 
 
-@pytest.mark.parametrize("topic", sorted(path.stem for path in GOLDEN.glob("surface/*.txt")))
-def test_nothing_that_operators_use_was_removed(topic, facts):
-    recorded = (GOLDEN / "surface" / f"{topic}.txt").read_text().splitlines()
+@pytest.mark.parametrize(("old", "topic"), TOPICS, ids=str)
+def test_nothing_that_operators_use_was_removed(old, topic, facts):
+    recorded = (old.golden / "surface" / f"{topic}.txt").read_text().splitlines()
     assert recorded
     assert sorted(set(recorded) - set(facts[topic])) == []
 
 
 @pytest.mark.long
-def test_every_public_python_name_can_be_used_as_before():
-    assert {"modules.registry:MODULES", "beehive.endpoint:Endpoint.ask", "modules.edgehub.config:Config"} <= set(API)
-    assert [problem for name, recorded in API.items() for problem in python_api.broken(name, recorded)] == []
+def test_every_public_python_name_can_be_used_as_before(release):
+    api = release.recorded("python-api.json")
+    assert {"modules.registry:MODULES", "beehive.endpoint:Endpoint.ask", "modules.edgehub.config:Config"} <= set(api)
+    assert [problem for name, recorded in api.items() for problem in python_api.broken(name, recorded)] == []
 
 
 @pytest.mark.parametrize("name", ["defaults.yaml", "cloud.yaml", "edge.yaml"])
-def test_released_settings_files_load(name):
-    text = (GOLDEN / "settings" / name).read_text()
+def test_released_settings_files_load(release, name):
+    text = (release.golden / "settings" / name).read_text()
     assert set(yaml.safe_load(text)) <= set(load(sections(MODULES), Source(name, text)))
 
 

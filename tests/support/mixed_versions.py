@@ -1,7 +1,7 @@
-"""A cloud and agents on a real API server, each of which runs either the current source or the released source."""
+"""A cloud and agents on a real API server, each of which runs either the current source or a released source."""
 
 import subprocess
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -14,7 +14,7 @@ from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.images import OciLayout, installation_package
 
 CRD = "crd/nodeupgradejobs.operations.kubeedge.io"
-_STAY_UP = "while :; do sleep 0.2; done"
+STAY_UP = "while :; do sleep 0.2; done"
 """Short sleeps, so that none outlives a program that is killed."""
 Command = Sequence[str]
 """The command that starts one version of `beehive`."""
@@ -59,6 +59,16 @@ class MixedFleet:
         """Apply this version's CRD as documented. The cloud registers its webhook address again when it starts."""
         self.server.kubectl("apply", "--server-side", "--force-conflicts", "-f", "-", stdin=run(beehive, "crd"))
 
+    def install_rollouts(self, beehive: Command) -> None:
+        """Apply this version's NodeRollout CRD."""
+        definition = run(beehive, "crd", "noderollouts")
+        self.server.kubectl("apply", "--server-side", "--force-conflicts", "-f", "-", stdin=definition)
+        self.server.kubectl("wait", "--for=condition=Established", "crd/noderollouts.beehive.kubeedge.io")
+
+    def operate(self, beehive: Command, *arguments: str) -> str:
+        """Run an operator's command on this cluster."""
+        return run(beehive, *arguments, "--kubeconfig", self.server.kubeconfig)
+
     def start_cloud(self, beehive: Command) -> None:
         """Start a cloud, replacing the running one if there is one."""
         self.cloud.end()
@@ -69,7 +79,7 @@ class MixedFleet:
         self.cloud.process = Child("the cloud", arguments, self.cloud.log)
         self.cloud.wait_until_ready(60)
 
-    def offer(self, version: str, manner: str = _STAY_UP) -> None:
+    def offer(self, version: str, manner: str = STAY_UP) -> None:
         self.images.add(version, installation_package(program(version, manner=manner)))
 
     def join(self, name: str, beehive: Command, executable: bytes, **upgrader: Any) -> Host:
@@ -87,11 +97,11 @@ class MixedFleet:
         run(beehive, "edge", "join", "--cloud", url, "--node", name, "--token-file", token, "--config", config)
         return host
 
-    def add_host(self, name: str, beehive: Command) -> Host:
+    def add_host(self, name: str, beehive: Command, **upgrader: Any) -> Host:
         """Add a host whose program is running and whose agent is connected."""
         start = ["{executable}", "--config", "{config}", "{database}"]
         target = {"format": "any", "database": "/var/lib/kubeedge/schema", "start": start}
-        host = self.join(name, beehive, program(OLD, manner=_STAY_UP), target=target)
+        host = self.join(name, beehive, program(OLD, manner=STAY_UP), target=target, **upgrader)
         host.start_program()
         self.start_agent(host, beehive)
         return host
@@ -109,6 +119,24 @@ class MixedFleet:
         spec = {"version": version, "nodeNames": [host.name for host in self.hosts], "onOffline": "Wait", **spec}
         head = {"apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "NodeUpgradeJob"}
         self.server.apply({**head, "metadata": {"name": name}, "spec": spec})
+
+    def apply_rollout(self, name: str, version: str, stages: list[Any], **template: Any) -> None:
+        """Create a rollout for all hosts."""
+        spec = {"selector": {}, "template": {"version": version, **template}, "stages": stages}
+        head = {"apiVersion": "beehive.kubeedge.io/v1alpha1", "kind": "NodeRollout"}
+        self.server.apply({**head, "metadata": {"name": name}, "spec": spec})
+
+    def wait_for_rollout(self, name: str, condition: Callable[[Any], object]) -> Any:
+        """Wait until the rollout has stages and a status that meets the condition, and return that status."""
+        path, status = f"/apis/beehive.kubeedge.io/v1alpha1/noderollouts/{name}", {}
+
+        def is_met() -> bool:
+            nonlocal status
+            status = self.server.request("GET", path).json().get("status", {})
+            return bool(status.get("stages") and condition(status))
+
+        wait_until(is_met, 120, f"The expected status of rollout {name}", self.cloud.process)
+        return status
 
     def status(self, job: str) -> Any:
         path = f"/apis/operations.kubeedge.io/v1alpha2/nodeupgradejobs/{job}"

@@ -1,4 +1,4 @@
-"""Processes of the released commit together with those of the current source, on a real API server."""
+"""Processes of each release together with those of the current source, on a real API server."""
 
 import json
 import os
@@ -10,7 +10,7 @@ import pytest
 
 from modules.demo.children import COMMAND as TODAY
 from modules.demo.children import wait_until
-from tests.compat.released import Released
+from tests.compat.released import FIRST, LATER, RELEASES, Released
 from tests.support.fakes.edge_host import NEW, OLD
 from tests.support.mixed_versions import MixedFleet, run
 from tests.support.servers.images import installation_package
@@ -19,9 +19,15 @@ pytestmark = pytest.mark.timeout(300)
 SUCCESSFUL, ROLLED_BACK = ("Successful", ""), ("Failure", "RolledBack")
 
 
-@pytest.fixture(scope="module")
-def released(tmp_path_factory):
-    return Released(tmp_path_factory.mktemp("released"))
+def with_releases(*releases):
+    """Run a test with each of these releases. Only the newest is part of `make test`."""
+    cases = [pytest.param(one, marks=() if one == releases[-1] else pytest.mark.exhaustive) for one in releases]
+    return pytest.mark.parametrize("released", cases, indirect=True, ids=str)
+
+
+@pytest.fixture
+def released(request, tmp_path_factory):
+    return Released(request.param, tmp_path_factory.mktemp("released"))
 
 
 @pytest.fixture
@@ -31,6 +37,7 @@ def fleet(own_apiserver, released, tmp_path):
     made.end()
 
 
+@with_releases(*RELEASES)
 def test_both_agents_work_with_both_clouds_and_read_each_others_files(fleet, released):
     fleet.offer(NEW)
     fleet.offer("v1.24.0", manner="exit 1")
@@ -45,9 +52,10 @@ def test_both_agents_work_with_both_clouds_and_read_each_others_files(fleet, rel
     fleet.apply_job("todays-cloud", "v1.24.0", concurrency=2, failureTolerate="1")
     assert fleet.outcome("todays-cloud") == [ROLLED_BACK] * 2
     assert fleet.outcome("released-cloud") == [SUCCESSFUL] * 2
-    # The released agent would ignore the target and upgrade EdgeCore.
+    # The first release's agent would ignore the target and upgrade EdgeCore.
     fleet.apply_job("agents", "v1.25.0", target="beehive", concurrency=2)
-    assert fleet.outcome("agents") == [("Skipped", "AgentTooOld"), ("Skipped", "NoSuchTarget")]
+    code = "AgentTooOld" if released.release == FIRST else "NoSuchTarget"
+    assert fleet.outcome("agents") == [("Skipped", code), ("Skipped", "NoSuchTarget")]
     assert (old.reported_version(), new.reported_version()) == (f"KubeEdge {NEW}",) * 2
 
     found = json.loads(released.run("tests.compat.formats", new.directory))
@@ -66,7 +74,15 @@ def test_both_agents_work_with_both_clouds_and_read_each_others_files(fleet, rel
         run(beehive, "keadm", *back)
         assert host.starts()[-1] == NEW
 
-    # The host `new` now has the released agent, which can neither run a rollback job nor roll back on request.
+    if released.release == FIRST:
+        assert_cannot_roll_back(fleet, new)
+    else:
+        fleet.apply_job("rollback", "v1.25.0", rollback={}, allowDowngrade=True, concurrency=2)
+        assert fleet.outcome("rollback") == [SUCCESSFUL] * 2
+
+
+def assert_cannot_roll_back(fleet, new):
+    """The first release's agent can neither run a rollback job nor roll back on request."""
     fleet.apply_job("rollback", OLD, nodeNames=["new"], rollback={})
     assert fleet.outcome("rollback") == [("Failure", "RollbackUnsupported")]
     status = json.dumps({"status": {"nodeInfo": {"kubeletVersion": NEW}}})
@@ -74,6 +90,33 @@ def test_both_agents_work_with_both_clouds_and_read_each_others_files(fleet, rel
     fleet.apply_job("unhealthy", "v1.25.0", nodeNames=["new"], verify={"node": "Required", "timeoutSeconds": 1})
     assert fleet.outcome("unhealthy") == [("Failure", "NodeUnhealthy")]
     assert new.starts()[-2:] == [NEW, "v1.25.0"]
+
+
+@with_releases(*LATER)
+def test_a_rollout_continues_when_its_cloud_is_upgraded_and_rolled_back(fleet, released):
+    def awaits(stage):
+        return fleet.wait_for_rollout("north", lambda now: (now["phase"], now["stage"]) == ("AwaitingApproval", stage))
+
+    fleet.offer(NEW)
+    fleet.install_rollouts(released.beehive)
+    fleet.start_cloud(released.beehive)
+    hosts = [
+        fleet.add_host(name, beehive) for name, beehive in zip("abc", (TODAY, *[released.beehive] * 2), strict=True)
+    ]
+    stages = [*({"name": name, "size": 1, "approval": "Manual"} for name in ("first", "second")), {"name": "rest"}]
+    fleet.apply_rollout("north", NEW, stages)
+    began = awaits("first")
+    fleet.cloud.end()
+    fleet.operate(released.beehive, "rollout", "approve", "north", "first")
+    fleet.update_crd(TODAY)
+    fleet.install_rollouts(TODAY)
+    fleet.start_cloud(TODAY)
+    awaits("second")
+    fleet.start_cloud(released.beehive)
+    fleet.operate(TODAY, "rollout", "approve", "north", "second")
+    ended = fleet.wait_for_rollout("north", lambda now: now["phase"] == "Completed")
+    assert (ended["revisionHash"], ended["updated"]) == (began["revisionHash"], 3)
+    assert [host.starts() for host in hosts] == [[OLD, NEW]] * 3
 
 
 def agent_program(version, beehive):
@@ -88,6 +131,7 @@ wait $agent
 """.encode()
 
 
+@with_releases(*RELEASES)
 def test_the_released_agent_takes_over_after_a_rolled_back_self_upgrade(fleet, released):
     fleet.update_crd(TODAY)
     fleet.start_cloud(TODAY)

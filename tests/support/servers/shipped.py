@@ -21,7 +21,7 @@ from pathlib import Path
 
 from shipping.toolchain import this_machine
 from tests import TOP
-from tests.compat.released import COMMIT
+from tests.compat.released import FIRST, Release
 
 PARTS = (
     *("beehive", "modules", "cmd", "shipping", "configs"),
@@ -91,16 +91,19 @@ def package_in(file: Path) -> tarfile.TarFile:
     return tarfile.open(fileobj=io.BytesIO(content[-16 - int(content[-16:]) : -16]))
 
 
-def released_tarball() -> Path:
-    """Return the tarball of the released commit, made by that commit's own build."""
+def released_tarball(release: Release = FIRST) -> Path:
+    """Return the tarball of a release, made by that commit's own build."""
+
+    options = () if release == FIRST else ("--only", "tarball", "--tools", str(toolchain_directory()))
 
     def make(out: Path) -> None:
         with tempfile.TemporaryDirectory(prefix="beehive-source-") as directory:
-            _do(["git", "archive", "--output", f"{directory}/source.tar", COMMIT])
+            _do(["git", "archive", "--output", f"{directory}/source.tar", release.commit])
             _do(["tar", "xf", f"{directory}/source.tar", "-C", directory])
-            _do([sys.executable, "shipping/build.py", "--out", str(out)], Path(directory))  # it imports from there
+            build = [sys.executable, "shipping/build.py", "--out", str(out), *options]
+            _do(build, Path(directory))  # it imports from there
 
-    (found,) = _made(f"released-{COMMIT}", make).glob("*.tar.gz")
+    (found,) = _made(f"released-{release.commit}", make).glob("*.tar.gz")
     return found
 
 
