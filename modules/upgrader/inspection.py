@@ -5,7 +5,7 @@ import contextlib
 from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.host import AttemptResult, ObservedState
-from modules.upgrader.host.backup import backup_digests
+from modules.upgrader.host.backup import backup_digests, read_manifest
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Holder, current_holder
 from modules.upgrader.host.names import attempt_key
@@ -38,13 +38,16 @@ def result_of(host: Host, uid: str, attempt: int) -> AttemptResult | None:
     return None if planning.is_revert_pending(load_request(host.layout, uid, attempt), record) else record.result
 
 
-def begun_from(host: Host, uid: str, attempt: int) -> str:
+def begun_from(host: Host, uid: str, attempt: int, version: str) -> str:
     """Return the version from which keadm has already begun this attempt, or an empty string if it has not."""
     if record := record_of(host, uid, attempt):
         return record.plan.from_version
     request = load_request(host.layout, uid, attempt)
-    begun = request and (unit_runs(host, uid, attempt) or planning.has_lost_record(host, request))
-    return request.from_version if request and begun else ""
+    if request is None:  # The backups are kept apart from the records and the requests, and may be all that is left.
+        backups = (read_manifest(path) for path in host.layout.backups.glob("[!.]*"))
+        is_backed_up = any(backup and backup.attempt == attempt_key(uid, attempt) for backup in backups)
+        return lost_from(host, uid, attempt, version) if is_backed_up else ""
+    return request.from_version if unit_runs(host, uid, attempt) or planning.has_lost_record(host, request) else ""
 
 
 def lost_from(host: Host, uid: str, attempt: int, version: str) -> str:

@@ -159,7 +159,9 @@ class Steps:
 
         The agent repeats these steps after it has lost its journal. By then the host may be at an unverified version.
         """
-        origin = await anyio.to_thread.run_sync(inspection.begun_from, self._host, task.uid, task.attempt)
+        origin = await anyio.to_thread.run_sync(
+            inspection.begun_from, self._host, task.uid, task.attempt, task.spec.version
+        )
         return Outcome(from_version=origin, to_version=checked_version(task.spec.version)) if origin else None
 
     def _check_version(self, task: Task) -> tuple[str, CheckFailure | None]:
@@ -296,7 +298,7 @@ class Steps:
         host.files.directory(host.layout.etc)
         with held(host.layout.lock, self._holder(task)):
             installed = host.current().version
-            made = host.back_up(installed)
+            made = host.back_up(installed, attempt=attempt_key(task.uid, task.attempt))
         return Outcome(True, "", f"backed up {made.summary()}", installed, checked_version(task.spec.version))
 
     def _holder(self, task: Task) -> Holder:

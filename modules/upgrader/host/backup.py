@@ -56,6 +56,18 @@ class Backup(Struct, frozen=True):
     """Whether a rollback made this backup of the version it removed. If so, it is restored only when named."""
     further: tuple[SavedFile, ...] = ()
     """The target's `files`. They are listed apart, because the first release cannot read another role."""
+    healthy: bool | None = None
+    """Whether this program was seen healthy with these files. None in backups of releases that did not record it."""
+    attempt: str = ""
+    """The key of the job's attempt for which it was made. It remains if all other state of that attempt is lost."""
+
+    @property
+    def is_rollback_point(self) -> bool:
+        """Return whether the host may return to this backup without being told to.
+
+        A backup of an earlier release counts unless a rollback removed its version. It is verified when it is restored.
+        """
+        return not self.replaced if self.healthy is None else self.healthy
 
     def file(self, role: Role) -> SavedFile | None:
         """Return the saved file with this role, or None if the target had none."""
@@ -83,6 +95,8 @@ def make_backup(
     replaced: bool = False,
     path: Path | None = None,
     source: Path | None = None,
+    healthy: bool | None = None,
+    attempt: str = "",
 ) -> Backup:
     """Back up the installed version under a temporary name and rename it, so a crash leaves no partial backup.
 
@@ -98,11 +112,13 @@ def make_backup(
     try:
         saved = [_save(files, layout, temporary, role, source) for role in _roles(layout)]
         saved += [_save_unit(files, layout, temporary, origin) for origin in unit.files]
-        number = next_number(layout.backups.glob(f"[!.]*/{MANIFEST}"))
+        number = next_number((*layout.backups.glob(f"[!.]*/{MANIFEST}"), layout.last_good / MANIFEST))
         further = tuple(_save_further(files, layout, temporary, *one) for one in enumerate(further_files(layout), 1))
-        backup = Backup(version, tuple(saved), unit.enablement, number, replaced, further)
-        files.write(temporary / MANIFEST, msgspec.json.format(msgspec.json.encode(backup), indent=1) + b"\n", 0o600)
+        backup = Backup(version, tuple(saved), unit.enablement, number, replaced, further, healthy, attempt)
+        files.write(temporary / MANIFEST, encode_manifest(backup), 0o600)
         files.sync(temporary)
+        if not backup.is_rollback_point:
+            _keep_if_good(files, layout, path)
         files.remove_tree(path)
         files.rename(temporary, path)
     except (OSError, BeehiveError):
@@ -110,6 +126,26 @@ def make_backup(
         raise
     files.sync(layout.backups)
     return backup
+
+
+def _keep_if_good(files: Files, layout: Layout, path: Path) -> None:
+    """Set aside the rollback point at `path`, which a backup of unknown health is about to replace."""
+    old, kept = read_manifest(path), read_manifest(layout.last_good)
+    if old and old.is_rollback_point and not old.replaced and (kept is None or kept.number <= old.number):
+        files.remove_tree(layout.last_good)
+        files.rename(path, layout.last_good)
+
+
+def encode_manifest(backup: Backup) -> bytes:
+    """Return the content of a backup's manifest."""
+    return msgspec.json.format(msgspec.json.encode(backup), indent=1) + b"\n"
+
+
+def read_manifest(path: Path) -> Backup | None:
+    """Return the manifest of the backup at `path` without verifying its files, or None if it is unreadable."""
+    with contextlib.suppress(OSError, msgspec.MsgspecError):
+        return msgspec.json.decode((path / MANIFEST).read_bytes(), type=Backup)
+    return None
 
 
 def precopy_program(files: Files, layout: Layout) -> None:
@@ -207,14 +243,8 @@ def restore_further(files: Files, layout: Layout, backup: Backup, source: Path) 
 
 def backup_digests(layout: Layout) -> set[str]:
     """Return the digests of the binaries in all backups, as recorded in their manifests."""
-    found = set()
-    for manifest in layout.backups.glob(f"*/{MANIFEST}"):
-        try:
-            program = msgspec.json.decode(manifest.read_bytes(), type=Backup).file("executable")
-        except (OSError, msgspec.MsgspecError):
-            continue
-        found.update({program.sha256} if program else set())
-    return found
+    programs = (backup.file("executable") for path in layout.backups.glob("*") if (backup := read_manifest(path)))
+    return {program.sha256 for program in programs if program}
 
 
 def size_of_installed(layout: Layout) -> int:

@@ -3,7 +3,7 @@
 import contextlib
 import os
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 from msgspec import Struct
@@ -12,7 +12,7 @@ import modules
 from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.config import Config
-from modules.upgrader.host import discovery
+from modules.upgrader.host import discovery, script
 from modules.upgrader.host.agent_probe import agent_version
 from modules.upgrader.host.backup import Backup, make_backup
 from modules.upgrader.host.files import Files
@@ -65,10 +65,42 @@ class Host:
         path = os.pathsep.join((ours, *filter(None, (os.environ.get("PYTHONPATH"),))))
         return Service(f"beehive-tool@{key}", argv, _TOOL_RESTARTS, () if self.config.tool else (("PYTHONPATH", path),))
 
-    def back_up(self, version: str, *, replaced: bool = False, path: Path | None = None) -> Backup:
-        """Back up the current version and its unit files. Raises RejectedError, UnavailableError or OSError."""
+    def back_up(
+        self,
+        version: str,
+        *,
+        replaced: bool = False,
+        path: Path | None = None,
+        healthy: bool | None = None,
+        attempt: str = "",
+    ) -> Backup:
+        """Back up the current version and its unit files. Raises RejectedError, UnavailableError or OSError.
+
+        Its health is observed now, unless `healthy` says what the caller has observed.
+        """
+        healthy = self.is_healthy() if healthy is None else healthy
         unit, source = self.services.unit(self.service), self.replaced_executable(self._status())
-        return make_backup(self.files, self.layout, version, unit, replaced=replaced, path=path, source=source)
+        return make_backup(
+            self.files, self.layout, version, unit,
+            replaced=replaced, path=path, source=source, healthy=healthy, attempt=attempt,
+        )  # fmt: skip
+
+    def is_healthy(self, probes: Sequence[ProbeSpec] | None = None) -> bool:
+        """Return whether the current version runs, is not in a crash loop, and passes the probes, by default all.
+
+        Those that need the cloud do not count, because they also fail when nothing is wrong with this host.
+        """
+        if not self.current_or_none().running:
+            return False
+        status = self._status()
+        run = self.prober(status)
+        try:
+            for probe in self.probes(status) if probes is None else probes:
+                if probe.is_local:
+                    run(probe)
+        except UnavailableError:
+            return False
+        return True
 
     def current(self) -> Current:
         """Return the version that the service runs, or that of its file if it is down. Raises RejectedError."""
@@ -84,7 +116,12 @@ class Host:
                 "or put the running version back"
             )
         crash_loop = status.restarts > 0 and self.age(status) < self.config.soak
-        return Current(installed, running=not crash_loop)
+        return Current(installed, running=not (crash_loop or self._is_script_changed(status)))
+
+    def _is_script_changed(self, status: Status) -> bool:
+        """Return whether the target is a script that may differ from what its process read when it started."""
+        is_script = self.config.target.format != "elf"
+        return is_script and script.is_changed(self.layout, status.pid, self.age(status))
 
     def current_or_none(self) -> Current:
         """Like `current`, but return an empty version if it cannot be determined."""
@@ -100,7 +137,11 @@ class Host:
 
     def replaced_executable(self, status: Status) -> Path | None:
         """Return the path of the running program if its file was replaced or renamed without a restart."""
-        if not status.pid or self.layout.link or self.config.target.format != "elf" or self.runs_program(status):
+        if not status.pid or self.layout.link:
+            return None
+        if self.config.target.format != "elf":
+            return script.replaced_file(status.pid, self.layout.executable) if self.runs_program(status) else None
+        if self.runs_program(status):
             return None
         source, installed = Path(f"/proc/{status.pid}/exe"), self.layout.executable.resolve()
         with contextlib.suppress(OSError):
@@ -142,8 +183,8 @@ class Host:
             raise RejectedError(f"{self.service.name} (pid {status.pid}) does not run {self.layout.executable}")
         if self.layout.control:
             return agent_version(self.layout.control, status.pid, self.config.start_timeout)
-        timeout = self.config.version_timeout
-        return version_of_running(status.pid, self.config.target, self.layout.executable, timeout)
+        program = self.replaced_executable(status) or self.layout.executable
+        return version_of_running(status.pid, self.config.target, program, self.config.version_timeout)
 
     def running_or_none(self) -> str:
         """Briefly describe what the service runs. Return an empty string if it is stopped or its state is unknown."""
@@ -157,7 +198,7 @@ class Host:
 
     def runs_installed(self, status: Status) -> bool:
         """Return whether the service is active and runs the currently installed binary."""
-        if not (status.active and self.runs_program(status)):
+        if not (status.active and self.runs_program(status)) or self.replaced_executable(status):
             return False
         if not self.layout.runs_from:
             return True

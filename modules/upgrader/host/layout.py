@@ -27,6 +27,8 @@ class Layout:
         self.backups = self.home / "backup"
         # The files replaced by the last rollback to the already installed version. Hidden, as it is no rollback target.
         self.replaced = self.backups / ".replaced"
+        # A backup that was seen healthy, set aside when one of the same version that was not took its place.
+        self.last_good = self.backups / ".last-good"
         # The binary, copied in advance for the next backup.
         self.precopied = self.backups / ".program.new"
         self.upgrades = self.home / "upgrade"

@@ -36,6 +36,11 @@ class ProbeSpec(Struct, frozen=True):
     max_age: float = 0.0
     """For a Lease, how long ago it may last have been renewed."""
 
+    @property
+    def is_local(self) -> bool:
+        """Return whether it can pass while the cloud is unreachable."""
+        return self.kind not in (LEASE, CONNECTED)
+
 
 class NotApplicableError(UnavailableError):
     """The probe has never passed on this host, so waiting for it is pointless before an upgrade."""

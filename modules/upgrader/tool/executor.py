@@ -21,10 +21,12 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.keadm import is_upstream_keadm, update_keadm
 from modules.upgrader.host.probes import CONNECTED
 from modules.upgrader.host.process import boot_id, uptime
+from modules.upgrader.host.rollback_points import note_health
 from modules.upgrader.host.service import Service, Status
 from modules.upgrader.host.units import is_current
 from modules.upgrader.redaction import describe_error, log_excerpt, sanitised
 from modules.upgrader.staging import load_extracted
+from modules.upgrader.tool.fallback import backup_to_restore, fall_back, is_pointless
 from modules.upgrader.tool.manual_rollback import replaced_backup, reverted, rollback_transition
 from modules.upgrader.tool.phases import TERMINAL, UNDO, Observed, Phase, Progress, after, first_rollback_phase, resume
 from modules.upgrader.tool.planning import repair_command, restart_command
@@ -161,6 +163,9 @@ class UpgradeExecutor:
         if self.record.plan.event == "Rollback":
             self.record, following = rollback_transition(self.record, phase, following, problem)
         following = self._after_early_failure(phase, following, problem) if problem else following
+        if other := self._other_backup(following, problem):
+            self.record, problem = other, ""
+            following = Phase.UNDO_STOP if following is Phase.ROLLBACK_FAILED else following
         self._enter(phase, following, problem)
         try:
             if following not in TERMINAL:
@@ -182,6 +187,15 @@ class UpgradeExecutor:
         if phase in (Phase.STOP, Phase.SAVE) and self.program.digest() != plan.old_digest:
             return Phase.UNDO_STOP  # The file on disk is not the version that was running.
         return following
+
+    def _other_backup(self, following: Phase, problem: str) -> Record | None:
+        """Return the record changed to restore another backup, if the current one is of no use and there is another."""
+        record = self.record
+        if following is Phase.UNDO_RESTORE and not record.fallback and is_pointless(self.layout, record):
+            return fall_back(self.host, record, f"{record.plan.backup} was never seen healthy")
+        if following is not Phase.ROLLBACK_FAILED or not record.restored or self.host.is_healthy(record.probes):
+            return None  # A version that only cannot reach the cloud is not replaced by an older one.
+        return fall_back(self.host, record, record.rollback_error or problem)
 
     def _is_up(self) -> bool:
         with contextlib.suppress(UnavailableError):
@@ -243,12 +257,17 @@ class UpgradeExecutor:
         """Do everything that is slow or may fail while the service still runs."""
         plan = self.record.plan
         requested = plan.event == "Rollback"
+        was_running = self.host.current_or_none().running
         if requested:
             self._prepare_rollback()
         else:
             self._prepare_upgrade()
         order_recovery(self.host)
         probes, ignored = baseline(self.host, wait=not requested, by_job=bool(plan.job) and not requested)
+        local = [probe for probe in self.host.probes(self.host.services.status(self.host.service)) if probe.is_local]
+        self.record = replace(self.record, was_healthy=was_running and set(local) <= set(probes))
+        if self.record.was_healthy and not requested:  # It may still have been starting when it was backed up.
+            note_health(self.files, self.layout, self.layout.backup(plan.from_version), healthy=True)
         snapshot = "" if requested else take_snapshot(self.host, plan.timeout or _MANUAL_LIMIT)
         self.record = replace(self.record, probes=probes, ignored_probes=ignored, snapshot=snapshot)
 
@@ -261,7 +280,7 @@ class UpgradeExecutor:
         self._check_artefact()
         check_provider(self.host, plan.tool, plan.to_version)
         if not (plan.job and self._is_saved()):
-            self.host.back_up(plan.from_version)
+            self.host.back_up(plan.from_version, attempt=self.key if plan.job else "")
         if is_builtin(plan):
             self.program.prepare(self.layout.artefact(plan.to_version), plan.to_version, like_installed=True)
 
@@ -418,7 +437,7 @@ class UpgradeExecutor:
         """Back up the version being replaced. A damaged one is skipped; any other failure cancels the rollback."""
         try:
             path = replaced_backup(self.layout, self.record.plan)
-            self.host.back_up(self.record.plan.from_version, replaced=True, path=path)
+            self.host.back_up(self.record.plan.from_version, replaced=True, path=path, healthy=self.record.was_healthy)
         except RejectedError as error:
             _log.warning("the replaced version was not backed up: %s", error)
             self.record = replace(self.record, kept=False)
@@ -426,8 +445,13 @@ class UpgradeExecutor:
             self.record = replace(self.record, kept=True)
 
     def _restore(self) -> None:
+        name, saved = backup_to_restore(self.layout, self.record).name, self.layout.saved_database(self.key)
+        self.record = replace(self.record, restored=tuple(dict.fromkeys((*self.record.restored, name))))
+        if self.record.fallback and self.layout.database and self.layout.database.is_file() and not saved.exists():
+            with contextlib.suppress(BeehiveError, OSError):  # Older data are about to replace these.
+                copy_database(self.files, self.layout.database, saved)
         self.record = adopt_database_copy(self.files, self.layout, self.key, self.record)
-        self._making_space(lambda: restore(self.host, self.record, self.layout.saved_database(self.key)))
+        self._making_space(lambda: restore(self.host, self.record, saved))
 
     def _stop_failed(self) -> None:
         """Stop the version that is being rolled back, after reading its log while it is still the latest."""
@@ -446,6 +470,19 @@ class UpgradeExecutor:
         if plan.event == "Upgrade" or plan.reverting:  # The agent that ran before is right even if the cloud is down.
             probes = tuple(probe for probe in probes if probe.kind != CONNECTED)
         verify(self.host, plan.backup, probes, self._start_dependents)
+        self._note_restored()
+
+    def _note_restored(self) -> None:
+        """Record that the restored backup is healthy, and that those which failed on the same host before are not."""
+        record = self.record
+        if not record.restored or record.rollback_error:
+            return
+        current = backup_to_restore(self.layout, record)
+        for name in record.restored if record.fallback else ():
+            if name != current.name:
+                note_health(self.files, self.layout, self.layout.backups / name, healthy=False)
+        if self.host.is_healthy():
+            note_health(self.files, self.layout, current, healthy=True)
 
 
 def _unwritable(error: OSError) -> str:

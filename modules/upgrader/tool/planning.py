@@ -11,8 +11,10 @@ from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import MANIFEST
 from modules.upgrader.host.names import attempt_key, keadm_command
+from modules.upgrader.host.rollback_points import rollback_points
 from modules.upgrader.host.sequence import sort_key
-from modules.upgrader.tool.manual_rollback import is_reverted, replaced_backup, reverted
+from modules.upgrader.tool.fallback import fall_back, first_backup
+from modules.upgrader.tool.manual_rollback import reverted
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.record import Plan, Record, all_records, load_record
 from modules.upgrader.tool.request import Request
@@ -105,13 +107,13 @@ def _rolling_back(host: Host, record: Record) -> Record:
         if host.runs_installed(status):
             return replace(record, phase=Phase.ROLLED_BACK, dependents=())
     try:
-        path = replaced_backup(host.layout, plan) if is_reverted(plan) else None
-        backup = load_backup(host.layout, plan.backup, path)
         preflight.check_replaceable(host)
+        record = _with_usable_backup(host, record)
     except RejectedError as error:
         return _refused(record, error.reason)
     return Record(
-        plan=replace(plan, old_digest=backup.executable.sha256),
+        plan=record.plan,
+        fallback=record.fallback,
         phase=Phase.UNDO_STOP,
         reason=record.reason,
         kept=record.kept,
@@ -119,6 +121,21 @@ def _rolling_back(host: Host, record: Record) -> Record:
         ignored_probes=record.ignored_probes,
         dependents=record.dependents,
     )
+
+
+def _with_usable_backup(host: Host, record: Record) -> Record:
+    """Return the record with the digest of its backup's program. Raises RejectedError if that backup is damaged.
+
+    A host on which nothing runs well takes the last healthy backup instead.
+    """
+    plan = record.plan
+    try:
+        backup = load_backup(host.layout, plan.backup, first_backup(host.layout, plan))
+    except RejectedError as error:
+        if not host.is_healthy() and (other := fall_back(host, record, error.reason)):
+            return other
+        raise
+    return replace(record, plan=replace(plan, old_digest=backup.executable.sha256))
 
 
 def _refused(record: Record, problem: str) -> Record:
@@ -162,7 +179,11 @@ def repair_command(host: Host, backup: str) -> str:
     target = host.layout.target
     if not backup or backup in whole:
         return rollback_to(backup, target)
-    return rollback_to(whole[-1], target) if whole else f"{keadm_command('upgrade', target)} --toVersion {backup}"
+    return (
+        rollback_to(_preferred(host, whole), target)
+        if whole
+        else f"{keadm_command('upgrade', target)} --toVersion {backup}"
+    )
 
 
 def restart_command(host: Host) -> str:
@@ -183,11 +204,19 @@ def latest_backup(host: Host) -> str:
 
 
 def last_backup(host: Host, installed: str) -> str:
-    """Return the newest intact backup's version other than `installed`. Raises RejectedError if there is none."""
+    """Return the newest intact backup's version other than `installed`, preferring those that were seen healthy.
+
+    Raises RejectedError if there is none.
+    """
     others = [name for _, name, _ in _backups(host, replaced=False) if name != installed]
     if not others:
         raise RejectedError(f"There is no backup of another version in {host.layout.backups}; nothing to roll back to")
-    return others[-1]
+    return _preferred(host, others)
+
+
+def _preferred(host: Host, oldest_first: list[str]) -> str:
+    points = rollback_points(host.layout)
+    return ([name for name in oldest_first if host.layout.backups / name in points] or oldest_first)[-1]
 
 
 def _backups(host: Host, *, replaced: bool = True) -> list[tuple[tuple[int, int], str, str]]:

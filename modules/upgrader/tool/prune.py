@@ -8,6 +8,7 @@ from modules.upgrader.host.files import Files
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import MANIFEST, Layout
 from modules.upgrader.host.names import checked_version
+from modules.upgrader.host.rollback_points import last_known_good
 from modules.upgrader.host.sequence import sort_key
 from modules.upgrader.tool.record import Plan, all_records
 
@@ -24,11 +25,15 @@ def outdated(newest_first: Sequence[str], needed: Set[str], keep: int = KEPT_VER
 def prune_versions(host: Host, ended: Plan) -> None:
     """Delete old versions after the attempt `ended` has finished. The caller must hold the host lock.
 
-    Versions that unfinished attempts need are kept, and so are directories without a Beehive manifest.
+    Versions that unfinished attempts need are kept, and so are the last backup that was seen healthy and
+    directories without a Beehive manifest.
     """
     needed = {ended.from_version, ended.to_version, ended.backup} | _needed(host)
-    for path in (host.layout.upgrades, host.layout.backups):
-        _remove_versions(host.files, path, outdated(_newest_first(path), needed))
+    layout, good = host.layout, last_known_good(host.layout)
+    _remove_versions(host.files, layout.upgrades, outdated(_newest_first(layout.upgrades), needed))
+    _remove_versions(host.files, layout.backups, outdated(_newest_first(layout.backups), needed | good))
+    if layout.last_good.name not in good and layout.last_good.exists():
+        _remove_versions(host.files, layout.backups, [layout.last_good.name])
     host.program.prune_others(KEPT_VERSIONS, _programs_newest_first(host.layout))
 
 

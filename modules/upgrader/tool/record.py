@@ -54,6 +54,17 @@ class Plan(Struct, frozen=True, kw_only=True):
         return bool(self.job) and self.attempt >= 0
 
 
+class Fallback(Struct, frozen=True, kw_only=True):
+    """An older backup that is restored because the one that the plan first named did not come up."""
+
+    directory: str
+    """The name of its directory among the backups."""
+    first: Plan
+    """The plan as it was before."""
+    error: str
+    """Why the first backup failed."""
+
+
 class Record(Struct, frozen=True, kw_only=True):
     """The progress of an attempt. It is written at every transition, so `phase` may have started but not finished."""
 
@@ -107,6 +118,11 @@ class Record(Struct, frozen=True, kw_only=True):
     """The `Layout.target` of the attempt. All targets share one directory of records, as they share the lock."""
     snapshot: str = ""
     """A note on the snapshot of the datastore, if the target takes one."""
+    was_healthy: bool = False
+    """Whether the version that the attempt replaces was healthy before it was stopped."""
+    restored: tuple[str, ...] = ()
+    """The directory names of the backups that the rollback has tried to restore."""
+    fallback: Fallback | None = None
 
 
 def load_record(layout: Layout, key: str) -> Record | None:

@@ -19,7 +19,8 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.keadm import restore_keadm, sweep_keadm
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.units import restore_unit
-from modules.upgrader.tool.manual_rollback import is_reverted, replaced_backup
+from modules.upgrader.tool.fallback import backup_to_restore
+from modules.upgrader.tool.manual_rollback import is_reverted
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.record import Plan, Record, all_records
 
@@ -30,7 +31,7 @@ def restore(host: Host, record: Record, saved: Path) -> None:
     Raises RejectedError, UnavailableError or OSError.
     """
     plan, layout, files = record.plan, host.layout, host.files
-    path = replaced_backup(layout, plan) if is_reverted(plan) else layout.backup(plan.backup)
+    path = backup_to_restore(layout, record)
     backup = load_backup(layout, plan.backup, path)
     program, config, tool = backup.executable, backup.file("config"), backup.file("tool")
     if host.program.digest() != program.sha256:
@@ -43,7 +44,8 @@ def restore(host: Host, record: Record, saved: Path) -> None:
         sweep_keadm(host)
         restore_keadm(host, path / tool.name, tool.sha256)
     if not record.data_untouched:
-        fresh = record.saved_database and not is_reverted(plan) and digest_of(saved) == record.saved_database
+        is_own = not (is_reverted(plan) or record.fallback)
+        fresh = record.saved_database and is_own and digest_of(saved) == record.saved_database
         _restore_database(host, backup, path, saved if fresh else None)
     restore_ownership(files, layout, backup)
     aside = plan.event == "Upgrade" or is_reverted(plan)
@@ -75,7 +77,7 @@ def adopt_database_copy(files: Files, layout: Layout, key: str, record: Record) 
 
     Idempotent. Raises OSError.
     """
-    if record.plan.event != "Rollback" or is_reverted(record.plan):
+    if record.plan.event != "Rollback" or is_reverted(record.plan) or record.fallback:
         return record
     own = layout.saved_database(key)
     found = unrestored_copy(layout, record.plan.to_version, own)
@@ -110,7 +112,7 @@ def prune_database_copies(files: Files, layout: Layout, key: str, ended: Record,
 
     `restored` means that this attempt's copy was restored and only the start of the service failed.
     """
-    failed = is_reverted(ended.plan) or (ended.phase is Phase.ROLLBACK_FAILED and not restored)
+    failed = is_reverted(ended.plan) or ended.fallback or (ended.phase is Phase.ROLLBACK_FAILED and not restored)
     own = layout.saved_database(key)
     old = [] if failed else [own]
     accessed = bool(ended.saved_database) and not ended.data_untouched  # Another version has accessed the data.

@@ -5,7 +5,7 @@ from beehive.text import shortened
 from modules.upgrader.host.names import keadm_command
 from modules.upgrader.redaction import MAX_REASON, sanitised
 from modules.upgrader.tool.phases import UNDO, Phase
-from modules.upgrader.tool.record import Record
+from modules.upgrader.tool.record import Fallback, Record
 
 ROLLED_BACK = "RolledBack"
 ROLLBACK_FAILED = "RollbackFailed"
@@ -20,6 +20,8 @@ def result_of(record: Record, installed: str, running: str = "", repair: str = "
     """
     plan = record.plan
     before, step = plan.from_version, "RollBack"
+    if record.phase is Phase.ROLLED_BACK and record.fallback:
+        return AttemptResult(step, True, ROLLED_BACK, _fallen_back(record, record.fallback), before, plan.backup)
     if record.phase is Phase.DONE or (record.phase is Phase.ROLLED_BACK and plan.as_upgrade and not plan.reverting):
         return AttemptResult("Upgrade", True, "", "", before, plan.to_version)
     if record.phase is Phase.ROLLED_BACK:
@@ -42,6 +44,14 @@ def rollback_reason(record: Record, starts: int) -> str:
     if starts > 1 and record.phase not in UNDO:
         return f"the upgrade was interrupted {starts - 1} times, last in {record.phase.value}"
     return "the upgrade was interrupted"
+
+
+def _fallen_back(record: Record, fallback: Fallback) -> str:
+    """Explain why the host runs an older backup. That it does is never truncated."""
+    outcome = f"; restored the last healthy backup, {record.plan.backup}, with its data"
+    causes = [sanitised(cause) for cause in (record.reason, f"rollback: {fallback.error}") if cause]
+    each = (MAX_REASON - len(outcome)) // len(causes) - 2
+    return "; ".join(shortened(cause, each) for cause in causes) + outcome
 
 
 def _explained(record: Record, installed: str, running: str, repair: str) -> str:

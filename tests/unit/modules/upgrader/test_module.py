@@ -67,9 +67,9 @@ async def test_lock_names_the_agent_pid_during_backup(edge: Make, monkeypatch: p
     module = upgrader(host)
     back_up, seen = module._hosts.get().back_up, list[Holder | None]()
 
-    def looked_at(version: str) -> Backup:
+    def looked_at(version: str, **more: str) -> Backup:
         seen.append(current_holder(host.layout.lock))
-        return back_up(version)
+        return back_up(version, **more)
 
     monkeypatch.setattr(module._hosts.get(), "back_up", looked_at)
     async with alone(module) as peers:

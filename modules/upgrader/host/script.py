@@ -1,0 +1,42 @@
+"""Determines whether a running script is still the installed one. Its process shows only the interpreter."""
+
+import contextlib
+import os
+import time
+from pathlib import Path
+
+from modules.upgrader.host.layout import Layout
+
+
+def replaced_file(pid: int, executable: Path) -> Path | None:
+    """Return the path of the script that the process keeps open, as a shell does, if another file has replaced it."""
+    installed, opened = executable.resolve(), _open_files(pid)
+    if str(installed) in opened:
+        return None
+    return opened.get(f"{installed} (deleted)")
+
+
+def is_changed(layout: Layout, pid: int, age: float) -> bool:
+    """Return whether the script, or a link to it, has changed since its process started `age` seconds ago.
+
+    A copy can keep its modification time, so the inode's change time counts, unless the process has this file open.
+    That errs on the safe side after a chmod. A time in the future shows only that the clock is wrong.
+    """
+    now, path = time.time(), layout.executable
+    started = now - age + 1 / os.sysconf("SC_CLK_TCK")  # The kernel rounds the start down to a tick.
+    with contextlib.suppress(OSError):
+        if str(path.resolve()) in _open_files(pid):
+            return started < path.stat().st_mtime <= now
+        changes = (path.stat().st_ctime, path.lstat().st_ctime, (layout.link or path).lstat().st_ctime)
+        return any(started < change <= now for change in changes)
+    return False
+
+
+def _open_files(pid: int) -> dict[str, Path]:
+    """Return the process's descriptors by the names of their files."""
+    found = {}
+    with contextlib.suppress(OSError):
+        for descriptor in Path(f"/proc/{pid}/fd").iterdir():
+            with contextlib.suppress(OSError):
+                found[str(descriptor.readlink())] = descriptor
+    return found
