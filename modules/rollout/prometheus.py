@@ -1,7 +1,6 @@
 """Send one instant query to Prometheus and interpret its response."""
 
 import ssl
-from pathlib import Path
 
 import anyio
 import httpx
@@ -9,12 +8,22 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import UnavailableError
-from modules.net import http, proxy, trust
+from modules.net import http, proxy
+from modules.rollout import prometheus_access
 from modules.rollout.config import Prometheus
 
 _MAX_BYTES = 8 * 1024 * 1024
 _CONNECT_SHARE = 0.45
 """The share of the timeout for TCP connect, and again for TLS. httpx leaks connections cancelled mid-handshake."""
+_REMARK = "PromQL info:"
+"""Begins an annotation that says nothing about the result. Thanos and Prometheus 2 send it among the warnings."""
+_DROPPED = "PromQL warning:"
+"""Begins an annotation about series that the query could not evaluate, and that are missing from its result."""
+_DENIED = {
+    401: "did not accept the login (HTTP status 401); check tokenFile, usernameFile and passwordFile, or a tenant's "
+    "header in headersFile, under rollout.prometheus",
+    403: "denied the query (HTTP status 403); give the login in rollout.prometheus the permission to query",
+}
 
 
 class _Series(Struct, frozen=True):
@@ -26,11 +35,13 @@ class _Data(Struct, frozen=True, rename="camel"):
     result: msgspec.Raw
 
 
-class _Response(Struct, frozen=True):
+class _Response(Struct, frozen=True, rename="camel"):
     status: str
     data: _Data | None = None
     error: str = ""
     warnings: tuple[str, ...] | None = None
+    is_partial: bool = False
+    """How VictoriaMetrics marks a partial result."""
 
 
 async def query(config: Prometheus, text: str) -> str:
@@ -42,7 +53,8 @@ async def query(config: Prometheus, text: str) -> str:
         raise UnavailableError("no Prometheus is configured; an administrator must set rollout.prometheus.url")
     url = f"{config.url.rstrip('/')}/api/v1/query"
     through = proxy.choose(url)
-    context, headers = await anyio.to_thread.run_sync(_credentials, config)
+    context = await anyio.to_thread.run_sync(prometheus_access.tls_context, config)
+    headers = await anyio.to_thread.run_sync(prometheus_access.headers, config)
     limits = httpx.Timeout(config.timeout, connect=config.timeout * _CONNECT_SHARE)
     try:
         with anyio.fail_after(config.timeout):
@@ -54,13 +66,18 @@ async def query(config: Prometheus, text: str) -> str:
     except (TimeoutError, httpx.TimeoutException):
         raise UnavailableError(f"Prometheus at {config.url} did not respond in time") from None
     except (httpx.HTTPError, httpx.InvalidURL, OSError) as error:
-        raise UnavailableError(
-            f"Prometheus at {config.url} cannot be reached: {http.explain(error, through)}"
-        ) from None
+        why = http.explain(error, through)
+        # With TLS 1.3, a server rejects a client's certificate after the handshake, and its alert is often lost.
+        was_closed = isinstance(error, httpx.ReadError | httpx.WriteError | httpx.RemoteProtocolError | ssl.SSLError)
+        if url.lower().startswith("https:") and (was_closed or "ALERT" in why):
+            why += "; if it requires a client certificate, check rollout.prometheus.certFile"
+        raise UnavailableError(f"Prometheus at {config.url} cannot be reached: {why}") from None
 
 
 def interpret(status: int, body: bytes) -> str:
     """Describe the series in a response. Raise UnavailableError unless it is a complete list of series."""
+    if status in _DENIED:  # The body is not shown, because a proxy may repeat the request's credentials in it.
+        raise UnavailableError(f"Prometheus {_DENIED[status]}")
     try:
         response = msgspec.json.decode(body, type=_Response)
         if status != 200 or response.status != "success" or response.data is None:
@@ -69,6 +86,8 @@ def interpret(status: int, body: bytes) -> str:
             raise UnavailableError(f"the query returns a {response.data.result_type}; write one like errors > 0")
         series = msgspec.json.decode(response.data.result, type=list[_Series] | None)
     except (msgspec.MsgspecError, RecursionError, UnicodeDecodeError):
+        if status == 429 or status >= 500:
+            raise UnavailableError(f"Prometheus or a proxy before it is unavailable (HTTP status {status})") from None
         raise UnavailableError(
             f"the response, with HTTP status {status}, is not from Prometheus' query API; check rollout.prometheus"
         ) from None
@@ -77,26 +96,18 @@ def interpret(status: int, body: bytes) -> str:
         name = labels.pop("__name__", "")
         first = name + "{" + ", ".join(f'{key}="{value}"' for key, value in labels.items()) + "}"
         return first + (f" and {len(series) - 1:,} more series" if len(series) > 1 else "")
-    if response.warnings:
-        raise UnavailableError(f"the result may be incomplete: {response.warnings[0]}")
+    _require_complete(response)
     return ""
 
 
-def _credentials(config: Prometheus) -> tuple[ssl.SSLContext, dict[str, str]]:
-    try:
-        uses_system = config.url.lower().startswith("https:") and not config.ca_file
-        context = trust.client_context(filter(None, [config.ca_file]), system=uses_system)
-    except OSError as error:
-        raise UnavailableError(f"rollout.prometheus.caFile cannot be used: {error.strerror or error}") from None
-    if not config.token_file:
-        return context, {}
-    try:
-        token = Path(config.token_file).read_text(encoding="ascii", errors="replace").strip()
-    except OSError as error:
-        raise UnavailableError(f"rollout.prometheus.tokenFile cannot be read: {error.strerror}") from None
-    if not (token and token.isascii() and token.isprintable()):  # an HTTP library's error would quote it
-        raise UnavailableError("rollout.prometheus.tokenFile must hold one line with a token")
-    return context, {"Authorization": f"Bearer {token}"}
+def _require_complete(response: _Response) -> None:
+    for warning in response.warnings or ():
+        if warning.startswith(_DROPPED):
+            raise UnavailableError(f"the query cannot evaluate some series, so correct it: {warning}")
+        if not warning.startswith(_REMARK):
+            raise UnavailableError(f"the result may be incomplete: {warning}")
+    if response.is_partial:
+        raise UnavailableError("the result may be incomplete: the server marks it as partial")
 
 
 async def _body(response: httpx.Response) -> bytes:

@@ -17,7 +17,8 @@ from tests.support.servers.processes import Daemon
 class Prometheus:
     """A Prometheus that scrapes `targets`, the addresses by job name, every second.
 
-    With `start=False`, its URL refuses connections until `start` is called.
+    With `start=False`, its URL refuses connections until `start` is called. `web` is its web configuration, with TLS
+    and users. Only `start`, `url` and `process` work with one.
     """
 
     def __init__(
@@ -28,8 +29,9 @@ class Prometheus:
         rules: Path | None = None,
         *,
         start: bool = True,
+        web: dict[str, Any] | None = None,
     ) -> None:
-        self.url = f"http://127.0.0.1:{port}"
+        self.url, self._is_guarded = f"{'https' if web else 'http'}://127.0.0.1:{port}", bool(web)
         scrapes = [
             {"job_name": name, "scrape_interval": "1s", "static_configs": [{"targets": addresses}]}
             for name, addresses in targets.items()
@@ -39,12 +41,21 @@ class Prometheus:
         (directory / "prometheus.yml").write_text(json.dumps(config))
         flags = (f"--config.file={directory}/prometheus.yml", f"--storage.tsdb.path={directory}/data",
                  f"--web.listen-address=127.0.0.1:{port}")  # fmt: skip
+        if web:
+            (directory / "web.yml").write_text(json.dumps(web))
+            flags += (f"--web.config.file={directory}/web.yml",)
+        self._directory = directory
         self.process = Daemon("prometheus", ["/usr/bin/prometheus", *flags], directory)
         if start:
             self.start()
 
     def start(self) -> None:
-        self.process.start(lambda: urllib.request.urlopen(f"{self.url}/-/ready", timeout=5).status == 200, 90)
+        self.process.start(self._is_ready, 90)
+
+    def _is_ready(self) -> bool:
+        if self._is_guarded:
+            return "Server is ready" in (self._directory / "prometheus.log").read_text()
+        return urllib.request.urlopen(f"{self.url}/-/ready", timeout=5).status == 200
 
     def ask(self, path: str, **query: str) -> Any:
         url = f"{self.url}/api/v1/{path}?{urllib.parse.urlencode(query)}"
