@@ -77,6 +77,7 @@ class Evaluation(Struct, frozen=True):
 VOTER = MemberState("True", "MemberNotLearner", "Node is a voting member of the etcd cluster")
 LEARNER = MemberState("False", "MemberIsLearner", "Node has not been promoted to voting member of the etcd cluster")
 NOT_A_MEMBER = MemberState("False", "NotAMember", "Node is not a member of the etcd cluster")
+MISMATCH = "MembershipMismatch"
 UNSTARTED = MemberState("False", "Unhealthy", "etcd member ClientURLs list is empty")
 LEADER_MISSING = MemberState("Unknown", "LeaderMissing", "no majority of the etcd voters agrees on a leader")
 OBSERVER_STALE = MemberState("Unknown", "ObserverStale", "the etcd cluster has not been probed for three periods")
@@ -152,7 +153,12 @@ def _member_state(member: Member, observed: ClusterSnapshot, before: Memory, las
 
 
 def _mismatch(message: str) -> MemberState:
-    return MemberState("Unknown", "MembershipMismatch", message)
+    return MemberState("Unknown", MISMATCH, message)
+
+
+def mismatches(evaluation: Evaluation) -> dict[str, str]:
+    """Return, by Node name, how its member, the member list and the Nodes contradict each other."""
+    return {node: state.message for node, state in evaluation.states.items() if state.reason == MISMATCH}
 
 
 def recall(memory: Memory, states: Mapping[str, MemberState]) -> Memory:

@@ -2,7 +2,7 @@
 
 from beehive.module_metrics import GAUGE, Metric
 from modules.etcdmanager.learners import lag
-from modules.etcdmanager.members import Evaluation
+from modules.etcdmanager.members import Evaluation, mismatches
 from modules.etcdmanager.quorum import orphans
 from modules.etcdmanager.snapshot import ClusterSnapshot, alarms
 
@@ -15,6 +15,7 @@ _HELP = {
     "etcd_learner_lag_entries": "Log entries by which the slowest learner lags behind the leader",
     "etcd_learner_idle_seconds": "Longest time for which a learner has made no progress",
     "etcd_ghosts": "Orphan members, which no Node claims",
+    "etcd_membership_mismatches": "Nodes whose member contradicts the member list, or shares its name with another",
     "etcd_alarms": "Active alarms",
     "etcd_has_quorum": "1 while a majority of the voters responds and agrees on a leader",
     "etcd_may_add_member": "1 while a member may be added",
@@ -40,6 +41,7 @@ def gauge_values(observed: ClusterSnapshot, evaluation: Evaluation, now: float) 
         "etcd_learner_lag_entries": max(lags, default=0),
         "etcd_learner_idle_seconds": max((now - one.since for one in evaluation.memory.clocks.values()), default=0.0),
         "etcd_ghosts": len(orphans(observed)),
+        "etcd_membership_mismatches": len(mismatches(evaluation)),
         "etcd_alarms": len(alarms(observed)),
         "etcd_has_quorum": float(evaluation.facts.has_quorum),
         "etcd_may_add_member": float(not evaluation.quorum.why_not_add),
@@ -51,7 +53,8 @@ def gauge_values(observed: ClusterSnapshot, evaluation: Evaluation, now: float) 
 
 def without_nodes(values: dict[str, float]) -> dict[str, float]:
     """Return the values that are meaningful before the Nodes have been listed."""
-    return {name: value for name, value in values.items() if name not in ("etcd_ghosts", "etcd_critical_nodes")}
+    by_node = ("etcd_ghosts", "etcd_critical_nodes", "etcd_membership_mismatches")
+    return {name: value for name, value in values.items() if name not in by_node}
 
 
 def unreachable_values(before: dict[str, float], now: float) -> dict[str, float]:

@@ -30,7 +30,7 @@ from modules.etcdmanager.conditions import (
 from modules.etcdmanager.config import Config, effective
 from modules.etcdmanager.distributions import OWN_NAME, own_manager
 from modules.etcdmanager.executor import Executor, Result
-from modules.etcdmanager.members import LEADER_MISSING, OBSERVER_STALE, Evaluation, MemberState, recall
+from modules.etcdmanager.members import LEADER_MISSING, OBSERVER_STALE, Evaluation, MemberState, mismatches, recall
 from modules.etcdmanager.metrics import METRICS, gauge_values, unreachable_values, without_nodes
 from modules.etcdmanager.node_writer import NodeWriter
 from modules.etcdmanager.reader import ACCEPTS, ASKS, SENDS, stored_report
@@ -241,6 +241,7 @@ class EtcdManager:
     ) -> None:
         if acts or await self._stands_in(endpoint):
             await self._writer.report(endpoint, cluster_report)
+        await self._writer.mismatches(endpoint, cycle.nodes, mismatches(evaluation) if acts else {})
         if self.config.observe_only:
             return
         if cycle.observing:

@@ -48,6 +48,7 @@ class NodeWriter:
         """The last condition that this process wrote, by Node name."""
         self.problem = ""
         """Why the report could not be written."""
+        self._mismatches: Mapping[str, str] = {}
 
     def forget(self) -> None:
         """Forget the previous writes, because another process may have overwritten them."""
@@ -100,6 +101,13 @@ class NodeWriter:
                 if why:
                     note = f"etcd member not removed: {why}"
                     await self._event(endpoint, node, "EtcdRemovalRefused", note, warning=True)
+
+    async def mismatches(self, endpoint: Endpoint, nodes: Mapping[str, Node], found: Mapping[str, str]) -> None:
+        """Record an Event for each mismatch that the previous cycle did not have."""
+        for name, why in found.items():
+            if self._mismatches.get(name) != why:
+                await self._event(endpoint, nodes[name], "EtcdMembershipMismatch", why, warning=True)
+        self._mismatches = found
 
     async def annotate(self, endpoint: Endpoint, node: Node, values: Mapping[str, str | None]) -> bool:
         """Set or delete annotations, and return whether the Node has these values now. A conflict is retried."""

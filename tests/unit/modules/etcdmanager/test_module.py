@@ -16,10 +16,12 @@ from beehive.messages.kubernetes import (
     ListNodes,
     PatchNode,
     PatchNodeCondition,
+    RecordEvent,
     Unreachable,
 )
 from modules.etcdmanager.config import Config, checked
 from modules.etcdmanager.module import EtcdManager
+from modules.etcdmanager.snapshot import Probe
 from tests.support.etcd.nodes import NAME, FakeInformer, node
 from tests.support.etcd.scripted_cluster import ScriptedCluster, cluster
 from tests.support.fakes.peers import Peers, alone
@@ -54,6 +56,26 @@ async def test_standby_probes_and_exports_but_writes_nothing(
         await asyncio.sleep(15)
         assert module.gauges["etcd_has_quorum"] == 0
         assert ({type(one) for one in peers.said}, cluster.actions) == ({ListNodes, QuorumEvaluated}, [])
+
+
+@pytest.mark.parametrize("observe_only", [False, True])
+async def test_mismatch_raises_one_event_each_time_and_a_gauge(
+    environment: Environment, cluster: ScriptedCluster, observe_only: bool
+) -> None:
+    module = EtcdManager(replace(CONFIG, observe_only=observe_only), environment)
+    async with alone(module, environment=environment) as peers:
+        FakeInformer(*NODES).behind(peers)
+        lead(peers)
+        for times in (1, 2):
+            cluster.probes[2] = Probe(member_id=2, leader=1, term=2, is_learner=True)
+            await asyncio.sleep(60)
+            events = [(one.name, one.reason, one.warning) for one in peers.all_of(RecordEvent)]
+            assert events == [("server-2", "EtcdMembershipMismatch", True)] * times
+            assert module.gauges["etcd_membership_mismatches"] == 1
+            del cluster.probes[2]
+            await asyncio.sleep(20)
+            assert module.gauges["etcd_membership_mismatches"] == 0
+        assert "the member reports that it is a learner" in peers.all_of(RecordEvent)[0].note
 
 
 async def test_standby_that_reaches_no_member_stays_ready_and_exports_that(
