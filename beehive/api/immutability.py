@@ -13,7 +13,7 @@ MUTABLE = frozenset({"suspend", "abort", "retry", "ttl_seconds_after_finished"})
 
 
 def creation_problems(spec: NodeUpgradeJobSpec) -> list[str]:
-    """Return the validation errors of a new job's spec. Any `retry` is valid, so that a saved job can be restored."""
+    """Return the errors of a new job's spec. `retry` need not be 0, so that a saved job can be restored."""
     return problems(spec)
 
 
@@ -31,7 +31,7 @@ def _change_problems(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> Iterat
         yield f"spec.retry: it can only increase; it is {old.retry}"
     elif new.abort and new.retry != old.retry:
         yield "spec.retry: an aborted job cannot be retried; create a new job"
-    elif new.retry > limits.MAX_RETRIES:
+    elif new.retry > max(old.retry, limits.MAX_RETRIES):
         yield range_problem("retry", new.retry, 0, limits.MAX_RETRIES)
     yield from ttl_problems(new)
 

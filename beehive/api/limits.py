@@ -7,7 +7,8 @@ MAX_NODES = 5000
 MAX_SECONDS = 2**31 - 1
 """The largest int32. The API server does not enforce that range by itself."""
 MAX_CONCURRENCY = 2**31 - 1
-MAX_RETRIES = 2**31 - 1
+MAX_RETRIES = 2**31 - 2
+"""The number of an attempt is `retry` + 1, and must fit into an int32 too."""
 MAX_CHECK_ITEMS = 16
 MAX_SELECTOR_TERMS = 64
 MAX_SELECTOR_VALUES = 256
@@ -54,6 +55,10 @@ TOLERANCE = rf"({RATIO}|{PERCENT})"
 TARGET = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 CLOCK = r"([01][0-9]|2[0-3]):[0-5][0-9]"
 END_CLOCK = rf"{CLOCK}|24:00"
+SHORT_CLOCK = r"[0-9]:[0-5][0-9]"
+_DAY = "mon(day)?|tue(s|sday)?|wed(s|nesday)?|thu(r|rs|rsday)?|fri(day)?|sat(urday)?|sun(day)?"
+DAY_RANGE = rf"(?i:({_DAY})( ?- ?({_DAY}))?)"
+"""A day or a range of days, as people write them."""
 DATE = r"[0-9]{4}-(0[1-9]|1[0-2])-(0[1-9]|[12][0-9]|3[01])"
 
 DAYS = ("Mon", "Tue", "Wed", "Thu", "Fri", "Sat", "Sun")

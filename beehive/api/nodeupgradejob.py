@@ -9,7 +9,9 @@ from typing import Any
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import force_setattr
 
+from beehive.api import window_spelling
 from beehive.api.meta import Condition, ObjectMeta
 
 GROUP = "operations.kubeedge.io"
@@ -115,7 +117,8 @@ class Window(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tr
     """A recurring period in which nodes may start."""
 
     days: tuple[str, ...] | None = None
-    """The days on which the window opens: Mon, Tue, Wed, Thu, Fri, Sat, Sun. Default every day."""
+    """The days on which the window opens: Mon, Tue, Wed, Thu, Fri, Sat, Sun, their full names in any case, or ranges
+    such as Mon-Fri. Default every day."""
     start: str
     """The local time at which the window opens, such as "22:00". It is inclusive."""
     end: str
@@ -129,6 +132,13 @@ class Window(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tr
     opens for a node whose zone is not known."""
     except_: tuple[str, ...] | None = msgspec.field(name="except", default=None)
     """The local dates on which the window does not open, such as "2027-12-24"."""
+
+    def __post_init__(self) -> None:
+        """Hold the canonical form, so that no code depends on how a window was written."""
+        force_setattr(self, "days", self.days and window_spelling.days(self.days))
+        force_setattr(self, "start", window_spelling.clock(self.start))
+        force_setattr(self, "end", window_spelling.clock(self.end))
+        force_setattr(self, "time_zone", window_spelling.zone(self.time_zone))
 
 
 class DisruptionBudget(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):

@@ -54,7 +54,7 @@ def _matches(pattern: str, message: str, max_length: int, empty: bool = False) -
 
 
 DIGEST = _matches(limits.DIGEST, "not a digest; write sha256: and 64 digits of 0-9 and a-f", 128, empty=True)
-_INT32 = {"format": "int32", "minimum": 0, "maximum": limits.MAX_RETRIES}
+_INT32 = {"format": "int32", "minimum": 0, "maximum": 2**31 - 1}
 _INT64 = {"format": "int64", "minimum": 0}
 
 _SAME_LIST = "(has(self.{0}) ? self.{0} : []) == (has(oldSelf.{0}) ? oldSelf.{0} : [])"
@@ -89,6 +89,11 @@ OF_THE_OBJECT = {
     ]
 }
 """Rules for new jobs only. The API server drops the status of a new object, so a job with one is already stored."""
+
+_RETRY_FITS = _rule(
+    f"self == oldSelf || self <= {limits.MAX_RETRIES}", f"it can be at most {limits.MAX_RETRIES}; raise it by 1"
+)
+"""A rule for changes only. With a `maximum`, a job that is stored with a higher value could not even be deleted."""
 
 _ONE_OF = "give exactly one of nodeNames and labelSelector"
 _NAMED = "has(self.nodeNames) && size(self.nodeNames) > 0"
@@ -163,7 +168,7 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
         "abort": {
             "x-kubernetes-validations": [_rule("self || !oldSelf", "an abort cannot be undone; create a new job")]
         },
-        "retry": _INT32 | {"x-kubernetes-validations": [_rule("self >= oldSelf", "it can only increase")]},
+        "retry": _INT32 | {"x-kubernetes-validations": [_rule("self >= oldSelf", "it can only increase"), _RETRY_FITS]},
         "ttlSecondsAfterFinished": _INT32 | {"maximum": limits.MAX_TTL_SECONDS},
         "target": _matches(limits.TARGET, "not the name of a target; write one like kubelet", limits.MAX_LABEL_LENGTH),
         "windows": {"maxItems": limits.MAX_WINDOWS, "x-kubernetes-list-type": "atomic"},
@@ -171,11 +176,11 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
     Window: {
         "days": {
             "maxItems": len(limits.DAYS),
-            "items": {"enum": list(limits.DAYS)},
+            "items": _matches(limits.DAY_RANGE, "not a day or a range of days; write one like Sat or Mon-Fri", 64),
             "x-kubernetes-list-type": "atomic",
         },
-        "start": _matches(limits.CLOCK, "not a time of day; write one like 22:00", 16),
-        "end": _matches(limits.END_CLOCK, "not a time of day; write one like 04:00", 16),
+        "start": _matches(f"{limits.CLOCK}|{limits.SHORT_CLOCK}", "not a time of day; write one like 22:00", 16),
+        "end": _matches(f"{limits.END_CLOCK}|{limits.SHORT_CLOCK}", "not a time of day; write one like 04:00", 16),
         "timeZone": _SHORT_STRING,
         "timeZoneLabel": {"maxLength": limits.MAX_LABEL_KEY_LENGTH},
         "except": {

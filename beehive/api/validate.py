@@ -22,7 +22,7 @@ from beehive.api.nodeupgradejob import (
 from beehive.api.size import base_size, fits
 from beehive.api.tolerance import tolerance
 from beehive.api.version import is_version
-from beehive.api.windows import zone_names
+from beehive.api.window_spelling import zone_names
 
 _MAX_PRINTED_LENGTH = 80
 
@@ -102,7 +102,7 @@ def _times(window: Window) -> Iterator[str]:
 
 def _calendar(window: Window) -> Iterator[str]:
     if invalid := [day for day in window.days or () if day not in limits.DAYS]:
-        yield f"days: {_quoted(invalid[0])} is not a day; write {', '.join(limits.DAYS)}"
+        yield f"days: {_quoted(invalid[0])} is not a day or a range of days; write one like Sat or Mon-Fri"
     elif len(window.days or ()) > len(limits.DAYS):
         yield "days: list each day once"
     if len(window.except_ or ()) > limits.MAX_WINDOW_EXCEPTIONS:

@@ -10,6 +10,7 @@ from beehive.api.version import normalised
 from beehive.text import some
 
 _MAX_NAMES = 3
+_MAX_PLAUSIBLE_RETRIES = 100
 
 
 def spec_warnings(spec: NodeUpgradeJobSpec) -> Iterator[str]:
@@ -25,10 +26,17 @@ def spec_warnings(spec: NodeUpgradeJobSpec) -> Iterator[str]:
             'spec.failureTolerate: "1" is a ratio and lets all nodes fail, not one node; '
             'write "0" to stop at the first failure, or "100%" if you mean all'
         )
+    yield from retry_warnings(0, spec.retry)
     names = spec.node_names or ()
     if len(set(names)) < len(names):
         twice = [name for name, count in Counter(names).items() if count > 1]
         yield f"spec.nodeNames: {listed(twice)} listed more than once; duplicates are ignored"
+
+
+def retry_warnings(before: int, after: int) -> Iterator[str]:
+    """Yield a warning if `spec.retry` is raised by so much that it was probably taken for a limit."""
+    if after - before > _MAX_PLAUSIBLE_RETRIES:
+        yield f"spec.retry: {after} is not a number of automatic retries; each increase retries once, so raise it by 1"
 
 
 def selector_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node] | None) -> Iterator[str]:

@@ -8,12 +8,14 @@ import bisect
 import math
 from collections.abc import Iterator, Mapping
 from datetime import date, datetime, time, timedelta
-from functools import cache, lru_cache
+from functools import lru_cache
 from typing import NamedTuple
-from zoneinfo import ZoneInfo, available_timezones
+from zoneinfo import ZoneInfo
 
+from beehive.api import window_spelling
 from beehive.api.limits import DAYS, MAX_WINDOW_EXCEPTIONS
 from beehive.api.nodeupgradejob import Window
+from beehive.api.window_spelling import zone_names
 
 _DAY = timedelta(days=1)
 _LOOKAHEAD_DAYS = 7 * (MAX_WINDOW_EXCEPTIONS + 2)
@@ -33,12 +35,6 @@ class WindowState(NamedTuple):
 
 
 ALWAYS_OPEN = WindowState(True, math.inf)
-
-
-@cache
-def zone_names() -> frozenset[str]:
-    """Return the IANA time zone names. `localtime` is left out, because it differs between machines."""
-    return frozenset(available_timezones() - {"localtime"})
 
 
 def window_state(windows: tuple[Window, ...] | None, labels: Mapping[str, str] | None, now: float) -> WindowState:
@@ -70,7 +66,7 @@ def _state(windows: tuple[Window, ...], values: tuple[str | None, ...], now: int
 def _zone(window: Window, label_value: str | None) -> str:
     """Return the name of the window's zone for one node. It may be empty or invalid if it depends on a label."""
     if label_value is not None:
-        return label_value.replace(".", "/")
+        return window_spelling.zone(label_value.replace(".", "/"))
     return window.time_zone or ("" if window.time_zone_label else "UTC")
 
 

@@ -132,7 +132,7 @@ def plan(output: str | None, at: float | None, where: Cluster, **flags: Any) -> 
     """Show what a job would do, without creating it."""
     if output == "name":
         raise click.UsageError("a plan has no name; use -o wide, json or yaml")
-    plans = _previews(where, manifests_of("", flags), at)
+    plans = _previews(where, manifests_of("", flags, where), at)
     if output in ("json", "yaml"):
         plain = [job_plan.plain(expected) for expected in plans]
         show(plain[0] if len(plain) == 1 else {"items": plain}, output)
@@ -166,7 +166,7 @@ def create(name: str, yes: bool, dry: bool, offline: bool, output: str | None, w
 
     With --dry-run=client, it validates the job without a cluster and prints its manifest.
     """
-    manifests = manifests_of(name, flags)
+    manifests = manifests_of(name, flags, None if offline else where)
     if offline:
         _print_manifests(manifests, output)
         return EXIT_OK

@@ -9,8 +9,9 @@ from beehive.api import limits
 from beehive.config import Duration
 from beehive.documents import DocumentError, read_text
 from beehive.errors import RejectedError
-from beehive_cli.job_options import lines
-from modules.console.job import build
+from beehive_cli.job_options import Cluster, lines
+from modules.console.job import build, nodes_file
+from modules.console.job.client import Jobs
 
 _YEARS = range(2000, 3000)
 
@@ -62,7 +63,7 @@ def spec_options(command: Any) -> Any:
         click.option("--selector", "-l", multiple=True, callback=selector, metavar="LABELS",
                      help="Nodes by label. If repeated, all must match."),
         click.option("--nodes", multiple=True, callback=joined, metavar="A,B", help="Nodes by name; may be repeated."),
-        click.option("--nodes-file", multiple=True, metavar="FILE", help="Nodes by name, one per line; - is stdin."),
+        click.option("--nodes-file", multiple=True, metavar="FILE", help="Nodes from a list or a CSV; - is stdin."),
         click.option("--concurrency", type=int, metavar="N", help="Nodes at once; default 1."),
         click.option("--tolerate", metavar="SHARE", help="Share that may fail, such as 0.1 or 10%; default 0.1."),
         click.option("--timeout", default="", callback=duration, metavar="T", help="Report timeout; default 5m."),
@@ -99,10 +100,14 @@ def spec_options(command: Any) -> Any:
     return command
 
 
-def manifests_of(name: str, flags: dict[str, Any]) -> list[build.Manifest]:
-    """Return the jobs in the files that `-f` names, or the one job that the other options describe."""
+def manifests_of(name: str, flags: dict[str, Any], cluster: Cluster | None) -> list[build.Manifest]:
+    """Return the jobs in the files that `-f` names, or the one job that the other options describe.
+
+    The cluster, if there is one, is asked for its Nodes only if a nodes file is ambiguous.
+    """
     files, version = flags.pop("filename"), flags.pop("version")
-    flags["nodes"] = ",".join(filter(None, (flags["nodes"], *map(_names_in, flags.pop("nodes_file")))))
+    listed = [name for file in flags.pop("nodes_file") for name in _names_in(file, cluster)]
+    flags["nodes"] = ",".join(filter(None, (flags["nodes"], *listed)))
     given = {key: value for key, value in flags.items() if value is not None and value is not False and value != ""}
     if files and (version or given or name):
         raise click.UsageError("give either -f FILE or a name and options, not both")
@@ -119,12 +124,17 @@ def _manifests_in(file: str) -> list[build.Manifest]:
     return manifests
 
 
-def _names_in(file: str) -> str:
-    """Return a file's node names, separated by commas. It may have comments, and be the output of `kubectl -o name`."""
-    words = " ".join(line.partition("#")[0] for line in text_of(file).splitlines()).replace(",", " ").split()
-    if not words:
+def _names_in(file: str, cluster: Cluster | None) -> tuple[str, ...]:
+    try:
+        found = nodes_file.read(text_of(file))
+        if found.doubt and not (cluster and set(found.names) <= cluster.do(Jobs.nodes).keys()):
+            raise found.doubt
+    except DocumentError as error:
+        raise RejectedError(f"{source_of(file)}, line {error.line}: {error}.") from None
+    if not found.names:
         raise RejectedError(f"{source_of(file)} names no node; write one name per line.")
-    return ",".join(word.removeprefix("node/") for word in words)
+    lines([f"{source_of(file)}: {note}" for note in found.notes], err=True)
+    return found.names
 
 
 def source_of(file: str) -> str:

@@ -337,6 +337,8 @@ spec:
                 x-kubernetes-validations:
                 - rule: self >= oldSelf
                   message: it can only increase
+                - rule: self == oldSelf || self <= 2147483646
+                  message: it can be at most 2147483646; raise it by 1
               verify:
                 description: How the cloud verifies each Node after its host has reported
                   success. Until then the node keeps its slot and its cordon, with
@@ -449,18 +451,19 @@ spec:
                   properties:
                     days:
                       description: 'The days on which the window opens: Mon, Tue,
-                        Wed, Thu, Fri, Sat, Sun. Default every day.'
+                        Wed, Thu, Fri, Sat, Sun, their full names in any case, or
+                        ranges such as Mon-Fri. Default every day.'
                       type: array
                       items:
                         type: string
-                        enum:
-                        - Mon
-                        - Tue
-                        - Wed
-                        - Thu
-                        - Fri
-                        - Sat
-                        - Sun
+                        maxLength: 64
+                        x-kubernetes-validations:
+                        - rule: self.matches(r'^((?i:(mon(day)?|tue(s|sday)?|wed(s|nesday)?|thu(r|rs|rsday)?|fri(day)?|sat(urday)?|sun(day)?)(
+                            ?- ?(mon(day)?|tue(s|sday)?|wed(s|nesday)?|thu(r|rs|rsday)?|fri(day)?|sat(urday)?|sun(day)?))?))$')
+                          message: not a day or a range of days; write one like Sat
+                            or Mon-Fri
+                          messageExpression: '''"'' + self + ''" is not a day or a
+                            range of days; write one like Sat or Mon-Fri'''
                       maxItems: 7
                       x-kubernetes-list-type: atomic
                     start:
@@ -469,7 +472,7 @@ spec:
                       type: string
                       maxLength: 16
                       x-kubernetes-validations:
-                      - rule: self.matches(r'^(([01][0-9]|2[0-3]):[0-5][0-9])$')
+                      - rule: self.matches(r'^(([01][0-9]|2[0-3]):[0-5][0-9]|[0-9]:[0-5][0-9])$')
                         message: not a time of day; write one like 22:00
                         messageExpression: '''"'' + self + ''" is not a time of day;
                           write one like 22:00'''
@@ -480,7 +483,7 @@ spec:
                       type: string
                       maxLength: 16
                       x-kubernetes-validations:
-                      - rule: self.matches(r'^(([01][0-9]|2[0-3]):[0-5][0-9]|24:00)$')
+                      - rule: self.matches(r'^(([01][0-9]|2[0-3]):[0-5][0-9]|24:00|[0-9]:[0-5][0-9])$')
                         message: not a time of day; write one like 04:00
                         messageExpression: '''"'' + self + ''" is not a time of day;
                           write one like 04:00'''

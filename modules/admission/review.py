@@ -16,6 +16,7 @@ from beehive.api.immutability import change_problems, creation_problems
 from beehive.api.meta import ObjectMeta
 from beehive.api.nodeupgradejob import GROUP, KIND, PLURAL, NodeUpgradeJobSpec
 from beehive.api.validate import printable, size_problems
+from beehive.api.warnings import retry_warnings
 from beehive.errors import RejectedError
 from modules.admission import rollout_review
 from modules.admission.cluster_view import EMPTY_VIEW, ClusterView
@@ -127,10 +128,13 @@ def _updated(request: Request) -> Response:
     try:
         before = _spec(old or _Object())
     except msgspec.MsgspecError:
-        problems = creation_problems(after)
+        problems, retried = creation_problems(after), 0
     else:
-        problems = change_problems(before, after)
-    return _denied(request, problems) if problems else Response(request.uid, True)
+        problems, retried = change_problems(before, after), before.retry
+    if problems:
+        return _denied(request, problems)
+    warnings = tuple(retry_warnings(retried, after.retry))
+    return Response(request.uid, True, warnings=warnings) if warnings else Response(request.uid, True)
 
 
 def _whole_spec(item: dict[str, Any]) -> tuple[object, object]:

@@ -12,7 +12,7 @@ from msgspec import Struct
 from msgspec import inspect as shapes
 
 from beehive import documents
-from beehive.api import limits, v1alpha1
+from beehive.api import limits, v1alpha1, window_spelling
 from beehive.api.convert import V1ALPHA1, V1ALPHA2, converted
 from beehive.api.immutability import creation_problems
 from beehive.api.nodeupgradejob import KIND, NodeUpgradeJobSpec
@@ -97,6 +97,7 @@ def read(text: str) -> tuple[Validation, list[dict[str, Any]]]:
     if problems or not jobs:
         return Validation(len(jobs), problems or (Problem(0, "", f"it contains no {KIND}"),), skipped), []
     manifests = [converted(_plain(job), V1ALPHA2) for job in jobs]
+    manifests = [manifest | {"spec": window_spelling.in_spec(manifest["spec"])} for manifest in manifests]
     specs = (msgspec.convert(manifest["spec"], NodeUpgradeJobSpec) for manifest in manifests)
     warnings = tuple(
         Problem(_line(job), "", f"warning: {text}")
@@ -277,8 +278,12 @@ def _rule_problems(node: Node, version: str, without: frozenset[str]) -> Iterato
         path, detail = _with_path(message)
         if path == "spec" and without & _SELECTORS:
             continue  # a malformed selector was removed, so this check would mislead
-        hint = _version_hint(str(spec["version"])) if detail.startswith("invalid version") else ""
-        yield Problem(_line_of(node, path), path, detail + hint)
+        yield Problem(_line_of(node, path), path, with_version_hint(detail, str(spec["version"])))
+
+
+def with_version_hint(problem: str, version: str) -> str:
+    """Add an example to the message about an invalid version, which is KubeEdge's and has none."""
+    return problem + _version_hint(version) if problem.startswith("invalid version") else problem
 
 
 def _with_path(message: str) -> tuple[str, str]:

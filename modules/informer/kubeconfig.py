@@ -14,6 +14,7 @@ from urllib.parse import quote
 import yaml
 from msgspec import Struct
 
+from beehive.documents import DocumentError, read_text
 from beehive.errors import ConfigError, Problem, UnavailableError
 
 _PATHS = ("certificate-authority", "client-certificate", "client-key", "tokenFile")
@@ -109,7 +110,10 @@ def select(paths: Sequence[Path], context: str) -> Selection | None:
 
 def _read(path: Path) -> Any:
     try:
-        return yaml.safe_load(path.read_bytes()) or {}
+        with path.open("rb") as file:
+            return yaml.safe_load(read_text(file)) or {}
+    except DocumentError as error:
+        raise invalid(f"{path} cannot be used: {error}") from None
     except FileNotFoundError:
         raise UnavailableError(f"the kubeconfig {path}: no such file") from None
     except OSError as error:

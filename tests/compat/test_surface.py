@@ -5,6 +5,7 @@ import re
 import pytest
 import yaml
 
+from beehive.api import limits
 from beehive.api.version import is_newer
 from beehive.config import Source, load
 from beehive.runtime import sections
@@ -14,6 +15,12 @@ from tests.compat import python_api, surface
 from tests.compat.released import RELEASES, TOP
 
 TOPICS = [(release, path.stem) for release in RELEASES for path in sorted(release.golden.glob("surface/*.txt"))]
+
+
+def is_allowed_by_a_pattern(fact):
+    """Return whether the fact is about an enum whose values a pattern has replaced, and the pattern matches."""
+    found = re.search(r"\.windows\[\]\.days\[\] allows='(\w+)'$", fact)
+    return bool(found and re.fullmatch(limits.DAY_RANGE, found[1]))
 
 
 def test_the_version_is_newer_than_every_release():
@@ -34,7 +41,7 @@ def facts():
 def test_nothing_that_operators_use_was_removed(old, topic, facts):
     recorded = (old.golden / "surface" / f"{topic}.txt").read_text().splitlines()
     assert recorded
-    assert sorted(set(recorded) - set(facts[topic])) == []
+    assert sorted(fact for fact in set(recorded) - set(facts[topic]) if not is_allowed_by_a_pattern(fact)) == []
 
 
 @pytest.mark.long

@@ -6,18 +6,19 @@ from typing import Any
 
 import msgspec
 
+from beehive.api import window_spelling
 from beehive.api.immutability import creation_problems
 from beehive.api.nodeupgradejob import API_VERSION, KIND, LabelSelector, NodeUpgradeJob
 from beehive.api.version import image_tag
 from beehive.errors import RejectedError
 from modules.console.job.errors import problems_text
-from modules.console.manifests import read
+from modules.console.manifests import read, with_version_hint
 
 Manifest = dict[str, Any]
 _TERM = re.compile(
     r"\s*(?P<key>[^\s=!,()]+)\s*(?:(?P<op>==?|!=)\s*(?P<value>[^\s,()=!]*)|(?P<set>in|notin)\s*\((?P<values>[^()]*)\))?\s*"
 )
-_WINDOW = re.compile(r"(?:(?P<days>[A-Za-z, ]+) )?(?P<start>[0-9:]+)-(?P<end>[0-9:]+)(?: +(?P<zone>\S+))?")
+_WINDOW = re.compile(r"(?P<days>[^0-9]*)(?P<start>[0-9][^\s–-]*)\s*[–-]\s*(?P<end>\S+)\s*(?P<zone>.*)")
 _MAX_STEM_LENGTH = 50
 
 
@@ -48,7 +49,7 @@ def job_of(result: Manifest) -> NodeUpgradeJob:
     except msgspec.ValidationError as error:
         text, _, place = str(error).partition(" - at `$")
         raise RejectedError(problems_text(name, [f"{place.strip('`.') or 'spec'}: {text}"])) from None
-    problems = creation_problems(job.spec)
+    problems = [with_version_hint(one, job.spec.version) for one in creation_problems(job.spec)]
     if problems:
         raise RejectedError(problems_text(name, problems))
     return job
@@ -96,10 +97,11 @@ def window(text: str) -> dict[str, Any]:
     """Parse `Sat,Sun 22:00-04:00 Europe/Berlin`, whose days and zone are optional. Raise ValueError if invalid."""
     found = _WINDOW.fullmatch(text.strip())
     if not found:
-        raise ValueError(f'"{text}" is not a window; write one like "Sat,Sun 22:00-04:00 Europe/Berlin"')
-    days = [day.capitalize() for day in split_list(found["days"] or "")]
-    result = {"days": days, "start": found["start"].zfill(5), "end": found["end"].zfill(5), "timeZone": found["zone"]}
-    return {key: value for key, value in result.items() if value}
+        example = "Sat,Sun 22:00-04:00 Europe/Berlin"
+        raise ValueError(f'"{text}" is not a window, because it has no start and end; write one like "{example}"')
+    days = re.sub(r"\s*[–-]\s*", "-", found["days"]).replace(",", " ").split()
+    result = {"days": days, "start": found["start"], "end": found["end"], "timeZone": found["zone"]}
+    return window_spelling.in_window({key: value for key, value in result.items() if value})
 
 
 _FIELDS = {

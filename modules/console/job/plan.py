@@ -86,13 +86,18 @@ def preview(
         raise RejectedError(f"The job would be rejected: {accepted.message}")
     status = with_rules(status, job, nodes, now, api_server)
     window = window_preview(job, [nodes.get(entry.node_name) for entry in status.node_status or ()], now)
-    warnings = (*spec_warnings(job.spec), *selector_warnings(job.spec, nodes))
+    warnings = (*spec_warnings(job.spec), *selector_warnings(job.spec, nodes), *_unknown_nodes(job, nodes))
     remarks = (
         *rule_remarks(job, status, nodes, window),
         *_remarks(job, exists=len(other_jobs) < len(others)),
         *(f"Warning: {one}" for one in warnings),
     )
     return Preview(job, status.total, _grouped(status, job, other_jobs, nodes), remarks, window)
+
+
+def _unknown_nodes(job: NodeUpgradeJob, nodes: Mapping[str, Node]) -> list[str]:
+    unknown = [name for name in dict.fromkeys(job.spec.node_names or ()) if name not in nodes]
+    return [f"spec.nodeNames: there is no Node {some(unknown, limit=20)}"] if unknown else []
 
 
 def _all_at_once(

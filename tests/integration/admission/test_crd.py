@@ -271,6 +271,22 @@ def test_change_to_immutable_field_is_rejected_at_that_field(
     assert [(cause["field"], without_value(cause["message"])) for cause in causes] == [(where, said)]
 
 
+def test_retry_cannot_be_raised_until_its_attempt_overflows(jobs: ApiServer) -> None:
+    assert jobs.request("POST", JOBS, job()).status == 201
+    assert b"it can be at most 2147483646" in merge(jobs, {"retry": 2**31 - 1}).body
+    assert merge(jobs, {"retry": 2**31 - 2}).status == 200
+    jobs.request("DELETE", JOBS)
+    assert jobs.request("POST", JOBS, job(retry=2**31 - 1)).status == 201, "the webhook and the controller refuse it"
+    assert merge(jobs, {"abort": True}).status == 200, "a job that an earlier release accepted can be ended"
+
+
+def test_window_is_stored_as_it_was_typed_and_an_error_names_the_wrong_part(jobs: ApiServer) -> None:
+    typed = {"days": ["saturday", "sat", "Mon-Fri"], "start": "9:00", "end": "4:00", "timeZone": "europe/berlin"}
+    refusal = jobs.request("POST", JOBS, job(windows=[typed | {"days": ["Sat", "Mon-Fry"]}])).json()["message"]
+    assert re.search(r'windows\[0\]\.days\[1\].*"Mon-Fry" is not a day or a range', refusal)
+    assert jobs.request("POST", JOBS, job(windows=[typed])).json()["spec"]["windows"] == [typed]
+
+
 def test_mutable_fields_can_change_and_retry_only_increases(jobs: ApiServer) -> None:
     assert jobs.request("POST", JOBS, job()).status == 201
     for change in ({"suspend": True}, {"retry": 1}, {"suspend": False, "retry": 4}):

@@ -102,7 +102,7 @@ def test_plugin_and_completion_install_as_documented(shell: Shell) -> None:
 def test_beehive_upgrades_as_documented(shell: Shell, own_apiserver: ApiServer) -> None:
     by_helm, _ = blocks("install.md", "The cloud side")
     shell.types(by_helm)
-    (cloud,), (look,) = (
+    (cloud, _), (look,) = (
         blocks("upgrading-beehive.md", "The cloud side"),
         blocks("upgrading-beehive.md", "See what runs where"),
     )

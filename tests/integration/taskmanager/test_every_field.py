@@ -16,7 +16,6 @@ import pytest
 import yaml
 
 from beehive.api.crd import crd
-from beehive.api.limits import DAYS
 from beehive.config import Source, load
 from beehive.environment import rfc3339
 from modules.demo.children import COMMAND, Child, command, wait_until
@@ -481,8 +480,12 @@ def test_pods_are_verified_once_the_chart_allows_it(fleet):
 @covers(*(f"windows.{field}" for field in ("days", "start", "end", "timeZone", "timeZoneLabel", "except")))
 def test_node_waits_until_a_window_is_open_in_its_own_zone(fleet):
     days = [datetime.now(UTC).date() + timedelta(offset) for offset in range(-1, 3)]
-    whole_day = {"start": "00:00", "end": "24:00"}
-    excepted = whole_day | {"days": list(DAYS), "timeZone": "Europe/Berlin", "except": [str(day) for day in days]}
+    whole_day = {"start": "0:00", "end": "24:00"}
+    excepted = whole_day | {
+        "days": ["mon-Saturday", "Sun"],
+        "timeZone": "europe/berlin",
+        "except": [str(day) for day in days],
+    }
     fleet.create("night", windows=[excepted, whole_day | {"timeZoneLabel": "zone"}])
     opens = datetime.combine(days[-1] + timedelta(1), time(), ZoneInfo("Europe/Berlin"))
     fleet.wait_until_waiting(f"edge-1: the next maintenance window opens at {rfc3339(opens.timestamp())}")

@@ -38,6 +38,54 @@ def test_empty_nodes_file_is_rejected():
         create("--nodes-file", "-", stdin="# nothing\n")
 
 
+def test_ambiguous_nodes_file_is_rejected_without_a_cluster():
+    with pytest.raises(RejectedError, match='stdin, line 1: "lab" may be a node or a value of another column'):
+        create("--nodes-file", "-", stdin="edge-1,lab\nedge-2,berlin\n")
+
+
+def test_incomplete_version_gets_an_example():
+    with pytest.raises(RejectedError, match=r"invalid version 1\.24; write one like v1\.24\.0"):
+        create("--nodes", "a", "--version", "1.24")
+
+
+@pytest.mark.parametrize(
+    ("text", "days"),
+    [
+        ("saturday 9:00-17:30 europe/berlin", ["Sat"]),
+        ("sat, SUN 9:00 - 17:30 EUROPE/BERLIN", ["Sat", "Sun"]),
+        ("Mon-Fri 09:00–17:30 Europe/Berlin", ["Mon", "Tue", "Wed", "Thu", "Fri"]),
+        ("friday - mon sat 9:00-17:30 Europe/Berlin", ["Fri", "Sat", "Sun", "Mon"]),
+    ],
+)
+def test_window_is_written_in_canonical_form(text, days):
+    window = {"days": days, "start": "09:00", "end": "17:30", "timeZone": "Europe/Berlin"}
+    assert spec("--nodes", "a", "--window", text)["windows"] == [window]
+
+
+def test_window_in_a_file_is_written_in_canonical_form():
+    text = """{apiVersion: operations.kubeedge.io/v1alpha2, kind: NodeUpgradeJob, metadata: {name: a}, spec: {
+        version: v1.23.0, nodeNames: [a], windows: [{days: [sat-sunday], start: 9:00, end: 4:00, timeZone: utc}]}}"""
+    done = CliRunner().invoke(job, ["create", "-f", "-", "--dry-run=client", "-o", "json"], input=text)
+    window = {"days": ["Sat", "Sun"], "start": "09:00", "end": "04:00", "timeZone": "UTC"}
+    assert json.loads(done.stdout)["spec"]["windows"] == [window]
+
+
+@pytest.mark.parametrize(
+    ("text", "part"),
+    [
+        ("Mon-Fry 9:00-17:00", 'days: "Mon-Fry" is not a day'),
+        ("Samstag 9:00-17:00", 'days: "Samstag" is not a day'),
+        ("Sat 9am-17:00", 'start: "9am" is not a time'),
+        ("Sat 9:00-25:00", 'end: "25:00" is not a time'),
+        ("9:00-09:00", "end: it must differ from start"),
+        ("Sat 9:00-17:00 America/New York", 'timeZone: "America/New York" is not'),
+    ],
+)
+def test_window_error_names_the_wrong_part(text, part):
+    with pytest.raises(RejectedError, match=part):
+        create("--nodes", "a", "--window", text)
+
+
 def test_tolerance_of_one_gets_a_warning():
     assert '"1" is a ratio' in create("--nodes", "a", "--tolerate", "1").stderr
     assert not create("--nodes", "a", "--tolerate", "100%").stderr

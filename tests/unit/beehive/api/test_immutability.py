@@ -21,9 +21,10 @@ def spec(**fields: Any) -> NodeUpgradeJobSpec:
     return msgspec.convert({k: v for k, v in whole.items() if v is not None}, NodeUpgradeJobSpec)
 
 
-def test_new_job_may_not_set_retry() -> None:
+def test_new_job_may_have_any_retry_whose_attempt_can_be_stored() -> None:
     assert creation_problems(spec()) == []
     assert creation_problems(spec(retry=3)) == []
+    assert [len(creation_problems(spec(retry=2**31 - less))) for less in (2, 1)] == [0, 1]
 
 
 CHANGES: list[tuple[dict[str, Any], dict[str, Any], list[str]]] = [
@@ -41,7 +42,8 @@ CHANGES: list[tuple[dict[str, Any], dict[str, Any], list[str]]] = [
     ({"abort": True}, {"abort": False}, ["spec.abort: an abort cannot be undone; create a new job"]),
     ({"retry": 2}, {"retry": 1}, ["spec.retry: it can only increase; it is 2"]),
     ({"abort": True}, {"abort": True, "retry": 1}, ["spec.retry: an aborted job cannot be retried; create a new job"]),
-    ({}, {"retry": 2**31}, [f"spec.retry: {2**31} is out of range; give 0 to {2**31 - 1}"]),
+    ({}, {"retry": 2**31 - 1}, [f"spec.retry: {2**31 - 1} is out of range; give 0 to {2**31 - 2}"]),
+    ({"retry": 2**31 - 1}, {"retry": 2**31 - 1, "abort": True}, []),
     ({"version": "bad", "concurrency": -3}, {"version": "bad", "concurrency": -3, "suspend": True}, []),
 ]  # fmt: skip
 

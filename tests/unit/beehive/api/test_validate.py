@@ -106,7 +106,7 @@ BAD: list[tuple[dict[str, Any], str]] = [
     ({"checkItems": ["gpu"]}, 'spec.checkItems: "gpu" is not a valid item; use cpu, mem or disk'),
     ({"checkItems": ["cpu"] * 17}, "spec.checkItems: at most 16 items, each cpu, mem or disk"),
     ({"onOffline": "skip"}, 'spec.onOffline: "skip" is not a valid value; write Skip, Wait or Fail'),
-    ({"retry": -1}, "spec.retry: -1 is out of range; give 0 to 2147483647"),
+    ({"retry": -1}, "spec.retry: -1 is out of range; give 0 to 2147483646"),
 ]  # fmt: skip
 
 

@@ -88,10 +88,10 @@ def test_window_agrees_with_the_local_clock(days, times, zone, at):
 @pytest.mark.parametrize(
     ("fields", "start"),
     [
-        ({"windows": [NIGHT, NIGHT | {"start": "9:00"}]}, 'spec.windows[1].start: "9:00" is not a time of day; write'),
+        ({"windows": [NIGHT, NIGHT | {"start": "9:0"}]}, 'spec.windows[1].start: "9:0" is not a time of day; write'),
         ({"windows": [NIGHT | {"end": "25:00"}]}, 'spec.windows[0].end: "25:00"'),
         ({"windows": [NIGHT | {"end": "22:00"}]}, "spec.windows[0].end: it must differ"),
-        ({"windows": [NIGHT | {"days": ["Saturday"]}]}, 'spec.windows[0].days: "Saturday" is not a day; write Mon'),
+        ({"windows": [NIGHT | {"days": ["Mon-Fri", "Sa"]}]}, 'spec.windows[0].days: "Sa" is not a day or a range'),
         ({"windows": [NIGHT | {"except": ["2027-02-30"]}]}, 'spec.windows[0].except: "2027-02-30"'),
         ({"windows": [NIGHT | {"timeZoneLabel": "a b"}]}, 'spec.windows[0].timeZoneLabel: "a b"'),
         *(
@@ -126,3 +126,15 @@ def test_fields_are_immutable_and_survive_v1alpha1():
     old = converted(job, V1ALPHA1)
     assert old["spec"] == BASE, "the API server would prune any other field"
     assert converted(old, V1ALPHA2) == job
+
+
+def test_spelling_changes_neither_a_window_nor_a_zone_label():
+    typed = {"days": ["friday - Sun", "sat", "TUES"], "start": "9:00", "end": "4:30", "timeZone": "europe/berlin"}
+    canonical = {"days": ["Fri", "Sat", "Sun", "Tue"], "start": "09:00", "end": "04:30", "timeZone": "Europe/Berlin"}
+    assert (spec(windows=[typed]), problems(spec(windows=[typed]))) == (spec(windows=[canonical]), [])
+    labelled = spec(windows=[NIGHT | {"timeZoneLabel": "zone"}]).windows
+    assert window_state(labelled, {"zone": "asia.tokyo"}, 0) == window_state(labelled, {"zone": "Asia.Tokyo"}, 0)
+
+
+def test_canonical_days_stay_as_they_are_because_a_revision_hash_depends_on_them():
+    assert spec(windows=[NIGHT | {"days": ["Sun", "Sat", "Sun"]}]).windows[0].days == ("Sun", "Sat", "Sun")

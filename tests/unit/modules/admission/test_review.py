@@ -257,3 +257,13 @@ def test_other_kind_is_allowed_with_a_warning() -> None:
 def test_largest_job_is_allowed() -> None:
     body = review(request(new=job(nodeNames=[f"edge-{i:05}" for i in range(5000)])))
     assert json.loads(reply(JSON, body).body)["response"]["allowed"]
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "is_absurd"), [(None, 3, False), (None, 9999, True), (0, 9999, True), (9999, 10000, False)]
+)
+def test_absurd_retry_gets_a_warning(before: int | None, after: int, is_absurd: bool) -> None:
+    objects = {"object": job(retry=after)} | ({} if before is None else {"oldObject": job(retry=before)})
+    response = review_response(request("CREATE" if before is None else "UPDATE") | objects)
+    assert response.allowed
+    assert any("is not a number of automatic retries" in one for one in response.warnings or ()) is is_absurd

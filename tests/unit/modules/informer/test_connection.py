@@ -6,10 +6,12 @@ from pathlib import Path
 import pytest
 from aiohttp import web
 
+from beehive.errors import ConfigError
 from modules.demo.apiserver.server import Server
 from modules.informer import Config
 from modules.informer.client import Client
 from modules.informer.connection import Connection
+from modules.informer.kubeconfig import select
 from tests.support.contracts.faults import Proxy, answers
 from tests.support.informer import kubeconfig
 
@@ -55,3 +57,10 @@ async def test_credential_plugin_may_exceed_request_timeout(server: Server, tmp_
     async with Connection(kubeconfig(tmp_path, {"server": server.address}, {"exec": plugin})) as connection:
         assert (await Client(connection, 2).get("/version")).status == 200
         assert connection.headers() == {"Authorization": "Bearer ours"}
+
+
+def test_huge_kubeconfig_is_refused_without_being_parsed(tmp_path):
+    with (tmp_path / "config").open("wb") as file:
+        file.truncate(200 << 20)
+    with pytest.raises(ConfigError, match="config cannot be used: it is larger than 8 MiB"):
+        select([tmp_path / "config"], "")

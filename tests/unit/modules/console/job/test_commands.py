@@ -209,6 +209,24 @@ def test_abort_shows_effect_and_needs_confirmation(api: Embedded, beehive: Run) 
     assert (code, "aborted, which is final" in err) == (1, True)
 
 
+@pytest.mark.long
+def test_create_names_missing_nodes_before_it_asks_and_the_cluster_decides_an_ambiguous_file(
+    api: Embedded, beehive: Run, tmp_path: Path
+) -> None:
+    for name in "abc":
+        api.node(name)
+    create = ("create", "north", "--version", "v1.23.0", "--nodes-file", str(tmp_path / "nodes"))
+    (tmp_path / "nodes").write_text("name,site\na,lab\n" + "".join(f"{name},lab\n" for name in "vwxyz"))
+    code, _, err = beehive(*create)
+    assert (code, "there is no Node v, w, x, y, z" in err.partition("Nothing was changed")[0]) == (2, True)
+    (tmp_path / "nodes").write_text("a,b\nc,d\n")
+    code, _, err = beehive(*create, "--yes")
+    assert (code, "line 1: " in err, api.http.get(f"{JOBS}/north").status_code) == (1, True, 404)
+    api.node("d")
+    assert beehive(*create, "--yes")[0] == 0
+    assert api.job("north")["spec"]["nodeNames"] == list("abcd")
+
+
 def test_create_from_file_or_stdin(api: Embedded, beehive: Run, tmp_path: Path) -> None:
     text = yaml.safe_dump({
         "apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "NodeUpgradeJob", "metadata": {"name": "filed"},

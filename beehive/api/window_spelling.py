@@ -1,0 +1,61 @@
+"""Turn the days, times and zones of a maintenance window, as people write them, into their canonical form.
+
+Whatever is not understood is returned as it is, so that validation can name it.
+"""
+
+import re
+from collections.abc import Sequence
+from functools import cache
+from typing import Any
+from zoneinfo import available_timezones
+
+from beehive.api import limits
+
+_NUMBERS = {name.lower(): number for number, name in enumerate(limits.DAYS)}
+
+
+@cache
+def zone_names() -> frozenset[str]:
+    """Return the IANA time zone names. `localtime` is left out, because it differs between machines."""
+    return frozenset(available_timezones() - {"localtime"})
+
+
+@cache
+def _zones_in_lower_case() -> dict[str, str]:
+    return {name.lower(): name for name in zone_names()}
+
+
+def zone(text: str) -> str:
+    """Return `Europe/Berlin` for `europe/berlin`."""
+    return text and _zones_in_lower_case().get(text.lower(), text)
+
+
+def clock(text: str) -> str:
+    """Return `09:00` for `9:00`."""
+    return f"0{text}" if re.fullmatch(limits.SHORT_CLOCK, text) else text
+
+
+def days(written: Sequence[str]) -> tuple[str, ...]:
+    """Return `Fri, Sat, Sun, Mon` for `friday, sat-mon`."""
+    if all(one in limits.DAYS for one in written):
+        return tuple(written)  # even with a day twice, because a rollout's revision hash depends on it
+    return tuple(dict.fromkeys(day for one in written for day in _days_of(one)))
+
+
+def _days_of(text: str) -> list[str]:
+    if not (text.isascii() and re.fullmatch(limits.DAY_RANGE, text)):
+        return [text]
+    numbers = [_NUMBERS[name.strip()[:3].lower()] for name in text.split("-")]
+    return [limits.DAYS[(numbers[0] + step) % 7] for step in range((numbers[-1] - numbers[0]) % 7 + 1)]
+
+
+def in_spec(spec: dict[str, Any]) -> dict[str, Any]:
+    """Return a job's spec, whose fields have the right types, with its windows in canonical form."""
+    return spec | {"windows": [in_window(one) for one in spec["windows"]]} if spec.get("windows") else spec
+
+
+def in_window(window: dict[str, Any]) -> dict[str, Any]:
+    """Return a window, whose fields have the right types, in canonical form."""
+    texts = {"start": clock, "end": clock, "timeZone": zone}
+    result = window | {name: convert(window[name]) for name, convert in texts.items() if window.get(name)}
+    return result | {"days": list(days(window["days"]))} if window.get("days") else result

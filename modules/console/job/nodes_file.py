@@ -1,0 +1,165 @@
+"""Read node names from a file: a list of names, the output of `kubectl get nodes`, or a table with a heading.
+
+A word is never silently taken for a node if it could as well be a heading or a value of another column.
+"""
+
+import csv
+import re
+from collections.abc import Iterator, Sequence
+from typing import NamedTuple
+
+from beehive.api import limits
+from beehive.api.validate import is_text, printable
+from beehive.documents import DocumentError
+
+_HEADING = re.compile(r"names?|(node|host)(s|[ _-]?names?)?", re.IGNORECASE)
+_NOT_A_NAME = re.compile(rf"{_HEADING.pattern}|(server|device|machine|computer|system|total)s?|sum|id|fqdn")
+"""Words that could name a node, but are more probably a heading or the last row of a spreadsheet."""
+_NODE_STATUS = re.compile(r"(Ready|NotReady|Unknown)(,SchedulingDisabled)?")
+_DELIMITERS = ",;\t"
+_SPACES = " "
+"""Stands for the delimiter of columns that are aligned with spaces."""
+_ADD_HEADING = "Add a first line that heads the nodes' column with name, or write one name per line"
+
+
+class NodeNames(NamedTuple):
+    """What a file says."""
+
+    names: tuple[str, ...]
+    notes: tuple[str, ...] = ()
+    """What was left out."""
+    doubt: DocumentError | None = None
+    """Why the names are right only if each of them is a Node."""
+
+
+class _Line(NamedTuple):
+    number: int
+    text: str
+
+
+def read(text: str) -> NodeNames:
+    """Return the names in a file's text. Raise DocumentError if they are unclear or invalid."""
+    everything = [_Line(*one) for one in enumerate(re.split(r"\r\n|\r|\n", text.rstrip("\x1a")), 1)]
+    lines = [one for one in everything if not re.fullmatch(r"\s*(#.*)?|sep=.", one.text)]
+    for index, line in enumerate(lines):
+        if delimiter := _delimiter_of_heading(line.text):
+            above = [one for one in lines[:index] if _words(one.text)]
+            comments = [one for one in everything[line.number :] if one.text.lstrip().startswith("#")]
+            return _table(lines[index:], delimiter, above, comments)
+        if (words := _words(line.text)) and all(_is_name(_unqualified(word)) for word in words):
+            break  # The names have begun, so a later line is no heading.
+    return _list([one for one in lines if _words(one.text)])
+
+
+# ---- tables ---------------------------------------------------------------------------------------------------------
+
+
+def _delimiter_of_heading(text: str) -> str:
+    """Return the delimiter with which the line has a heading for nodes, or an empty string."""
+    for delimiter in _DELIMITERS:
+        try:
+            if any(_HEADING.fullmatch(cell) for cell in next(_rows([_Line(0, text)], delimiter))[1]):
+                return delimiter
+        except DocumentError:
+            continue
+    return _SPACES if any(map(_HEADING.fullmatch, _aligned_cells(text))) else ""
+
+
+def _aligned_cells(text: str) -> list[str]:
+    """Split at runs of spaces. A title such as `Node list` is one cell, but `name site` and `NAME STATUS` are two."""
+    text = text.partition("#")[0].strip()
+    return re.split(r"\s{2,}", text) if "  " in text or not (text.islower() or text.isupper()) else text.split()
+
+
+def _rows(lines: Sequence[_Line], delimiter: str) -> Iterator[tuple[int, list[str]]]:
+    """Yield the cells of each row, with the number of the line on which it begins."""
+    if delimiter == _SPACES:
+        yield from ((one.number, _aligned_cells(one.text)) for one in lines)
+        return
+    reader = csv.reader((f"{one.text}\n" for one in lines), delimiter=delimiter, skipinitialspace=True, strict=True)
+    while (index := reader.line_num) < len(lines):
+        try:
+            yield lines[index].number, [cell.strip() for cell in next(reader)]
+        except csv.Error:
+            message = "a quoted value is not closed, or text follows its closing quote; correct the quotes"
+            raise DocumentError(message, lines[index].number) from None
+
+
+def _table(lines: Sequence[_Line], delimiter: str, above: Sequence[_Line], comments: Sequence[_Line]) -> NodeNames:
+    (first, heading), *rows = _rows(lines, delimiter)
+    columns = [index for index, cell in enumerate(heading) if _HEADING.fullmatch(cell)]
+    if delimiter == _SPACES and columns == [0]:  # The other columns may have spaces in their values.
+        heading, rows = heading[:1], [(one.number, one.text.split()[:1]) for one in lines[1:]]
+    found = []
+    for number, cells in rows:
+        if not any(cells) or cells == heading:
+            continue
+        if any(cells[len(heading) :]) or (len(cells) < len(heading) and columns != [0]):
+            counts = f"it has {len(cells)} values, but the heading in line {first} has {len(heading)}"
+            raise DocumentError(f"{counts}; give it one value for each column", number)
+        name, *others = (cells[column].partition("#")[0].strip() for column in columns)
+        if any(other != name for other in others):
+            both = " and ".join(heading[column] for column in columns)
+            raise DocumentError(f"the columns {both} differ; rename the heading of the one without nodes", number)
+        if not name:
+            raise DocumentError(f"its column {heading[columns[0]]} is empty; name the node or remove the line", number)
+        found.append((number, _checked(name, number)))
+    if not found and len(_words(lines[0].text)) > 1:  # not a table, but one line of names
+        return _list([*above, lines[0]])
+    notes = [f"line {one.number} is above the heading, and was skipped" for one in above]
+    if columns[0]:  # The # may be the first character of another column's value.
+        notes += [f"line {one.number} begins with #, and was skipped" for one in comments if delimiter in one.text]
+    return NodeNames(tuple(name for _, name in found), tuple(notes), _unlikely_name(found))
+
+
+# ---- lists ----------------------------------------------------------------------------------------------------------
+
+
+def _list(lines: Sequence[_Line]) -> NodeNames:
+    rows = [(one.number, _words(one.text)) for one in lines]
+    if all(len(parts := one.text.split()) > 1 and _NODE_STATUS.fullmatch(parts[1]) for one in lines):
+        rows = [(number, words[:1]) for number, words in rows]  # kubectl get nodes --no-headers
+    advice = f". {_ADD_HEADING}" if any(len(words) > 1 for _, words in rows) else ""
+    found = [(number, _checked(word, number, advice)) for number, words in rows for word in words]
+    return NodeNames(tuple(name for _, name in found), doubt=_unlikely_name(found) or _columns(rows))
+
+
+def _words(text: str) -> list[str]:
+    words = (word.strip("\"'") for word in re.split(r"[\s,;]+", text.partition("#")[0]))
+    return [word for word in words if word]
+
+
+def _columns(rows: Sequence[tuple[int, list[str]]]) -> DocumentError | None:
+    """Return a doubt if one of several lines has words that differ in more than their numbers, as columns would."""
+    for number, words in rows if len(rows) > 1 else ():
+        shapes = [re.sub("[0-9]+", "0", _unqualified(word)) for word in words]
+        if other := next((word for word, shape in zip(words, shapes, strict=True) if shape != shapes[0]), ""):
+            return DocumentError(f'"{other}" may be a node or a value of another column. {_ADD_HEADING}', number)
+    return None
+
+
+# ---- names ----------------------------------------------------------------------------------------------------------
+
+
+def _unlikely_name(found: Sequence[tuple[int, str]]) -> DocumentError | None:
+    for number, name in found:
+        if _NOT_A_NAME.fullmatch(name):
+            advice = "Head the nodes' column with name, and remove other lines that name no node"
+            return DocumentError(f'"{name}" may be a node, a heading or a total. {advice}', number)
+    return None
+
+
+def _checked(word: str, line: int, advice: str = "") -> str:
+    name = _unqualified(word)
+    if _is_name(name):
+        return name
+    rule = "write it in lower case" if _is_name(name.lower()) else "a name consists of a-z, 0-9, - and dots"
+    raise DocumentError(f'"{printable(word)}" is not a node name; {rule}{advice}', line)
+
+
+def _unqualified(word: str) -> str:
+    return word.removeprefix("node/")
+
+
+def _is_name(text: str) -> bool:
+    return is_text(text, limits.SUBDOMAIN, limits.MAX_NAME_LENGTH)
