@@ -95,7 +95,7 @@ def _table(lines: Sequence[_Line], delimiter: str, above: Sequence[_Line], comme
         if not any(cells) or cells == heading:
             continue
         if any(cells[len(heading) :]) or (len(cells) < len(heading) and columns != [0]):
-            counts = f"it has {len(cells)} values, but the heading in line {first} has {len(heading)}"
+            counts = f"the heading in line {first} has {len(heading)} columns, but this line has {len(cells)}"
             raise DocumentError(f"{counts}; give it one value for each column", number)
         name, *others = (cells[column].partition("#")[0].strip() for column in columns)
         if any(other != name for other in others):

@@ -66,8 +66,8 @@ def test_a_word_that_may_not_be_a_node_raises_a_doubt(text, line, word):
     [
         ("name,hostname\nedge-1,edge-1\nedge-2,shop\n", 3, "the columns name and hostname differ"),
         ("site,name\nlab,\n", 2, "its column name is empty"),
-        ("site,name\nlab, west,edge-1\n", 2, "it has 3 values, but the heading in line 1 has 2"),
-        ("site,name,rack\nedge-1,r7\n", 2, "it has 2 values"),
+        ("site,name\nlab, west,edge-1\n", 2, "line 1 has 2 columns, but this line has 3"),
+        ("site,name,rack\nedge-1,r7\n", 2, "this line has 2"),
         ('name,site\n\nedge-1,"lab\nedge-2,berlin\n', 3, "a quoted value is not closed"),
         ("name\nEdge-1\n", 2, '"Edge-1" is not a node name; write it in lower case'),
         ("Gerät;Ort\nedge-1;lab\n", 1, "heads the nodes' column with name"),
