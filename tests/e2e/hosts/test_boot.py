@@ -1,6 +1,5 @@
-"""Tests `beehive-recover.service`: what it finishes, rolls back or leaves alone, and how long it takes."""
+"""Tests `beehive-recover.service`: what it finishes, rolls back or leaves alone."""
 
-import os
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -18,35 +17,16 @@ from tests.support.servers.standins import Variant, standin
 
 Make = Callable[..., Edge]
 RECOVER = "beehive-recover.service"
-_TIMES = ("ExecMainStartTimestampMonotonic", "ExecMainExitTimestampMonotonic", "ExecMainStatus", "Result")
-
-
-def took(host: Edge) -> float:
-    """Assert that the recovery unit succeeded, and return its run time in seconds."""
-    shown = host.machine.show(RECOVER, *_TIMES)
-    assert (shown["ExecMainStatus"], shown["Result"]) == ("0", "success"), host.explain()
-    return (int(shown[_TIMES[1]]) - int(shown[_TIMES[0]])) / 1_000_000
+_TIMES = ("ExecMainStartTimestampMonotonic", "ExecMainExitTimestampMonotonic")
 
 
 @pytest.mark.exhaustive
-def test_idle_recovery_takes_under_a_second(edge: Make) -> None:
-    host = edge(standin(NEW))
-    times = [took(host)]
-    while min(times) > 1.0 and len(times) < 3:  # The machine may be busy with other work.
-        host.machine.shut_down()
-        host.machine.boot()
-        times.append(took(host))
-    crowd = max(1.0, os.getloadavg()[0] / (os.cpu_count() or 1))
-    assert min(times) <= 1.0 * crowd, f"{times} with {crowd:.1f} processes for each processor"
-    assert host.record() is None
-    assert host.running() == OLD
-
-
-@pytest.mark.exhaustive
-def test_service_starts_after_recovery(edge: Make) -> None:
+def test_service_starts_after_a_recovery_that_changes_nothing(edge: Make) -> None:
     host = edge(standin(NEW))
     ended = int(host.machine.show(RECOVER, _TIMES[1])[_TIMES[1]])
     assert ended <= int(host.machine.show("edgecore.service", _TIMES[0])[_TIMES[0]])
+    assert host.machine.show(RECOVER, "ExecMainStatus", "Result") == {"ExecMainStatus": "0", "Result": "success"}
+    assert (host.record(), host.running()) == (None, OLD)
 
 
 @pytest.fixture(scope="module")

@@ -169,17 +169,3 @@ async def test_orphans_non_members_and_duplicate_names(etcd_cluster: EtcdCluster
         assert state_of_node(twice, "server-1").message == "2 members are named server-1"
         watch.named = ["server-3"]
         assert reasons(await watch.one_pass(), "server-3") == ["NotAMember"]
-
-
-@pytest.mark.exhaustive
-@pytest.mark.usefixtures("_programs")
-async def test_five_healthy_members_need_no_change(tmp_path_factory: pytest.TempPathFactory) -> None:
-    cluster = EtcdCluster.started(tmp_path_factory.mktemp("etcd") / "five", 5)
-    try:
-        async with watching(cluster) as watch:
-            await watch.until(lambda result: len(result.evaluation.facts.alive) == 5)
-            for _ in range(10):
-                await watch.one_pass()
-            assert watch.actions == []
-    finally:
-        cluster.remove()

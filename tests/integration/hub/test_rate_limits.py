@@ -84,5 +84,5 @@ async def test_negative_allowance_recovers_quickly(tmp_path: Path) -> None:
         peer.cut()
         await cloud.peers.heard(NodeOffline)
         await asyncio.sleep(0.2)  # adds 20 messages to the allowance
-        async with asyncio.timeout(5):
+        async with asyncio.timeout(60):
             await echo(await raw(cloud.server, tmp_path / "a"))

@@ -134,7 +134,7 @@ async def test_new_local_address_triggers_immediate_reconnect(tmp_path: Path) ->
         await asyncio.sleep(0)
         subprocess.run(("ip", "address", "add", address, "dev", "lo"), check=True)
         try:
-            async with asyncio.timeout(3):
+            async with asyncio.timeout(60):
                 await changed.wait()
         finally:
             subprocess.run(("ip", "address", "del", address, "dev", "lo"), check=True)

@@ -216,7 +216,7 @@ async def test_leader_steps_down_in_time_when_server_hangs(own_apiserver: ApiSer
         paused = clock()
         try:
             await until(lambda: peers.all_of(LeadershipChanged)[-1].until == 0.0, "the loss is told")
-            assert clock() - paused <= 3.0
+            assert peers.all_of(LeadershipChanged)[-2].until < paused + 3.0, "before another could take the Lease"
         finally:
             own_apiserver.process.resume()
         await until(lambda: peers.all_of(LeadershipChanged)[-1].until > clock(), "it leads again")

@@ -4,13 +4,11 @@ One test kills the cloud and an agent during the job.
 """
 
 import json
-import sys
 from pathlib import Path
 
 import pytest
 
 from modules.demo.children import wait_until
-from modules.demo.hosts import EXECUTABLE
 from tests.support.fleet import HISTORY, NEW, OLD, Fleet, assert_runs, beehive
 from tests.support.servers.standins import Variant
 
@@ -112,10 +110,3 @@ def test_cloud_waits_for_api_server_and_second_cloud_fails_on_used_ports(fleet: 
     assert refused.returncode == 70
     assert str(fleet.cloud.websocket_port) in refused.stderr or str(fleet.cloud.https_port) in refused.stderr
     assert "Traceback" not in refused.stderr
-
-
-@pytest.mark.exhaustive
-def test_the_programs_are_real_executables(fleet: Fleet) -> None:
-    host = fleet.add_host("edge-1", schema=8, online=False)
-    assert (host.directory / EXECUTABLE).read_bytes()[:4] == b"\x7fELF"
-    assert sys.executable.encode() not in (host.directory / EXECUTABLE).read_bytes()

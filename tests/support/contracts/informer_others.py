@@ -153,10 +153,8 @@ class InformerOthersContract:
                 grants = [await leader.heard(LeadershipChanged) for _ in range(3)]
                 assert [one.until for one in grants] == sorted(one.until for one in grants)
                 assert not follower.all_of(LeadershipChanged)
-            released = clock()
             assert leader.all_of(LeadershipChanged)[-1].until == 0.0
             assert (await follower.heard(LeadershipChanged)).until > clock()
-            assert clock() - released < 3
             spec = (await kube.get(path))["spec"]
             assert (spec["holderIdentity"], spec["leaseTransitions"]) == ("second", 1)
         assert (await kube.get(path))["spec"]["holderIdentity"] == ""

@@ -1,7 +1,6 @@
 """Connected peers and CA changes for the tests of the hub over real TLS."""
 
 import json
-import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -22,14 +21,12 @@ UPGRADE = {
 }  # fmt: skip
 
 
-async def echo(websocket: ClientConnection) -> float:
-    """Return the round-trip time in seconds of a control message through TLS, the decoder and the node registry."""
-    began = time.perf_counter()
+async def echo(websocket: ClientConnection) -> None:
+    """Send a control message through TLS, the decoder and the node registry, and check the response."""
     ping = wire.Frame(wire.Header("m"), wire.Route("websocket", "", "hub", "ping", "node"))
     await websocket.send(wire.encode(ping).decode())
     answer = json.loads(await websocket.recv())
     assert (answer["route"]["operation"], answer["content"]) == ("response", "ack")
-    return time.perf_counter() - began
 
 
 @asynccontextmanager

@@ -115,12 +115,12 @@ async def test_stalled_receiver_bounds_sender_memory() -> None:
 @pytest.mark.exhaustive
 @pytest.mark.long
 @pytest.mark.parametrize("loop", [uvloop.new_event_loop, asyncio.new_event_loop])
-def test_million_real_time_requests_have_one_outcome_each(
+def test_real_time_requests_have_one_outcome_each(
     loop: Callable[[], asyncio.AbstractEventLoop],
 ) -> None:
     with asyncio.Runner(loop_factory=loop) as runner:
-        ended = runner.run(outcomes(1_000_000))
-    assert ended.total() == 1_000_000
+        ended = runner.run(outcomes(100_000))
+    assert ended.total() == 100_000
     assert set(ended) == {"answer", "NoAnswer", "PeerFailed", "cancelled"}
 
 

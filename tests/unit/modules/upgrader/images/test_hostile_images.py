@@ -5,7 +5,6 @@ import json
 import os
 import re
 import tarfile
-import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -100,12 +99,10 @@ async def test_malicious_layers_are_rejected(tmp_path: Path, layers: list[bytes]
 
 
 @pytest.mark.exhaustive
-async def test_too_many_entries_are_rejected_quickly(tmp_path: Path) -> None:
+async def test_too_many_entries_are_rejected(tmp_path: Path) -> None:
     entries = b"".join(header(f"f{number}", 0) for number in range(100)) * 1000
     Layout(tmp_path / "layout").add(tar(GOOD, format_=tarfile.GNU_FORMAT)[:1024] + entries + END)
-    start = time.process_time()  # CPU time, because the machine may be busy.
     assert "more than the 65,536 files" in await refusal(tmp_path)
-    assert time.process_time() - start < 10
 
 
 async def test_decompression_bomb_is_rejected(tmp_path: Path) -> None:

@@ -7,6 +7,7 @@ import logging
 import random
 import re
 import ssl
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -690,22 +691,11 @@ async def test_combined_error_of_unavailable_sources_is_transient(layout: Layout
 
 
 async def test_fetch_does_not_block_the_event_loop(tmp_path: Path) -> None:
-    """Another task keeps running while 24 MB are verified and extracted."""
+    """Other threads do most of the work of verifying and extracting 24 MB."""
     layout = Layout(tmp_path / "layout")
     layout.add(tar(file(KEADM.lstrip("/"), program(text=random.Random(2).randbytes(8_000_000) * 3))))
-    longest = 0.0
-
-    async def watch() -> None:
-        nonlocal longest
-        last = asyncio.get_running_loop().time()
-        while True:
-            await anyio.sleep(0.005)
-            now = asyncio.get_running_loop().time()
-            longest, last = max(longest, now - last), now
-
-    async with FakeRegistry(layout.directory).running() as registry, anyio.create_task_group() as group:
+    async with FakeRegistry(layout.directory).running() as registry:
         await pull(tmp_path, registry)  # Warm up, so that imports are not measured.
-        group.start_soon(watch)
+        on_loop, in_all = time.thread_time(), time.process_time()
         await take(tmp_path, access(), LayoutSource(directory=layout.directory))
-        group.cancel_scope.cancel()
-    assert longest < 0.5
+        assert time.thread_time() - on_loop < (time.process_time() - in_all) / 2
