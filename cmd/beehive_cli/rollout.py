@@ -8,6 +8,7 @@ import click
 from beehive.api.noderollout import PASSED, NodeRollout
 from beehive.api.noderollout_validate import rollout_warnings
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE
+from beehive_cli import rollout_checks
 from beehive_cli.job_options import (
     Cluster,
     JobCommand,
@@ -98,7 +99,8 @@ def watch(name: str, timeout: float | None, where: Cluster) -> int:
 @click.argument("name", default="")
 @where
 @click.option("-o", "--output", type=click.Choice(["wide", "json", "yaml"]), help="wide, json, yaml: name all nodes.")
-def plan(name: str, output: str | None, where: Cluster, **flags: Any) -> None:
+@rollout_checks.prometheus
+def plan(name: str, output: str | None, prometheus: str, where: Cluster, **flags: Any) -> None:
     """Show which nodes each stage would take, without changing anything.
 
     With only a NAME, it shows what is left of that rollout. With a spec for an existing name, it previews the edit.
@@ -106,10 +108,12 @@ def plan(name: str, output: str | None, where: Cluster, **flags: Any) -> None:
     manifest = manifest_of(name, flags, required=not name)
     wanted = build.rollout_of(manifest) if manifest else _stored(where, name)
     expected = rollout_plan.preview(wanted, do(where, _read), now())
+    checks = rollout_checks.run(wanted.spec, where, prometheus)
     if output in ("json", "yaml"):
-        show(rollout_plan.plain(expected), output)
+        show(rollout_checks.added_to(rollout_plan.plain(expected), checks), output)
     else:
-        lines([*rollout_plan.lines(expected, everything=bool(output), screen=columns()), "Nothing was changed."])
+        lines(rollout_plan.lines(expected, everything=bool(output), screen=columns()))
+        lines([*rollout_checks.lines(checks), "Nothing was changed."])
 
 
 # ---- commands that change rollouts ----------------------------------------------------------------------------------
