@@ -50,12 +50,17 @@ def _days_of(text: str) -> list[str]:
 
 
 def in_spec(spec: dict[str, Any]) -> dict[str, Any]:
-    """Return a job's spec, whose fields have the right types, with its windows in canonical form."""
-    return spec | {"windows": [in_window(one) for one in spec["windows"]]} if spec.get("windows") else spec
+    """Return a job's spec with its windows in canonical form."""
+    windows = spec.get("windows")
+    if not isinstance(windows, list):
+        return spec
+    return spec | {"windows": [in_window(one) if isinstance(one, dict) else one for one in windows]}
 
 
 def in_window(window: dict[str, Any]) -> dict[str, Any]:
-    """Return a window, whose fields have the right types, in canonical form."""
-    texts = {"start": clock, "end": clock, "timeZone": zone}
-    result = window | {name: convert(window[name]) for name, convert in texts.items() if window.get(name)}
-    return result | {"days": list(days(window["days"]))} if window.get("days") else result
+    """Return a window in canonical form."""
+    texts, written = {"start": clock, "end": clock, "timeZone": zone}, window.get("days")
+    result = window | {name: spell(window[name]) for name, spell in texts.items() if isinstance(window.get(name), str)}
+    if isinstance(written, list) and all(isinstance(one, str) for one in written):
+        result["days"] = list(days(written))
+    return result

@@ -8,6 +8,7 @@ import msgspec
 import yaml
 
 from beehive import documents
+from beehive.api import window_spelling
 from beehive.api.noderollout import API_VERSION, KIND, NodeRollout
 from beehive.api.noderollout_crd import rollout_schema
 from beehive.api.noderollout_validate import rollout_problems
@@ -62,6 +63,8 @@ def from_text(text: str, source: str) -> Manifest:
     found = [one for one in values if isinstance(one, dict) and one.get("kind") == KIND]
     if len(found) != 1:
         raise RejectedError(f"{source} has {len(found)} objects of kind {KIND}; give a file with exactly one.")
+    if isinstance(spec := found[0].get("spec"), dict) and isinstance(spec.get("template"), dict):
+        spec["template"] = window_spelling.in_spec(spec["template"])
     return found[0]
 
 

@@ -7,6 +7,7 @@ from click.testing import CliRunner
 
 from beehive.errors import RejectedError
 from beehive_cli.job import job
+from beehive_cli.rollout import rollout
 from modules.console.output import table
 
 
@@ -68,6 +69,16 @@ def test_window_in_a_file_is_written_in_canonical_form():
     done = CliRunner().invoke(job, ["create", "-f", "-", "--dry-run=client", "-o", "json"], input=text)
     window = {"days": ["Sat", "Sun"], "start": "09:00", "end": "04:00", "timeZone": "UTC"}
     assert json.loads(done.stdout)["spec"]["windows"] == [window]
+
+
+def test_window_of_a_rollout_is_written_in_canonical_form():
+    text = """{apiVersion: beehive.kubeedge.io/v1alpha1, kind: NodeRollout, metadata: {name: a}, spec: {selector: {},
+        template: {version: v1.23.0, windows: [{days: [saturday], start: 9:00, end: 17:00}]}}}"""
+    create = ["create", "-f", "-", "--dry-run=client", "-o", "json"]
+    (window,) = json.loads(CliRunner().invoke(rollout, create, input=text).stdout)["spec"]["template"]["windows"]
+    assert window == {"days": ["Sat"], "start": "09:00", "end": "17:00"}
+    with pytest.raises(RejectedError, match=r"windows\[0\]\.start: Expected `str`"):
+        CliRunner().invoke(rollout, create, input=text.replace("9:00", "9"), catch_exceptions=False)
 
 
 @pytest.mark.parametrize(
