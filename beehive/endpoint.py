@@ -108,7 +108,7 @@ class Endpoint:
         envelope = Envelope(self.name, command, None, watch.next_id(), watch.cause())
         if inbox.accept(envelope):
             return self._sent or self._done()
-        return inbox.wait(envelope, timeout if patience is None else patience)
+        return inbox.wait(envelope, timeout, patience)
 
     def sender(self, kind: type[C]) -> "Sender[C]":
         """Return a faster `send` for commands of one type, with the route resolved in advance.

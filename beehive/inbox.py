@@ -123,21 +123,23 @@ class Inbox:
         self.fast_path_limit = 0
         waits_for.add_done_callback(lambda waiter: self._waiters.pop(waiter, None))
 
-    def wait(self, envelope: Envelope, patience: float) -> "asyncio.Future[None]":
+    def wait(self, envelope: Envelope, timeout: float = 5.0, patience: float | None = None) -> "asyncio.Future[None]":
         """Return a future that is done when the message has been enqueued.
 
-        The future raises InboxFullError after `patience` seconds, and UndeliverableError if the inbox is closed.
+        The future raises InboxFullError after `timeout` seconds, and UndeliverableError if the inbox is closed.
+        `patience` is the released name of `timeout`.
         """
+        timeout = timeout if patience is None else patience
         loop = asyncio.get_running_loop()
         waiter: asyncio.Future[None] = loop.create_future()
         self.add_waiter(envelope, waiter)
-        timer = loop.call_later(patience, self._time_out, waiter, envelope, patience)
+        timer = loop.call_later(timeout, self._time_out, waiter, envelope, timeout)
         waiter.add_done_callback(lambda _: timer.cancel())
         return waiter
 
-    def _time_out(self, waiter: "asyncio.Future[None]", envelope: Envelope, patience: float) -> None:
+    def _time_out(self, waiter: "asyncio.Future[None]", envelope: Envelope, timeout: float) -> None:
         if not waiter.done():  # otherwise it was admitted or cancelled in this iteration of the loop
-            full = f"the inbox of {self.owner} ({self.capacity} messages) stayed full for {patience:g} s"
+            full = f"the inbox of {self.owner} ({self.capacity} messages) stayed full for {timeout:g} s"
             waiter.set_exception(InboxFullError(f"{full}; {kind(envelope.body)} from {envelope.source} was withdrawn"))
 
     def _admit_waiters(self) -> None:

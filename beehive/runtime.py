@@ -146,11 +146,13 @@ def run(
     only: Sequence[str] = (),
     *,
     trace: bool = False,
-    patience: float = 5.0,
+    exit_timeout: float = 5.0,
+    patience: float | None = None,
 ) -> None:
     """Load the configuration and run `beehive --mode …` until it stops. May raise ConfigError or RuntimeFailedError.
 
-    If anything is still running `patience` seconds after the modules have stopped, the process exits with code 70.
+    If anything is still running `exit_timeout` seconds after the modules have stopped, the process exits with code 70.
+    `patience` is its released name.
     """
     settings = configuration.load(sections(registry), source)
     set_up(settings["runtime"].log_format, settings["runtime"].log_level)
@@ -166,7 +168,7 @@ def run(
         finally:
             last.begin(sys.exception(), process.supervisor.left_behind)
 
-    last = ForcedExit(patience)
+    last = ForcedExit(exit_timeout, patience)
     try:
         with asyncio.Runner(loop_factory=_loop_factory(mode)) as runner:
             runner.run(live())

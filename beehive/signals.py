@@ -51,8 +51,9 @@ class StopOnSignal:
 class ForcedExit:
     """Exits with code 70 if a task or thread is still running some time after the modules have stopped."""
 
-    def __init__(self, patience: float = 5.0) -> None:
-        self._timeout = patience
+    def __init__(self, timeout: float = 5.0, patience: float | None = None) -> None:
+        """`patience` is the released name of `timeout`."""
+        self._timeout = timeout if patience is None else patience
         self._timer: threading.Timer | None = None
 
     def begin(self, error: BaseException | None, left_behind: Sequence[str]) -> None:

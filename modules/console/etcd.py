@@ -139,7 +139,7 @@ def lines(report: Report, now: float, screen: int | None = None) -> list[str]:
     rows = [HEADER, *(_row(one, now) for one in report.members)]
     members = table([[_plain(text) for text in row] for row in rows], screen=screen, gap=2)
     notes = [f"Alarm: {one}" for one in report.alarms]
-    notes += [f"Error: {one}" for one in report.troubles]
+    notes += [f"Error: {one}" for one in report.problems]
     if report.observing:
         notes.append(f"Beehive only observes: {report.observing}.")
     if why := stale(report, now):

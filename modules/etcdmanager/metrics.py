@@ -34,7 +34,7 @@ def gauge_values(observed: ClusterSnapshot, evaluation: Evaluation, now: float) 
     lags = [found for one in learners if (found := lag(one, observed, evaluation.facts)) is not None]
     return {
         "etcd_voters": evaluation.quorum.voters,
-        "etcd_voters_living": evaluation.quorum.living,
+        "etcd_voters_living": evaluation.quorum.responding,
         "etcd_voters_needed": evaluation.quorum.needed,
         "etcd_learners": len(learners),
         "etcd_members_unhealthy": len(observed.members) - len(evaluation.facts.alive),

@@ -207,7 +207,7 @@ class EtcdManager:
             endpoint.publish(verdict(made, config.node_selector))
         lost = () if result.evaluation.facts.has_quorum else (f"etcd has no quorum: {result.evaluation.quorum.reason}",)
         unwritten = (self._writer.problem,) if self._writer.problem else ()
-        self._log_new_problems((*lost, *made.troubles, *made.alarms, *unwritten))
+        self._log_new_problems((*lost, *made.problems, *made.alarms, *unwritten))
         return made
 
     def _failed(self, endpoint: Endpoint, why: str) -> None:

@@ -28,7 +28,7 @@ class Quorum(Struct, frozen=True):
     """The state of the quorum."""
 
     voters: int
-    living: int
+    responding: int
     needed: int
     spare: bool
     """Whether the quorum survives the loss of any one voter."""
@@ -58,7 +58,7 @@ def quorum(observed: ClusterSnapshot, known: Facts, silent_before: frozenset[int
     ]
     return Quorum(
         len(known.voters),
-        known.living_voters,
+        known.responding_voters,
         known.needed,
         not critical,
         tuple(nodes),
@@ -79,7 +79,7 @@ def _is_certainly_healthy(member: Member, observed: ClusterSnapshot) -> bool:
 
 
 def _describe(known: Facts, healthy: set[int], *, spare: bool) -> str:
-    state = f"{known.living_voters} of {len(known.voters)} voters respond, {known.needed} are needed"
+    state = f"{known.responding_voters} of {len(known.voters)} voters respond, {known.needed} are needed"
     if silent := ", ".join(sorted(label(one) for one in known.voters if one.id not in known.alive)):
         state += f" (unresponsive: {silent})"
     if not known.leader:
@@ -115,7 +115,7 @@ def why_not_remove(member: Member, observed: ClusterSnapshot, known: Facts) -> s
     A remaining voter without a Node counts as unhealthy even if it responds, because nothing manages it.
     """
     if not known.has_quorum:
-        two = len(known.voters) == 2 and known.living_voters == 1
+        two = len(known.voters) == 2 and known.responding_voters == 1
         return f"one of two voters is dead: {_TWO_VOTERS}" if two else "the cluster has no live majority"
     if member.is_learner:
         return ""

@@ -1,6 +1,6 @@
 """Build the cluster report, which is stored in a ConfigMap and shown by `beehive etcd status`."""
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from beehive.environment import rfc3339
 from modules.etcdmanager.learners import LearnerLimits, lag, why_not_evicted, why_not_promoted
@@ -46,7 +46,7 @@ class Report(Struct, frozen=True, rename="camel"):
     """True if all members are healthy, there is a quorum, and there are no alarms or orphan members."""
     voters: int
     learners: int
-    living: int
+    responding: int = field(name="living")
     needed: int
     leader: str
     term: int
@@ -56,7 +56,7 @@ class Report(Struct, frozen=True, rename="camel"):
     may_add: str
     """`yes`, or the reason why a member cannot be added."""
     alarms: tuple[str, ...] = ()
-    troubles: tuple[str, ...] = ()
+    problems: tuple[str, ...] = field(name="troubles", default=())
     """Other problems: failing endpoints, corrupt records or rejected changes."""
     heartbeat: float = 300.0
     """Seconds after which an unchanged report is written again."""
@@ -104,7 +104,7 @@ def report(observed: ClusterSnapshot, evaluation: Evaluation, context: ReportCon
         _healthy(evaluation, raised, observed),
         evaluation.quorum.voters,
         len(observed.members) - evaluation.quorum.voters,
-        evaluation.quorum.living,
+        evaluation.quorum.responding,
         evaluation.quorum.needed,
         leads,
         evaluation.facts.term,

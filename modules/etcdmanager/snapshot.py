@@ -38,7 +38,7 @@ class Probe(Struct, frozen=True):
     problem: str = ""
     """Why the member did not respond. Empty if it did."""
     state: str = ""
-    """BUSY or STARTING if that is known. Otherwise the state follows from `trouble`."""
+    """BUSY or STARTING if that is known. Otherwise the state follows from `problem`."""
     member_id: int = 0
     cluster_id: int = 0
     leader: int = 0
@@ -101,13 +101,13 @@ class Facts(Struct, frozen=True):
         return majority(len(self.voters))
 
     @property
-    def living_voters(self) -> int:
+    def responding_voters(self) -> int:
         return sum(one.id in self.alive for one in self.voters)
 
     @property
     def has_quorum(self) -> bool:
         """Whether a majority is alive and includes the leader. Voters keep reporting a dead leader for a while."""
-        return self.leader in self.alive and self.living_voters >= self.needed
+        return self.leader in self.alive and self.responding_voters >= self.needed
 
 
 def majority(voters: int) -> int:

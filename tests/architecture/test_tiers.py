@@ -114,7 +114,7 @@ def test_timeout_also_interrupts_cleanup_that_hangs(project):
     source = "import time\ndef test_it():\n    try:\n        time.sleep(600)\n    finally:\n        time.sleep(600)\n"
     (project / "test_it.py").write_text(source)
     plugins = ("-p", "pytest_timeout", "-p", "tests.support.timeouts")
-    command = [sys.executable, "-m", "pytest", *plugins, "--timeout=0.2"]
+    command = [sys.executable, "-m", "pytest", *plugins, "--timeout=1", "-o", "timeout_func_only=true"]
     done = subprocess.run(
         command, env=os.environ | {"PYTHONPATH": str(TOP)}, capture_output=True, timeout=60, check=False
     )

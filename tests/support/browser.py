@@ -8,7 +8,7 @@ from playwright.sync_api import expect, sync_playwright
 
 from modules.demo.children import COMMAND, Child, wait_until
 
-PATIENCE_MILLISECONDS = 120_000
+TIMEOUT_MILLISECONDS = 120_000
 LAPTOP, PHONE = {"width": 1280, "height": 800}, {"width": 390, "height": 800}
 _OFFLINE = (
     "--disable-background-networking",
@@ -22,7 +22,7 @@ def chromium():
     """Yield a browser that can reach nothing but 127.0.0.1."""
     program = shutil.which("chromium")
     assert program, "chromium is not installed: run `make test` as root once, or `apt-get install chromium`"
-    expect.set_options(timeout=PATIENCE_MILLISECONDS)
+    expect.set_options(timeout=TIMEOUT_MILLISECONDS)
     with sync_playwright() as playwright, playwright.chromium.launch(executable_path=program, args=_OFFLINE) as browser:
         yield browser
 
@@ -32,7 +32,7 @@ def opened(browser, address, **options):
     """Yield a page at this address. Fail if a script raised an error or violated the content security policy."""
     errors = []
     with browser.new_context(**{"viewport": LAPTOP, **options}) as context:
-        context.set_default_timeout(PATIENCE_MILLISECONDS)
+        context.set_default_timeout(TIMEOUT_MILLISECONDS)
         page = context.new_page()
         page.on("pageerror", errors.append)
         page.on("console", lambda message: "Security Policy" in message.text and errors.append(message.text))

@@ -55,9 +55,9 @@ def test_hosts_of_an_aborted_session_are_cleaned_up(parent: Path) -> None:
 def test_reused_pid_is_ignored(tmp_path: Path) -> None:
     place = tmp_path / remains.HOST
     remains.record_process(place, os.getpid())
-    assert remains.living(place) == [os.getpid()]
+    assert remains.live_processes(place) == [os.getpid()]
     head, line = place.read_text().splitlines()
     place.write_text(f"{head}\n{line.split()[0]} {int(line.split()[1]) - 1}\n")
-    assert remains.living(place) == [], "it started at another moment"
+    assert remains.live_processes(place) == [], "it started at another moment"
     place.write_text(f"another-boot\n{line}\n")
-    assert remains.living(place) == [], "it was of another boot"
+    assert remains.live_processes(place) == [], "it was of another boot"

@@ -55,7 +55,7 @@ def with_third_server_dead(servers, how):
 
 
 def assert_job_starts_nothing(servers, why):
-    """Check that a job for the two living servers, and its plan, wait for this reason."""
+    """Check that a job for the two remaining servers, and its plan, wait for this reason."""
     name, starts = f"held-{uuid.uuid4().hex[:8]}", [servers.hosts[one].starts() for one in NAMES]
     servers.apply_job(name, version=LATER, nodeNames=NAMES[:2], concurrency=2, onOffline="Wait")
 

@@ -179,8 +179,8 @@ def _refused(field: RolloutEnvironment, proxy: Proxy, how: str) -> None:
         wait_for_middle(field)
         proxy.fail(is_write, REFUSALS[how])
         began = time.monotonic()
-        patience = 30 if how == "429" else _OUTAGE  # a 429 is retried within the call until its timeout
-        field.wait(lambda: "job north cannot be written" in cloud.readyz(), "it is said on /readyz", patience)
+        timeout = 30 if how == "429" else _OUTAGE  # a 429 is retried within the call until its timeout
+        field.wait(lambda: "job north cannot be written" in cloud.readyz(), "it is said on /readyz", timeout)
         said = watched(cloud, began + _OUTAGE)
         proxy.heal()
         ended = time.monotonic()

@@ -126,7 +126,7 @@ def main(kind: str, mode: str, directory: str) -> None:
         "runtime.blockedAfter": "200ms" if kind == "blocking" else "60s",
     }  # fmt: skip
     try:
-        runtime.run((spec,), mode, Source(flags=flags), patience=0.3)
+        runtime.run((spec,), mode, Source(flags=flags), exit_timeout=0.3)
     except RuntimeFailedError as failure:
         print(failure, file=sys.stderr)
         sys.exit(EXIT_RUNTIME)

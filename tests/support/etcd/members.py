@@ -5,7 +5,7 @@ from modules.etcdmanager.members import Evaluation, Memory, evaluate
 from modules.etcdmanager.snapshot import SILENT, STARTING, ClusterSnapshot, Member, Probe
 
 NOW = 1_000_000.0
-PATIENCE = LearnerLimits()
+LIMITS = LearnerLimits()
 NODES = {"server-1": "m-1", "server-2": "m-2", "server-3": "m-3"}
 URL = ("https://x:2379",)
 
@@ -39,7 +39,7 @@ def observed(
 
 
 def evaluated(look: ClusterSnapshot, memory: Memory | None = None, now: float = NOW) -> Evaluation:
-    return evaluate(look, memory or Memory(), now, PATIENCE)
+    return evaluate(look, memory or Memory(), now, LIMITS)
 
 
 def idle(number: int, seconds: float, *, match: int = 0, applied: int = 0) -> Memory:

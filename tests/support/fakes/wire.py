@@ -103,7 +103,7 @@ class MemoryHub:
 
     async def _pump(self, endpoint: Endpoint) -> None:
         while True:
-            await endpoint.send(await self._waiting.get(), patience=3600)
+            await endpoint.send(await self._waiting.get(), timeout=3600)
 
     def opened(self, node: str, epoch: int) -> None:
         assert self.endpoint is not None

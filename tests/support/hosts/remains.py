@@ -18,7 +18,7 @@ from tests.support.hosts import groups
 
 PREFIX = "beehive-hosts-"
 OWNER, HOST = "owner.process", "host.process"
-_PATIENCE = 20.0
+_TIMEOUT = 20.0
 
 
 def record_process(place: Path, *pids: int, name: str = "") -> None:
@@ -27,7 +27,7 @@ def record_process(place: Path, *pids: int, name: str = "") -> None:
     place.write_text("\n".join(lines) + "\n")
 
 
-def living(place: Path) -> list[int]:
+def live_processes(place: Path) -> list[int]:
     """Return the PIDs in a PID file that still refer to the same processes."""
     with contextlib.suppress(OSError, ValueError):
         head, *lines = place.read_text().splitlines()
@@ -50,7 +50,7 @@ def _end_session(directory: Path) -> bool:
         return False
     with file:
         fcntl.flock(file, fcntl.LOCK_EX)  # Two test processes may try to clean up at once.
-        if not owner.exists() or living(owner):
+        if not owner.exists() or live_processes(owner):
             return False
         for host in directory.glob(f"*/{HOST}"):
             _end(host)
@@ -59,8 +59,8 @@ def _end_session(directory: Path) -> bool:
 
 
 def _end(host: Path) -> None:
-    deadline = time.monotonic() + _PATIENCE
-    while pids := living(host):
+    deadline = time.monotonic() + _TIMEOUT
+    while pids := live_processes(host):
         for pid in [one for known in pids for one in (*_below(known), known)]:
             with contextlib.suppress(ProcessLookupError):
                 os.kill(pid, signal.SIGKILL)

@@ -44,9 +44,9 @@ def files(directory: Path) -> list[str]:
     return sorted(path.name for path in directory.iterdir())
 
 
-def found(mark: str, ports: set[int], temporary: Path, patience: float = 0) -> list[str]:
-    """Return a message for each leftover, after waiting up to ``patience`` seconds for them to disappear."""
-    end = time.monotonic() + patience
+def found(mark: str, ports: set[int], temporary: Path, timeout: float = 0) -> list[str]:
+    """Return a message for each leftover, after waiting up to ``timeout`` seconds for them to disappear."""
+    end = time.monotonic() + timeout
     while (left := _found(mark, ports, temporary)) and time.monotonic() < end:
         time.sleep(0.05)
     return left

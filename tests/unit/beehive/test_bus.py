@@ -24,7 +24,7 @@ async def test_messages_arrive_in_order() -> None:
 
 async def test_order_is_kept_with_waiting_senders() -> None:
     caller, owner, _ = pair(capacity=2)
-    sending = [asyncio.ensure_future(caller.send(Do(n=n), patience=100)) for n in range(10)]
+    sending = [asyncio.ensure_future(caller.send(Do(n=n), timeout=100)) for n in range(10)]
     await settle()
     assert owner.inbox.statistics().waiting == 8
     taking = asyncio.create_task(drain(owner))
@@ -66,7 +66,7 @@ async def test_sender_admitted_at_its_deadline_succeeds() -> None:
     loop = asyncio.get_running_loop()
     await caller.send(Do(n=0))
     heard: list[object] = []
-    sending = asyncio.ensure_future(caller.send(Do(n=1), patience=5))
+    sending = asyncio.ensure_future(caller.send(Do(n=1), timeout=5))
     await settle()
     loop.call_at(loop.time() + 5 - 1e-10, lambda: heard.append(next(owner.inbox.take()).body))  # same loop iteration
     await sending

@@ -19,7 +19,7 @@ from tests.support.core.messages import Do, Done, Double
 from tests.support.fakes.virtual_time import VirtualLoop
 
 SENDERS = ("ann", "bob")
-PATIENCE = st.sampled_from([1.0, 30.0])
+TIMEOUTS = st.sampled_from([1.0, 30.0])
 ENDS = {None, InboxFullError, RequestTimeoutError, PeerFailedError, UndeliverableError, asyncio.CancelledError}
 
 
@@ -82,22 +82,22 @@ class Talk(RuleBasedStateMachine):
 
     # ---- rules ------------------------------------------------------------------------------------------------------
 
-    @rule(name=st.sampled_from(SENDERS), many=st.integers(1, 4), bound=st.booleans(), patience=PATIENCE)
-    def send(self, name: str, many: int, bound: bool, patience: float) -> None:
+    @rule(name=st.sampled_from(SENDERS), many=st.integers(1, 4), bound=st.booleans(), timeout=TIMEOUTS)
+    def send(self, name: str, many: int, bound: bool, timeout: float) -> None:
         async def say(n: int) -> None:
-            await (self.senders[name] if bound else self.ends[name].send)(Do(n=n), patience)
+            await (self.senders[name] if bound else self.ends[name].send)(Do(n=n), timeout)
 
         for _ in range(many):
-            self._begins(name, patience)
+            self._begins(name, timeout)
             self.sent[self.last] = self.loop.create_task(say(self.last), name=name)
         self.settle()
 
-    def _begins(self, name: str, patience: float) -> None:
+    def _begins(self, name: str, timeout: float) -> None:
         self.last += 1
         self.in_order[name].append(self.last)
-        self.deadlines[self.last] = self.loop.time() + patience
+        self.deadlines[self.last] = self.loop.time() + timeout
 
-    @rule(name=st.sampled_from(SENDERS), many=st.integers(1, 4), timeout=PATIENCE)
+    @rule(name=st.sampled_from(SENDERS), many=st.integers(1, 4), timeout=TIMEOUTS)
     def ask(self, name: str, many: int, timeout: float) -> None:
         async def ask(n: int) -> int:
             return await self.ends[name].ask(Double(n=n), timeout)

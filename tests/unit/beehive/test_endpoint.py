@@ -224,7 +224,7 @@ async def test_receiver_wakes_after_tracing_is_toggled(say: str) -> None:
 @pytest.mark.parametrize(
     "say",
     [
-        lambda caller, n: caller.send(Do(n=n), patience=1000),
+        lambda caller, n: caller.send(Do(n=n), timeout=1000),
         lambda caller, n: caller.ask(Double(n=n), timeout=1000),
     ],
     ids=["send", "ask"],

@@ -93,7 +93,7 @@ async def test_stalled_receiver_bounds_sender_memory() -> None:
             caller.publish(Done(n=1))
             await asyncio.sleep(1)
 
-    speaking = [speak(lambda: caller.send(Do(n=1), patience=60)) for _ in range(few)]
+    speaking = [speak(lambda: caller.send(Do(n=1), timeout=60)) for _ in range(few)]
     speaking += [speak(lambda: caller.ask(Double(n=1), timeout=60)) for _ in range(few)]
     running = [asyncio.ensure_future(one) for one in (*speaking, publish())]
     tracemalloc.start()

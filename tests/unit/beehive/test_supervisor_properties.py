@@ -98,7 +98,7 @@ class Floor:
         below = BELOW.get(self.name)
         if below is None:
             with contextlib.suppress(InboxFullError, UndeliverableError):
-                await endpoint.send(ToFront(n=-n), patience=MOST_WORK)
+                await endpoint.send(ToFront(n=-n), timeout=MOST_WORK)
             return n * 2
         try:
             request: Request[int] = ASK[below](n=n)
@@ -110,7 +110,7 @@ class Floor:
 POISON = st.sampled_from(["", "once"])
 
 
-class Living(RuleBasedStateMachine):
+class Lifecycle(RuleBasedStateMachine):
     @initialize(capacity=st.integers(1, 2))
     def begin(self, capacity: int) -> None:
         self.loop = VirtualLoop()
@@ -175,7 +175,7 @@ class Living(RuleBasedStateMachine):
     @rule(name=st.sampled_from(NAMES), poison=POISON)
     def send(self, name: str, poison: str) -> None:
         async def say(message: Command) -> None:
-            await self.caller.send(message, patience=20)
+            await self.caller.send(message, timeout=20)
 
         self._say(name, poison)
         self.sending[self.last] = self.loop.create_task(say(TO[name](n=self.last, poison=poison)))
@@ -244,5 +244,5 @@ class Living(RuleBasedStateMachine):
                        for _, _, body in self.observer.failures)  # fmt: skip
 
 
-TestLiving = Living.TestCase
-TestLiving.settings = settings(max_examples=20, stateful_step_count=30, deadline=None)
+TestLifecycle = Lifecycle.TestCase
+TestLifecycle.settings = settings(max_examples=20, stateful_step_count=30, deadline=None)

@@ -81,7 +81,7 @@ class TestLearners:
             side = await begin(peers)
             assert side.reasons()["server-4"] == "MemberIsLearner"
             assert side.report is not None
-            assert side.report.troubles == ()
+            assert side.report.problems == ()
             await asyncio.sleep(15)
             assert cluster.actions == [Promote(4, "m-4")] * 2
             assert side.reasons()["server-4"] == "MemberNotLearner"
@@ -138,7 +138,7 @@ class TestLearners:
             side = await begin(peers)
             assert set(side.reasons().values()) == {"MemberNotLearner", "NotAMember"}
             assert side.report is not None
-            assert side.report.troubles[0].startswith("the progress record of K3s cannot be read")
+            assert side.report.problems[0].startswith("the progress record of K3s cannot be read")
 
 
 class TestOpenOutcome:
@@ -174,7 +174,7 @@ class TestOpenOutcome:
         async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
             side = await begin(peers, *FOUR[:2], node("server-3", "m-3", remove="true"))
             assert side.report is not None
-            assert side.report.troubles == (
+            assert side.report.problems == (
                 "remove member m-3, as requested on its Node: unknown: did not respond in 5 s",
             )
             await asyncio.sleep(15)

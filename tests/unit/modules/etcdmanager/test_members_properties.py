@@ -130,12 +130,12 @@ def check_orders_keep_a_live_majority(found: list[tuple[ClusterSnapshot, Evaluat
             continue
         known = facts(look)
         assert not evaluation.memory.leaving
-        assert known.living_voters >= known.needed
+        assert known.responding_voters >= known.needed
         member = next(one for one in look.members if one.id == action.id)
         if isinstance(action, Promote):
             assert member.is_learner
             assert state_of(member, look) == ANSWERED
-            assert known.living_voters + 1 >= majority(len(known.voters) + 1)
+            assert known.responding_voters + 1 >= majority(len(known.voters) + 1)
         elif isinstance(action, Evict):
             assert member.is_learner
         elif isinstance(action, Remove):
@@ -154,7 +154,7 @@ def check_whose_loss_would_break_the_quorum_is_critical(found: list[tuple[Cluste
         known = facts(look)
         for node, name in look.nodes.items():
             own = {one.id for one in known.voters if one.name == name and name and one.id in known.alive}
-            breaks = known.has_quorum and bool(own) and known.living_voters - 1 < known.needed
+            breaks = known.has_quorum and bool(own) and known.responding_voters - 1 < known.needed
             assert not breaks or node in evaluation.quorum.critical
 
 

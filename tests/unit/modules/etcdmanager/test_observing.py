@@ -57,7 +57,7 @@ class TestBesideK3s:
             said = [one.message for one in caplog.records if "only observing" in one.message]
             assert said == ["only observing: another manager writes the condition of server-1"]
             assert side.report is not None
-            assert side.report.troubles == ()
+            assert side.report.problems == ()
             await asyncio.sleep(30)
             assert len(peers.all_of(PatchNodeCondition)) == 4
             assert cluster.actions == [Promote(4, "m-4")]
@@ -98,7 +98,7 @@ class TestBesideK3s:
             side.behind(peers)
             lead(peers)
             await asyncio.sleep(700)
-            assert (side.report.observing, side.report.troubles) == (observing, ())
+            assert (side.report.observing, side.report.problems) == (observing, ())
             assert bool(cluster.actions) == bool(peers.all_of(PatchNodeCondition)) == (not observing)
 
     @pytest.mark.parametrize("promote", [None, True])
@@ -342,4 +342,4 @@ class TestReport:
             text = "nonsense: nonsense is not a client URL of etcd"
             assert [one.message for one in caplog.records] == [text]
             assert side.report is not None
-            assert side.report.troubles == (text,)
+            assert side.report.problems == (text,)

@@ -131,9 +131,9 @@ def test_new_leader_is_elected_after_a_crash(dead: int, phase: float) -> None:
     candidates[dead].turn(store, 0)
     candidates[dead].hear(store, 0)
     assert candidates[dead].leads(0)
-    now, living = phase * settings.retry, [one for index, one in enumerate(candidates) if index != dead]
-    while not any(one.leads(now) for one in living):
-        for one in living:
+    now, survivors = phase * settings.retry, [one for index, one in enumerate(candidates) if index != dead]
+    while not any(one.leads(now) for one in survivors):
+        for one in survivors:
             one.turn(store, now)
             one.hear(store, now)
         now += settings.retry

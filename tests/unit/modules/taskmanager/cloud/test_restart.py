@@ -56,11 +56,11 @@ class Hosts:
 
 async def until_dead_or(cluster: Cluster, hosts: Hosts, holds: Callable[[], bool]) -> None:
     """Run the hosts until the controller is killed or the condition holds."""
-    living = asyncio.ensure_future(hosts.live())
+    running_hosts = asyncio.ensure_future(hosts.live())
     try:
         await cluster.until(lambda: cluster.dead_at is not None or holds(), "it ends or is killed", limit=2000)
     finally:
-        living.cancel()
+        running_hosts.cancel()
 
 
 def is_over(cluster: Cluster) -> bool:
@@ -222,13 +222,13 @@ async def test_job_survives_a_five_minute_api_outage(environment: Environment) -
         cluster.apply(*NODES, concurrency=4)
         await cluster.until(lambda: len(cluster.started()) == 4, "all are told")
         cluster.tampers = unreachable
-        living = asyncio.ensure_future(hosts.live())
+        running_hosts = asyncio.ensure_future(hosts.live())
         await cluster.rest(300)
         assert cluster.seen() == []
         assert cluster.status().in_progress == 4
         cluster.tampers = None
         await cluster.until(lambda: is_over(cluster), "it ends within seconds", limit=15)
-        living.cancel()
+        running_hosts.cancel()
         assert sorted(hosts.runs) == [f"{node}#1" for node in NODES]
         assert cluster.status().successful == 4
 

@@ -165,7 +165,7 @@ def linked(*states: bool, node: str = "edge-1", knows: str = "link") -> Answerer
     return answer
 
 
-def impatient(tmp_path: Path, timeout: float = 0.1) -> Host:
+def with_timeout(tmp_path: Path, timeout: float = 0.1) -> Host:
     made = host(tmp_path)
     probing = Probing(timeout=Duration(timeout), period=Duration(0.01))
     target = msgspec.structs.replace(made.config.target, control=str(tmp_path / "control.sock"))
@@ -174,25 +174,25 @@ def impatient(tmp_path: Path, timeout: float = 0.1) -> Host:
 
 def test_agent_that_does_not_reconnect_fails(tmp_path: Path, speaking: Callable[..., Path]) -> None:
     speaking(linked(True, False))
-    probes, _ = baseline(impatient(tmp_path), wait=True, by_job=True)
+    probes, _ = baseline(with_timeout(tmp_path), wait=True, by_job=True)
     with pytest.raises(RejectedError, match=r"did not pass probe cloud .* not connected: connection refused"):
-        verify(impatient(tmp_path), "v0.2.0", probes)
+        verify(with_timeout(tmp_path), "v0.2.0", probes)
 
 
 @pytest.mark.parametrize("knows", ["link", "status"], ids=["current", "released"])
 def test_agent_may_lose_its_session_again(tmp_path: Path, speaking: Callable[..., Path], knows: str) -> None:
     speaking(linked(False, True, False, knows=knows))
-    made = impatient(tmp_path, timeout=30)
+    made = with_timeout(tmp_path, timeout=30)
     verify(made, "v0.2.0", made.probes(Status()))
 
 
 def test_job_does_not_replace_a_disconnected_agent(tmp_path: Path, speaking: Callable[..., Path]) -> None:
     speaking(linked(False))
     with pytest.raises(RejectedError, match="the agent is not connected"):
-        baseline(impatient(tmp_path), wait=True, by_job=True)
-    assert baseline(impatient(tmp_path), wait=True) == ((), ("cloud",))
+        baseline(with_timeout(tmp_path), wait=True, by_job=True)
+    assert baseline(with_timeout(tmp_path), wait=True) == ((), ("cloud",))
 
 
 def test_host_that_has_not_joined_needs_no_connection(tmp_path: Path, speaking: Callable[..., Path]) -> None:
     speaking(linked(False, node=""))
-    assert baseline(impatient(tmp_path), wait=True, by_job=True) == ((), ("cloud",))
+    assert baseline(with_timeout(tmp_path), wait=True, by_job=True) == ((), ("cloud",))

@@ -41,10 +41,10 @@ TAKEN_BACK = AttemptResult("RollBack", True, "RolledBack", "v1.23.0 exited with 
 LOST = AttemptResult("RollBack", False, "RollbackFailed", "rollback failed", OLD, "")
 
 
-def host_of(root: Path, patience: float = 20.0, **cloud: Any) -> Host:
+def host_of(root: Path, timeout: float = 20.0, **cloud: Any) -> Host:
     """Return a simulated host with the given cloud settings."""
     made = MemoryHost(root)
-    made.config = msgspec.structs.replace(made.config, cloud=Cloud(timeout=Duration(patience), **cloud))
+    made.config = msgspec.structs.replace(made.config, cloud=Cloud(timeout=Duration(timeout), **cloud))
     return made
 
 
@@ -125,7 +125,7 @@ async def test_rejected_post_is_not_retried(tmp_path: Path, node: str, outcome: 
 
 
 async def test_nothing_is_posted_to_an_untrusted_cloud(tmp_path: Path) -> None:
-    host = host_of(tmp_path / "host", patience=1.0)
+    host = host_of(tmp_path / "host", timeout=1.0)
     async with hub(tmp_path / "ours") as ours, hub(tmp_path / "other") as other:
         await ours.lead()
         await other.lead()
@@ -156,7 +156,7 @@ def absent(host: Host) -> None:
 
 
 async def test_retries_stop_after_the_timeout(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    host = host_of(tmp_path / "host", patience=1.2)
+    host = host_of(tmp_path / "host", timeout=1.2)
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await joined(cloud, host)
