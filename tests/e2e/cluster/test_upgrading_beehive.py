@@ -1,0 +1,125 @@
+"""docs/upgrading-beehive.md, typed word for word, from the newest release to this source and back.
+
+The release is installed from its own quick start, in a cluster of its own. A rollout is in progress throughout.
+"""
+
+import json
+import shutil
+import subprocess
+
+import pytest
+
+from tests import TOP, VERSION
+from tests.compat.released import RELEASES
+from tests.support.cluster.fixtures import cluster, workstation
+from tests.support.cluster.quickstart import PAGE, build_and_load
+from tests.support.docs import blocks
+from tests.support.servers.build import build, kubernetes
+from tests.support.servers.processes import wait_until
+from tests.support.servers.shipped import released_tarball
+
+__all__ = ["cluster", "workstation"]
+
+OLD, NEW = "1.33.4", "1.34.3"
+UPGRADING, RELEASE = "upgrading-beehive.md", RELEASES[-1]
+ROLLOUT = f"""beehive rollout create north --target kubelet --version v{NEW} --image registry.example/kubelet --yes \\
+  --selector node-role.kubernetes.io/edge --stage 'canary selector=kubernetes.io/hostname=edge-8 approval=Manual' \\
+  --stage rest"""
+
+pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(3600)]
+
+
+@pytest.fixture
+def reported(cluster, workstation):
+    """Follow steps 1 to 5 of the release's quick start, and return the version that the release reports."""
+    clone, packed = workstation.clone.with_name("released"), released_tarball(RELEASE)
+    (clone / "dist").mkdir(parents=True)
+    archive = subprocess.check_output(["git", "archive", RELEASE.commit], cwd=TOP)
+    subprocess.run(["tar", "-x", "-C", clone], input=archive, check=True)
+    shutil.copy(packed, clone / "dist")
+
+    def step(heading):
+        return blocks(PAGE, heading, clone)
+
+    kubelets = {"cloud-1": NEW, "edge-7": OLD, "edge-8": OLD}
+    cloud, *edges = [cluster.add_node(*one) for one in kubelets.items()]
+    workstation.type(f"cd {clone}\n{step('1. Build')[0]}")
+    for name, version in kubelets.items():
+        cluster.wait_for_node(name, version)
+    cloud.receive(clone / "beehive.tar")
+    cloud.type(step("2. Load the image")[0])
+    cluster.api.kubectl("label", "node", "edge-8", "node-role.kubernetes.io/edge=")
+    workstation.type(f"cd {clone}\n{step('3. Install the cloud side')[0]}")
+    token, installer = step("4. Install the agent")
+    for edge in edges:
+        workstation.type(token)
+        edge.receive(packed, workstation.clone / "join.token")
+        edge.type(installer.replace("--node edge-7", f"--node {edge.name}"))
+    (workstation.clone / "release").mkdir()
+    shutil.copy(build(kubernetes("kubelet", NEW)), workstation.clone / "release")
+    workstation.type(step("5. Choose what to upgrade")[1])
+    return packed.name.split("-")[1]
+
+
+def rollout(cluster):
+    return cluster.api.get("noderollout", "north").get("status", {})
+
+
+def wait_for_rollout(cluster, phase):
+    wait_until(lambda: rollout(cluster).get("phase") in (phase, "Failed"), 600, f"the rollout is {phase}", pause=1)
+    assert rollout(cluster)["phase"] == phase, rollout(cluster)
+
+
+def wait_for_cloud(cluster, version):
+    """Wait until both Pods, and no others, have this version, and one of them leads."""
+
+    def has_version():
+        pods = cluster.api.get("pods", "-n", "kubeedge")["items"]
+        leads = any(pod["metadata"]["labels"].get("beehive/role") == "leader" for pod in pods)
+        return leads and [pod["spec"]["containers"][0]["image"] for pod in pods] == [f"beehive:{version}"] * 2
+
+    wait_until(has_version, 600, f"the cloud runs {version}", pause=1)
+    assert cluster.api.kubectl("-n", "kubeedge", "exec", "deploy/beehive", "--", "beehive", "--version").split() == [
+        version
+    ]
+
+
+def agents(cluster):
+    return [
+        json.loads(cluster.nodes[name].type("beehive edge status -o json"))["agent"] for name in ("edge-7", "edge-8")
+    ]
+
+
+def test_release_is_upgraded_and_rolled_back_during_a_rollout(cluster, workstation, reported, record_property):
+    (upgrade_cloud, roll_back), (look,) = blocks(UPGRADING, "The cloud side"), blocks(UPGRADING, "See what runs where")
+    wait_for_cloud(cluster, reported)
+    released_path = workstation.type("echo $PATH").strip()
+    build_and_load(workstation, cluster.nodes["cloud-1"])
+    workstation.type(f"PATH={released_path} {ROLLOUT}")
+    wait_until(lambda: rollout(cluster).get("inProgress"), 300, "the canary has started", pause=1)
+    revision = rollout(cluster)["revisionHash"]
+
+    record_property("transcript", workstation.type(upgrade_cloud))
+    wait_for_cloud(cluster, VERSION)
+    wait_for_rollout(cluster, "AwaitingApproval")
+    cluster.wait_for_node("edge-8", NEW)
+    cluster.wait_for_node("edge-7", OLD)
+    assert (f"beehive:{VERSION}" in workstation.type(look), agents(cluster)) == (True, [reported] * 2)
+
+    publish, upgrade_agents = blocks(UPGRADING, "Edge hosts")
+    workstation.type(publish)
+    record_property("transcript", workstation.type(upgrade_agents))
+    entry = cluster.entries("agents")["edge-7"]
+    assert (entry["phase"], entry["historicVersion"]) == ("Successful", f"v{reported}"), entry
+    assert agents(cluster) == [VERSION, reported]
+
+    workstation.type(roll_back)
+    wait_for_cloud(cluster, reported)
+    workstation.type("beehive rollout approve north canary")
+    wait_for_rollout(cluster, "Completed")
+    cluster.wait_for_node("edge-7", NEW)
+    assert (rollout(cluster)["revisionHash"], rollout(cluster)["updated"]) == (revision, 2)
+    jobs = cluster.api.get("nodeupgradejobs", "-l", "beehive.kubeedge.io/rollout=north")["items"]
+    upgrades = sorted((one["nodeName"], one["phase"]) for job in jobs for one in job["status"]["nodeStatus"])
+    assert upgrades == [("edge-7", "Successful"), ("edge-8", "Successful")]
+    assert not any(node["spec"].get("unschedulable") for node in cluster.api.get("nodes")["items"])
