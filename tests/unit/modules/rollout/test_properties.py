@@ -5,7 +5,7 @@ import os
 from collections import Counter, defaultdict
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import example, given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
@@ -157,6 +157,11 @@ def test_no_node_is_in_two_stages_or_started_twice_whatever_happens(nodes, spec,
 
 @settings(max_examples=EXAMPLES)
 @given(NODES, specs(), st.lists(EVENTS, min_size=5, max_size=25))
+@example(
+    [{"site": "a", "ring": "0"}],
+    {"stages": [{"name": "first", "size": 1}, {"name": "ring", "selector": {"matchLabels": {"ring": "0"}}}, REST]},
+    [],
+)
 def test_every_node_reaches_the_version_once_all_is_well(nodes, spec, happenings):
     sim = simulation(nodes)
     with job_size(3):
@@ -166,6 +171,7 @@ def test_every_node_reaches_the_version_once_all_is_well(nodes, spec, happenings
             sim.turn()
         sim.slow, sim.failing, sim.online = set(), set(), set(sim.nodes)
         sim.add_node("spare", site="a", ring="0")
+        sim.add_node("unclaimed", site="d", ring="2")  # A first stage waits if later selectors claim every node.
         sim.edit(suspend=False)
         for _ in range(4):
             open_window(sim)
