@@ -12,6 +12,8 @@ fails with it, passes without it, and fails with it again. A run continues where
 import argparse
 import concurrent.futures
 import contextlib
+import importlib.util
+import os
 import queue
 import shutil
 import sys
@@ -93,10 +95,11 @@ def first_failure(directory: Path, tests: Sequence[str], log: Path, timeout: flo
     """Run the tests that the log does not show as passed. Return the first that fails or times out, if any."""
     options = ("-q", "-x", "-p", "no:cacheprovider", "-p", progress.__name__, f"--progress={log}")
     limit = (f"--timeout={timeout}", "--timeout-method=thread")  # It ends the process, which no library can catch.
-    command = [sys.executable, "-B", "-m", "pytest", *options, *limit, *tests]
+    command = [sys.executable, "-m", "pytest", *options, *limit, *tests]
+    environment = os.environ | {"PYTHONDONTWRITEBYTECODE": ""}  # or each process would compile the project again
     known = len(progress.read(log))
     with tempfile.TemporaryFile("w+", errors="replace") as output:
-        code = stopping.run(command, LIMIT, cwd=directory, stdout=output, stderr=output)
+        code = stopping.run(command, LIMIT, cwd=directory, env=environment, stdout=output, stderr=output)
         logged = progress.read(log)[known:]
         if code == 0 or (code == 5 and known):
             return ""
@@ -110,11 +113,17 @@ def first_failure(directory: Path, tests: Sequence[str], log: Path, timeout: flo
 def applied(mutant: Mutant, directory: Path) -> Iterator[None]:
     path = directory / mutant.file
     whole = path.read_text(encoding="utf-8")
-    path.write_text(mutated(mutant, whole), encoding="utf-8")
+    _write(path, mutated(mutant, whole))
     try:
         yield
     finally:
-        path.write_text(whole, encoding="utf-8")
+        _write(path, whole)
+
+
+def _write(path: Path, text: str) -> None:
+    """Write a file and remove its bytecode, which Python would still use for the same size and second."""
+    path.write_text(text, encoding="utf-8")
+    Path(importlib.util.cache_from_source(str(path))).unlink(missing_ok=True)
 
 
 def run_mutant(mutant: Mutant, directory: Path) -> str:
