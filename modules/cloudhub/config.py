@@ -8,6 +8,8 @@ from msgspec import Struct
 
 from beehive.api.limits import REGISTRY_HOST
 from beehive.config import Duration, Port, Settings
+from beehive.errors import RejectedError
+from modules.net.reference import parse_tagged
 
 
 class Listen(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -56,6 +58,9 @@ class Mirror(Struct, frozen=True, kw_only=True, rename="camel"):
     allow: tuple[str, ...] = ("docker.io/kubeedge/installation-package",)
     """The repositories from which the hub may download. `*` matches within one path component, and `**` any number of
     components."""
+    images: tuple[str, ...] = ("docker.io/rancher/rke2-runtime:{tag}", "{registry}/rancher/rke2-runtime:{tag}")
+    """Further images that a job's nodes may download, for targets with `images`. `{registry}` and `{tag}` stand for
+    those of the job's image. Each must also be in `allow` or in the layout."""
     layout: str = ""
     """A directory in the OCI image layout. An image that it has is served from there, whatever `allow` says."""
     auth_file: str = ""
@@ -79,6 +84,11 @@ class Mirror(Struct, frozen=True, kw_only=True, rename="camel"):
             if not re.fullmatch(r"[a-z0-9.*:\[\]_-]+(/[a-z0-9.*_-]+)+|\*\*", pattern):
                 advice = "write one like registry.example/kubelet or registry.example/**, without a scheme or a tag"
                 yield "allow", f"{pattern[:100]!r} is not a repository; {advice}"
+        for image in self.images:
+            try:
+                parse_tagged(image.replace("{registry}", "registry.example").replace("{tag}", "v1"))
+            except RejectedError:
+                yield "images", f"{image[:100]!r} is not an image with a tag; write one like registry.k8s.io/pause:3.10"
         for host in self.insecure_hosts:
             if not re.fullmatch(REGISTRY_HOST, host):
                 yield "insecureHosts", f"{host[:100]!r} is not a host; write one like 10.0.0.5:5000, without a scheme"

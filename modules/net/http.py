@@ -1,5 +1,6 @@
 """Use httpx with Beehive's choice of proxy instead of httpx's own reading of the environment."""
 
+import contextlib
 import ssl
 from typing import TYPE_CHECKING, Any
 
@@ -25,10 +26,29 @@ def explain(error: BaseException, proxy: Proxy | None) -> str:
     """Describe why a request got no response. An error of the proxy is attributed to the proxy."""
     import httpx  # noqa: PLC0415
 
-    text = " ".join(str(error).split()) or type(error).__name__
+    text = _timeout(error) or " ".join(str(error).split())
+    text = text or ("the connection was closed" if isinstance(error, httpx.NetworkError) else type(error).__name__)
     if proxy is None:
         return text
     return proxy.refusal(text) if isinstance(error, httpx.ProxyError) else f"{text} (through the proxy {proxy})"
+
+
+def _timeout(error: BaseException) -> str:
+    """Say what timed out and after how long, or return an empty string for another error."""
+    import httpx  # noqa: PLC0415
+
+    kinds = (
+        (httpx.ConnectTimeout, "connect", "no connection was made"),
+        (httpx.ReadTimeout, "read", "it sent nothing"),
+        (httpx.WriteTimeout, "write", "it accepted nothing"),
+        (httpx.PoolTimeout, "pool", "no connection became free"),
+    )
+    for kind, name, what in kinds:
+        if isinstance(error, kind):
+            with contextlib.suppress(RuntimeError, KeyError, TypeError):  # The error may not know its request.
+                return f"{what} within {error.request.extensions['timeout'][name]:g} s"
+            return f"{what} in time"
+    return ""
 
 
 def is_from_proxy(response: "httpx.Response", proxy: Proxy | None) -> bool:

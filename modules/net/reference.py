@@ -46,6 +46,28 @@ class Repository(msgspec.Struct, frozen=True):
         return address_of(self.host)
 
 
+class Tagged(msgspec.Struct, frozen=True):
+    """An image with its tag, and the digest that it must have, if any."""
+
+    repository: Repository
+    tag: str
+    pin: str = ""
+
+    @property
+    def name(self) -> str:
+        """Return the full repository and the tag."""
+        return f"{self.repository.name}:{self.tag}"
+
+
+def parse_tagged(image: str) -> Tagged:
+    """Parse `repository:tag` or `repository:tag@digest`. Raises RejectedError."""
+    repository = parse_repository(image)
+    tag, _, pin = image.removeprefix(without_tag(image)).removeprefix(":").partition("@")
+    if not tag:
+        raise RejectedError(f"{image[:_MAX_LENGTH]!r} has no tag; write one like registry.k8s.io/pause:3.10.")
+    return Tagged(repository, tag, pin.lower())
+
+
 def address_of(host: str) -> str:
     """Return a registry's network address. Docker Hub's differs from the host in its image names."""
     return _HUB_ADDRESS if host in (DEFAULT_HOST, *_HUB_ALIASES) else host

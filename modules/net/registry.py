@@ -7,16 +7,17 @@ that it names, never to the target of a redirect, and never appear in an error.
 import ssl
 import zlib
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping
-from contextlib import AsyncExitStack, asynccontextmanager, contextmanager
+from contextlib import AsyncExitStack, asynccontextmanager, contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 from urllib.parse import urlencode
 
 import anyio.to_thread
 from msgspec import Struct
+from msgspec.structs import replace
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.net import challenge, http, proxy, trust
+from modules.net import challenge, error_text, http, proxy, trust
 from modules.net.credentials import Credentials
 
 if TYPE_CHECKING:
@@ -30,6 +31,8 @@ _REDIRECTS: Final = (301, 302, 303, 307, 308)
 _MAX_REDIRECTS: Final = 5
 _MAX_TOKEN_RESPONSE: Final = 4 * 1024 * 1024
 _TRANSIENT: Final = (408, 425, 429, 500, 502, 503, 504)
+_ERROR_TIMEOUT: Final = 2.0
+_NOT_TLS: Final = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE")
 _CERTIFICATE_DATES: Final = (9, 10)  # Not yet valid, or expired. A wrong local clock causes the same errors.
 
 
@@ -39,6 +42,10 @@ class ImageNotFoundError(RejectedError):
 
 class RegistryUnavailableError(UnavailableError):
     """The registry or the way to it failed, and may recover without anyone's help."""
+
+
+class RegistryUnreachableError(RegistryUnavailableError):
+    """No connection to the registry could be made, as from a host that has no route to it."""
 
 
 class Tls(Struct, frozen=True, kw_only=True):
@@ -59,6 +66,8 @@ class Endpoint(Struct, frozen=True, kw_only=True):
     """Its `host[:port]`."""
     plain_http: tuple[str, ...] = ()
     """The `host[:port]` of the servers that are contacted without TLS."""
+    http_fallback: bool = False
+    """Whether to use plain HTTP if the server turns out not to speak TLS."""
     api_path: str = "/v2"
     namespace: str = ""
     """For a containerd mirror, the registry that the image's name refers to. It is sent as the parameter `ns`."""
@@ -96,21 +105,51 @@ class RegistryHttp:
         self._clients: dict[proxy.Proxy | None, httpx.AsyncClient] = {}
         self._proxy: proxy.Proxy | None = None
         """The proxy of the latest request."""
+        self._secrets = {endpoint.token, *endpoint.headers.values()}
+        self._explanation = ""
+        """What the body of the latest response says, if it is an error."""
+
+    @property
+    def name(self) -> str:
+        """The server's name at the start of a message."""
+        return self._name
 
     @asynccontextmanager
     async def get(self, path: str, headers: Mapping[str, str]) -> AsyncIterator["httpx.Response"]:
-        """Yield the 200 or 206 response for `manifests/…` or `blobs/…` of the repository, with its body unread."""
-        endpoint = self._endpoint
-        query = f"?{urlencode({'ns': endpoint.namespace})}" if endpoint.namespace else ""
+        """Yield the 200 or 206 response for a path of the repository or from `next_page`, with its body unread."""
         with self._translated():
-            response = await self._authorized(
-                f"{self._base}{endpoint.api_path}/{self._repository}/{path}{query}", headers
-            )
+            response = await self._get(path, headers)
             try:
                 yield response
             finally:
                 with anyio.CancelScope(shield=True):
                     await response.aclose()
+
+    async def _get(self, path: str, headers: Mapping[str, str]) -> "httpx.Response":
+        import httpx  # noqa: PLC0415
+
+        endpoint = self._endpoint
+        if not path.startswith("/"):
+            path = f"{endpoint.api_path}/{self._repository}/{path}"
+        if endpoint.namespace and "ns" not in httpx.URL(path).params:
+            path += f"{'&' if '?' in path else '?'}{urlencode({'ns': endpoint.namespace})}"
+        try:
+            return await self._authorized(self._base + path, headers)
+        except httpx.ConnectError as error:
+            if not (endpoint.http_fallback and any(reason in str(error) for reason in _NOT_TLS)):
+                raise
+        self._endpoint = replace(endpoint, http_fallback=False, plain_http=(*endpoint.plain_http, self._address))
+        self._base = f"http://{self._address}"
+        return await self._authorized(self._base + path, headers)
+
+    def next_page(self, response: "httpx.Response") -> str:
+        """Return the path in a list's `Link` header, or an empty string on its last page.
+
+        It is always requested from this registry, which may not know the name under which its clients reach it.
+        """
+        links = (link for link in response.links.values() if "next" in link.get("rel", "").split())
+        with self._translated():
+            return next((response.url.join(link["url"]).raw_path.decode("ascii") for link in links), "")
 
     async def send(self, method: str, path: str, body: bytes, media_type: str = "application/octet-stream") -> str:
         """Upload to a path of the repository, or to a URL that an earlier call returned. Return the `Location`."""
@@ -126,7 +165,7 @@ class RegistryHttp:
                 response = await client.send(
                     client.build_request(method, url, headers=headers, content=body), stream=True
                 )
-                await response.aclose()
+                await self._close(response)
                 return response
 
             response = await attempt()
@@ -134,7 +173,7 @@ class RegistryHttp:
                 self._authorization = await self._authorize(response)
                 response = await attempt()
             if response.status_code in (401, 403, 405):
-                refusal = f"{self._name} denied the push (HTTP {response.status_code})"
+                refusal = f"{self._name} denied the push ({self._status(response)})"
                 raise RejectedError(f"{refusal}; {self._endpoint.denied_login}.")
             if not response.is_success:
                 raise self._status_error(response, self._name)
@@ -168,11 +207,30 @@ class RegistryHttp:
             request = client.build_request("POST" if data else "GET", url, headers=sent, data=data)
             response = await client.send(request, stream=True)
             if response.status_code not in (200, 206):
-                await response.aclose()
+                await self._close(response)
             if response.status_code not in _REDIRECTS:
                 return response
             url = self._checked(str(url.join(response.headers.get("location", ""))))
         raise RejectedError(f"{self._name} redirected too many times.")
+
+    async def _close(self, response: "httpx.Response") -> None:
+        """Close a response, and keep the explanation if it is an error. Its status counts even if its body fails."""
+        import httpx  # noqa: PLC0415
+
+        self._explanation = ""
+        try:
+            if response.is_error:
+                with anyio.move_on_after(_ERROR_TIMEOUT), suppress(RejectedError, httpx.HTTPError):
+                    body = await read_bounded(response, error_text.MAX_BYTES)
+                    sent = response.request.headers.get("authorization", "").partition(" ")[2]
+                    content_type = response.headers.get("content-type", "")
+                    self._explanation = error_text.explanation(body, content_type, {*self._secrets, sent})
+        finally:
+            with anyio.CancelScope(shield=True):
+                await response.aclose()
+
+    def _status(self, response: "httpx.Response") -> str:
+        return ": ".join(filter(None, (f"HTTP {response.status_code}", self._explanation)))
 
     async def _client(self, url: "httpx.URL") -> "httpx.AsyncClient":
         import httpx  # noqa: PLC0415
@@ -200,11 +258,14 @@ class RegistryHttp:
     async def _authorize(self, response: "httpx.Response") -> str:
         challenges = challenge.parse(", ".join(response.headers.get_list("www-authenticate")))
         login = await anyio.to_thread.run_sync(self._endpoint.login) if self._endpoint.login else None
+        self._secrets |= {login.password, login.identity_token} if login else set()
+        explanation = self._explanation
         for one in challenges:
             if one.scheme == "bearer":
                 try:
                     return f"Bearer {await self._token(one, login)}"
                 except ImageNotFoundError:  # the 404 is the token server's, and says nothing about the image
+                    self._explanation = explanation
                     raise self._status_error(response, self._name) from None
         if login and login.password and any(one.scheme == "basic" for one in challenges):
             return challenge.basic(login.username, login.password)
@@ -240,12 +301,12 @@ class RegistryHttp:
                 return RegistryUnavailableError(text, after)
             return ImageNotFoundError(text) if status == 404 else RejectedError(text)
         if status == 404:
-            return ImageNotFoundError(f"{name} has no such image.")
+            return ImageNotFoundError(f"{name} has no such image{self._explanation and f' ({self._explanation})'}.")
         if status in (401, 403):
-            return RejectedError(f"{name} denied the pull (HTTP {status}); {self._endpoint.denied_login}.")
+            return RejectedError(f"{name} denied the pull ({self._status(response)}); {self._endpoint.denied_login}.")
         if status in _TRANSIENT:
-            return RegistryUnavailableError(f"{name} is temporarily unavailable (HTTP {status}).", after)
-        return RejectedError(f"{name} returned HTTP {status}.")
+            return RegistryUnavailableError(f"{name} is temporarily unavailable ({self._status(response)}).", after)
+        return RejectedError(f"{name} returned {self._status(response)}.")
 
     @contextmanager
     def _translated(self) -> Iterator[None]:
@@ -264,7 +325,9 @@ class RegistryHttp:
             text = f"{self._name}{via} cannot be reached: {http.explain(error, self._proxy)}."
             if isinstance(error, httpx.ProxyError):
                 raise _proxy_error(text, str(error)) from error
-            raise _untrusted(error, self._address + via) or RegistryUnavailableError(text) from error
+            is_unreachable = isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
+            kind = RegistryUnreachableError if is_unreachable else RegistryUnavailableError
+            raise _untrusted(error, self._address + via) or kind(text) from error
 
 
 def _origin(url: "httpx.URL") -> tuple[str, str, int | None]:
@@ -272,7 +335,7 @@ def _origin(url: "httpx.URL") -> tuple[str, str, int | None]:
 
 
 def _proxy_error(text: str, status: str) -> RejectedError | UnavailableError:
-    return RejectedError(text) if status.startswith(("403", "407")) else RegistryUnavailableError(text)
+    return RejectedError(text) if status.startswith(("403", "407")) else RegistryUnreachableError(text)
 
 
 def _untrusted(error: BaseException | None, address: str) -> RejectedError | UnavailableError | None:

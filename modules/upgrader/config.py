@@ -1,5 +1,6 @@
 """The `upgrader` settings: the host's paths and its administrator's policy. keadm reads the same section."""
 
+import contextlib
 import re
 from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar, Literal
@@ -9,10 +10,14 @@ import msgspec
 from msgspec import Struct
 
 from beehive.config import Duration, Settings, Source, text_of
+from beehive.errors import RejectedError
+from modules.net.reference import parse_tagged
 
 PRESET_NAMES = ("edgecore", "kubelet", "k3s", "k3s-agent", "rke2-server", "rke2-agent", "beehive")
 _TARGET_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 _REPOSITORIES = re.compile(r"(?:(?:[a-z0-9.*-]+|\[[0-9a-f:]+\])(?::[0-9*]+)?|[a-z0-9_-]+)(?:/[a-z0-9._*-]+)+")
+_ADDITIONS, _ADDED_TO_TARGETS = "targetAdditions", ("serverUrl", "images", "imagesDir")
+"""The keadm of release 0.2.0 refuses these keys in `targets`, so a request has them in a section that it ignores."""
 _MIN_RATE = 1000
 _NAME_RULE = "use at most 63 lower-case letters, digits and '-'"
 
@@ -101,7 +106,16 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     files: tuple[str, ...] = ()
     """Further files that are backed up and that a rollback restores, if they exist. `*` matches within a name."""
     data_dir: str = ""
-    """The data directory of K3s or RKE2, which `{dataDir}` stands for in `runsFrom` and `snapshot`."""
+    """The data directory of K3s or RKE2, which `{dataDir}` stands for in `runsFrom`, `imagesDir` and `snapshot`."""
+    server_url: str = ""
+    """Where a K3s or RKE2 server answers on this host, for its probe and its snapshot, such as
+    `https://127.0.0.1:6443`. If empty, it follows from the server's own options."""
+    images: tuple[str, ...] = ()
+    """Further images that must be on the host before the service is stopped, each with a tag and optionally a digest.
+    `{tag}` stands for the tag of the job's version, as in `docker.io/rancher/rke2-runtime:{tag}`."""
+    images_dir: str = ""
+    """The directory from which the program loads image archives when it starts. If empty, `images` are imported into
+    the host's containerd."""
     snapshot: tuple[str, ...] = ()
     """A command that saves the datastore before an upgrade, and must succeed. `{executable}`, `{dataDir}` and `{root}`
     are substituted. With `dataDir`, it runs only if that holds an etcd member; an SQLite datastore is copied
@@ -149,6 +163,9 @@ class NamedTarget(Struct, frozen=True, kw_only=True, rename="camel", forbid_unkn
     database: str | None = None
     files: tuple[str, ...] | None = None
     data_dir: str | None = None
+    server_url: str | None = None
+    images: tuple[str, ...] | None = None
+    images_dir: str | None = None
     snapshot: tuple[str, ...] | None = None
     service: str | None = None
     start: tuple[str, ...] | None = None
@@ -163,6 +180,15 @@ def _common_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
     for path in target.files or ():
         if not path.startswith("/") or path.endswith("/") or "**" in path:
             yield "files", f"{path!r} is not the absolute path of a file; write one like /etc/default/kubelet"
+    for image in target.images or ():
+        try:
+            parse_tagged(image.replace("{tag}", "v1"))
+        except RejectedError:
+            yield "images", f"{image[:100]!r} is not an image with a tag; write one like registry.k8s.io/pause:3.10"
+    if target.images_dir and not target.images_dir.startswith(("/", "{dataDir}")):
+        yield "imagesDir", "must be an absolute path, such as /var/lib/rancher/rke2/agent/images"
+    if target.server_url and not target.server_url.startswith("https://"):
+        yield "serverUrl", "must be a URL such as https://127.0.0.1:6443"
     for number, probe in enumerate(target.probes or (), 1):
         if problem := probe.problem():
             yield "probes", f"probe {number} {problem}"
@@ -361,6 +387,10 @@ def to_json(config: Config) -> bytes:
     """Encode the settings for the request file that keadm reads."""
     settings = msgspec.to_builtins(config, enc_hook=float)
     settings["cloud"]["patience"] = settings["cloud"].pop("timeout")  # A released keadm knows only the former name.
+    settings[_ADDITIONS] = {
+        name: {key: entry.pop(key) for key in _ADDED_TO_TARGETS if key in entry}
+        for name, entry in settings["targets"].items()
+    }
     return msgspec.json.encode(settings)
 
 
@@ -369,6 +399,9 @@ def from_json(data: bytes) -> Config:
     settings = msgspec.json.decode(data, type=dict[str, Any])
     if isinstance(cloud := settings.get("cloud"), dict) and "patience" in cloud:
         cloud["timeout"] = cloud.pop("patience")
+    for name, added in msgspec.convert(settings.get(_ADDITIONS, {}), dict[str, dict[str, Any]]).items():
+        with contextlib.suppress(KeyError, TypeError):  # The conversion reports what is wrong with `targets`.
+            settings["targets"][name] |= added
     return msgspec.convert(settings, Config, dec_hook=_duration)
 
 

@@ -2,21 +2,23 @@
 
 import math
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
 
 import anyio
 from msgspec.structs import replace
 
 from beehive.backoff import doubling
 from modules.net.registry import RegistryUnavailableError
-from modules.upgrader import staging
+from modules.upgrader import further_images, staging
 from modules.upgrader.checks import CheckFailure
 from modules.upgrader.host.host import Host
-from modules.upgrader.images import ImageRequest
+from modules.upgrader.images import Access, ImageRequest
 
 REPORT_INTERVAL = 15.0
 """The minimum seconds between two reports of the bytes received. Each report costs the cloud a status write."""
 _INITIAL_BACKOFF, _MAX_BACKOFF = 5.0, 60.0
+_T = TypeVar("_T")
 
 
 class Download:
@@ -34,16 +36,27 @@ class Download:
         """The most bytes that have been present, by total size. A delta and a full download have different totals."""
         self._tries = 1
         self._progress_at = self._reported_at = anyio.current_time()
+        self._access = replace(
+            staging.access_of(host.config, self._progressed),
+            on_read=lambda source, size: self._read.update({source: size}),
+            on_delta=lambda use: self._read.update([use.result]),
+        )
 
     async def run(self, request: ImageRequest) -> staging.Extracted | CheckFailure:
         """Stage the image. Raise RejectedError or UnavailableError."""
-        access = staging.access_of(self._host.config, self._progressed)
-        access = replace(access, on_read=lambda source, size: self._read.update({source: size}))
-        access = replace(access, on_delta=lambda use: self._read.update([use.result]))
+        return await self._with_retries(lambda access: staging.ensure_staged(self._host, request, access))
+
+    async def run_further(self, version: str) -> CheckFailure | None:
+        """Stage the target's further images. Raise RejectedError or UnavailableError."""
+        self._furthest.clear()
+        self._done, self._total, self._progress_at = 0, 0, anyio.current_time()
+        return await self._with_retries(lambda access: further_images.stage(self._host, version, access))
+
+    async def _with_retries(self, stage: Callable[[Access], Awaitable[_T]]) -> _T:
         delays = doubling(min(_INITIAL_BACKOFF, self._interval), min(_MAX_BACKOFF, self._timeout / 3))
         while True:
             try:
-                return await staging.ensure_staged(self._host, request, access)
+                return await stage(self._access)
             except RegistryUnavailableError as error:
                 delay = max(next(delays), min(error.retry_after or 0.0, self._timeout / 2))
                 if anyio.current_time() + delay > self._progress_at + self._timeout:

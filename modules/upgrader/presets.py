@@ -10,6 +10,8 @@ from msgspec import Struct
 from modules.upgrader.config import Images, Target
 
 EDGECORE, KUBELET, BEEHIVE = "edgecore", "kubelet", "beehive"
+RKE2_RUNTIME = "docker.io/rancher/rke2-runtime:{tag}"
+"""The image from which RKE2 extracts containerd and the kubelet when it starts."""
 _LIB = "/usr/local/lib/beehive"
 _KUBELET_HEALTH = ("healthz", "http://127.0.0.1:10248/healthz")
 
@@ -29,6 +31,8 @@ class Preset(Struct, frozen=True, kw_only=True):
     """The least time in seconds that it gets to start, if `upgrader.startTimeout` is too short for it."""
     health: tuple[tuple[str, str], ...] = ()
     """The name and URL of each default probe that does not depend on the program's configuration."""
+    server_port: int = 0
+    """Where a server answers its agents by default."""
     shown_by_node: bool = True
     kubernetes: bool = True
 
@@ -47,6 +51,8 @@ def _rancher(program: str, service: str, role: str, *, start_timeout: float, por
         database="",
         start=("{executable}", role),
         snapshot=snapshot if is_server else (),
+        images=(RKE2_RUNTIME,) if program == "rke2" else (),
+        images_dir="{dataDir}/agent/images",
     )
     return Preset(
         target=target,
@@ -54,7 +60,8 @@ def _rancher(program: str, service: str, role: str, *, start_timeout: float, por
         data_dir=f"/var/lib/rancher/{program}",
         allow=(f"docker.io/rancher/{program}-upgrade",),
         start_timeout=start_timeout,
-        health=(_KUBELET_HEALTH, ("ping", f"https://127.0.0.1:{port}/ping")) if is_server else (_KUBELET_HEALTH,),
+        health=(_KUBELET_HEALTH,),
+        server_port=port if is_server else 0,
     )
 
 

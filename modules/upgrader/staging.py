@@ -42,7 +42,9 @@ from modules.upgrader.images import (
     in_full,
     parse_repository,
     resolve,
+    runtime,
 )
+from modules.upgrader.images.fetch import HubRefusedError
 from modules.upgrader.images.pace import shared
 from modules.upgrader.images.request import Evidence
 from modules.upgrader.images.signatures import SignatureError, check_signed
@@ -115,10 +117,10 @@ async def find(host: Host, request: ImageRequest, access: Access | None = None) 
         return staged
     try:
         found = await resolve_image(host, request, access)
-    except UnavailableError as error:
-        if refusal:
+    except (UnavailableError, HubRefusedError) as error:
+        if refusal and isinstance(error, UnavailableError):
             raise type(error)(f"{refusal} {error.reason}", error.retry_after) from None
-        if staged and not request.pin and staged.image == in_full(request.image, request.version):
+        if staged and not refusal and not request.pin and staged.image == in_full(request.image, request.version):
             return staged
         raise
     if not (staged and staged.manifest_digest and staged.manifest_digest == found.manifest_digest):
@@ -261,8 +263,11 @@ def sources_of(config: Config, request: ImageRequest) -> list[Source]:
     hub = hub_mirror.sources(config, repository)
     if not images.containerd:
         return [*sources, *hub, RegistrySource()] if images.registry else [*sources, *hub]
-    mirrors, origin = containerd.registry_sources(root, repository)
-    return [*sources, *([*mirrors, *hub, origin] if images.registry else hub), *containerd.stores(root)]
+    stores = containerd.stores(root, config.target.data_dir)
+    if not images.registry:
+        return [*sources, *hub, *stores]
+    mirrors, origins = runtime.registry_sources(root, repository, config.target.data_dir)
+    return [*sources, *mirrors, *hub, *origins, *stores]
 
 
 def access_of(config: Config, on_progress: Callable[[int, int], None] | None = None) -> Access:
@@ -288,7 +293,7 @@ def disk_space(host: Host, version: str, image: int) -> list[DiskSpace]:
     `image` is the size of the version's layers in bytes, or 0 if the binary is already extracted.
     """
     times = 2 if image else 1  # The extracted copy, and a temporary one while the binary is replaced.
-    image = max(0, image - _downloaded(host.layout.download(version)))
+    image = max(0, image - downloaded(host.layout.download(version)))
     layout, reserve = host.layout, host.config.limits.reserve_bytes
     keadm = layout.keadm.stat().st_size if layout.is_kubeedge and is_upstream_keadm(layout.keadm) else 0
     needs = {"backup": size_of_installed(layout), "program": times * (host.program.size() + keadm)}
@@ -306,7 +311,7 @@ def disk_space(host: Host, version: str, image: int) -> list[DiskSpace]:
     ]
 
 
-def _downloaded(directory: Path) -> int:
+def downloaded(directory: Path) -> int:
     """Return the bytes left by an earlier download, which will be either reused or freed."""
     return sum(part.stat().st_size for part in directory.glob("*"))
 

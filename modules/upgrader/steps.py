@@ -234,13 +234,13 @@ class Steps:
         host, spec = self._host, task.spec
         await anyio.to_thread.run_sync(preflight.check_replaceable, host)
         check_signable(host, spec.upgrade_tool, spec.image)
+        download = Download(host, spec.timeout_seconds, report, self._downloaded)
         if needs_image(host, spec.upgrade_tool):
-            download = Download(host, spec.timeout_seconds, report, self._downloaded)
             staged = await download.run(staging.image_request(spec.image, version, spec.digests))
             if isinstance(staged, CheckFailure):
                 return staged
         await anyio.to_thread.run_sync(check_provider, host, spec.upgrade_tool, version)
-        return None
+        return await download.run_further(version)
 
     # ---- WaitingConfirmation --------------------------------------------------------------------------------------
 

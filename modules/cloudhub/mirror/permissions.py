@@ -1,16 +1,17 @@
 """Derives from the jobs which images each node may download."""
 
-from collections.abc import Iterable
+import contextlib
+from collections.abc import Iterable, Iterator, Sequence
 
 from msgspec import Struct
 
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, NodeUpgradeJob
 from beehive.errors import RejectedError
-from modules.net.reference import Repository, check_digest, parse_repository, tag_of
+from modules.net.reference import Repository, check_digest, parse_repository, parse_tagged, tag_of
 
 
 class Grant(Struct, frozen=True):
-    """The image of one job. A retry is a new grant, so that it sees what was pushed in the meantime."""
+    """An image of one job. A retry is a new grant, so that it sees what was pushed in the meantime."""
 
     uid: str
     retry: int
@@ -21,14 +22,18 @@ class Grant(Struct, frozen=True):
 
 class _Entry(Struct, frozen=True):
     job: NodeUpgradeJob
-    grant: Grant | None
+    grants: tuple[Grant, ...]
     nodes: frozenset[str]
 
 
 class Permissions:
-    """A node may download the image of each unfinished job that lists it, until it has finished in that job."""
+    """A node may download the image of each unfinished job that lists it, until it has finished in that job.
 
-    def __init__(self) -> None:
+    With it come the `further` images, in which `{registry}` and `{tag}` stand for those of the job's image.
+    """
+
+    def __init__(self, further: Sequence[str] = ()) -> None:
+        self._further = further
         self._entries: dict[str, _Entry] = {}
 
     def update(self, jobs: Iterable[NodeUpgradeJob]) -> None:
@@ -37,25 +42,32 @@ class Permissions:
         for job in jobs:
             if job.status.phase not in (COMPLETED, FAILURE) and job.spec.rollback is None:
                 entry = known.get(job.metadata.uid)
-                self._entries[job.metadata.uid] = entry if entry and entry.job is job else _entry(job)
+                self._entries[job.metadata.uid] = entry if entry and entry.job is job else _entry(job, self._further)
 
     def grants(self) -> set[Grant]:
         """Return the images of all unfinished jobs."""
-        return {entry.grant for entry in self._entries.values() if entry.grant}
+        return {grant for entry in self._entries.values() for grant in entry.grants}
 
     def of(self, node: str, path: str, host: str = "") -> list[Grant]:
         """Return the node's images in the repository with this path, on the given registry or on any."""
-        grants = (entry.grant for entry in self._entries.values() if node in entry.nodes)
-        return [one for one in grants if one and one.repository.path == path and host in ("", one.repository.host)]
+        grants = (one for entry in self._entries.values() if node in entry.nodes for one in entry.grants)
+        return [one for one in grants if one.repository.path == path and host in ("", one.repository.host)]
 
 
-def _entry(job: NodeUpgradeJob) -> _Entry:
+def _entry(job: NodeUpgradeJob, further: Sequence[str]) -> _Entry:
     spec, status = job.spec, job.status
     pins = (spec.image_digest_gatter.by_architecture() if spec.image_digest_gatter else {}) or status.digests or {}
     try:
         digests = tuple(sorted(set(map(check_digest, pins.values()))))
         grant = Grant(job.metadata.uid, spec.retry, parse_repository(spec.image), tag_of(spec.version), digests)
     except RejectedError:
-        return _Entry(job, None, frozenset())
+        return _Entry(job, (), frozenset())
     nodes = (entry.node_name for entry in status.node_status or () if entry.phase in (PENDING, IN_PROGRESS))
-    return _Entry(job, grant, frozenset(nodes))
+    return _Entry(job, tuple(dict.fromkeys((grant, *_further(grant, further)))), frozenset(nodes))
+
+
+def _further(grant: Grant, images: Sequence[str]) -> Iterator[Grant]:
+    for image in images:
+        with contextlib.suppress(RejectedError):  # The tag may become too long.
+            found = parse_tagged(image.replace("{registry}", grant.repository.host).replace("{tag}", grant.tag))
+            yield Grant(grant.uid, grant.retry, found.repository, found.tag, (found.pin,) if found.pin else ())

@@ -53,7 +53,7 @@ class Mirror:
         self._calls = SharedCalls()
         self._cache = BlobCache(Path(config.cache or directory), config.cache_bytes, usage)
         self._sources = Sources(config, self._cache, self._calls)
-        self._permissions = Permissions()
+        self._permissions = Permissions(config.images)
         self._images: dict[Grant, Image] = {}
         self._next_fresh = 0.0
         self._closed = False
@@ -95,7 +95,8 @@ class Mirror:
         if found := await _first(wanted, [image for image in images if image not in tried], has):
             return found
         if not images:
-            raise DeniedError(f"no unfinished job names {wanted.repository} for the node {wanted.node}")
+            why = f"no unfinished job names {wanted.repository} for the node {wanted.node}"
+            raise DeniedError(f"{why}, nor does cloudhub.mirror.images")
         raise DeniedError(
             f"{wanted.reference} does not belong to an image of {wanted.repository} that a job names for {wanted.node}"
         )

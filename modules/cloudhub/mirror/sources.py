@@ -17,6 +17,7 @@ from modules.cloudhub.mirror.shared_calls import SharedCalls
 from modules.net import credentials, oci, registry
 from modules.net.layout import Layout
 from modules.net.reference import Repository, matches
+from modules.net.referrers import referrers_index
 from modules.net.registry import ImageNotFoundError
 
 _ATTEMPTS = 4
@@ -118,17 +119,15 @@ class RegistrySource:
         return credentials.credentials_for(self._repository.address, file, self._repository.path, _AUTH_FILE)
 
     async def manifest(self, reference: str) -> bytes:
-        return await self._document(f"manifests/{reference}")
-
-    async def referrers(self, digest: str) -> bytes:
-        return await self._document(f"referrers/{digest}")
-
-    async def _document(self, path: str) -> bytes:
         async with (
             registry.opened(self._endpoint, self._repository.path) as client,
-            client.get(path, {"Accept": oci.ACCEPT}) as response,
+            client.get(f"manifests/{reference}", {"Accept": oci.ACCEPT}) as response,
         ):
             return await registry.read_bounded(response, oci.MAX_MANIFEST_BYTES)
+
+    async def referrers(self, digest: str) -> bytes:
+        async with registry.opened(self._endpoint, self._repository.path) as client:
+            return await referrers_index(client, digest)
 
     async def blob(self, digest: str, size: int) -> Blob:
         return await self._cache.get(digest, size, lambda: self._download(digest, size))

@@ -300,7 +300,12 @@ def _access(path: Path) -> tuple[int, int, int]:
 def _has_tool(layout: Layout) -> bool:
     """Return whether keadm is a separate regular file. A symlink belongs to the installation that it points to."""
     keadm = layout.keadm
-    return layout.is_kubeedge and keadm.is_file() and not keadm.is_symlink() and keadm != layout.executable
+    return (
+        layout.is_kubeedge
+        and keadm.is_file()
+        and not keadm.is_symlink()
+        and keadm.resolve() != layout.executable.resolve()
+    )
 
 
 def _save_further(files: Files, layout: Layout, directory: Path, number: int, path: Path) -> SavedFile:

@@ -15,6 +15,7 @@ from modules.upgrader import presets
 from modules.upgrader.config import Config, Target
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.probes import CONNECTED, HTTP, LEASE, ProbeSpec, spec_of
+from modules.upgrader.host.rancher import Options, flag
 from modules.upgrader.host.service import Service, ServiceManager, Unit
 
 _EDGECORE, _KUBELET = "edgecore", "kubelet"
@@ -39,7 +40,7 @@ def resolved(config: Config, services: ServiceManager) -> Config:
         target = replace(target, executable=_program(config, unit, _EDGECORE))
     if not _is(target, _EDGECORE):
         return replace(config, target=target)
-    if target.config == default.config and (path := _flag(unit.argv, "--config")).startswith("/"):
+    if target.config == default.config and (path := flag(unit.argv, "--config")).startswith("/"):
         target = replace(target, config=path)
     if target.database == default.database and target.config:
         source = _setting(_load(Layout(config).below(target.config)), "database.dataSource", "")
@@ -64,26 +65,52 @@ def _of_preset(config: Config, services: ServiceManager) -> Target:
     if not target.executable:
         program = _program(config, unit, PurePosixPath(preset.executable).name)
         target = replace(target, executable=program or preset.executable)
-    if target.config == preset.target.config and (path := _flag(unit.argv, "--config")).startswith("/"):
+    names = ("--config", "-c") if preset.data_dir else ("--config",)
+    if target.config == preset.target.config and (path := flag(unit.argv, *names)).startswith("/"):
         target = replace(target, config=path)
-    if preset.data_dir and not target.data_dir:
-        target = replace(target, data_dir=_data_dir(target, layout, unit).rstrip("/") or preset.data_dir)
-    return target
+    return _of_rancher(target, preset, layout, unit) if preset.data_dir else target
 
 
-def _data_dir(target: Target, layout: Layout, unit: Unit) -> str:
+def _of_rancher(target: Target, preset: presets.Preset, layout: Layout, unit: Unit) -> Target:
+    """Complete the target of K3s or RKE2 from the program's own options."""
+    options = Options(layout.below(target.config) if target.config else None, unit.argv)
+    if not target.data_dir:
+        target = replace(target, data_dir=_data_dir(target, layout, unit, options).rstrip("/") or preset.data_dir)
+    if target.images == (presets.RKE2_RUNTIME,):
+        target = replace(target, images=(_runtime_image(options),))
+    if not preset.server_port:
+        return target
+    url = target.server_url or _server_url(options, preset.server_port, is_movable=target.preset == "k3s")
+    # The command has the usual address as its default, and older releases lack this flag.
+    is_usual = url == _url("https", "", preset.server_port) or target.snapshot != preset.target.snapshot
+    return replace(
+        target, server_url=url, snapshot=target.snapshot if is_usual else (*target.snapshot, "--etcd-server", url)
+    )
+
+
+def _data_dir(target: Target, layout: Layout, unit: Unit, options: Options) -> str:
     """Return the data directory that K3s or RKE2 was given. Flags outrank the environment, and that the files."""
-    found = [""]
-    if target.config:
-        main = layout.below(target.config)
-        files = (main, *sorted(main.with_name(f"{main.name}.d").glob("*.yaml")))
-        found += [_setting(_load(file), "data-dir", "") for file in files]
+    found = [options.get("data-dir")]
     for pattern in target.files:
         with contextlib.suppress(OSError):
             text = layout.below(pattern).read_text(encoding="utf-8", errors="replace")
             found += re.findall(r"""^(?:K3S|RKE2)_DATA_DIR=["']?([^"'\n]*)""", text, re.MULTILINE)
-    found += [_flag(unit.argv, "-d"), _flag(unit.argv, "--data-dir")]
+    found.append(flag(unit.argv, "-d", "--data-dir"))
     return next((path for path in reversed(found) if path.startswith("/")), "")
+
+
+def _runtime_image(options: Options) -> str:
+    if image := options.get("runtime-image"):
+        return image if ":" in image.rpartition("/")[2] else f"{image}:latest"
+    registry = options.get("system-default-registry").rstrip("/")
+    return presets.RKE2_RUNTIME.replace("docker.io", registry) if registry else presets.RKE2_RUNTIME
+
+
+def _server_url(options: Options, port: int, *, is_movable: bool) -> str:
+    """Return where a server answers. RKE2 has a fixed port."""
+    ports = (options.get("supervisor-port"), options.get("https-listen-port")) if is_movable else ()
+    given = (int(one) for one in ports if one.isdecimal() and int(one))
+    return _url("https", options.get("bind-address"), next(given, port))
 
 
 def _agent(config: Config) -> Target:
@@ -124,14 +151,14 @@ def edgecore_probes(layout: Layout) -> tuple[ProbeSpec, ...]:
 
 def kubelet_probes(layout: Layout, argv: Sequence[str]) -> tuple[ProbeSpec, ...]:
     """Return the kubelet's `/healthz`. As in the kubelet, flags outrank drop-in files, which outrank the main file."""
-    main, drop_ins = _flag(argv, "--config"), _flag(argv, "--config-dir")
+    main, drop_ins = flag(argv, "--config"), flag(argv, "--config-dir")
     files = [layout.below(main) if main else layout.config]
     files += sorted(layout.below(drop_ins).rglob("*.conf")) if drop_ins else []
     address, port = "", _KUBELET_PORT
     for settings in map(_load, files):
         address, port = _setting(settings, "healthzBindAddress", address), _setting(settings, "healthzPort", port)
-    flag = _flag(argv, "--healthz-port")
-    return _healthz(_flag(argv, "--healthz-bind-address") or address, int(flag) if flag.isdecimal() else port)
+    given = flag(argv, "--healthz-port")
+    return _healthz(flag(argv, "--healthz-bind-address") or address, int(given) if given.isdecimal() else port)
 
 
 def _defaults(config: Config, argv: Sequence[str]) -> tuple[ProbeSpec, ...]:
@@ -145,7 +172,11 @@ def _defaults(config: Config, argv: Sequence[str]) -> tuple[ProbeSpec, ...]:
     if _is(config.target, _EDGECORE):
         return edgecore_probes(layout)
     preset = presets.PRESETS.get(config.target.preset)
-    return tuple(ProbeSpec(name, HTTP, (url,)) for name, url in preset.health) if preset else ()
+    if preset is None:
+        return ()
+    server = config.target.server_url.rstrip("/") or _url("https", "", preset.server_port)
+    ping = [("ping", f"{server}/ping")] if preset.server_port else []
+    return tuple(ProbeSpec(name, HTTP, (url,)) for name, url in (*preset.health, *ping))
 
 
 def _is(target: Target, program: str) -> bool:
@@ -153,16 +184,14 @@ def _is(target: Target, program: str) -> bool:
 
 
 def _healthz(address: str, port: int) -> tuple[ProbeSpec, ...]:
-    """Return the probe for a listener. Port 0 disables it, and a wildcard address is reached through loopback."""
+    """Return the probe for a listener. Port 0 disables it."""
+    return (ProbeSpec("healthz", HTTP, (f"{_url('http', address, port)}/healthz",)),) if port > 0 else ()
+
+
+def _url(scheme: str, address: str, port: int) -> str:
+    """Return the URL of a listener. A wildcard address is reached through loopback."""
     host = {"": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}.get(address, address)  # noqa: S104 - nothing is bound
-    url = f"http://[{host}]:{port}/healthz" if ":" in host else f"http://{host}:{port}/healthz"
-    return (ProbeSpec("healthz", HTTP, (url,)),) if port > 0 else ()
-
-
-def _flag(argv: Sequence[str], name: str) -> str:
-    """Return the last value of `--name value` or `--name=value`, or an empty string."""
-    values: list[str] = re.findall(rf"\0{name}[=\0]([^\0]*)", "\0" + "\0".join(argv))
-    return values[-1] if values else ""
+    return f"{scheme}://[{host}]:{port}" if ":" in host else f"{scheme}://{host}:{port}"
 
 
 def _load(path: Path | None) -> object:

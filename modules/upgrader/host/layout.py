@@ -36,6 +36,8 @@ class Layout:
         self.data_dir = self.below(config.target.data_dir) if config.target.data_dir else None
         patterns = (pattern.replace("{dataDir}", config.target.data_dir) for pattern in config.target.runs_from)
         self.runs_from = tuple(str(self.below(pattern)) for pattern in patterns)
+        images_dir = config.target.images_dir.replace("{dataDir}", config.target.data_dir)
+        self.images_dir = self.below(images_dir) if images_dir else None
         self.file_patterns = config.target.files
         self.keadm = self.below("/usr/local/bin/keadm")
         self.link = self.below(config.target.link) if config.target.link else None

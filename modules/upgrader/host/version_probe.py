@@ -5,6 +5,7 @@ EdgeCore accepts `--version` and starts. Outside a sandbox that takes over the n
 
 import contextlib
 import errno
+import glob
 import os
 import re
 import selectors
@@ -91,13 +92,20 @@ def version_of_running(pid: int, target: Target, executable: Path, timeout: floa
 def runs_from(pid: int, target: Target, executable: Path, copies: Sequence[str] = ()) -> bool:
     """Return whether the process runs the installed file, or a file whose path matches a pattern in `copies`."""
     try:
-        if target.format == "elf":
-            running, placed = os.stat(f"/proc/{pid}/exe"), executable.stat()  # noqa: PTH116
-            same_file = (running.st_dev, running.st_ino) == (placed.st_dev, placed.st_ino)
-            return same_file or any(fnmatchcase(os.readlink(f"/proc/{pid}/exe"), one) for one in copies)  # noqa: PTH115
-        return os.fsencode(executable) in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+        if target.format != "elf":
+            words = os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")
+            return executable.resolve() in (Path(os.path.realpath(word)) for word in words if word.startswith("/"))
+        running = Path(f"/proc/{pid}/exe")
+        return running.samefile(executable) or any(_matches(running, pattern) for pattern in copies)
     except OSError:
         return False
+
+
+def _matches(running: Path, pattern: str) -> bool:
+    """Return whether a process's file matches a pattern. The kernel names it without the links that lead to it."""
+    if fnmatchcase(str(running.readlink()), os.path.realpath(pattern)):
+        return True
+    return any(os.path.exists(one) and running.samefile(one) for one in glob.iglob(pattern))  # noqa: PTH110, PTH207
 
 
 def _version(descriptor: int, name: str, timeout: float) -> str:

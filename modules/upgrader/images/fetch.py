@@ -12,11 +12,12 @@ import msgspec
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.net.reference import Repository, check_digest, parse_repository, tag_of
-from modules.net.registry import RegistryUnavailableError
+from modules.net.reference import Repository, check_digest, parse_repository
+from modules.net.registry import RegistryUnavailableError, RegistryUnreachableError
 from modules.upgrader.images import partial, registry
 from modules.upgrader.images.archive import read_archive
 from modules.upgrader.images.containerd import StoreImages
+from modules.upgrader.images.export import write_archive
 from modules.upgrader.images.images import Images
 from modules.upgrader.images.layer_source import LayerSource, fallback
 from modules.upgrader.images.layout import read_layout
@@ -33,12 +34,24 @@ from modules.upgrader.images.request import (
 from modules.upgrader.images.resolver import Found, resolve_image
 from modules.upgrader.images.signature_search import verified
 from modules.upgrader.images.signatures import SignatureError, Signers
-from modules.upgrader.images.sources import Access, LayoutSource, RegistrySource, Source, StoreSource
+from modules.upgrader.images.sources import (
+    Access,
+    ArchiveSource,
+    LayoutSource,
+    RegistrySource,
+    Source,
+    StoreSource,
+    UnusableSource,
+)
 from modules.upgrader.images.unpack import Layer, extract
 
 _DEFAULT_ACCESS = Access()
 _DEFAULT_LIMITS = Limits()
 _T = TypeVar("_T")
+
+
+class HubRefusedError(RejectedError):
+    """The hub refuses the image, and this host can connect to no registry."""
 
 
 class _Downloaded(msgspec.Struct, frozen=True):
@@ -114,6 +127,36 @@ async def fetch(
     return Fetched(image=downloaded.found.image, files=placed, received=downloaded.received, delta=downloaded.delta)
 
 
+async def save(
+    request: ImageRequest,
+    to: Path,
+    sources: Sequence[Source],
+    work: Path,
+    *,
+    access: Access = _DEFAULT_ACCESS,
+    signers: Sequence[Signers] = (),
+) -> Resolved:
+    """Write the whole image to the archive `to`, trying the sources in order. `work` is used as by `fetch`."""
+    limits, repository = _DEFAULT_LIMITS, parse_repository(request.image)
+    stores = [StoreImages(source, repository, limits) for source in sources if isinstance(source, StoreSource)]
+
+    async def use(images: Images) -> Resolved:
+        found = await _accepted(images, request, limits, signers)
+        documents = found.body, await images.small(found.manifest.config)
+        layers = await LayerSource(images, found, work, stores, access, limits).layers((), whole=True)
+        name, cancelled = found.image.reference, anyio.from_thread.check_cancelled
+        await anyio.to_thread.run_sync(write_archive, to, name, found.manifest, documents, layers, cancelled)
+        return found.image
+
+    try:
+        image = await _first(request, sources, access, limits, use)
+    except RejectedError:
+        await anyio.to_thread.run_sync(partial.clean, work)
+        raise
+    await anyio.to_thread.run_sync(partial.clean, work)
+    return image
+
+
 async def _download_and_place(
     download: Callable[[Sequence[Path]], Awaitable[_Downloaded]],
     place: Callable[[_Downloaded], Awaitable[tuple[PlacedFile, ...]]],
@@ -148,32 +191,56 @@ async def _first(
 ) -> _T:
     """Return the result of `use` for the first source that succeeds, or raise the combined errors of all."""
     repository = parse_repository(request.image)
-    tag_of(request.version)
+    request.wanted_tag()
     if request.pin:
         check_digest(request.pin)
     problems: list[RejectedError | UnavailableError] = []
-    unsigned: SignatureError | None = None
+    refusal: RejectedError | None = None
     for source in sources:
-        if isinstance(source, RegistrySource) and not _serves(source, repository, request):
-            continue
-        if isinstance(source, RegistrySource) and source.is_hub and not access.use_hub:
+        if isinstance(source, UnusableSource) or (
+            isinstance(source, RegistrySource) and not _serves(source, repository, request, access)
+        ):
             continue
         try:
             async with _opened(source, repository, access, limits) as images:
-                return await use(images)
+                result = await use(images)
         except (RejectedError, UnavailableError) as problem:
             # That the store lacks an image is not news.
             if not (isinstance(source, StoreSource) and problems) or isinstance(problem, SignatureError):
                 problems.append(problem)
-            if isinstance(problem, SignatureError) and isinstance(source, RegistrySource) and source.is_hub:
-                unsigned = problem
+            if isinstance(problem, RejectedError) and isinstance(source, RegistrySource) and source.is_hub:
+                refusal = problem
+            if isinstance(problem, UnavailableError) and not isinstance(problem, RegistryUnreachableError):
+                _note_reached(source, repository, access)
         except OSError as error:
             problems.append(_of_disk(error))
-    # The hub has asked the registry, which a host behind it may never reach. Waiting for that would only hold a slot.
-    raise unsigned or _sum(problems, repository)
+        else:
+            _note_reached(source, repository, access)
+            return result
+    ignored = [RejectedError(source.reason) for source in sources if isinstance(source, UnusableSource)]
+    raise _final(refusal, [*ignored, *problems], access) or _sum([*ignored, *problems], repository)
 
 
-def _serves(source: RegistrySource, repository: Repository, request: ImageRequest) -> bool:
+def _note_reached(source: Source, repository: Repository, access: Access) -> None:
+    if isinstance(source, RegistrySource) and not source.is_hub:
+        access.reached.add(source.host or repository.address)
+
+
+def _final(
+    refusal: RejectedError | None, problems: Sequence[RejectedError | UnavailableError], access: Access
+) -> RejectedError | None:
+    """Return the error for a host that the hub refuses and that reaches no registry. Waiting would only hold a slot."""
+    if refusal is None or isinstance(refusal, SignatureError):  # For a signature, the hub has asked the registry.
+        return refusal
+    if access.reached or not all(isinstance(one, RejectedError | RegistryUnreachableError) for one in problems):
+        return None
+    is_alone = all(isinstance(one, RejectedError) for one in problems)
+    return None if is_alone else HubRefusedError(" ".join(dict.fromkeys(one.reason for one in (refusal, *problems))))
+
+
+def _serves(source: RegistrySource, repository: Repository, request: ImageRequest, access: Access) -> bool:
+    if source.is_hub and not access.use_hub:
+        return False
     return source.mirrors in ("", repository.host) and (source.resolves or bool(request.pin))
 
 
@@ -196,7 +263,12 @@ def _sum(
 
 
 @asynccontextmanager
-async def _opened(source: Source, repository: Repository, access: Access, limits: Limits) -> AsyncIterator[Images]:
+async def _opened(
+    source: RegistrySource | StoreSource | LayoutSource | ArchiveSource,
+    repository: Repository,
+    access: Access,
+    limits: Limits,
+) -> AsyncIterator[Images]:
     if isinstance(source, RegistrySource):
         async with registry.opened(source, repository, access, limits) as images:
             yield images

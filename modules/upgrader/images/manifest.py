@@ -42,6 +42,7 @@ class Descriptor(msgspec.Struct, frozen=True, rename="camel"):
     size: int
     platform: Platform | None = None
     annotations: dict[str, str] | None = None
+    artifact_type: str | msgspec.UnsetType = msgspec.UNSET
 
 
 class Index(msgspec.Struct, frozen=True, rename="camel"):

@@ -13,8 +13,9 @@ from msgspec.structs import replace
 from beehive.errors import RejectedError, UnavailableError
 from modules.net import registry
 from modules.net.credentials import Credentials, credentials_for
-from modules.net.oci import ACCEPT, CONFIG_TYPES, INDEX
+from modules.net.oci import ACCEPT, CONFIG_TYPES
 from modules.net.reference import Repository, content_digest
+from modules.net.referrers import referrers_index
 from modules.net.registry import Endpoint, RegistryUnavailableError
 from modules.upgrader.images.manifest import Descriptor, Index, read_document
 from modules.upgrader.images.partial import Partial
@@ -65,7 +66,7 @@ class RegistryImages:
     async def referrers(self, digest: str) -> tuple[Descriptor, ...]:
         try:
             return await self._with_retries(lambda: self._referrers(digest))
-        except RejectedError:  # A registry without the referrers API answers with 404, or with another error.
+        except registry.ImageNotFoundError:  # The registry lacks the referrers API.
             return ()
 
     async def probe(self, blob: Descriptor) -> None:
@@ -73,8 +74,7 @@ class RegistryImages:
         await self._small(blob)
 
     async def _referrers(self, digest: str) -> tuple[Descriptor, ...]:
-        async with self._http.get(f"referrers/{digest}", {"Accept": INDEX}) as response:
-            index = read_document(await registry.read_bounded(response, self._limits.document))
+        index = read_document(await referrers_index(self._http, digest, self._limits.document))
         return index.manifests if isinstance(index, Index) else ()
 
     async def _document(self, reference: str) -> tuple[bytes, str]:
@@ -203,6 +203,7 @@ async def opened(
     endpoint = Endpoint(
         address=address,
         plain_http=(*access.plain_http, *([address] if source.plain_http else [])),
+        http_fallback=source.http_fallback,
         api_path=source.api_path,
         namespace=source.namespace,
         headers=source.headers,

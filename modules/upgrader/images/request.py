@@ -7,6 +7,7 @@ import msgspec
 
 from beehive.errors import RejectedError
 from modules.net.oci import MAX_MANIFEST_BYTES
+from modules.net.reference import tag_of
 
 MIB = 1024 * 1024
 
@@ -69,6 +70,12 @@ class ImageRequest(msgspec.Struct, frozen=True, kw_only=True):
     """An OCI architecture name such as `amd64` or `arm/v7`. `manifest.architecture_of` converts the kernel's name."""
     pin: str = ""
     """The digest of the image index or of this platform's manifest. If empty, the tag is resolved."""
+    tag: str = ""
+    """The tag, if it is not that of `version`."""
+
+    def wanted_tag(self) -> str:
+        """Return the tag to resolve. Raises RejectedError if `version` has none."""
+        return self.tag or tag_of(self.version)
 
 
 class Signature(msgspec.Struct, frozen=True):

@@ -5,7 +5,7 @@ import contextlib
 import msgspec
 
 from beehive.errors import RejectedError
-from modules.net.reference import check_digest, content_digest, in_full, tag_of
+from modules.net.reference import check_digest, content_digest, parse_repository
 from modules.net.registry import ImageNotFoundError
 from modules.upgrader.images.images import Images
 from modules.upgrader.images.manifest import (
@@ -31,11 +31,13 @@ class Found(msgspec.Struct, frozen=True):
     config: Config
     indexes: tuple[bytes, ...] = ()
     """The indexes through which the manifest was found, outermost first."""
+    body: bytes = b""
+    """The manifest as it was received."""
 
 
 async def resolve_image(images: Images, request: ImageRequest, limits: Limits) -> Found:
     """Resolve the request at one source, verifying every document on the way to the platform's manifest."""
-    tag = tag_of(request.version)
+    tag = request.wanted_tag()
     pin = check_digest(request.pin) if request.pin else ""
     body, declared = await _pinned(images, pin, tag) if pin else await images.document(tag)
     top = digest = content_digest(body)
@@ -54,7 +56,7 @@ async def resolve_image(images: Images, request: ImageRequest, limits: Limits) -
     size = check_manifest(document, limits)
     config = read_config(await images.small(document.config), document, request.architecture)
     image = Resolved(
-        reference=in_full(request.image, request.version),
+        reference=f"{parse_repository(request.image).name}:{tag}",
         source=images.name,
         index_digest=top if top != digest else None,
         manifest_digest=digest if images.keeps_digests else None,
@@ -62,7 +64,7 @@ async def resolve_image(images: Images, request: ImageRequest, limits: Limits) -
         layers=len(document.layers),
         size=size,
     )
-    return Found(image, document, config, tuple(indexes))
+    return Found(image, document, config, tuple(indexes), body)
 
 
 async def _pinned(images: Images, pin: str, tag: str) -> tuple[bytes, str]:

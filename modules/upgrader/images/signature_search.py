@@ -16,7 +16,7 @@ from msgspec import Struct
 
 from beehive.errors import RejectedError, UnavailableError
 from modules.net.oci import MANIFEST_TYPES
-from modules.net.reference import check_digest, content_digest, tag_of
+from modules.net.reference import check_digest, content_digest
 from modules.net.registry import ImageNotFoundError
 from modules.upgrader.images.containerd import StoreImages
 from modules.upgrader.images.images import Images
@@ -35,6 +35,7 @@ _BUNDLE: Final = "application/vnd.dev.sigstore.bundle"
 _SIMPLE: Final = "application/vnd.dev.cosign.simplesigning.v1+json"
 _SIGNATURE: Final = "dev.cosignproject.cosign/signature"
 _PREDICATE: Final = "dev.sigstore.bundle.predicateType"
+_MAKERS: Final = ("sigstore", "cosign")
 _MAX_SIGNATURES: Final = 64
 _MAX_REFERRERS: Final = 128
 _MAX_SIZE: Final = 64 * 1024
@@ -71,7 +72,7 @@ async def verified(images: Images, request: ImageRequest, found: Found, required
             " an OCI layout or an OCI archive."
         )
     search = _Search(images)
-    indexes = found.indexes or await search.index_at(tag_of(request.version), digest)
+    indexes = found.indexes or await search.index_at(request.wanted_tag(), digest)
     for subject in (*(content_digest(body) for body in indexes), digest):
         await search.collect(subject)
     evidence = Evidence(tuple(search.signatures), indexes)
@@ -116,6 +117,7 @@ class _Search:
     async def _listed(self, entries: Sequence[Descriptor]) -> None:
         # cosign 3.0 lists its bundles under a wrong artifact type, so only the manifest itself tells what it is.
         likely = [one for one in entries if one.media_type in MANIFEST_TYPES and not _is_attestation(one)]
+        likely.sort(key=_looks_like_signature)  # Other attachments must not crowd a signature out.
         for entry in likely[-_MAX_REFERRERS:]:
             with self._noting():
                 manifest = read_document(*await self._images.document(check_digest(entry.digest)))
@@ -141,6 +143,10 @@ class _Search:
             if self.outage:  # The source is down, and each further request would wait for its own timeouts.
                 raise
             self.outage = error
+
+
+def _looks_like_signature(entry: Descriptor) -> bool:
+    return _PREDICATE in (entry.annotations or {}) or any(word in (entry.artifact_type or "") for word in _MAKERS)
 
 
 def _is_attestation(entry: Descriptor) -> bool:

@@ -13,6 +13,7 @@ from msgspec import Struct
 
 from beehive.errors import RejectedError
 from modules.net.reference import content_digest
+from modules.upgrader.images import ed25519ph
 from modules.upgrader.images.manifest import Index, read_document
 from modules.upgrader.images.request import Evidence, Signature
 
@@ -41,7 +42,7 @@ def read_keys(text: str) -> list["PublicKeyTypes"]:
     """Return the public keys in PEM text. Raises ValueError, which never quotes the text."""
     from cryptography.exceptions import UnsupportedAlgorithm  # noqa: PLC0415 - most hosts check no signatures
     from cryptography.hazmat.primitives import serialization  # noqa: PLC0415
-    from cryptography.hazmat.primitives.asymmetric import ec, rsa  # noqa: PLC0415
+    from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa  # noqa: PLC0415
 
     if "PRIVATE KEY-----" in text:
         raise ValueError("it holds a private key; use the public one, such as cosign.pub")
@@ -51,8 +52,10 @@ def read_keys(text: str) -> list["PublicKeyTypes"]:
         raise ValueError("a public key in it is damaged") from None
     if not keys:
         raise ValueError("it holds no public key in PEM format")
-    if not all(isinstance(key, ec.EllipticCurvePublicKey | rsa.RSAPublicKey) for key in keys):
-        raise ValueError("only ECDSA and RSA keys are supported")  # cosign uses Ed25519ph, which the library lacks.
+    if not all(
+        isinstance(key, ec.EllipticCurvePublicKey | rsa.RSAPublicKey | ed25519.Ed25519PublicKey) for key in keys
+    ):
+        raise ValueError("only ECDSA, RSA and Ed25519 keys are supported")
     return keys
 
 
@@ -88,11 +91,17 @@ def _covering(indexes: Sequence[bytes], manifest_digest: str) -> set[str]:
 def _verifies(key: "PublicKeyTypes", signature: Signature) -> bool:
     from cryptography.exceptions import InvalidSignature  # noqa: PLC0415
     from cryptography.hazmat.primitives import hashes  # noqa: PLC0415
-    from cryptography.hazmat.primitives.asymmetric import ec, padding, rsa  # noqa: PLC0415
+    from cryptography.hazmat.primitives.asymmetric import ec, ed25519, padding, rsa  # noqa: PLC0415
 
     message = signature.payload
     if signature.format == "bundle":  # DSSE's pre-authentication encoding
         message = b"DSSEv1 %d %b %d %b" % (len(IN_TOTO), IN_TOTO.encode(), len(message), message)
+    if isinstance(key, ed25519.Ed25519PublicKey):
+        try:
+            key.verify(signature.value, message)
+        except InvalidSignature:  # cosign 3 signs the message's hash instead.
+            return ed25519ph.verifies(key.public_bytes_raw(), signature.value, message)
+        return True
     # For the larger curves, the hash depends on cosign's version and on the format.
     for algorithm in (hashes.SHA256(), hashes.SHA384(), hashes.SHA512()):
         try:

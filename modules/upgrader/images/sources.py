@@ -34,6 +34,7 @@ class RegistrySource(
     api_path: str = "/v2"
     namespace: str = ""
     plain_http: bool = False
+    http_fallback: bool = False
     headers: Mapping[str, str] = {}
     tls: Tls = Tls()
     login: Credentials | None = None
@@ -65,7 +66,13 @@ class StoreSource(msgspec.Struct, frozen=True, kw_only=True, tag_field="kind", t
     """The command that runs `ctr` for this containerd."""
 
 
-Source = RegistrySource | LayoutSource | ArchiveSource | StoreSource
+class UnusableSource(msgspec.Struct, frozen=True, tag_field="kind", tag="unusable"):
+    """A file of the host's runtime that may name sources but cannot be read. It is mentioned if all others fail."""
+
+    reason: str
+
+
+Source = RegistrySource | LayoutSource | ArchiveSource | StoreSource | UnusableSource
 
 
 class Access(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -97,6 +104,8 @@ class Access(msgspec.Struct, frozen=True, kw_only=True, forbid_unknown_fields=Tr
     """A cache of the indexes, manifests and configurations that registries returned. Calls that share it resolve a tag
     only once, which is what Docker Hub's rate limit counts.
     """
+    reached: set[str] = msgspec.field(default_factory=set)
+    """The registries that have answered a call with these settings. The hub is not among them."""
     on_progress: Callable[[int, int], None] | None = None
     """A callback for the bytes of the layers that are on this host so far, and their total size."""
     on_read: Callable[[str, int], None] = lambda _source, _size: None

@@ -113,6 +113,8 @@ def backup(arguments: argparse.Namespace, config: Config | None) -> int:
             raise
         write_report(host.files, host.layout, report("Backup", "", installed))
     print(f"Saved {made.version}: {made.summary()} in {host.layout.backup(installed)}")
+    if not made.is_rollback_point:
+        print(f"Warning: {host.service.name} is not healthy, so this backup is not a rollback point.", file=sys.stderr)
     return _post_run(arguments)
 
 
@@ -201,7 +203,7 @@ def _upgrade_manually(host: Host, arguments: argparse.Namespace, version: str, l
 
 async def _stage(host: Host, version: str, image: str, pin: str) -> str:
     """Stage and verify the binary and return its digest. The image is fetched only if it is not staged yet."""
-    from modules.upgrader import staging  # noqa: PLC0415 - loads the image client
+    from modules.upgrader import further_images, staging  # noqa: PLC0415 - loads the image client
     from modules.upgrader.images import check_digest  # noqa: PLC0415
 
     request = staging.image_request(image, version, None)
@@ -209,6 +211,8 @@ async def _stage(host: Host, version: str, image: str, pin: str) -> str:
     staged = await staging.ensure_staged(host, replace(request, pin=check_digest(pin) if pin else ""), access)
     if isinstance(staged, checks.CheckFailure):
         raise RejectedError(staged.reason)
+    if failure := await further_images.stage(host, version, access):
+        raise RejectedError(failure.reason)
     return staged.program
 
 

@@ -29,7 +29,7 @@ def backup(host: Host) -> list[str]:
 
 def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
     """Return the steps of an upgrade, or raise its precondition errors. The image is resolved but not fetched."""
-    from modules.upgrader import staging  # noqa: PLC0415 - loads the image client
+    from modules.upgrader import further_images, staging  # noqa: PLC0415 - loads the image client
     from modules.upgrader.images import check_digest  # noqa: PLC0415
 
     _check_free(host)
@@ -54,6 +54,7 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
     return [
         *_interrupted(host),
         staged,
+        *(f"fetch {image.name}, which {version} needs" for image in further_images.missing(host, version)),
         f"save {installed}: {_size(host)} to {host.layout.backup(installed)}",
         *(["take a snapshot of the datastore, if it is on this host"] if host.config.target.snapshot else []),
         *_swapped(host, f"replace {_place(host)} with {version}"),

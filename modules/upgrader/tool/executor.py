@@ -12,6 +12,7 @@ from beehive.api.limits import MAX_LOG_LINES
 from beehive.api.version import same
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from beehive.messages.host import AttemptResult
+from modules.upgrader import further_images
 from modules.upgrader.host import preflight
 from modules.upgrader.host.backup import load_backup, precopy_program
 from modules.upgrader.host.boot_order import order_recovery
@@ -264,6 +265,7 @@ class UpgradeExecutor:
             self._prepare_upgrade()
         order_recovery(self.host)
         probes, ignored = baseline(self.host, wait=not requested, by_job=bool(plan.job) and not requested)
+        was_running = was_running or self.host.current_or_none().running  # It may have been starting.
         local = [probe for probe in self.host.probes(self.host.services.status(self.host.service)) if probe.is_local]
         self.record = replace(self.record, was_healthy=was_running and set(local) <= set(probes))
         if self.record.was_healthy and not requested:  # It may still have been starting when it was backed up.
@@ -279,6 +281,7 @@ class UpgradeExecutor:
         preflight.check_replaceable(self.host)
         self._check_artefact()
         check_provider(self.host, plan.tool, plan.to_version)
+        further_images.install(self.host, plan.to_version, plan.timeout or _MANUAL_LIMIT)
         if not (plan.job and self._is_saved()):
             self.host.back_up(plan.from_version, attempt=self.key if plan.job else "")
         if is_builtin(plan):

@@ -4,6 +4,7 @@ import contextlib
 from collections.abc import Iterable, Sequence, Set
 from pathlib import Path
 
+from modules.upgrader import further_images
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import MANIFEST, Layout
@@ -34,6 +35,7 @@ def prune_versions(host: Host, ended: Plan) -> None:
     _remove_versions(host.files, layout.backups, outdated(_newest_first(layout.backups), needed | good))
     if layout.last_good.name not in good and layout.last_good.exists():
         _remove_versions(host.files, layout.backups, [layout.last_good.name])
+    further_images.prune(host, needed | set(_newest_first(layout.backups)))
     host.program.prune_others(KEPT_VERSIONS, _programs_newest_first(host.layout))
 
 

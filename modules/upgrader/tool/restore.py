@@ -68,7 +68,7 @@ def _restore_database(host: Host, backup: Backup, path: Path, newer: Path | None
         origin = host.layout.below(entry.origin)
         files.directory(origin.parent)
         restore_database(files, path / entry.name, origin)
-    elif entry and host.layout.below(entry.origin) == database:
+    elif entry and host.layout.below(entry.origin).resolve() == database.resolve():
         set_aside(files, database)
 
 

@@ -141,7 +141,8 @@ async def test_node_gets_only_the_image_of_its_own_unfinished_job(tmp_path, monk
         ):
             cloud.jobs = jobs
             for path in (tag, release.blob):
-                assert reason(await client.get(path)) == (403, "no unfinished job names kubelet for the node edge-a")
+                why = "no unfinished job names kubelet for the node edge-a, nor does cloudhub.mirror.images"
+                assert reason(await client.get(path)) == (403, why)
 
         cloud.unseen = [job(OFFLINE, {"edge-a": "InProgress"}, "new")]
         assert (await client.get(release.blob)).status_code == 200, "neither the informer nor a manifest came first"

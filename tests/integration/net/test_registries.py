@@ -13,8 +13,8 @@ from modules.digests.registry import fetch_manifest
 from modules.upgrader import staging
 from modules.upgrader.config import Config, Images
 from modules.upgrader.images import Access, ArchiveSource, ImageRequest, RegistrySource, WantedFile, fetch, resolve
+from tests.support.servers.containerd import containerd
 from tests.support.servers.images import installation_package
-from tests.support.servers.processes import Daemon
 from tests.support.servers.registry import PASSWORD, USER, Registry
 from tests.support.servers.token_server import TokenServer
 
@@ -149,25 +149,13 @@ configs."{secure_registry.address}".auth = {{username = "{USER}", password = "{P
 async def test_image_in_the_store_of_a_real_containerd(registry, tmp_path_factory):
     root = tmp_path_factory.mktemp("c")
     registry.push(REPOSITORY, VERSION, installation_package(PROGRAM))
-    write(
-        root / "containerd.toml",
-        'version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]\n',
-    )
-    socket = root / "run/containerd/containerd.sock"
-    places = (f"--root={root}/var/lib/containerd", f"--state={socket.parent}", f"--address={socket}")
-    containerd = Daemon("containerd", ["containerd", f"--config={root}/containerd.toml", *places], root)
-    containerd.start(socket.exists)
-    try:
-        ctr, name = ("ctr", f"--address={socket}", "--namespace=k8s.io"), f"{REPOSITORY}:{VERSION}"
-        subprocess.run(
-            [*ctr, "content", "fetch", "--plain-http", f"{registry.address}/{name}"], check=True, capture_output=True
-        )
-        subprocess.run([*ctr, "images", "tag", f"{registry.address}/{name}", f"{GONE}/{name}"], check=True)
+    with containerd(root) as real:
+        name = f"{REPOSITORY}:{VERSION}"
+        real.ctr("content", "fetch", "--plain-http", f"{registry.address}/{name}")
+        real.ctr("images", "tag", f"{registry.address}/{name}", f"{GONE}/{name}")
         assert (await pull(root, GONE)).image.source == "containerd's store"
         online = await pull(root, registry.address, insecure_hosts=(registry.address,))
         assert (online.image.source, online.received) == (f"Registry {registry.address}", 0)
-    finally:
-        containerd.stop()
 
 
 @pytest.mark.parametrize("kind", ["docker-archive", "oci-archive"])

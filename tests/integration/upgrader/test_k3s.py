@@ -100,3 +100,18 @@ def test_process_from_unexpected_path_is_rejected(edge: EdgeHost) -> None:
     elsewhere = msgspec.structs.replace(TARGET, runs_from=("/opt/*/bin/k3s",))
     host = Host(msgspec.structs.replace(edge.config, target=elsewhere))
     assert not host.runs_installed(host.services.status(host.service))
+
+
+@pytest.mark.parametrize("is_running", [True, False])
+def test_data_directory_behind_a_link(edge: EdgeHost, tmp_path: Path, is_running: bool) -> None:
+    edge.host.services.stop(edge.host.service)
+    (tmp_path / "disk/var/lib").mkdir(parents=True)
+    link = edge.root / "var/lib/rancher"
+    link.symlink_to(link.rename(tmp_path / "disk/var/lib/rancher"))
+    if is_running:
+        edge.host.services.start(edge.host.service)
+        wait_for_copy(edge)
+    assert upgrade(edge, k3s(NEW, Variant.CRASHING)) == 1
+    assert edge.report()["success"], "the rollback is verified"
+    assert upgrade(edge, k3s(NEW)) == 0
+    assert running(edge) == (f"{tmp_path}/disk{STATE}/data/{NEW}/bin/k3s", NEW)

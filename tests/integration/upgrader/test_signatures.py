@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 from cryptography.hazmat.primitives import serialization
-from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.host.host import Host
@@ -27,7 +27,6 @@ from tests.support.upgrader.delivery import (
     platform_digest,
     releases,
 )
-from tests.support.upgrader.fake_registry import FakeRegistry, FakeResponse
 
 FORMATS = ("bundle", "simple")
 
@@ -155,21 +154,6 @@ async def test_sources_without_signatures_are_refused(published: Published, edge
     assert set(counted) == {"store"}
 
 
-async def test_bundle_is_found_through_the_referrers_api(published: Published, edge: EdgeHost, tmp_path: Path) -> None:
-    directory = published.copy("bundle", tmp_path / "copy")
-    listing = json.dumps(document(directory, published.tag("bundle"))).encode()
-    async with FakeRegistry(directory, "signed").running() as registry:  # It finds none of this layout's tags.
-        name = f"{registry.address}/signed"
-        host = published.host(edge, registry=True, insecure_hosts=(registry.address,))
-        await refused(host, name, "it has no signature", published.index)
-        registry.change = lambda asked, answer: FakeResponse(503) if "/referrers/" in asked.path else answer
-        with pytest.raises(UnavailableError, match="HTTP 503"):
-            await download(host, name, published.index)
-        wanted = f"/referrers/{published.index}"
-        registry.change = lambda asked, answer: FakeResponse(body=listing) if asked.path.endswith(wanted) else answer
-        await download(host, name, published.index)
-
-
 @pytest.mark.parametrize("pin", [pytest.param("index", marks=pytest.mark.exhaustive), "manifest"])
 async def test_staged_image_is_checked_again_offline_against_the_current_keys(
     published: Published, edge: EdgeHost, pin: str
@@ -208,11 +192,13 @@ async def test_each_matching_entry_needs_a_signature(published: Published, edge:
     await download(configured(edge, signatures={name: ours, "registry.example/**": theirs}, **settings), name)
 
 
-@pytest.mark.exhaustive
 @pytest.mark.parametrize("format_", FORMATS)
-@pytest.mark.parametrize("kind", ["p384", "p521", "rsa"])
+@pytest.mark.parametrize(
+    "kind", ["ed25519", *(pytest.param(one, marks=pytest.mark.exhaustive) for one in ("p384", "p521", "rsa"))]
+)
 async def test_imported_keys(published: Published, edge: EdgeHost, tmp_path: Path, kind: str, format_: Format) -> None:
     private = {
+        "ed25519": ed25519.Ed25519PrivateKey.generate,
         "p384": lambda: ec.generate_private_key(ec.SECP384R1()),
         "p521": lambda: ec.generate_private_key(ec.SECP521R1()),
         "rsa": lambda: rsa.generate_private_key(65537, 3072),

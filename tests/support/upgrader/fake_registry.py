@@ -7,9 +7,13 @@ import ssl
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from pathlib import Path
+from urllib.parse import parse_qs
 
 import msgspec
 
+from modules.cloudhub.mirror import documents
+from modules.net import oci
+from modules.net.layout import NAMES
 from tests.support.fakes.listener import listening
 from tests.support.upgrader.image_builder import REPOSITORY
 
@@ -19,6 +23,8 @@ class ReceivedRequest(msgspec.Struct, frozen=True):
 
     path: str
     headers: dict[str, str]
+    client: str = ""
+    """The common name in the client's certificate."""
 
 
 class FakeResponse(msgspec.Struct):
@@ -49,6 +55,8 @@ class FakeRegistry:
         self.sent = 0
         """The number of blob bytes sent."""
         self.change: Change = lambda _, answer: answer
+        self.page_size = 0
+        """The number of entries on a page of the referrers API, or 0 for a registry without that API."""
 
     def requests(self, kind: str) -> list[ReceivedRequest]:
         """Return the requests whose path has this component, such as `manifests` or `blobs`."""
@@ -61,9 +69,14 @@ class FakeRegistry:
 
     async def _serve(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         try:
-            first, *lines = (await reader.readuntil(b"\r\n\r\n")).decode().strip().split("\r\n")
+            if (start := await reader.readexactly(1)) == b"\x16":  # A TLS handshake, which Go's servers answer so.
+                writer.write(b"HTTP/1.1 400 Bad Request\r\n\r\n")
+                return
+            first, *lines = (start + await reader.readuntil(b"\r\n\r\n")).decode().strip().split("\r\n")
             headers = {key.lower(): value for key, _, value in (line.partition(": ") for line in lines)}
-            asked = ReceivedRequest(first.split(" ")[1], headers)
+            subject = (writer.get_extra_info("peercert") or {}).get("subject", ())
+            client = dict(pair for part in subject for pair in part).get("commonName", "")
+            asked = ReceivedRequest(first.split(" ")[1], headers, client)
             self.asked.append(asked)
             await self._send(writer, asked, self.change(asked, self._answer(asked)))
         except (ConnectionError, asyncio.IncompleteReadError):
@@ -87,7 +100,10 @@ class FakeRegistry:
 
     def _answer(self, asked: ReceivedRequest) -> FakeResponse:
         prefix = f"/v2/{self.repository}/"
-        kind, _, name = asked.path.removeprefix(prefix).partition("/")
+        path, _, query = asked.path.partition("?")
+        kind, _, name = path.removeprefix(prefix).partition("/")
+        if kind == "referrers" and self.page_size:
+            return self._referrers(path, name, int(parse_qs(query).get("last", ["0"])[0]))
         if not asked.path.startswith(prefix) or kind not in ("manifests", "blobs"):
             return FakeResponse(404)
         digest = name if name.startswith("sha256:") else self._tagged(name)
@@ -95,6 +111,14 @@ class FakeRegistry:
         if not digest or not file.exists():
             return FakeResponse(404, {"Content-Type": "application/json"}, b'{"errors":[]}')
         return self._file(asked, kind, file.read_bytes())
+
+    def _referrers(self, path: str, subject: str, start: int) -> FakeResponse:
+        listed = json.loads((self.directory / "index.json").read_bytes())["manifests"]
+        blobs = (self.directory / "blobs" / entry["digest"].replace(":", "/") for entry in listed)
+        attached = [one for file in blobs if (one := documents.parse(file.read_bytes(), "")).subject == subject]
+        end = start + self.page_size
+        link = {"Link": f'<{path}?last={end}>; rel="next"'} if attached[end:] else {}
+        return FakeResponse(200, {"Content-Type": oci.INDEX, **link}, documents.index_of(attached[start:end]))
 
     def _file(self, asked: ReceivedRequest, kind: str, body: bytes) -> FakeResponse:
         if kind == "manifests":
@@ -109,5 +133,5 @@ class FakeRegistry:
 
     def _tagged(self, tag: str) -> str:
         entries = json.loads((self.directory / "index.json").read_bytes())["manifests"]
-        names = {entry["annotations"]["org.opencontainers.image.ref.name"]: entry["digest"] for entry in entries}
+        names = {entry.get("annotations", {}).get(NAMES[1]): entry["digest"] for entry in entries}
         return str(names.get(f"{self.repository}:{tag}", ""))

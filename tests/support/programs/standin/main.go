@@ -63,7 +63,7 @@ func becomeCopy(state string) {
 	executable, err := os.Executable()
 	must(err)
 	copied := filepath.Join(state, "data", version, "bin", "k3s")
-	if executable == copied {
+	if resolved, _ := filepath.EvalSymlinks(copied); executable == resolved {
 		return
 	}
 	content, err := os.ReadFile(executable)

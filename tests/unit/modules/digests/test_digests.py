@@ -198,7 +198,8 @@ async def test_stalled_tls_handshake_closes_the_connection(tmp_path: Path) -> No
 
     async with listening(mute) as host:
         found = await looked_up(host, tmp_path, timeout=0.5)
-        assert found == NoDigests(f"Registry {host} cannot be reached: ConnectTimeout.", may_pass=True)
+        why = f"Registry {host} cannot be reached: no connection was made within 0.225 s."
+        assert found == NoDigests(why, may_pass=True)
         async with asyncio.timeout(5):
             assert (await held[0].read())[:1] == b"\x16", "it was hung up on in the TLS handshake"
 

@@ -1,6 +1,7 @@
 """How a target's settings follow from its preset, the installer's file, the settings and the host's units."""
 
 import pytest
+from msgspec.structs import replace
 
 from beehive.config import Source, load
 from beehive.errors import ConfigError
@@ -57,6 +58,11 @@ def test_resolved_settings_survive_the_request_file(tmp_path, name):
     assert Host(from_json(to_json(host.config)), services=host.services).config == host.config
 
 
+def test_entries_survive_the_request_file(tmp_path):
+    config = settings(tmp_path, "targets: {k3s: {images: ['a:1'], imagesDir: /images, soak: 1s}, kubelet: {}}")
+    assert from_json(to_json(config)) == config
+
+
 def test_paths_come_from_the_unit(tmp_path):
     kubelet = host_of(tmp_path, "kubelet", "/opt/bin/kubelet", "--config=/etc/kubernetes/kubelet.yaml").config.target
     assert (kubelet.executable, kubelet.config) == ("/opt/bin/kubelet", "/etc/kubernetes/kubelet.yaml")
@@ -80,6 +86,42 @@ def test_k3s_data_directory(tmp_path):
     assert runs_from() == "/variable"
     assert runs_from("--data-dir", "/flag") == "/flag"
     assert runs_from("--data-dir", "/flag", entry="{dataDir: /setting}") == "/setting"
+
+
+@pytest.mark.parametrize(
+    ("name", "options", "flags", "url"),
+    [
+        ("k3s", "", (), ""),
+        ("k3s", "https-listen-port: 7443", (), "https://127.0.0.1:7443"),
+        ("k3s", "https-listen-port: '7443'", ("--https-listen-port=8443",), "https://127.0.0.1:8443"),
+        ("k3s", "{https-listen-port: 7443, supervisor-port: 9000, bind-address: '::'}", (), "https://[::1]:9000"),
+        ("rke2-server", "{https-listen-port: 7443, bind-address: 0.0.0.0}", (), ""),
+        ("rke2-server", "bind-address: 192.0.2.7", (), "https://192.0.2.7:9345"),
+    ],
+)
+def test_snapshot_and_probe_go_to_where_the_server_listens(tmp_path, name, options, flags, url):
+    program = name.partition("-")[0]
+    write(tmp_path, f"/etc/rancher/{program}/config.yaml.d/ports.yml", options)
+    host = host_of(tmp_path, name, f"/usr/local/bin/{program}", "server", *flags)
+    assert host.config.target.snapshot == PRESETS[name].target.snapshot + (("--etcd-server", url) if url else ())
+    assert Host(from_json(to_json(host.config)), services=host.services).config == host.config
+    ping = discovery.probes_of(replace(host.config, root="/"), ())[-1]
+    assert ping.arguments == (f"{url or f'https://127.0.0.1:{PRESETS[name].server_port}'}/ping",)
+
+
+@pytest.mark.parametrize(
+    ("options", "image"),
+    [
+        ("", "docker.io/rancher/rke2-runtime:{tag}"),
+        ("system-default-registry: a.example:5000/hub", "a.example:5000/hub/rancher/rke2-runtime:{tag}"),
+        ("{system-default-registry: a.example, runtime-image: b.example/mine:7}", "b.example/mine:7"),
+    ],
+)
+def test_runtime_image_is_the_one_that_rke2_will_load(tmp_path, options, image):
+    write(tmp_path, "/etc/rancher/rke2/config.yaml", options)
+    host = host_of(tmp_path, "rke2-agent", "/usr/local/bin/rke2", "agent", "-d", "/data")
+    assert (host.config.target.images, host.layout.images_dir) == ((image,), tmp_path / "data/agent/images")
+    assert host_of(tmp_path, "rke2-agent", entry="{images: []}").config.target.images == ()
 
 
 def test_agent_target_finds_the_control_socket(tmp_path):
@@ -126,6 +168,8 @@ def test_damaged_installers_file_leaves_the_other_targets(tmp_path, caplog):
         ("targets: {k3s: {files: [etc/x]}}", "k3s.files: 'etc/x' is not the absolute path"),
         ("targets: {k3s: {probes: [{}]}}", "k3s.probes: probe 1 needs exactly one"),
         ("targets: {k3s: {startTimeout: 0s}}", "k3s.startTimeout: must be more than 0"),
+        ("targets: {k3s: {images: [pause]}}", "k3s.images: 'pause' is not an image with a tag"),
+        ("targets: {k3s: {imagesDir: images}}", "k3s.imagesDir: must be an absolute path"),
         ("defaultTarget: x", "'x' is neither a preset nor in upgrader.targets"),
     ],
 )

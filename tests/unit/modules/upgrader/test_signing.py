@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 import trustme
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec, ed25519
+from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519
 from msgspec.structs import replace
 
 from beehive import config as configuration
@@ -33,7 +33,7 @@ KEY = ec.generate_private_key(ec.SECP256R1())
 DIGEST = f"sha256:{'a' * 64}"
 
 
-def public(key: ec.EllipticCurvePrivateKey | ed25519.Ed25519PrivateKey) -> bytes:
+def public(key: ec.EllipticCurvePrivateKey | ed448.Ed448PrivateKey) -> bytes:
     return key.public_key().public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
 
 
@@ -100,15 +100,23 @@ def test_entries_reach_keadm_and_every_target(tmp_path: Path) -> None:
         (b"\xff\x00", "it holds no public key in PEM format"),
         (b"-----BEGIN ENCRYPTED SIGSTORE PRIVATE KEY-----\nsecret\n", "it holds a private key; use the public one"),
         (public(KEY).replace(b"MFkw", b"AAAA"), "a public key in it is damaged"),
-        (public(ed25519.Ed25519PrivateKey.generate()), "only ECDSA and RSA keys are supported"),
+        (public(ed448.Ed448PrivateKey.generate()), "only ECDSA, RSA and Ed25519 keys are supported"),
     ],
-    ids=["missing", "binary", "private", "damaged", "ed25519"],
+    ids=["missing", "binary", "private", "damaged", "ed448"],
 )
 def test_unusable_key_fails_the_check(tmp_path: Path, content: bytes | None, message: str) -> None:
     if content:
         (tmp_path / "key").write_bytes(content)
     with pytest.raises(RejectedError, match=rf"The key \S+/key of upgrader.images.signatures\[a/b\] .*: {message}"):
         signing.signers_of(Images(signatures={"a/b": (str(tmp_path / "key"),)}), "a/b")
+
+
+def test_ed25519_signature_of_the_whole_message_is_accepted_as_cosign_2_makes_it() -> None:
+    key, other = (ed25519.Ed25519PrivateKey.generate() for _ in range(2))
+    evidence = Evidence((replace(signature(DIGEST), value=key.sign(signature(DIGEST).payload)),))
+    check_signed(evidence, DIGEST, [Signers("the setting", (key.public_key(),))])
+    with pytest.raises(SignatureError, match="other keys"):
+        check_signed(evidence, DIGEST, [Signers("the setting", (other.public_key(),))])
 
 
 def test_changed_payload_or_signature_and_unrelated_index_are_refused() -> None:

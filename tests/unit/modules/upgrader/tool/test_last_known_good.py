@@ -14,13 +14,14 @@ from msgspec.structs import replace
 from beehive.config import Duration
 from modules.upgrader import inspection
 from modules.upgrader.host.backup import Backup, load_backup
+from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import MANIFEST
 from modules.upgrader.host.probes import LEASE, ProbeSpec
 from modules.upgrader.host.rollback_points import rollback_points
 from modules.upgrader.tool import planning
 from modules.upgrader.tool.attempts import run_attempt
 from modules.upgrader.tool.phases import Phase
-from tests.support.fakes.edge_host import NEW, OLD, program, until
+from tests.support.fakes.edge_host import NEW, OLD, SCRIPT, program, until
 from tests.support.fakes.memory_host import FILE, Killed, MemoryHost
 from tests.support.fakes.peers import alone
 from tests.support.upgrader.driver import UID, done, run_step, upgrader
@@ -224,6 +225,13 @@ if [ "$1" = --version ]; then echo {version}; exit 0; fi
 echo "{version} $$" >> "${{3%/*}}/starts.log"
 exec {sys.executable} -c 'import time; time.sleep(600)' "$0"
 """.encode()
+
+
+def test_script_that_is_started_through_a_link_counts_as_running(edge):
+    host = edge(target=replace(SCRIPT, executable="/opt/bin/edgecore"))
+    (host.root / "bin").symlink_to("opt/bin")
+    linked = Host(replace(host.config, target=replace(SCRIPT, executable="/bin/edgecore")))
+    assert linked.runs_installed(linked.services.status(linked.service))
 
 
 @pytest.mark.long

@@ -1,0 +1,48 @@
+"""Extracts the explanation from the body of a registry's error response."""
+
+import contextlib
+from collections.abc import Iterable
+from typing import Final
+
+import msgspec
+from msgspec import Struct
+
+from beehive.text import shortened
+
+MAX_BYTES: Final = 16 * 1024
+_MAX_LENGTH: Final = 200
+
+
+class _Error(Struct):
+    code: str = ""
+    message: str = ""
+    detail: object = None
+
+
+class _Body(Struct):
+    """The distribution API's format, and those of token servers."""
+
+    errors: tuple[_Error, ...] = ()
+    message: str = ""
+    details: str = ""
+    error_description: str = ""
+
+
+def explanation(body: bytes, content_type: str, secrets: Iterable[str]) -> str:
+    """Return one printable line without any of the secrets, or an empty string if the body adds nothing."""
+    text = body.decode("utf-8", "replace") if content_type.startswith("text/plain") else ""
+    with contextlib.suppress(msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+        found = msgspec.json.decode(body, type=_Body)
+        texts = (*map(_text, found.errors), found.message, found.details, found.error_description)
+        text = "; ".join(dict.fromkeys(filter(None, texts)))
+    for secret in sorted(filter(None, secrets), key=len, reverse=True):
+        text = text.replace(secret, "***")
+    printable = "".join(character if character.isprintable() else " " for character in text)
+    return shortened(" ".join(printable.split()).removesuffix("."), _MAX_LENGTH)
+
+
+def _text(error: _Error) -> str:
+    if error.code in ("MANIFEST_UNKNOWN", "BLOB_UNKNOWN", "NAME_UNKNOWN"):  # These only repeat the status.
+        return ""
+    detail = error.detail if isinstance(error.detail, str) else ""
+    return ": ".join(filter(None, (error.message or error.code, detail)))

@@ -1,0 +1,42 @@
+"""Reads the options of K3s and RKE2 from their configuration files and their unit's command line."""
+
+import contextlib
+import re
+from collections.abc import Sequence
+from pathlib import Path
+
+import yaml
+
+_TRUE = ("y", "yes", "on", "true")
+BOOLEANS = (*_TRUE, "n", "no", "off", "false")
+"""The Boolean values of YAML 1.1, in lower case."""
+
+
+def is_true(text: str) -> bool:
+    """Return whether the text is one of YAML's ways to say true."""
+    return text.lower() in _TRUE
+
+
+def flag(argv: Sequence[str], *names: str) -> str:
+    """Return the last value of `--name value` or `--name=value` for any of the names, or an empty string."""
+    values: list[str] = re.findall(rf"\0(?:{'|'.join(names)})[=\0]([^\0]*)", "\0" + "\0".join(argv))
+    return values[-1] if values else ""
+
+
+class Options:
+    """The options of one installation. Flags outrank the drop-in files, and those the main file."""
+
+    def __init__(self, config: Path | None, argv: Sequence[str] = ()) -> None:
+        self._argv = argv
+        self._values: dict[str, object] = {}
+        drop_ins = sorted(config.with_name(f"{config.name}.d").glob("*")) if config else []
+        for path in filter(None, (config, *(one for one in drop_ins if one.suffix.lower() in (".yaml", ".yml")))):
+            # The program itself does not start with an invalid file.
+            with contextlib.suppress(OSError, yaml.YAMLError, ValueError, RecursionError):
+                found = yaml.safe_load(path.read_bytes())
+                self._values |= found if isinstance(found, dict) else {}
+
+    def get(self, name: str) -> str:
+        """Return an option's value as text, or an empty string if it is not set."""
+        value = self._values.get(name)
+        return flag(self._argv, f"--{name}") or (str(value) if isinstance(value, str | int) else "")

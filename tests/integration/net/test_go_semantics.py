@@ -1,0 +1,97 @@
+"""A `registries.yaml` and its rewrite rules mean to a host what they mean to the Go libraries that K3s uses."""
+
+import itertools
+import json
+import subprocess
+
+from modules.upgrader.images.runtime.files import RuntimeFiles
+from modules.upgrader.images.runtime.rancher import parse_registries
+from modules.upgrader.images.runtime.rewrite import replace_all
+from modules.upgrader.images.runtime.routes import TlsFiles
+from tests.support.servers.build import Program, build
+
+PATTERNS = (
+    "(.*)", ".*", "^(.*)$", "(.+)", "", "^", "$", "a*", "a*?", "x*?|a", "(r)|(a)", "^rancher/(.*)", "([^/]+)/([^/]*)",
+    "(?P<name>[a-z]+)", "(?<name>[a-z]+)/", "(?i)^RANCHER", r"(\w+)\z", "([[:alpha:]]+)[[:digit:]]", r"\Q3s-\E(.)",
+    r"\b",
+)  # fmt: skip
+TEXTS = ("rancher/k3s-upgrade", "library/aaa", "a")
+REPLACEMENTS = (
+    "dockerhub/$1",
+    "${1}x",
+    "$1x",
+    "$1_$2",
+    "$2/$1",
+    "$0/$9",
+    "$name-${name}",
+    "$$1",
+    "$",
+    "${1",
+    r"\1",
+    "$01",
+    "",
+)
+
+MIRROR = "mirrors:\n  docker.io:\n    endpoint: [https://a.example]\n"
+BOOLEANS = ("yes", "Yes", "ON", "y", "True", "no", "off", "N", "sure", "1")
+PASSWORDS = ("0123", "yes", "1e3", "1_0", "2024-01-01", "12:30", "'~'", "~", "=")
+DOCUMENTS = (
+    *(f"{MIRROR}  quay.io: {null}\nconfigs: {null}\n" for null in ("~", "null", "Null", "", "{}")),
+    f"{MIRROR}    rewrite: ~\nconfigs:\n  a.example:\n    auth: ~\n    tls:\n      insecure_skip_verify: ~\n",
+    f'{MIRROR}    rewrite: {{"^a/": ~, "(.*)": "", 1: 2}}\n',
+    *(f"configs: {{a: {{tls: {{insecure_skip_verify: {word}}}}}}}" for word in BOOLEANS),
+    *(f"configs: {{a: {{auth: {{username: 007, password: {word}}}}}}}" for word in PASSWORDS),
+    "common: &common\n  endpoint: [https://a.example]\nmirrors:\n  docker.io:\n    <<: *common\n    rewrite: {a: b}\n",
+    "x: &x {endpoint: [x]}\ny: &y {endpoint: [y], rewrite: {a: b}}\n"
+    "mirrors: {a: {<<: [*x, *y]}, b: {<<: *x, endpoint: [b]}}",
+    "x: &x {endpoint: [x]}\nmirrors: {a: {endpoint: [a], <<: *x}}",
+    "x: &x {a: {endpoint: [x]}}\nmirrors: {<<: *x, b: {endpoint: [b]}}",
+    f"\ufeff---\r\n{MIRROR}---\nmirrors: {{}}\n".replace("\n  ", "\r\n  "),
+    f"{MIRROR}unknown: [1]\nheaders: text\nconfig_path: [1]\n",
+    "# nothing\n", "mirrors: {a: {endpoint: one}}", "mirrors: [a]", "mirrors: {a: {<<: text}}", "text", "a: [",
+)  # fmt: skip
+
+
+def ask_go(questions):
+    program = build(Program("go-semantics", "v1", "go-semantics", "."))
+    return json.loads(
+        subprocess.run([program], input=json.dumps(questions).encode(), capture_output=True, check=True).stdout
+    )
+
+
+def test_rewrite_rules():
+    cases = list(itertools.product(PATTERNS, TEXTS, REPLACEMENTS))
+    theirs = ask_go([dict(zip(("Pattern", "Text", "Replacement"), case, strict=True)) for case in cases])
+    assert {case: replace_all(*case) for case in cases} == dict(zip(cases, theirs, strict=True))
+
+
+def test_yaml(tmp_path):
+    def ours(text):
+        (tmp_path / "registries.yaml").write_bytes(text.encode())
+        found = RuntimeFiles(tmp_path).read(tmp_path / "registries.yaml", parse_registries)
+        return found and (
+            {name: (list(one.endpoint), one.rewrite) for name, one in found.mirrors.items()},
+            {
+                name: (
+                    one.auth and one.auth.username,
+                    one.auth and one.auth.password,
+                    (one.tls or TlsFiles()).insecure_skip_verify,
+                )
+                for name, one in found.configs.items()
+            },
+        )
+
+    def converted(found):
+        return found and (
+            {name: (one["Endpoint"], one["Rewrite"]) for name, one in (found["Mirrors"] or {}).items()},
+            {name: (*one["Auth"].values(), one["TLS"]["Insecure"]) for name, one in (found["Configs"] or {}).items()},
+        )
+
+    def without_zero_values(found):
+        tables = (
+            {name: [value or None for value in one] for name, one in table.items() if any(one)} for table in found or ()
+        )
+        return list(tables)
+
+    for text, theirs in zip(DOCUMENTS, ask_go([{"YAML": text} for text in DOCUMENTS]), strict=True):
+        assert without_zero_values(ours(text)) == without_zero_values(converted(theirs)), text

@@ -1,0 +1,53 @@
+"""A real containerd that keeps all of its files below one directory, laid out like a host."""
+
+import contextlib
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+
+import grpc
+
+from tests.support.servers.processes import Daemon
+
+_WITHOUT_CRI = 'version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]\n'
+
+
+class Containerd:
+    """The clients of a running containerd."""
+
+    def __init__(self, socket: Path) -> None:
+        self._socket = socket
+
+    def ctr(self, *arguments: str) -> str:
+        """Run `ctr` in the kubelet's namespace, and return its output."""
+        command = ["ctr", f"--address={self._socket}", "--namespace=k8s.io", *arguments]
+        done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=90)
+        assert done.returncode == 0, done.stderr
+        return done.stdout
+
+    def pull(self, image: str) -> str:
+        """Pull an image through the CRI, as the kubelet does. Return the error, or an empty string."""
+        assert len(image) < 126, "each length is encoded in one byte"
+        spec = bytes((0x0A, len(image))) + image.encode()
+        with grpc.insecure_channel(f"unix://{self._socket}") as channel:
+            try:
+                channel.unary_unary("/runtime.v1.ImageService/PullImage")(bytes((0x0A, len(spec))) + spec, timeout=90)
+            except grpc.RpcError as error:
+                return str(error.details())
+        return ""
+
+
+@contextlib.contextmanager
+def containerd(root: Path, config: Path | None = None, program: Path | str = "containerd") -> Iterator[Containerd]:
+    """Run containerd below `root`. Without a `config`, it has no CRI."""
+    ready = "containerd successfully booted"
+    if config is None:
+        (config := root / "containerd.toml").write_text(_WITHOUT_CRI)
+    socket = root / "run/containerd/containerd.sock"
+    places = (f"--root={root}/var/lib/containerd", f"--state={socket.parent}", f"--address={socket}")
+    daemon = Daemon("containerd", [program, f"--config={config}", *places], root)
+    daemon.start(lambda: ready in daemon.log.read_text(), 90)
+    try:
+        yield Containerd(socket)
+    finally:
+        daemon.stop()
