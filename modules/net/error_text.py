@@ -11,6 +11,7 @@ from beehive.text import shortened
 
 MAX_BYTES: Final = 16 * 1024
 _MAX_LENGTH: Final = 200
+_NOT_FOUND: Final = ("MANIFEST_UNKNOWN", "BLOB_UNKNOWN", "NAME_UNKNOWN")
 
 
 class _Error(Struct):
@@ -42,7 +43,7 @@ def explanation(body: bytes, content_type: str, secrets: Iterable[str]) -> str:
 
 
 def _text(error: _Error) -> str:
-    if error.code in ("MANIFEST_UNKNOWN", "BLOB_UNKNOWN", "NAME_UNKNOWN"):  # These only repeat the status.
+    if error.code in _NOT_FOUND or error.message == "authentication required":  # These only repeat the status.
         return ""
     detail = error.detail if isinstance(error.detail, str) else ""
     return ": ".join(filter(None, (error.message or error.code, detail)))
