@@ -95,7 +95,8 @@ def first_failure(directory: Path, tests: Sequence[str], log: Path, timeout: flo
     """Run the tests that the log does not show as passed. Return the first that fails or times out, if any."""
     options = ("-q", "-x", "-p", "no:cacheprovider", "-p", progress.__name__, f"--progress={log}")
     limit = (f"--timeout={timeout}", "--timeout-method=thread")  # It ends the process, which no library can catch.
-    command = [sys.executable, "-m", "pytest", *options, *limit, *tests]
+    temporary = f"--basetemp={log.with_name('tmp')}"  # or pytest would delete the directories of earlier test runs
+    command = [sys.executable, "-m", "pytest", *options, *limit, temporary, *tests]
     environment = os.environ | {"PYTHONDONTWRITEBYTECODE": ""}  # or each process would compile the project again
     known = len(progress.read(log))
     with tempfile.TemporaryFile("w+", errors="replace") as output:

@@ -119,8 +119,8 @@ def test_real_time_requests_have_one_outcome_each(
     loop: Callable[[], asyncio.AbstractEventLoop],
 ) -> None:
     with asyncio.Runner(loop_factory=loop) as runner:
-        ended = runner.run(outcomes(100_000))
-    assert ended.total() == 100_000
+        ended = runner.run(outcomes(128_000))
+    assert ended.total() == 128_000
     assert set(ended) == {"answer", "NoAnswer", "PeerFailed", "cancelled"}
 
 
