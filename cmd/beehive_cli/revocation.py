@@ -1,4 +1,4 @@
-"""`beehive edge revoke` and `beehive edge revoked`, which an operator runs against the cluster."""
+"""`beehive edge revoke`, `readmit` and `revoked`, which an operator runs against the cluster."""
 
 import click
 
@@ -26,6 +26,15 @@ def revoke(where: Cluster, node: str, reason: str) -> None:
 
 @click.command()
 @where
+@click.argument("node")
+def readmit(where: Cluster, node: str) -> None:
+    """Let the installer's Pod join the revoked NODE again. Its old certificates stay revoked."""
+    with_pki_admin(where, lambda admin: admin.readmit_node(node))
+    click.echo(f"The Pod of beehive-agent on {node} may join again. It retries within five minutes.")
+
+
+@click.command()
+@where
 @click.option("-o", "--output", type=click.Choice(["json", "yaml"]), help="Print machine-readable output.")
 def revoked(where: Cluster, output: str | None) -> None:
     """List the nodes whose certificates are revoked."""
@@ -36,5 +45,8 @@ def revoked(where: Cluster, output: str | None) -> None:
     if not found:
         click.echo("No certificates are revoked. To revoke one: beehive edge revoke NODE")
         return
-    rows = [(one.node, until(one.before, now()), one.reason) for one in found]
+    rows = [
+        (one.node, until(one.before, now()), f"{one.reason} (readmitted)".lstrip() if one.readmitted else one.reason)
+        for one in found
+    ]
     lines(table([("NODE", "ISSUED BEFORE", "REASON"), *rows], screen=columns()))

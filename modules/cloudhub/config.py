@@ -120,6 +120,10 @@ class Config(Settings, frozen=True, kw_only=True):
     mirror: Mirror = Mirror()
     advertise: tuple[str, ...] = ("127.0.0.1", "localhost")
     """Addresses and DNS names by which edge hosts reach the hub. They become the SANs of its certificate."""
+    agent_account: str = ""
+    """The ServiceAccount, as `namespace/name`, whose Pods may join the Nodes that they run on. The hub keeps its CA's
+    digest in the ConfigMap of the same name. The chart value `agent.enabled` sets it. If empty, hosts need join tokens.
+    """
     keepalive: Duration = Duration(30)
     """A node that sends nothing for this long is disconnected. Agents send a heartbeat every 15s by default."""
     certificate_lifetime: Duration = Duration(365 * 86400)
@@ -147,6 +151,8 @@ class Config(Settings, frozen=True, kw_only=True):
 
     def problems(self) -> Iterator[tuple[str, str]]:
         """Yield the field name and error message for each invalid setting."""
+        if not re.fullmatch(r"|[a-z0-9-]+/[a-z0-9][a-z0-9.-]*", self.agent_account):
+            yield "agentAccount", "is not namespace/name; write one like kubeedge/beehive-agent"
         for name in self.advertise:
             if not re.fullmatch(r"(\*\.)?[\w.-]+|[0-9a-fA-F.]*:[0-9a-fA-F.]*:[0-9a-fA-F:.]*", name):
                 yield "advertise", f"{name!r} is not a DNS name or an IP address; leave out the scheme and the port"

@@ -1,4 +1,4 @@
-"""Issue node certificates to callers that have a join token or a valid certificate for the same node."""
+"""Issue node certificates to callers that have a join token, a Pod's token or a valid certificate for the node."""
 
 import asyncio
 import contextlib
@@ -13,6 +13,7 @@ from beehive.environment import Environment
 from beehive.errors import RejectedError, UnavailableError
 from modules.cloudhub import identity, pki, tokens
 from modules.cloudhub.cert_store import CertStore
+from modules.cloudhub.pod_join import PodJoin, is_of_kubernetes
 from modules.cloudhub.secret_store import SecretStore
 
 log = logging.getLogger(__name__)
@@ -30,7 +31,7 @@ class Applicant(Struct, frozen=True):
     node: str
     """The requested node name."""
     authorization: str = ""
-    """The Authorization header, which carries the join token."""
+    """The Authorization header, which carries the join token or the Pod's token."""
     certificate: Mapping[str, Any] | None = None
     """The verified client certificate, if any, as `ssl` decodes it."""
     address: str = ""
@@ -56,7 +57,9 @@ class Enrolment:
         lifetime: float,
         counters: Counter[str],
         warn: Warn,
+        pod_join: PodJoin,
     ) -> None:
+        self._pod_join = pod_join
         self._cert_store = cert_store
         self._environment = environment
         self._secret_store = secret_store
@@ -95,8 +98,10 @@ class Enrolment:
         try:
             if who.certificate and not who.authorization:
                 self._same_node(who.certificate, node)
+            elif is_of_kubernetes(token := tokens.bearer(who.authorization)):
+                await self._pod_join.admit(token, node)
             else:
-                await self._redeem(tokens.bearer(who.authorization), use)
+                await self._redeem(token, use)
         except RejectedError as error:
             return self._refuse(401, who, error.reason)
         except UnavailableError as error:

@@ -10,6 +10,7 @@ from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RequestTimeoutError, RuntimeFailedError
 from beehive.journal import Journal
 from beehive.message import Envelope, Lagged
+from beehive.messages.accounts import ReviewPodToken
 from beehive.messages.fleet import (
     InventoryReported,
     ListOnline,
@@ -25,6 +26,7 @@ from beehive.messages.kubernetes import (
     LeadershipChanged,
     ListJobs,
     ListNodes,
+    PatchObject,
     PutSecret,
     RecordEvent,
     SecretChanged,
@@ -44,6 +46,7 @@ from modules.cloudhub.mirror.api import MirrorApi
 from modules.cloudhub.mirror.service import Mirror
 from modules.cloudhub.node_registry import YIELD_EVERY, NodeRegistry, RateLimit
 from modules.cloudhub.pending_posts import PendingPosts
+from modules.cloudhub.pod_join import PodJoin
 from modules.cloudhub.rate_limit import HandshakeLimiter
 from modules.cloudhub.routes import Services, application
 from modules.cloudhub.secret_store import SecretStore
@@ -66,7 +69,7 @@ class CloudHub:
 
     accepts = (SendToNode, PostResult, ListOnline, LeadershipChanged, SecretChanged, Lagged, Draining)
     sends = (NodeMessage, NodeOnline, NodeOffline, InventoryReported, RecordEvent)
-    asks = (GetSecret, PutSecret, ListNodes, ListJobs)
+    asks = (GetSecret, PutSecret, ListNodes, ListJobs, ReviewPodToken, PatchObject)
 
     def __init__(self, config: Config, environment: Environment, journal: Journal) -> None:
         self._config = config
@@ -141,8 +144,15 @@ class _Running:
         )
         self._posts = PendingPosts(endpoint, self._registry.counters, self._registry.leads)
         lifetime, fleet = self._config.certificate_lifetime, self._registry
+        self._pod_join = PodJoin(self._config.agent_account, endpoint.ask, self._cert_store)
         self._enrolment = Enrolment(
-            self._secret_store, self._cert_store, self._environment, lifetime, fleet.counters, fleet.warn
+            self._secret_store,
+            self._cert_store,
+            self._environment,
+            lifetime,
+            fleet.counters,
+            fleet.warn,
+            self._pod_join,
         )
         self._register_metrics(hub.metrics)
         self._reserved = 0
@@ -248,6 +258,7 @@ class _Running:
                 group.create_task(watcher.follow())
             self._endpoint.ready()
             self._open()
+            group.create_task(self._pod_join.publish_ca(self._registry.warn))
 
     async def _load_revocations(self) -> None:
         self._registry.revoke(await self._cert_store.load_revocations())

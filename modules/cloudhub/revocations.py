@@ -8,6 +8,7 @@ from collections.abc import Mapping
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from beehive.errors import RejectedError
 
@@ -23,6 +24,8 @@ class Revocation(Struct, frozen=True, omit_defaults=True):
     before: int
     """Certificates whose validity starts before this time, in seconds since the epoch, are revoked."""
     reason: str = ""
+    readmitted: bool = False
+    """Whether the installer's Pod may join the node again. The revoked certificates stay revoked."""
 
 
 class Revocations:
@@ -32,7 +35,7 @@ class Revocations:
         self._by_node: dict[str, Revocation] = {}
         for one in entries:
             known = self._by_node.get(one.node)
-            if known is None or one.before > known.before:
+            if known is None or (one.before, not one.readmitted) > (known.before, not known.readmitted):
                 self._by_node[one.node] = one
 
     def __len__(self) -> int:
@@ -52,6 +55,17 @@ class Revocations:
         """Return the earliest start of validity at which a new certificate for this node is not revoked."""
         found = self._by_node.get(node)
         return float(found.before) if found else 0.0
+
+    def bars_pod(self, node: str) -> bool:
+        """Return whether a Pod's token is refused for this node. Its age proves nothing, as a kubelet renews it."""
+        found = self._by_node.get(node)
+        return found is not None and not found.readmitted
+
+    def readmit(self, node: str) -> "Revocations":
+        """Return a new list that lets the node's Pod join again. Raise RejectedError if the node is not revoked."""
+        if node not in self._by_node:
+            raise RejectedError(f"{node[:60]} is not revoked. To list the revoked nodes, run: beehive edge revoked")
+        return Revocations(tuple(replace(one, readmitted=True) if one.node == node else one for one in self.all()))
 
     def revoke(self, node: str, now: float, reason: str = "") -> "Revocations":
         """Return a new list that also revokes all of the node's current certificates."""

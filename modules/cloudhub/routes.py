@@ -5,6 +5,7 @@ import contextlib
 import logging
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
+from email.utils import formatdate
 from functools import partial
 from typing import Any
 
@@ -117,7 +118,8 @@ class _Routes:
     async def ca(self, _: Request) -> Response:
         authority = self._services.cert_store.authority
         assert authority is not None
-        return Response(authority.ca.certificate, media_type=_DER)
+        date = formatdate(self._services.environment.now(), usegmt=True)  # `beehive edge doctor` checks its clock by it
+        return Response(authority.ca.certificate, headers={"Date": date}, media_type=_DER)
 
     async def edge(self, request: Request) -> Response:
         headers, enrolment = request.headers, self._services.enrolment

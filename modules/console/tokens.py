@@ -84,6 +84,12 @@ class PkiAdmin:
 
         await self._store.update(self._store.names.revoked, change)
 
+    async def readmit_node(self, node: str) -> None:
+        """Let the installer's Pod join a revoked node again. Raise RejectedError if the node is not revoked."""
+        await self._store.update(
+            self._store.names.revoked, lambda data: revocations.write(revocations.read(data).readmit(node))
+        )
+
     async def revoked(self) -> tuple[Revocation, ...]:
         """Return all certificate revocations."""
         return (await self._store.revocations()).all()

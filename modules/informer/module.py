@@ -13,7 +13,8 @@ from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from beehive.inbox import fail
 from beehive.message import Envelope, Event
-from beehive.messages.apiserver import GetServerVersion
+from beehive.messages.accounts import ReviewPodToken
+from beehive.messages.apiserver import CloudCoreDetected, GetServerVersion
 from beehive.messages.drain import CheckDrainAccess, EvictPod, ListNodePods
 from beehive.messages.kubernetes import (
     ApiReachabilityChanged,
@@ -48,6 +49,7 @@ from beehive.module_metrics import ModuleMetrics
 from modules.informer import metrics as declared
 from modules.informer.cache import Change, Gone
 from modules.informer.client import Client
+from modules.informer.cloudcore import CloudCoreDetector
 from modules.informer.config import Config, checked
 from modules.informer.connection import Connection
 from modules.informer.evictions import check_drain_access, evict_pod, list_node_pods
@@ -63,6 +65,7 @@ from modules.informer.recorder import Recorder
 from modules.informer.reflector import Reflector
 from modules.informer.rollouts import RolloutStore, create_job
 from modules.informer.server_version import get_server_version
+from modules.informer.token_review import review_pod_token
 from modules.informer.uncached import UncachedObjects
 
 _WRITE_DRAIN_TIMEOUT = 5.0
@@ -88,6 +91,7 @@ class Informer:
         GetNodeLease,
         ListPods,
         GetServerVersion,
+        ReviewPodToken,
         CheckDrainAccess,
         ListNodePods,
         EvictPod,
@@ -107,6 +111,7 @@ class Informer:
         LeadershipChanged,
         ApiReachabilityChanged,
         RolloutsChanged,
+        CloudCoreDetected,
     )
     asks = ()
 
@@ -180,6 +185,7 @@ class _Run:
         metrics.derived(declared.VERSIONS, lambda: by_version(self._nodes.cache.objects()))
         self._rollouts = RolloutStore(client, config, environment, leader_until, self._publish_rollouts)
         self._handlers = self._request_handlers(jobs, nodes, UncachedObjects(client, config.namespace))
+        self._cloudcore = CloudCoreDetector(client, lambda found: endpoint.publish(CloudCoreDetected(present=found)))
         self._reachable = True
 
     def _request_handlers(
@@ -201,6 +207,7 @@ class _Run:
             GetNodeLease: lambda request, _: get_node_lease(client, request),
             ListPods: lambda request, _: list_pods(client, request),
             GetServerVersion: lambda request, _: get_server_version(client),
+            ReviewPodToken: lambda request, _: review_pod_token(client, request),
             CheckDrainAccess: lambda request, _: check_drain_access(client),
             ListNodePods: lambda request, _: list_node_pods(client, request),
             EvictPod: lambda request, _: evict_pod(client, request, leader_until),
@@ -215,7 +222,7 @@ class _Run:
                 background.start_soon(reflector.run, self._report_status)
             background.start_soon(self._rollouts.run)
             background.start_soon(self._recorder.run)
-            background.start_soon(self._lead)
+            background.start_soon(self._lead, background)
             background.start_soon(self._report_until_synced)
             if self._leader_label:
                 background.start_soon(self._leader_label.run)
@@ -228,9 +235,12 @@ class _Run:
             background.cancel_scope.cancel()
         await self._elector.release()
 
-    async def _lead(self) -> None:
+    async def _lead(self, background: TaskGroup) -> None:
         """Join the election after the first lists. A process that cannot read the objects must not hold the Lease."""
         await self._synced()
+        if self._jobs in self._required:
+            background.start_soon(self._cloudcore.run)
+            await self._cloudcore.checked.wait()
         await self._elector.run(self._report_status)
 
     async def _synced(self) -> None:

@@ -1,6 +1,6 @@
 """The settings of the `taskmanager` section. `cloud` applies in cloud mode, and `edge` in edge mode."""
 
-from typing import Annotated, ClassVar
+from typing import Annotated, ClassVar, Literal
 
 from msgspec import Meta, Struct
 
@@ -33,6 +33,10 @@ class CloudConfig(Settings, frozen=True, kw_only=True):
     """Time to wait for the result of a request to the API server."""
     max_concurrent_cordons: Annotated[int, Meta(ge=1, title="a number of patches; give 1 or more")] = 32
     """Maximum number of concurrent Node patches."""
+    init_phase: Literal["auto", "always", "never"] = "auto"
+    """Whether a job is stored in phase `Init` before `InProgress`. With `auto`, it is unless KubeEdge's CloudCore is
+    installed, whose memory grows without limit once it has seen more than ten such jobs.
+    """
 
 
 class EdgeConfig(Settings, frozen=True, kw_only=True):

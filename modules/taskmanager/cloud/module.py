@@ -13,7 +13,7 @@ from beehive.backoff import doubling
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Lagged, Message
-from beehive.messages.apiserver import GetServerVersion
+from beehive.messages.apiserver import CloudCoreDetected, GetServerVersion
 from beehive.messages.drain import CheckDrainAccess, EvictPod, ListNodePods
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.fleet import ListOnline, NodeMessage, NodeOffline, NodeOnline, PostResult, SendToNode
@@ -54,7 +54,7 @@ class CloudTaskManager:
 
     accepts: Kinds = (
         JobChanged, JobGone, NodeChanged, NodeGone, LeadershipChanged, NodeOnline, NodeOffline, NodeMessage,
-        QuorumEvaluated, StoreRestored, ApiReachabilityChanged, Lagged, *_RESULTS,
+        QuorumEvaluated, StoreRestored, ApiReachabilityChanged, CloudCoreDetected, Lagged, *_RESULTS,
     )  # fmt: skip
     sends: Kinds = (SendToNode, PostResult, RecordEvent, *_RESULTS)
     asks: Kinds = (
@@ -76,6 +76,7 @@ class CloudTaskManager:
         self._fresh = True
         self._reachable = True
         """Whether the informer can reach the API server. Unlike the cache, this is tracked between terms too."""
+        self._has_cloudcore = False
         self.metrics = ModuleMetrics(*ALL)
         for metric, labels in INITIAL_SERIES:
             self.metrics.begin(metric, *labels)
@@ -146,6 +147,8 @@ class CloudTaskManager:
             self._reachable = isinstance(body, Lagged) or body.reachable
         if isinstance(body, LeadershipChanged):
             self._update_lease(body.until)
+        elif isinstance(body, CloudCoreDetected):
+            self._has_cloudcore = body.present
         elif isinstance(body, QuorumEvaluated):  # kept between terms too, since it says which Nodes run etcd
             if self._reconciler.quorum.adopt(body):
                 self._reconciler.timer.soon()
@@ -204,6 +207,8 @@ class CloudTaskManager:
             await self._poll_hub()
         if self._leads():
             self._reconciler.verifier.set_reachable(self._reachable)
+            choice = self._config.init_phase
+            self._reconciler.skips_init = self._has_cloudcore if choice == "auto" else choice == "never"
             await self._reconciler.reconcile()
 
     async def _list_all(self) -> bool:

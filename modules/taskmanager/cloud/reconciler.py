@@ -96,6 +96,7 @@ class Reconciler:
         self._lookups = DigestResolver(self.cache, self.requests, self.timer, self._boundary, config)
         self._finalizers = FinalizerWriter(self.cache, self._writer, self.timer, environment)
         self._recorder = EventRecorder(self.cache, self.requests, environment)
+        self.skips_init = False
         self._planned: set[str] = set()
         """The UIDs of the jobs that the last reconcile planned."""
 
@@ -291,6 +292,7 @@ class Reconciler:
             failed_drains=self._drainer.failures(),
             prefetches=self._prefetcher.results(),
             api_server_version=self._server_version.current(),
+            skips_init=self.skips_init,
         )
         one = Planner(cache.jobs(), cache.nodes, cache.fleet(), updates, self._environment.now())
         for step, job in one.steps():

@@ -10,6 +10,7 @@ from modules.cloudhub.cert_store import CertStore
 from modules.cloudhub.config import Config
 from modules.cloudhub.enrolment import Enrolment
 from modules.cloudhub.mirror.api import MirrorApi
+from modules.cloudhub.pod_join import PodJoin
 from modules.cloudhub.routes import Services, application
 from modules.cloudhub.secret_store import SecretStore
 from tests.support.hub.loopback import Secrets
@@ -45,7 +46,9 @@ def offline_application() -> Any:
     secret_store = SecretStore(ask, config.secrets)
     cert_store = CertStore(secret_store, config, environment)
     asyncio.run(cert_store.load())
-    enrolment = Enrolment(secret_store, cert_store, environment, 86400.0, Counter(), lambda _, __: None)
+    enrolment = Enrolment(
+        secret_store, cert_store, environment, 86400.0, Counter(), lambda _, __: None, PodJoin("", ask, cert_store)
+    )
     mirror = MirrorApi(None, cert_store, lambda *_: None)
     return application(Services(enrolment, cert_store, AlwaysStored(), knows, environment, lambda *_: None, mirror))  # type: ignore[arg-type]
 

@@ -94,6 +94,8 @@ class PendingUpdates(Struct, frozen=True):
     """By job UID and node, why its last prefetch failed, or an empty string if it succeeded."""
     api_server_version: str | None = None
     """The API server's version, or None if it has not been read recently."""
+    skips_init: bool = False
+    """Whether a new job is stored as InProgress at once, because CloudCore queues each job that it sees in Init."""
 
 
 class Start(Struct, frozen=True):

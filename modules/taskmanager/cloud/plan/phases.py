@@ -1,7 +1,7 @@
 """Compute a job's next status according to its phase.
 
 * A new job is validated, and fails if it is invalid. It waits for any digest lookup, and then enters Init with all its
-  nodes checked at once.
+  nodes checked at once. Beside CloudCore, that same status is stored as InProgress.
 * In Init and InProgress, the steps are: merge reports, apply a retry, verify Nodes, expire deadlines, record
   prefetches, skip Pending nodes after an abort or an exceeded failure budget, assign nodes, check for skipping again,
   and end the job if no entry is open.
@@ -77,7 +77,7 @@ def _new(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     elif not fits(base_size(job.spec, job.metadata), names, job.spec.require_confirmation):
         errors = [f"the status of {len(names)} nodes would not fit into one object; split it into several jobs"]
     begun = JobStatus(
-        phase=INIT,
+        phase=IN_PROGRESS if context.updates.skips_init else INIT,
         observed_generation=job.metadata.generation,
         observed_retry=job.spec.retry,
         conditions=job.status.conditions,
