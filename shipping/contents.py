@@ -22,7 +22,7 @@ _CLOUD_MODULES = tuple(
     for name in ("admission", "cloudhub", "digests", "etcdmanager", "informer", "inventory", "rollout")
 )
 """A host needs only what their settings import, because one file may configure both modes."""
-_OPERATORS = ("ca", "demo", "etcd", "image", "job", "node", "revocation", "rollout", "token", "ui")
+_OPERATORS = ("ca", "demo", "doctor", "etcd", "image", "job", "node", "revocation", "rollout", "token", "ui")
 _CLOUD_CODE = (
     "modules.demo", "modules.ui", "modules.taskmanager.cloud", *(f"{name}.module" for name in _CLOUD_MODULES),
     *(f"modules.console.{name}" for name in ("etcd", "image", "job", "kube_client", "node", "rollout", "tokens")),

@@ -13,6 +13,7 @@ from beehive_cli.errors import run_command
 
 COMMANDS = {
     "demo": ("demo", "Upgrade five simulated hosts on this machine, without a cluster or root."),
+    "doctor": ("doctor", "Check an installation or a cluster, and say how to fix what is wrong."),
     "job": ("job", "Create, watch and stop node upgrade jobs."),
     "node": ("node", "Show which nodes are connected, and what they run."),
     "rollout": ("rollout", "Bring nodes to a version in stages, and keep them there."),

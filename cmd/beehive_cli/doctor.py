@@ -1,0 +1,34 @@
+"""`beehive doctor`."""
+
+import re
+from importlib.metadata import version
+from pathlib import Path
+
+import click
+
+from beehive_cli import doctor_output
+from beehive_cli.job_options import Cluster, now, where
+from modules.console.doctor.cluster import Cluster as Examined
+from modules.console.doctor.examine import collect, examine
+from modules.informer.client import Client
+
+
+@click.command()
+@where
+@click.option("-n", "--namespace", default="", metavar="NAME", help="Beehive's namespace; default kubeedge.")
+@doctor_output.options
+def doctor(where: Cluster, namespace: str, output: str | None, bundle: Path | None) -> int:
+    """Check an installation, or a cluster before one, and say how to fix what is wrong.
+
+    It changes nothing. It exits with 1 if a finding is an error.
+    """
+    if not re.fullmatch(r"[a-z0-9-]{0,63}", namespace):
+        raise click.BadParameter("a namespace has lower-case letters, digits and '-'", param_hint="--namespace")
+    settings = where.settings()
+
+    async def run(client: Client) -> int:
+        cluster = Examined(client, namespace or settings["informer"].namespace, settings, version("beehive"), now())
+        findings = await examine(cluster, has_settings=bool(where.file))
+        return doctor_output.finish(findings, output, bundle, await collect(cluster) if bundle else {})
+
+    return where.connect(run)

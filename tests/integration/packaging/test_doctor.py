@@ -1,0 +1,195 @@
+"""`beehive doctor` against a real API server: before an installation, after one, and after things were broken.
+
+No Pod runs here, so the cloud side is a local process, and the tests write the statuses that a kubelet would.
+"""
+
+import contextlib
+import json
+import shlex
+import subprocess
+import tarfile
+
+import pytest
+import yaml
+
+from beehive_cli.root import run
+from modules.demo.children import COMMAND
+from tests.support.installed_chart import OWN, add_pod, cloud_with_the_charts_permissions, helm_install
+from tests.support.servers.apiserver import ApiServer
+from tests.support.servers.build import KUBECTL
+from tests.support.servers.processes import wait_until
+
+JOB = {"apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "NodeUpgradeJob"}
+EDGE = {"node-role.kubernetes.io/edge": ""}
+READY = {"conditions": [{"type": "Ready", "status": "True"}]}
+
+
+@pytest.fixture
+def doctor(capsys):
+    def examine(server, *options, kubeconfig=None):
+        """Return each finding as a line `level check: message -> fix`."""
+        capsys.readouterr()
+        code = run(["doctor", "--kubeconfig", str(kubeconfig or server.kubeconfig), "-o", "json", *options])
+        report = json.loads(capsys.readouterr().out)
+        assert (code, report["healthy"]) == ((1, False) if "error" in levels(report) else (0, True))
+        return [f"{one['level']} {one['check']}: {one['message']} -> {one['fix']}" for one in report["findings"]]
+
+    def levels(report):
+        return {one["level"] for one in report["findings"]}
+
+    return examine
+
+
+def starting(findings, start):
+    return "\n".join(one for one in findings if one.startswith(start))
+
+
+def set_status(server, kind, name, status):
+    server.kubectl(
+        "patch", kind, name, *OWN, "--subresource=status", "--type=merge", "-p", json.dumps({"status": status})
+    )
+
+
+def labels_of(component):
+    return {"app.kubernetes.io/name": "beehive", "app.kubernetes.io/component": component}
+
+
+def test_cluster_before_an_installation(own_apiserver, doctor):
+    server = own_apiserver
+    found = doctor(server)
+    assert "helm upgrade --install" in starting(found, "ok cloud: Beehive is not installed")
+    assert "allowEdgeNodes=true" in starting(found, "warning cloud")
+    assert not starting(found, ("error", "unknown"))
+
+    def crd(group, kind):
+        version = {
+            "name": "v1alpha2",
+            "served": True,
+            "storage": True,
+            "schema": {"openAPIV3Schema": {"type": "object"}},
+        }
+        names = {"kind": kind, "plural": f"{kind.lower()}s"}
+        spec = {"group": group, "scope": "Cluster", "names": names, "versions": [version]}
+        head = {"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition"}
+        return {**head, "metadata": {"name": f"{names['plural']}.{group}"}, "spec": spec}
+
+    server.apply(crd("operations.kubeedge.io", "NodeUpgradeJob"), crd("reliablesyncs.kubeedge.io", "ObjectSync"))
+    server.kubectl("wait", "--for=condition=Established", "crd", "--all")
+    server.kubectl("create", "namespace", "kubeedge")
+    server.kubectl("label", "namespace", "kubeedge", "pod-security.kubernetes.io/enforce=baseline")
+    server.kubectl("create", "deploy", "kubeedge-controller-manager", *OWN, "--image=kubeedge/controller-manager")
+    server.kubectl(
+        "create", "cm", "cloudcore", *OWN, "--from-literal=cloudcore.yaml=modules: {taskManager: {enable: true}}"
+    )
+    found = doctor(server)
+    assert "CloudCore's task manager is on" in starting(found, "error kubeedge")
+    fixable = [
+        starting(found, one) for one in ("error crds", "error kubeedge: KubeEdge's controller", "warning installer")
+    ]
+    programs = {"beehive": COMMAND, "kubectl": (str(KUBECTL.path()), f"--kubeconfig={server.kubeconfig}")}
+    shell = "; ".join(f'{name}() {{ {shlex.join(words)} "$@"; }}' for name, words in programs.items())
+    for finding in fixable:
+        subprocess.run(["bash", "-ec", f"{shell}; {finding.partition(' -> ')[2]}"], check=True, capture_output=True)
+    assert all(fixable)
+    assert not set(fixable) & set(doctor(server)), "each command has fixed its finding"
+
+    nobody = server.kubeconfig_for(server.service_account_token("nobody", "default"), "nobody")
+    assert "forbidden" in starting(doctor(server, kubeconfig=nobody), "unknown crds")
+
+
+@pytest.fixture(scope="module")
+def installed(tmp_path_factory):
+    directory = tmp_path_factory.mktemp("doctor")
+    with contextlib.ExitStack() as cleanup:
+        server = ApiServer.started(directory)
+        cleanup.callback(server.remove)
+        helm_install(server, directory)
+        cloud = cloud_with_the_charts_permissions(server, directory)
+        ports = (f"hub.service.websocketPort={cloud.websocket_port}", f"hub.service.httpsPort={cloud.https_port}")
+        values = ("agent.enabled=true", "hub.advertise={127.0.0.1}", "hub.service.type=ClusterIP", *ports)
+        values += (
+            "webhook.enabled=false",
+            "agent.files.auth=FILE-SECRET",
+            "env[0].name=KEY",
+            "env[0].value=ENV-SECRET",
+        )
+        values += ("agent.config.upgrader.proxy=bee:PROXY-SECRET@127.0.0.1:3128",)
+        helm_install(server, directory, *values)
+        cleanup.callback(cloud.end)
+        cloud.start()
+        cloud.wait_until_ready(120)
+        wait_until(lambda: "accepting nodes" in cloud.log.read_text(), 120, "the hub is open")
+        add_pod(server, "leader", "cloud-1", "beehive", labels={**labels_of("cloud"), "beehive/role": "leader"})
+        set_status(server, "pod", "leader", READY)
+        set_status(server, "deploy", "beehive", {"replicas": 2, "readyReplicas": 2})
+        yield server, cloud, lambda *more: helm_install(server, directory, *values, *more)
+
+
+def test_sound_installation_has_no_error_and_is_not_changed(installed, doctor):
+    server, cloud, _ = installed
+    everything = ("get", "secrets,configmaps,deploy,ds,nuj", *OWN, "-o", "yaml")
+    before = server.kubectl(*everything)
+    found = doctor(server)
+    assert [one.partition(":")[0] for one in found if not one.startswith("ok")] == ["warning agents"], found
+    assert f"https://127.0.0.1:{cloud.https_port} responds" in starting(found, "ok hub")
+    assert "joining from Pods" in starting(found, "ok permissions")
+    assert server.kubectl(*everything) == before
+
+
+def test_problems_of_the_fleet_are_named_and_bundled_without_secrets(installed, doctor, tmp_path):
+    server, cloud, _ = installed
+    for name in ("edge-1", "edge-2"):
+        server.apply({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": EDGE}})
+        add_pod(server, f"on-{name}", name, labels=labels_of("agent"))
+        ended = {"terminated": {"exitCode": 1, "message": f"beehive: writing a file\nbeehive: {name} is revoked"}}
+        container = {"name": "c", "image": "none", "imageID": "", "ready": False, "restartCount": 1, "lastState": ended}
+        set_status(server, "pod", f"on-{name}", {"containerStatuses": [container]})
+    spec = {"version": "v1.23.0", "nodeNames": ["edge-1"], "suspend": True, "onOffline": "Wait"}
+    pinned = {"imageDigestGatter": {"registryAPI": {"host": "127.0.0.1:9", "token": "JOB-SECRET"}}}
+    server.apply(
+        {**JOB, "metadata": {"name": "paused"}, "spec": spec},
+        {**JOB, "metadata": {"name": "drains"}, "spec": {**spec, "drain": {}, **pinned}},
+    )
+    wait_until(lambda: "paused" in server.kubectl("get", "events"), 60, "the job has an Event", pause=0.5)
+    token, bundle = cloud.join_token(), tmp_path / "bundle.tar.gz"
+
+    found = doctor(server, "--bundle", str(bundle))
+    assert "edge-1, edge-2" in starting(found, "warning agents: no agent has ever connected")
+    assert starting(found, "error installer: the installer failed on edge-1, edge-2: NODE is revoked")
+    assert "-> beehive job resume paused" in starting(found, "warning work")
+    assert starting(found, "error permissions: for drain").endswith("--set allowDrain=true")
+
+    with tarfile.open(bundle) as archive:
+        parts = {one.name.partition("/")[2]: archive.extractfile(one).read().decode() for one in archive}
+    assert {"findings.json", "logs/leader.log", "logs/on-edge-1.log"} <= set(parts)
+    assert not [name for name in parts if name.endswith(".txt")], "everything could be read"
+    assert all("paused" in parts[name] for name in ("jobs.json", "events.json"))
+    assert "127.0.0.1:3128" in parts["settings.json"]
+    stored = yaml.safe_load(server.kubectl("get", "secrets", *OWN, "-o", "yaml"))["items"]
+    secrets = [
+        "-SECRET",
+        token.rpartition(".")[2],
+        *(value[:200] for one in stored for value in one["data"].values() if len(value) > 20),
+    ]
+    assert not [(name, secret) for name, text in parts.items() for secret in secrets if secret in text]
+    assert bundle.stat().st_mode & 0o077 == 0
+
+
+def test_broken_installation(installed, doctor):
+    server, cloud, upgrade = installed
+    upgrade("agent.config.edgehub.servers={localhost:1,127.0.0.2:1}", "webhook.enabled=true", "etcd.distribution=k3s")
+    server.kubectl("delete", "clusterrolebinding", "beehive-pod-join")
+    cloud.end()
+    found = doctor(server)
+    assert "hub.advertise={127.0.0.1,127.0.0.2}" in starting(found, "error hub: hosts connect to 127.0.0.2, but")
+    assert "localhost, but" not in starting(found, "error hub")
+    assert "create tokenreviews" in starting(found, "error permissions: for joining from Pods")
+    assert starting(found, "error leader: no replica leads")
+    assert "has no CA" in starting(found, "error webhooks")
+    assert starting(found, "error webhooks: the API server cannot call the webhook")
+    assert "has no report yet" in starting(found, "error etcd")
+
+    upgrade("config.cloudhub.keepalive=soon")
+    assert "cloudhub.keepalive" in starting(doctor(server), "error settings")
+    upgrade()
+    assert "cannot reach" in starting(doctor(server), "warning hub")
