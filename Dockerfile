@@ -19,7 +19,7 @@ RUN set -e; mkdir -p dist /tree /empty; \
     [ -e "$packed" ] || python3 shipping/build.py --only tarball --arch "$arch" --out dist; \
     tar xzf "$packed" -C /tree --strip-components=1
 
-# The single file ends with a .tar.gz and its size in 16 digits.
+# The single file is the launcher, a .tar.gz, and that archive's size in 16 digits.
 FROM --platform=$BUILDPLATFORM ${BUILDER} AS build-tool
 ARG VERSION=0.3.0
 ARG TARGETARCH
@@ -29,15 +29,18 @@ RUN set -e; mkdir -p /tree; \
     arch=${TARGETARCH:-$(dpkg --print-architecture)}; file=dist/beehive-edge-$VERSION-linux-$arch; \
     [ -e "$file" ] || python3 shipping/build.py --only edge --arch "$arch" --out dist; \
     install -m 755 "$file" /keadm; \
-    head -c -16 /keadm | tail -c "$(tail -c 16 /keadm)" | tar xz -C /tree --strip-components=1
+    head -c -16 /keadm | tail -c "$(tail -c 16 /keadm)" | tar xz -C /tree --strip-components=1; \
+    head -c -16 /keadm | head -c "-$(tail -c 16 /keadm)" > /launcher; chmod 755 /launcher
 
-# The smallest image from which the agent upgrades itself: the program of the single file, and nothing else.
+# The image from which the chart's DaemonSet installs the agent, and from which the agent upgrades itself: the two parts
+# of the single file, and nothing else.
 FROM --platform=$TARGETPLATFORM scratch AS agent
 ARG VERSION=0.3.0
 LABEL org.opencontainers.image.title="Beehive agent" \
-      org.opencontainers.image.description="Upgrade source for the target beehive on edge hosts" \
+      org.opencontainers.image.description="Installs and upgrades the agent on edge hosts" \
       org.opencontainers.image.licenses="Apache-2.0" \
       org.opencontainers.image.version="${VERSION}"
+COPY --from=build-tool /launcher /launcher
 COPY --from=build-tool /tree /usr/local/lib/beehive/package
 
 # The image that a NodeUpgradeJob installs from. It holds Beehive's tree, and the single file as keadm, which KubeEdge's

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import click
 
-from beehive_cli import edge_install, edge_join, edge_local, edition
+from beehive_cli import edge_doctor, edge_install, edge_join, edge_local, edition
 
-_REVOCATION = ("revoke", "revoked")
+_REVOCATION = ("revoke", "revoked", "readmit")
 
 
 class Commands(click.Group):
@@ -87,5 +87,7 @@ def logs(file: str | None, socket: Path | None, count: int) -> None:
     edge_local.logs(file, socket, count)
 
 
+edge.add_command(edge_doctor.doctor)
 edge.add_command(edge_install.install)
 edge.add_command(edge_install.uninstall)
+edge.add_command(edge_install.install_from_pod)

@@ -99,6 +99,19 @@ def uninstall(purge: bool, root: str | None) -> None:
         uninstall_from(_layout(root), purge=purge)
 
 
+@click.command("install-from-pod", hidden=True)
+@click.option("--directory", required=True, type=click.Path(path_type=Path), help="The Pod's projected volume.")
+@click.option("--result", required=True, type=click.Path(path_type=Path), help="The file for the outcome.")
+@click.option("--node", required=True, help="The Node to which the Pod is bound.")
+def install_from_pod(directory: Path, result: Path, node: str) -> None:
+    """Make this host what the chart's DaemonSet asks for. Its Pod runs this command in a unit of the host."""
+    from modules.installer.pod.run import run  # noqa: PLC0415
+
+    with _exit_codes():
+        host.require_root()
+        run(directory, result, node)
+
+
 def _layout(root: str | None) -> Layout:
     return Layout(Path(root).resolve()) if root else Layout()
 

@@ -1,1 +1,4 @@
-"""`beehive edge install` and `beehive edge uninstall`, which `install.sh` and `uninstall.sh` run too."""
+"""`beehive edge install` and `beehive edge uninstall`, which `install.sh` and `uninstall.sh` run too.
+
+`pod/` does the same for the Pod of the chart's DaemonSet.
+"""

@@ -13,7 +13,7 @@ from modules.installer.layout import AGENT, COMMANDS, PROGRAM, RECOVER, Layout, 
 from modules.installer.package import Package
 from modules.upgrader.host.files import Files
 
-_PLACEHOLDER = '"cloud.example:10000"'
+PLACEHOLDER = '"cloud.example:10000"'
 """The hub's address in the shipped settings."""
 
 
@@ -38,7 +38,7 @@ def install(
     if live:
         host.require_idle()
     changed = package is not None and place_files(files, layout, package)
-    changed |= _enable_targets(layout, allow)
+    changed |= enable_targets(layout, allow)
     joined = False
     if layout.is_this_host:
         settings = uplink()
@@ -50,7 +50,8 @@ def install(
         say("nothing was started. Start it with: systemctl enable beehive-recover beehive-edge && "
             "systemctl restart beehive-recover beehive-edge")  # fmt: skip
         return
-    _start(files, layout, changed=changed)
+    start_agent(files, layout, changed=changed)
+    say("the agent is running: systemctl status beehive-edge")
     if not (joined or cloud):
         say("this host has not joined a cloud yet: beehive edge install --cloud URL --token-file FILE")
 
@@ -78,12 +79,17 @@ def place_files(files: Files, layout: Layout, package: Package) -> bool:
         directory.chmod(0o700)
     if not layout.settings.exists():
         files.replace(layout.settings, (package.directory / "edge.yaml").read_bytes())
-    systemd = units.systemd_version(layout.root)
-    for unit in sorted((package.directory / "units").iterdir()):
-        changed |= _put(files, layout.units / unit.name, units.adapted(unit.read_text(), systemd), 0o644)
+    for path, text in unit_files(layout, package).items():
+        changed |= _put(files, path, text, 0o644)
     previously = f" (previously {was})" if was else ""
     say(f"version {version} is installed{previously}" if changed else f"version {version} is already installed")
     return changed
+
+
+def unit_files(layout: Layout, package: Package) -> dict[Path, str]:
+    """Return the place and the text of each of the package's units on this host."""
+    systemd, shipped = units.systemd_version(layout.root), sorted((package.directory / "units").iterdir())
+    return {layout.units / unit.name: units.adapted(unit.read_text(), systemd) for unit in shipped}
 
 
 def _make_directory(files: Files, path: Path, mode: int) -> None:
@@ -107,7 +113,7 @@ def _content(path: Path) -> bytes:
     return path.read_bytes() if path.is_file() else b""
 
 
-def _enable_targets(layout: Layout, allow: Sequence[str]) -> bool:
+def enable_targets(layout: Layout, allow: Sequence[str]) -> bool:
     """Have the installed program enable and list the targets that it finds. Return whether they have changed."""
     before = _content(layout.etc / "targets.yaml")
     say("jobs can upgrade these targets:")
@@ -143,15 +149,16 @@ def _join(cloud: Cloud, settings: Uplink, *, joined: bool) -> None:
 def _name_hub(files: Files, layout: Layout, hub: str, settings: Uplink) -> bool:
     """Replace the placeholder for the hub's address, but never an address. Return whether the settings changed."""
     text = layout.settings.read_text()
-    if _PLACEHOLDER in text:
-        return _put(files, layout.settings, text.replace(_PLACEHOLDER, f'"{hub}"'), 0o600)
+    if PLACEHOLDER in text:
+        return _put(files, layout.settings, text.replace(PLACEHOLDER, f'"{hub}"'), 0o600)
     if hub not in settings.servers:
         say(f"{layout.settings} lists servers other than {hub} and was not changed. To make the agent connect there, "
             f'set servers: ["{hub}"] and run: systemctl restart beehive-edge')  # fmt: skip
     return False
 
 
-def _start(files: Files, layout: Layout, *, changed: bool) -> None:
+def start_agent(files: Files, layout: Layout, *, changed: bool) -> None:
+    """Enable the units, and restart the agent unless nothing has changed and it runs the installed program."""
     systemctl("daemon-reload")
     systemctl("enable", "--quiet", RECOVER, AGENT)
     for directory in (*layout.units.glob("multi-user.target.wants"), layout.units):
@@ -159,4 +166,3 @@ def _start(files: Files, layout: Layout, *, changed: bool) -> None:
     agent = int(systemctl("show", "--property", "MainPID", "--value", AGENT))
     if changed or not versions.runs(agent, layout.program):
         systemctl("restart", AGENT)
-    say("the agent is running: systemctl status beehive-edge")

@@ -3,6 +3,8 @@
 from pathlib import Path
 from typing import NamedTuple
 
+from beehive.config import drop_in_directory
+
 COMMANDS = ("beehive", "kubectl-beehive", "kubectl-nuj", "kubectl_complete-beehive", "kubectl_complete-nuj")
 PROGRAM = "/usr/local/lib/beehive/current/beehive"
 """What each of `COMMANDS` links to."""
@@ -43,6 +45,21 @@ class Layout(NamedTuple):
     @property
     def settings(self) -> Path:
         return self.etc / "edge.yaml"
+
+    @property
+    def drop_in(self) -> Path:
+        """The settings that the cluster delivers."""
+        return drop_in_directory(self.settings) / "50-cluster.yaml"
+
+    @property
+    def delivered(self) -> Path:
+        """The directory with the files that the cluster delivers, such as public keys."""
+        return self.etc / "files"
+
+    @property
+    def pod_copy(self) -> Path:
+        """The copy of the package that the installer's Pod runs. `shipping/launcher/pod_host.go` makes it."""
+        return self.root / "usr/local/lib/beehive-installer"
 
     @property
     def data(self) -> Path:

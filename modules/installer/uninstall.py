@@ -28,7 +28,7 @@ def uninstall(layout: Layout, *, purge: bool) -> None:
         if link_text(link) == PROGRAM:
             files.remove(link)
     # The program comes last: it may be the one that is running, and it can repeat an interrupted removal.
-    for directory in (layout.etc, layout.lib) if purge else (layout.lib,):
+    for directory in (*([layout.etc] if purge else []), layout.lib, layout.pod_copy):
         (files.remove if directory.is_symlink() else files.remove_tree)(directory)
     files.sync_all()
     settings = "" if purge else f"; {layout.etc}, with the settings"

@@ -27,6 +27,12 @@ func main() {
 		clean(os.Args[2])
 		return
 	}
+	if len(os.Args) == 3 && os.Args[1] == podFlag {
+		os.Exit(runPod(os.Args[2]))
+	}
+	if len(os.Args) == 2 && os.Args[1] == podReadyFlag {
+		os.Exit(probePod())
+	}
 	fmt.Fprintf(os.Stderr, "beehive: %v\n", launch())
 	os.Exit(exitRuntime)
 }

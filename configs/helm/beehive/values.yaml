@@ -35,6 +35,32 @@ hub:
     websocketNodePort: 0
     httpsNodePort: 0 # as above
 
+# A privileged DaemonSet that installs the agent on the hosts, joins them and delivers their settings; see docs/install.md.
+agent:
+  # Turning it off again leaves the agents running.
+  enabled: false
+  # Runs Pods that remove the agents instead, whatever `enabled` says.
+  uninstall: false
+  image:
+    # Repository of the image built from the Dockerfile's `agent` target. Jobs may upgrade the agent from it too.
+    repository: beehive-agent
+    # Image tag. If empty, it is the chart's appVersion after a "v".
+    tag: ""
+    # Image digest (sha256:…). It takes precedence over the tag.
+    digest: ""
+  # Labels of the hosts' Nodes. If empty, they are the Nodes with the label node-role.kubernetes.io/edge.
+  nodeSelector: {}
+  # Tolerations of the Pods. The default tolerates every taint.
+  tolerations: [{ operator: Exists }]
+  # How many hosts, or what percentage, get a change at once. Hosts that are offline count too.
+  maxUnavailable: 3
+  # Settings for the hosts, as in edge.yaml. A host's own edge.yaml outranks them. Whoever may read the Pods can read them.
+  config: {}
+  # Files for /etc/beehive/files on the hosts, as name: text, such as public keys and CA certificates.
+  files: {}
+  # Requests and limits of each Pod. The installer itself runs on the host, outside them.
+  resources: { requests: { cpu: 1m, memory: 10Mi }, limits: { memory: 64Mi } }
+
 # The hub as an image mirror for hosts that cannot or should not reach a registry; see docs/delivery.md.
 mirror:
   # Serves each node the images of its own jobs. Hosts use it without a change to their settings.

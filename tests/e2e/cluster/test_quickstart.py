@@ -5,70 +5,32 @@ The tests share one installation. Each leaves edge-7 and edge-8 at the old versi
 
 import contextlib
 import json
-import shutil
 
 import pytest
 import yaml
 
 from tests import VERSION
 from tests.support.cluster.agent_release import relabel, unable_to_connect
-from tests.support.cluster.cluster import SLEEP
 from tests.support.cluster.delivery import agent_counters, deliver, reaching_only_the_hub
 from tests.support.cluster.network import GATEWAY
 from tests.support.cluster.node import PAUSE
-from tests.support.cluster.quickstart import PAGE, build_and_load, install_agent, install_cloud
+from tests.support.cluster.quickstart import (
+    AGENT_IMAGE,
+    EDGES,
+    FAULTY,
+    IMAGE,
+    NEW,
+    OLD,
+    PAGE,
+    PATCHED,
+    pods_of,
+    versions,
+)
 from tests.support.docs import blocks
 from tests.support.servers.build import build, kubernetes
 from tests.support.servers.processes import wait_until
-from tests.support.servers.standins import idle_kubelet
-
-OLD, NEW, FAULTY = "1.33.4", "1.34.3", "v1.34.9"
-PATCHED = "1.34.0"
-KUBELETS = {"edge-7": OLD, "edge-8": OLD, "edge-9": PATCHED}
-EDGES = tuple(KUBELETS)
-IMAGE, AGENT_IMAGE = "registry.example/kubelet", "registry.example/beehive-agent"
 
 pytestmark = pytest.mark.timeout(1800)  # on a fresh machine, the first test also builds the tarball and the hosts' disk
-
-
-def versions(cluster, name="edge-7"):
-    """Return the targets' versions in the Node's inventory, provided that it shows the agent as connected."""
-    node = cluster.api.get("node", name)
-    conditions = {one["type"]: one["status"] for one in node["status"]["conditions"]}
-    inventory = json.loads(node["metadata"]["annotations"].get("beehive/inventory", "{}"))
-    targets = inventory.get("targets", ()) if conditions.get("BeehiveAgentConnected") == "True" else ()
-    return {one["name"]: one.get("version") for one in targets}
-
-
-@pytest.fixture(scope="module")
-def containers(cluster, workstation):
-    """Follow steps 1 to 5 for three edge nodes. Return the containers of a Pod that was running on edge-7 before."""
-    cloud, edges = cluster.add_node("cloud-1", NEW), [cluster.add_node(*one) for one in KUBELETS.items()]
-    cluster.wait_for_node("cloud-1", NEW)
-    for name, version in KUBELETS.items():
-        cluster.wait_for_node(name, version)
-    cluster.run_pod("workload", "edge-7")
-    before = edges[0].containers()
-    assert len(before) == 2, "the Pod's sandbox and its container"
-    assert not edges[0].machine.path("/etc/kubeedge").exists()
-
-    build_and_load(workstation, cloud)
-    cluster.api.kubectl("label", "node", *EDGES[1:], "node-role.kubernetes.io/edge=")
-    assert "--cloud https://HUB:30102 --hub HUB:30100" in install_cloud(workstation)
-    assert {pod["spec"]["nodeName"] for pod in cluster.api.get("pods", "-n", "kubeedge")["items"]} == {"cloud-1"}
-    listing, publish = blocks(PAGE, "5. Choose what to upgrade")
-    for edge in edges:
-        printed = install_agent(workstation, edge)
-        assert f"{edge.name} has joined" in printed
-        assert edge.type(listing) in printed
-        assert f"kubelet  v{KUBELETS[edge.name]}" in printed
-    for name in EDGES:
-        wait_until(lambda name=name: versions(cluster, name), 120, f"the inventory of {name}", pause=1)
-    (workstation.clone / "release").mkdir()
-    shutil.copy(build(kubernetes("kubelet", NEW)), workstation.clone / "release")
-    workstation.type(publish)
-    cluster.registry.push(f"kubelet:{FAULTY}", [{"/usr/local/bin/kubelet": idle_kubelet(FAULTY)}], SLEEP)
-    return before
 
 
 def assert_back_at_old_version(cluster, containers):
@@ -80,7 +42,7 @@ def assert_back_at_old_version(cluster, containers):
 
 
 def test_quickstart_upgrades_a_real_kubelet(cluster, workstation, containers, record_property):
-    (upgrade,) = blocks(PAGE, "6. Upgrade")
+    (upgrade,) = blocks(PAGE, "4. Upgrade")
     record_property("transcript", workstation.type(upgrade))
     entry = cluster.entries("first")["edge-7"]
     assert (entry["phase"], entry["historicVersion"], entry["currentVersion"]) == ("Successful", f"v{OLD}", f"v{NEW}")
@@ -89,7 +51,7 @@ def test_quickstart_upgrades_a_real_kubelet(cluster, workstation, containers, re
 
     wait_until(lambda: versions(cluster).get("kubelet") == f"v{NEW}", 120, "the inventory follows", pause=1)
 
-    by_job, _on_the_host = blocks(PAGE, "7. Roll back")
+    (by_job,) = blocks(PAGE, "5. Roll back")
     record_property("transcript", workstation.type(by_job))
     assert_back_at_old_version(cluster, containers)
 
@@ -123,7 +85,7 @@ def with_settings(edge, upgrader):
     """Run the agent with these lines merged into its `upgrader` section."""
     settings = edge.machine.path("/etc/beehive/edge.yaml")
     before = settings.read_text()
-    changed = yaml.safe_load(before)
+    changed = {"upgrader": {}} | yaml.safe_load(before)
     for group, values in yaml.safe_load("\n".join(upgrader)).items():
         changed["upgrader"][group] = {**changed["upgrader"].get(group, {}), **values}
     settings.write_text(yaml.safe_dump(changed))
@@ -157,6 +119,10 @@ def test_next_job_upgrades_the_agent_and_a_bad_release_rolls_back(cluster, works
     assert "ignored probes" not in entry.get("reason", "")
     assert json.loads(edge.type("beehive edge status -o json"))["agent"] == "9.0.0"
     wait_until(lambda: versions(cluster).get("beehive") == "v9.0.0", 120, "the inventory follows", pause=1)
+    cluster.api.kubectl("label", "node", "edge-7", "node-role.kubernetes.io/edge=")
+    wait_until(lambda: len(pods_of(cluster, "agent")) == 3, 120, "the installer's Pod is back", pause=1)
+    workstation.type("kubectl -n kubeedge rollout status daemonset/beehive-agent --timeout=300s")
+    assert versions(cluster)["beehive"] == "v9.0.0", "only a job changes the version of this agent"
 
     relabel(workstation.tarball, "9.1.0", unable_to_connect)
     workstation.type(publish.replace(VERSION, "9.1.0"))
@@ -168,15 +134,13 @@ def test_next_job_upgrades_the_agent_and_a_bad_release_rolls_back(cluster, works
     assert "did not pass probe cloud" in entry["reason"]
     assert json.loads(edge.type("beehive edge status -o json"))["agent"] == "9.0.0"
     assert (edge.main_pid("kubelet"), edge.containers()) == (kubelet, containers)
-    cluster.api.kubectl("label", "node", "edge-7", "node-role.kubernetes.io/edge=")
 
 
 @pytest.mark.exhaustive
-def test_quickstart_rolls_back_on_the_host(cluster, containers, record_property):
+def test_administrator_rolls_back_on_the_host(cluster, containers, record_property):
     cluster.create_job("second", target="kubelet", version=f"v{NEW}", image=IMAGE, nodeNames=["edge-7"])
     cluster.wait_for_job("second", "Completed")
-    _by_job, on_the_host = blocks(PAGE, "7. Roll back")
-    record_property("transcript", cluster.nodes["edge-7"].type(on_the_host))
+    record_property("transcript", cluster.nodes["edge-7"].type("beehive keadm rollback edge --target kubelet"))
     assert_back_at_old_version(cluster, containers)
 
 
@@ -221,7 +185,7 @@ def test_host_rolls_it_back_while_the_cloud_is_down(cluster, workstation, contai
     with faulty_rollout(cluster, workstation, containers, record_property, "alone"):
         wait_until(lambda: FAULTY in edge.type("kubelet --version"), 120, "the faulty kubelet is installed")
         cluster.api.kubectl(*scale, "--replicas=0")
-        wait_until(lambda: not cluster.api.get("pods", "-n", "kubeedge")["items"], 120, "the cloud is down", pause=1)
+        wait_until(lambda: not pods_of(cluster, "cloud"), 120, "the cloud is down", pause=1)
         assert cluster.entries("alone")["edge-7"]["phase"] == "InProgress"
         wait_until(lambda: OLD in edge.type("kubelet --version"), 300, "the host rolls back", pause=1)
         cluster.wait_for_node("edge-7", OLD)
@@ -270,7 +234,7 @@ def test_hub_in_its_pod_downloads_from_a_registry_with_a_private_ca(cluster, wor
         "mirror.layoutVolume=null,mirror.pullSecret=login,secretMounts.ca=/ca,config.cloudhub.mirror.caFile=/ca/ca.crt"
     )
     workstation.type(f"{blocks('delivery.md', 'The hub as a mirror')[0].rstrip()} --set {values}")
-    wait_until(lambda: len(cluster.api.get("pods", *own)["items"]) == 2, 240, "the old replicas have ended", pause=1)
+    wait_until(lambda: len(pods_of(cluster, "cloud")) == 2, 240, "the old replicas have ended", pause=1)
     with reaching_only_the_hub(edge):
         job = f"--target kubelet --image {IMAGE} --version v{NEW} --nodes {edge.name} --on-offline Wait"
         workstation.type(f"beehive job create ahead {job} --prefetch 1 --suspend --yes")
@@ -320,14 +284,16 @@ def test_drain_evicts_real_pods_once_their_budget_allows_it(cluster, workstation
 
 @pytest.mark.exhaustive
 def test_drain_continues_after_the_leader_has_evicted_itself(cluster, workstation, containers):
-    edge, own = cluster.nodes["edge-9"], ("-n", "kubeedge")
+    edge, own = cluster.nodes["edge-9"], ("-n", "kubeedge", "-l", "app.kubernetes.io/component=cloud")
+    export, containerd = blocks("install.md", "Without a registry")[:2]
+    workstation.type(export)
     edge.receive(workstation.clone / "beehive.tar")
-    edge.type(blocks(PAGE, "2. Load the image")[0])
+    edge.type(containerd)
     cluster.api.kubectl("cordon", "cloud-1", "edge-7", "edge-8")
     create_job = start_drain(cluster, workstation, "self", "edge-9", "allowEdgeNodes=true")
     wait_until(lambda: not pods_on(cluster, "cloud-1", *own), 240, "both replicas run on edge-9", pause=1)
     cluster.api.kubectl("uncordon", "cloud-1")
-    wait_until(lambda: pods_on(cluster, "edge-9", *own, "-l", "beehive/role=leader"), 120, "one leads", pause=1)
+    wait_until(lambda: pods_on(cluster, "edge-9", *own[:3], "beehive/role=leader"), 120, "one leads", pause=1)
     create_job()
     cluster.wait_for_job("self", "Failure")
     assert cluster.entries("self")["edge-9"]["reasonCode"] == "CheckFailed"
@@ -337,11 +303,12 @@ def test_drain_continues_after_the_leader_has_evicted_itself(cluster, workstatio
 
 def test_quickstart_uninstalls(cluster, workstation, containers):
     edge = cluster.nodes["edge-7"]
-    from_cluster, from_host = blocks(PAGE, "8. Uninstall")
-    workstation.type(from_cluster)
-    edge.type(from_host)
+    workstation.type(*blocks(PAGE, "6. Uninstall"))
     assert not cluster.api.succeeds("get", "crd", "nodeupgradejobs.operations.kubeedge.io")
-    assert not edge.machine.path("/usr/local/lib/beehive").exists()
+    for name in EDGES:
+        machine = cluster.nodes[name].machine
+        assert not list(machine.path("/usr/local/lib").glob("beehive*"))
+        assert machine.show("beehive-edge", "LoadState") == {"LoadState": "not-found"}
     assert edge.machine.show("kubelet", "ActiveState") == {"ActiveState": "active"}
     (status,) = cluster.api.get("pod", "workload")["status"]["containerStatuses"]
     assert (status["restartCount"], edge.containers()) == (0, containers)

@@ -9,7 +9,7 @@ import json
 import pytest
 import trustme
 
-from tests.support.cluster.quickstart import PAGE, build_and_load, install_cloud
+from tests.support.cluster.quickstart import build_and_publish, install
 from tests.support.docs import blocks
 from tests.support.servers.build import ETCD, build
 from tests.support.servers.processes import wait_until
@@ -30,17 +30,14 @@ def members(cluster, workstation):
             cluster.add_node(name, KUBELET)
         for name in cluster.nodes:
             cluster.wait_for_node(name, KUBELET)
-        build_and_load(workstation, cluster.nodes[SERVERS[0]])
+        build_and_publish(workstation)
     nodes = [cluster.nodes[name] for name in SERVERS]
-    for node in nodes[1:]:
-        node.receive(workstation.clone / "beehive.tar")
-        node.type(blocks(PAGE, "2. Load the image")[0])
     authority = trustme.CA()
     peers = ",".join(f"{node.name}=http://{node.address}:2380" for node in nodes)
     started = {node.name: start_member(cluster, node, authority, peers) for node in nodes}
     cluster.api.kubectl("label", "node", *SERVERS, f"{ROLE}=")
     if not cluster.api.succeeds("-n", "kubeedge", "get", "deploy", "beehive"):
-        install_cloud(workstation)
+        install(workstation, agents=False)
     return started
 
 

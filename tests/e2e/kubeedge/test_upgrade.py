@@ -11,7 +11,7 @@ import pytest
 from tests.support.cluster import kubeedge
 from tests.support.cluster.kubeedge import NEW, OLD, CloudCore
 from tests.support.cluster.network import GATEWAY
-from tests.support.cluster.quickstart import build_and_load, install_agent, install_cloud
+from tests.support.cluster.quickstart import build_and_publish, install, pods_of, set_values
 from tests.support.docs import blocks
 from tests.support.servers.build import ETCDCTL, build
 from tests.support.servers.processes import wait_until
@@ -44,8 +44,12 @@ def store_v1alpha1_job(cluster):
 
 @pytest.fixture(scope="module")
 def installed(cluster, workstation):
-    """Join edge-7 with KubeEdge's keadm and install Beehive. Return CloudCore, the host and its Pod's containers."""
-    cloud, edge = cluster.add_node("cloud-1", "1.34.3"), cluster.add_node("edge-7")
+    """Join edge-7 with KubeEdge's keadm and install Beehive from the cluster alone.
+
+    Return CloudCore, the host and its Pod's containers.
+    """
+    cluster.add_node("cloud-1", "1.34.3")
+    edge = cluster.add_node("edge-7")
     cloudcore = CloudCore(cluster)
     for version in (OLD, NEW):
         kubeedge.publish(cluster, version)
@@ -56,12 +60,11 @@ def installed(cluster, workstation):
     assert len(containers) == 2, "the Pod's sandbox and its container"
 
     store_v1alpha1_job(cluster)
-    build_and_load(workstation, cloud)
+    build_and_publish(workstation)
     workstation.type(blocks("beside-kubeedge.md", "Beehive instead of KubeEdge's upgrades")[0])
-    install_cloud(workstation)
-    assert {pod["spec"]["nodeName"] for pod in cluster.api.get("pods", "-n", "kubeedge")["items"]} == {"cloud-1"}
+    install(workstation)
+    assert {pod["spec"]["nodeName"] for pod in pods_of(cluster, "cloud")} == {"cloud-1"}
     assert cluster.api.get("nodeupgradejob", "left")["spec"]["version"] == "v1.20.0"
-    install_agent(workstation, edge)
     return cloudcore, edge, containers
 
 
@@ -111,6 +114,19 @@ def test_real_edgecore_leaves_the_inventory_in_place(cluster, workstation, insta
     assert annotations_after["beehive/inventory"] == annotations["beehive/inventory"]
     connected = conditions_after["BeehiveAgentConnected"]
     assert connected == conditions["BeehiveAgentConnected"] or connected["reason"] == "NotConnected"
+
+
+def test_settings_reach_a_host_through_edgecore(cluster, workstation, installed):
+    _, edge, containers = installed
+    allowed = "docker.io/kubeedge/installation-package,other.example/edgecore"
+    set_values(workstation, f"agent.config.upgrader.images.allow={{{allowed}}}")
+    assert allowed.replace(",", ", ") in edge.type("beehive keadm targets")
+
+    set_values(workstation, "agent.config.upgrader.soak=soon", wait=False)
+    said = "is not a duration"
+    wait_until(lambda: said in json.dumps(pods_of(cluster, "agent")), 300, "the Pod's status says why", pause=1)
+    set_values(workstation, "agent.config.upgrader.soak=30s")
+    assert edge.containers() == containers
 
 
 IS_NEW = f"grep -qa gitVersion={NEW} /usr/local/bin/edgecore"

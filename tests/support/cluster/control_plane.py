@@ -37,7 +37,7 @@ class ControlPlane:
             f"--kubelet-client-certificate={client}", f"--kubelet-client-key={client}",
             f"--service-account-key-file={key}", f"--service-account-signing-key-file={key}",
             "--service-account-issuer=https://kubernetes.default.svc", "--kubelet-preferred-address-types=InternalIP",
-            "--authorization-mode=Node,RBAC", "--enable-admission-plugins=NodeRestriction",
+            "--authorization-mode=Node,RBAC", "--enable-admission-plugins=NodeRestriction", "--allow-privileged",
             "--enable-aggregator-routing",  # no kube-proxy runs here, so webhooks are called at their Pods' addresses
         )  # fmt: skip
         server.wait_ready(lambda: self.succeeds("get", "--raw=/readyz"), 180)

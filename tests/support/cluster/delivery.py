@@ -12,13 +12,13 @@ from pathlib import Path
 from tests.support.cluster.cluster import SLEEP, Cluster
 from tests.support.cluster.network import GATEWAY
 from tests.support.cluster.node import Node
+from tests.support.cluster.quickstart import IMAGE, pods_of
 from tests.support.cluster.workstation import Workstation
 from tests.support.docs import blocks
 from tests.support.servers.build import build, kubernetes
 from tests.support.servers.cosign import Cosign
 from tests.support.servers.processes import wait_until
 
-IMAGE = "registry.example/kubelet"
 _LAYOUT = "/srv/beehive/layout"
 
 
@@ -40,8 +40,7 @@ def deliver(cluster: Cluster, workstation: Workstation, old: str, new: str, unsi
     cosign.sign(f"{GATEWAY}/kubelet", image["Digest"], "bundle", "--allow-insecure-registry")
     workstation.type(f"{copy}skopeo copy docker://$image:{unsigned} oci:layout:$image:{unsigned}")
     shutil.copytree(workstation.clone / "layout", layout, dirs_exist_ok=True)
-    pods = ("pods", "-n", "kubeedge")
-    wait_until(lambda: len(cluster.api.get(*pods)["items"]) == 2, 240, "the old replicas have ended", pause=1)
+    wait_until(lambda: len(pods_of(cluster, "cloud")) == 2, 240, "the old replicas have ended", pause=1)
     manifest = json.loads((layout / "blobs" / image["Digest"].replace(":", "/")).read_text())
     return cosign.public_key, sum(layer["size"] for layer in manifest["layers"])
 

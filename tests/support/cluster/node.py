@@ -18,6 +18,7 @@ PACKAGES = (
 )
 DISK_SIZE = "6G"
 PAUSE = "docker.io/kubeedge/pause:3.6"
+_OF_WORKLOAD = 'labels."io.kubernetes.pod.name"==workload'
 
 _CONTAINERD = f"""version = 2
 [plugins."io.containerd.grpc.v1.cri"]
@@ -136,6 +137,7 @@ class Node:
         return self.machine.show(unit, "MainPID")["MainPID"]
 
     def containers(self) -> set[str]:
-        """Return the ID and process ID of every running container."""
+        """Return the ID and process ID of each running container of the Pod `workload`."""
+        own = self.machine.run("ctr", "-n", "k8s.io", "containers", "list", "-q", _OF_WORKLOAD).split()
         listed = self.machine.run("ctr", "-n", "k8s.io", "tasks", "list").splitlines()
-        return {" ".join(line.split()) for line in listed if "RUNNING" in line}
+        return {" ".join(line.split()) for line in listed if "RUNNING" in line and line.split()[0] in own}

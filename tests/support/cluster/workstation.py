@@ -9,7 +9,7 @@ from tests.support.cluster.registry import HOSTS_FILE
 from tests.support.hosts.remains import PREFIX
 from tests.support.servers.build import HELM, KUBECTL, build
 from tests.support.servers.buildah import Buildah
-from tests.support.servers.shipped import TOP, copy_source, tarball
+from tests.support.servers.shipped import TOP, copy_source, edge_file, tarball
 
 BASE_IMAGES = ("docker.io/library/debian:bookworm-slim", "docker.io/library/python:3.11-bookworm")
 """What the Dockerfile starts from. A Debian made by debootstrap takes their place, since Docker Hub is out of reach."""
@@ -37,6 +37,7 @@ class Workstation:
         for name in ("Makefile", "Dockerfile", ".dockerignore"):
             shutil.copy(TOP / name, self.clone)
         self.tarball = Path(shutil.copy(tarball(), self.clone / "dist"))  # built once for all tests, from this source
+        self.edge_file = Path(shutil.copy(edge_file(), self.clone / "dist"))
         for program in (HELM, KUBECTL):
             (self._home / "bin" / program.name).symlink_to(build(program))
         shutil.copy(cluster.api.kubeconfig, self._home / ".kube/config")

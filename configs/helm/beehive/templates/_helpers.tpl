@@ -49,6 +49,9 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
   "etcdmanager" (include "beehive.etcd.shared" . | fromYaml)
   "admission" (dict "port" 9443 "register" $register)
 -}}
+{{- if (.Values.agent).enabled -}}
+{{- $_ := set $known.cloudhub "agentAccount" (printf "%s/beehive-agent" .Release.Namespace) -}}
+{{- end -}}
 {{- if .Values.mirror.enabled -}}
 {{- $_ := set $known.cloudhub "mirror" (dict
   "enabled" true

@@ -1,0 +1,53 @@
+"""The content of the Pod's projected volume."""
+
+import re
+from pathlib import Path
+from typing import Any, NamedTuple
+
+import msgspec
+from msgspec import Struct
+
+from beehive.errors import RejectedError
+
+_FILE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,99}")
+
+
+class Request(Struct, frozen=True, kw_only=True):
+    """What the chart asks of each host. It is an annotation of the Pod, so it changes only as the Pods are replaced."""
+
+    config: dict[str, Any] = {}
+    """The settings for the drop-in."""
+    files: dict[str, str] = {}
+    """The text of each file to deliver, by name."""
+    uninstall: bool = False
+
+
+class Pod(NamedTuple):
+    """The Pod for which the installer runs."""
+
+    node: str
+    uid: str
+    request: Request
+    token: str
+    """The CA's digest and the ServiceAccount token, in the form of a join token. It is empty for an uninstallation."""
+
+    def __repr__(self) -> str:
+        return f"Pod(node={self.node!r})"
+
+    @property
+    def ca(self) -> str:
+        """The hex SHA-256 digest of the hub's CA certificate."""
+        return self.token.partition(".")[0]
+
+
+def read(directory: Path, node: str) -> Pod:
+    """Read the whole volume at once, because it disappears with the Pod. Raises RejectedError or OSError."""
+    try:
+        request = msgspec.json.decode((directory / "request").read_bytes(), type=Request)
+    except msgspec.MsgspecError as error:
+        raise RejectedError(f"the Pod's annotation beehive/request is invalid: {error}") from None
+    for name in request.files:
+        if not _FILE_NAME.fullmatch(name):
+            raise RejectedError(f"agent.files: {name[:100]!r} is not a file name; write one like cosign.pub")
+    token = "" if request.uninstall else ".".join((directory / name).read_text().strip() for name in ("ca", "token"))
+    return Pod(node, (directory / "uid").read_text(), request, token)
