@@ -59,7 +59,7 @@ def test_job_stays_suspended_after_beehive_crd_is_restored(own_apiserver: ApiSer
     try:
         cloud.start()
         cloud.wait_until_ready()
-        with field.edges(work=4) as edges:
+        with field.edges(work=20) as edges:  # The CRD must be replaced before the node has finished.
             field.apply_job("north", NODES, onOffline="Wait")
             field.wait(lambda: field.status("north").get("inProgress") == 1, "a node is at work")
             suspend(True)

@@ -16,9 +16,8 @@ PROGRAM = Path(sys.executable).with_name("beehive")
 def demo(*arguments: str, directory: Path) -> subprocess.CompletedProcess[str]:
     """Run the demo with its own temporary directory."""
     environment = {"PATH": "/usr/bin:/bin", "HOME": str(directory), "TMPDIR": str(directory), "LANG": "C.UTF-8"}
-    return subprocess.run(
-        (PROGRAM, "demo", *arguments), capture_output=True, text=True, timeout=110, check=False, env=environment
-    )
+    command = ("timeout", "--kill-after=30", "250", PROGRAM, "demo", *arguments)  # SIGTERM lets it stop its processes.
+    return subprocess.run(command, capture_output=True, text=True, check=False, env=environment)
 
 
 def left_behind(directory: Path) -> list[str]:

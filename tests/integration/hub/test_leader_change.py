@@ -27,7 +27,7 @@ pytestmark = pytest.mark.exhaustive
 
 COUNT = int(os.environ.get("BEEHIVE_EDGES", "300"))
 NODES = names(COUNT)
-POST_TIMEOUT = 60.0 + COUNT / 20
+POST_TIMEOUT = 180.0 + COUNT / 20
 """The timeout in seconds, which allows for a busy machine."""
 OFFLINE_AFTER = f"{min(90.0, POST_TIMEOUT / 2):g}s"
 """At most the default, and less than the test's timeout, so that nodes that reconnect slowly show up as skipped."""

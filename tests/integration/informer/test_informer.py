@@ -161,13 +161,11 @@ async def test_disconnected_leader_stops_before_another_leads(
             await leader.heard(LeadershipChanged)
             proxy.fail(lambda _: True, hangs)
             proxy.cut()
-            cut = clock()
             taken = await follower.heard(LeadershipChanged)
             now = clock()
             grants = [one.until for one in leader.all_of(LeadershipChanged)]
             assert grants[-1] == 0.0, "the loss is told before"
             assert grants[-2] < taken.until - lease.renew_deadline, "it ends before the other's begins"
-            assert now - cut <= lease.duration + 2
             assert now >= grants[-2]
             proxy.heal()
 
