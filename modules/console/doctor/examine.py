@@ -9,7 +9,7 @@ import yaml
 
 from beehive.api.node import Node
 from beehive.config import Source, load
-from beehive.errors import BeehiveError, ConfigError
+from beehive.errors import BeehiveError, ConfigError, UnavailableError
 from beehive.runtime import sections
 from modules.console.doctor import fleet, hub, installation, kubeedge, permissions
 from modules.console.doctor.cluster import Cluster, Object, at
@@ -51,6 +51,8 @@ async def examine(cluster: Cluster, *, has_settings: bool) -> list[Finding]:
         try:
             if not needs_installation or await cluster.is_installed():
                 found += await function(cluster, check)
+        except UnavailableError as error:  # Scripts must not take a cluster that was not examined for a healthy one.
+            return [*found, check.error(f"the examination ended here: {error}", "kubectl get --raw /readyz")]
         except (BeehiveError, msgspec.MsgspecError, ValueError) as error:
             found.append(check.unknown(f"this cannot be checked: {error}"))
     return found

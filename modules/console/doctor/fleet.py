@@ -3,6 +3,8 @@
 import re
 from collections.abc import Iterator
 
+import msgspec
+
 from beehive.api import noderollout
 from beehive.api.inventory import connection_of, inventory_of, is_connected
 from beehive.api.meta import condition
@@ -170,13 +172,15 @@ async def etcd(cluster: Cluster, check: Check) -> list[Finding]:
         for pod in await cluster.pods("etcd")
         if (why := why_not_ready(pod))
     ]
+    namespace, _, name = config.report.partition("/")
+    stored = await cluster.get(f"/api/v1/namespaces/{namespace}/configmaps/{name}") if name else None
     try:
-        report = await etcd_report.stored_report(cluster.client, config.report)
+        report = etcd_report.read(msgspec.json.encode(stored or {}), config.report)
     except RejectedError as error:
         return [*found, check.error(error.reason, describe)]
     if stale := etcd_report.stale(report, cluster.now):
         return [*found, check.error(stale, describe)]
-    text = f"{report.living} of {report.voters} voters respond, according to {report.observer}"
+    text = f"{report.responding} of {report.voters} voters respond, according to {report.observer}"
     return [
         *found,
         check.ok(text) if report.healthy else check.error(f"etcd is not healthy: {text}", "beehive etcd status"),

@@ -24,7 +24,7 @@ pytestmark = pytest.mark.timeout(1800)
 
 @pytest.fixture(scope="module")
 def members(cluster, workstation):
-    """Install the chart without its DaemonSet, and return the etcd process of each server."""
+    """Install the chart without etcd's observers, and return the etcd process of each server."""
     if not cluster.nodes:
         for name in (*SERVERS, "edge-7"):
             cluster.add_node(name, KUBELET)
@@ -37,7 +37,7 @@ def members(cluster, workstation):
     started = {node.name: start_member(cluster, node, authority, peers) for node in nodes}
     cluster.api.kubectl("label", "node", *SERVERS, f"{ROLE}=")
     if not cluster.api.succeeds("-n", "kubeedge", "get", "deploy", "beehive"):
-        install(workstation, agents=False)
+        install(workstation)
     return started
 
 
@@ -79,6 +79,7 @@ def test_daemon_set_publishes_the_members_and_closes_the_gate(cluster, workstati
         return workstation.type("beehive etcd status || true")
 
     wait_until(lambda: "Yes, one of them: 3 of 3 voters respond" in status(), 240, "a node may go down", pause=1)
+    assert "3 of 3 voters respond" in workstation.type("beehive doctor || true")
     members["edge-9"].kill()
     wait_until(lambda: "(unresponsive: edge-9): losing" in status(), 240, "no node may go down", pause=1)
     record_property("transcript", status())

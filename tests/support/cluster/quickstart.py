@@ -21,10 +21,9 @@ def build_and_publish(workstation: Workstation) -> None:
     workstation.type(build)
 
 
-def install(workstation: Workstation, *, agents: bool = True) -> str:
-    """Install the chart, wait for the agents unless they are left out, and return what was printed."""
-    chart, wait = blocks(PAGE, "2. Install")
-    return workstation.type(chart + wait if agents else chart.replace("agent.enabled=true", "agent.enabled=false"))
+def install(workstation: Workstation) -> str:
+    """Install the chart, wait for the agents, and return what was printed."""
+    return workstation.type("".join(blocks(PAGE, "2. Install")))
 
 
 def install_by_hand(workstation: Workstation, node: Node) -> str:
