@@ -1,14 +1,17 @@
-"""A `registries.yaml` and its rewrite rules mean to a host what they mean to the Go libraries that K3s uses."""
+"""A `registries.yaml`, its rewrite rules and an image archive mean the same to a host and to Rancher's Go libraries."""
 
 import itertools
 import json
 import subprocess
 
+from modules.upgrader.images import ImageRequest, LayoutSource
+from modules.upgrader.images.fetch import save
 from modules.upgrader.images.runtime.files import RuntimeFiles
 from modules.upgrader.images.runtime.rancher import parse_registries
 from modules.upgrader.images.runtime.rewrite import replace_all
 from modules.upgrader.images.runtime.routes import TlsFiles
 from tests.support.servers.build import Program, build
+from tests.support.servers.images import OciLayout
 
 PATTERNS = (
     "(.*)", ".*", "^(.*)$", "(.+)", "", "^", "$", "a*", "a*?", "x*?|a", "(r)|(a)", "^rancher/(.*)", "([^/]+)/([^/]*)",
@@ -95,3 +98,13 @@ def test_yaml(tmp_path):
 
     for text, theirs in zip(DOCUMENTS, ask_go([{"YAML": text} for text in DOCUMENTS]), strict=True):
         assert without_zero_values(ours(text)) == without_zero_values(converted(theirs)), text
+
+
+async def test_archive_of_a_further_image(tmp_path):
+    layout, archive = OciLayout(tmp_path / "layout"), tmp_path / "image.tar"
+    same = {"/charts/a.yaml": b"chart"}
+    layout.add_index("v1.30.4-rke2r1", {"amd64": [same, {"/bin/kubelet": b"program"}, same], "arm64": [same]})
+    request = ImageRequest(image="rancher/rke2-runtime", version="v1.30.4+rke2r1", architecture="amd64")
+    await save(request, archive, [LayoutSource(directory=layout.directory)], tmp_path / "work")
+    asked = {"Archive": str(archive), "Image": "index.docker.io/rancher/rke2-runtime:v1.30.4-rke2r1"}
+    assert ask_go([asked]) == [{"charts/a.yaml": "chart", "bin/kubelet": "program"}]
