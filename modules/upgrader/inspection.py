@@ -85,7 +85,8 @@ def unit_runs(host: Host, uid: str, attempt: int) -> bool:
 def is_healthy(host: Host) -> bool:
     """Return whether the service is active and runs the installed binary."""
     with contextlib.suppress(UnavailableError):
-        return host.runs_installed(host.services.status(host.service))
+        status = host.services.status(host.service)
+        return host.runs_installed(status) and not host.is_script_changed(status)
     return False
 
 

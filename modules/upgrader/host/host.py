@@ -116,9 +116,9 @@ class Host:
                 "or put the running version back"
             )
         crash_loop = status.restarts > 0 and self.age(status) < self.config.soak
-        return Current(installed, running=not (crash_loop or self._is_script_changed(status)))
+        return Current(installed, running=not (crash_loop or self.is_script_changed(status)))
 
-    def _is_script_changed(self, status: Status) -> bool:
+    def is_script_changed(self, status: Status) -> bool:
         """Return whether the target is a script that may differ from what its process read when it started."""
         is_script = self.config.target.format != "elf"
         return is_script and script.is_changed(self.layout, status.pid, self.age(status))

@@ -250,6 +250,7 @@ async def test_script_replaced_without_a_restart_is_not_already_at_version(edge,
         host.install(script(NEW))
         if how == "copied with its time":
             os.utime(host.layout.executable, (time.time() - 3600,) * 2)
+        assert not inspection.is_healthy(host.host)
         for step in ("Check", "BackUp", "Upgrade"):
             ended = await done(peers, step)
             assert ended.ok, ended
