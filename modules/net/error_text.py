@@ -31,7 +31,8 @@ class _Body(Struct):
 
 def explanation(body: bytes, content_type: str, secrets: Iterable[str]) -> str:
     """Return one printable line without any of the secrets, or an empty string if the body adds nothing."""
-    text = body.decode("utf-8", "replace") if content_type.startswith("text/plain") else ""
+    is_text = content_type.startswith("text/plain") and body.strip() != b"404 page not found"
+    text = body.decode("utf-8", "replace") if is_text else ""
     with contextlib.suppress(msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         found = msgspec.json.decode(body, type=_Body)
         texts = (*map(_text, found.errors), found.message, found.details, found.error_description)

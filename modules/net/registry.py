@@ -367,14 +367,18 @@ async def read_bounded(response: "httpx.Response", limit: int) -> bytes:
 
 
 @asynccontextmanager
-async def opened(endpoint: Endpoint, repository: str) -> AsyncIterator[RegistryHttp]:
-    """Yield a client for a repository and close its connections afterwards."""
-    context = await anyio.to_thread.run_sync(_context, endpoint.tls)
+async def opened(
+    endpoint: Endpoint, repository: str, context: ssl.SSLContext | None = None
+) -> AsyncIterator[RegistryHttp]:
+    """Yield a client for a repository and close its connections afterwards. `context` comes from `tls_context`."""
+    if context is None:
+        context = await anyio.to_thread.run_sync(tls_context, endpoint.tls)
     async with AsyncExitStack() as closing:
         yield RegistryHttp(endpoint, repository, context, closing)
 
 
-def _context(tls: Tls) -> ssl.SSLContext:
+def tls_context(tls: Tls) -> ssl.SSLContext:
+    """Load the certificates. Blocks, and takes longer than most requests. Raises RejectedError."""
     context, file = trust.client_context(system=tls.system_cas), None
     try:
         for file in tls.ca_files:

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, Iterator
+from collections.abc import AsyncGenerator, AsyncIterator, Iterator
 from pathlib import Path
 from typing import Protocol
 
@@ -22,6 +22,8 @@ from modules.net.registry import ImageNotFoundError
 
 _ATTEMPTS = 4
 """How often in a row a blob's download may fail without progress."""
+_TLS_LIFETIME = 30.0
+"""Seconds for which the loaded CAs are reused. One request of a node can cause dozens to the registry."""
 _AUTH_FILE = "cloudhub.mirror.authFile, the chart's mirror.pullSecret"
 
 
@@ -59,7 +61,7 @@ class Sources:
             if await asyncio.to_thread(lambda: any(layout.has(repository, one) for one in references)):
                 return LayoutSource(layout, repository, self._calls)
         if allowed:
-            return RegistrySource(config, repository, self._cache)
+            return RegistrySource(config, repository, self._cache, self._calls)
         missing = f"its layout has no {repository.name}:{grant.tag}, and " if config.layout else ""
         raise DeniedError(f"{missing}{repository.name} is not in cloudhub.mirror.allow (the chart's mirror.allow)")
 
@@ -101,8 +103,8 @@ class LayoutSource:
 class RegistrySource:
     """A repository in a registry. The login is used only here, and no redirect is passed on to a node."""
 
-    def __init__(self, config: Mirror, repository: Repository, cache: BlobCache) -> None:
-        self._config, self._repository, self._cache = config, repository, cache
+    def __init__(self, config: Mirror, repository: Repository, cache: BlobCache, calls: SharedCalls) -> None:
+        self._config, self._repository, self._cache, self._calls = config, repository, cache, calls
         self._endpoint = registry.Endpoint(
             address=repository.address,
             plain_http=config.insecure_hosts,
@@ -114,19 +116,26 @@ class RegistrySource:
         )
         self.name = self._endpoint.name
 
+    @contextlib.asynccontextmanager
+    async def _opened(self) -> AsyncIterator[registry.RegistryHttp]:
+        tls = self._endpoint.tls
+        context = await self._calls.run(tls, lambda: asyncio.to_thread(registry.tls_context, tls), _TLS_LIFETIME)
+        async with registry.opened(self._endpoint, self._repository.path, context) as client:
+            yield client
+
     def _login(self) -> credentials.Credentials | None:
         file = Path(self._config.auth_file) if self._config.auth_file else None
         return credentials.credentials_for(self._repository.address, file, self._repository.path, _AUTH_FILE)
 
     async def manifest(self, reference: str) -> bytes:
         async with (
-            registry.opened(self._endpoint, self._repository.path) as client,
+            self._opened() as client,
             client.get(f"manifests/{reference}", {"Accept": oci.ACCEPT}) as response,
         ):
             return await registry.read_bounded(response, oci.MAX_MANIFEST_BYTES)
 
     async def referrers(self, digest: str) -> bytes:
-        async with registry.opened(self._endpoint, self._repository.path) as client:
+        async with self._opened() as client:
             return await referrers_index(client, digest)
 
     async def blob(self, digest: str, size: int) -> Blob:
@@ -135,7 +144,7 @@ class RegistrySource:
     async def _download(self, digest: str, size: int) -> AsyncGenerator[bytes, None]:
         """Yield a blob's bytes, and resume after an interruption."""
         done = failures = 0
-        async with registry.opened(self._endpoint, self._repository.path) as client:
+        async with self._opened() as client:
             while done < size:
                 before = done
                 try:
