@@ -9,6 +9,7 @@ from functools import lru_cache
 import msgspec
 from msgspec import Struct
 
+from beehive.api.installation import Installation
 from beehive.api.node import HISTORY, Node, NodeCondition, version_of
 
 INVENTORY = "beehive/inventory"
@@ -33,6 +34,12 @@ class TargetInfo(Struct, frozen=True, kw_only=True, rename="camel", omit_default
     """Whether this version is also the Node's Kubernetes version. EdgeCore's is not, as KubeEdge has its own."""
     agent: bool = False
     """Whether this is Beehive's agent, whose upgrade does not disturb the node's Pods."""
+    backups: tuple[str, ...] | None = None
+    """The versions that the host can return to, newest first, or None if its agent is too old to list them."""
+    installation: Installation | None = None
+    """The last attempt of a rollout that succeeded on this host."""
+    withdrawn: str = ""
+    """The version that was last taken off this host by a rollback or a downgrade for which no rollout asked."""
 
 
 class Inventory(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
@@ -111,6 +118,12 @@ def history_key(node: Node, name: str | None) -> str:
     """Return the annotation with the upgrades of the target that a job with this `spec.target` upgrades."""
     inventory = inventory_of(node)
     return HISTORY if not name or (inventory and inventory.default_target == name) else f"{TARGET_HISTORY}{name}"
+
+
+def history_of(node: Node, name: str | None) -> list[tuple[str, str]]:
+    """Return the old and the new version of each upgrade in the target's history annotation, oldest first."""
+    text = (node.metadata.annotations or {}).get(history_key(node, name), "")
+    return [(old, new) for old, _, new in (item.partition("->") for item in text.split(";")) if new]
 
 
 def is_disruptive(node: Node, name: str | None) -> bool:

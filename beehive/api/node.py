@@ -15,6 +15,8 @@ CORDON = "beehive/cordon"
 """The annotation on a Node that a job has cordoned. Its value is a `Cordon` as JSON."""
 KEEP_CORDONED = "beehive/keep-cordoned"
 """The annotation with which an operator tells Beehive to leave the node cordoned."""
+HOLD = "beehive/hold"
+"""The annotation with which an operator keeps every job and rollout off a node. Its value is the reason."""
 READY_PODS = "beehive/ready-pods"
 """The annotation on a cordoned Node that lists the Pods that were Ready, as `namespace/name` joined by `,`."""
 
@@ -74,6 +76,11 @@ def is_edge(node: Node) -> bool:
 def is_etcd(node: Node) -> bool:
     """Return whether the node has the etcd role label."""
     return (node.metadata.labels or {}).get(ETCD_LABEL) == "true"
+
+
+def hold_of(node: Node) -> str | None:
+    """Return why the node is held, which may be empty, or None if it is not held."""
+    return (node.metadata.annotations or {}).get(HOLD)
 
 
 def is_ready(node: Node) -> bool:

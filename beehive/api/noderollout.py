@@ -9,7 +9,8 @@ import msgspec
 from msgspec import Struct
 
 from beehive.api.meta import Condition, ObjectMeta
-from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec
+from beehive.api.nodeupgradejob import Build, ImageDigests, LabelSelector, NodeUpgradeJobSpec
+from beehive.api.version import canonical
 
 GROUP = "beehive.kubeedge.io"
 VERSION = "v1alpha1"
@@ -49,12 +50,20 @@ STOPPED_LABEL = f"{GROUP}/stopped"
 """Why the rollout suspended the job: `Suspended` until the rollout is resumed, or `Closed` permanently."""
 PREFETCH_LABEL = f"{GROUP}/prefetch-for"
 """The stage whose nodes the job prefetches. Such a job starts no node, even if somebody resumes it."""
+RELEASE_ANNOTATION = f"{GROUP}/release"
+"""The annotation of a rollout's job whose value is a `rollout_records.JobRelease` as JSON."""
 
 # The annotations with which an operator makes a request. Each names a revision, so it expires with that revision.
 APPROVAL_PREFIX = f"approved.{GROUP}/"
 """Followed by a stage's name. The value is `status.revisionHash`."""
 RETRY, UNDO = f"{GROUP}/retry", f"{GROUP}/undo"
 """The value of both is the result of `request_value`."""
+AGAIN = "/again"
+"""The suffix of an `UNDO` value that repeats a rollback which has left nodes behind."""
+APPROVER_PREFIX = f"approved-by.{GROUP}/"
+"""Followed by a stage's name. The webhook sets it to the approval's value, a space and the name of the user."""
+RESUMED = f"{GROUP}/resumed"
+"""Releases a rollout that is held because it is a restored copy. The value is the copy's UID."""
 
 
 class Check(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -94,12 +103,12 @@ class NodeRolloutSpec(Struct, frozen=True, kw_only=True, rename="camel", omit_de
     """Selects the nodes by their labels, now and in the future. An empty selector selects every node that a job with
     this template could upgrade."""
     template: NodeUpgradeJobSpec
-    """The spec of the jobs, without nodes. concurrency and failureTolerate apply to each stage as a whole. An edit
-    starts a new revision from the first stage."""
+    """The spec of the jobs, without nodes. concurrency and failureTolerate apply to each stage as a whole. A change
+    of target, version, image or digests starts a new revision from the first stage. Other changes apply at once."""
     stages: tuple[Stage, ...] | None = None
     """The stages, in order. By default there is one, named all."""
     on_failure: str = HALT
-    """What happens when a stage fails. Halt starts no further node. RollBack also returns the nodes that this revision
+    """What happens when a stage fails. Halt starts no further node. RollBack also returns the nodes that this rollout
     upgraded to their local backups, last first. Default Halt."""
     suspend: bool = False
     """While true, no further node is started, and nodes in progress finish. Default false."""
@@ -116,7 +125,7 @@ class NodeRolloutSpec(Struct, frozen=True, kw_only=True, rename="camel", omit_de
 
 
 class StageStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """The progress of one stage in the current revision. It no longer changes once the stage has passed."""
+    """One stage in the current revision. Its counts show the present state of its nodes."""
 
     name: str
     """The name of the stage."""
@@ -125,11 +134,13 @@ class StageStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
     total: int = 0
     """The number of its nodes. It is an estimate until all of them are in jobs."""
     upgraded: int = 0
-    """The number of its nodes that were upgraded."""
+    """The number of its nodes that it upgraded, and that still run the version."""
     failed: int = 0
     """The number of its nodes that failed or timed out."""
     skipped: int = 0
     """The number of its nodes that were left unchanged, for example because they were offline."""
+    rolled_back: int = 0
+    """The number of its nodes that it upgraded, and that were rolled back or changed by hand since."""
     prefetched: int | None = None
     """While the stage before it soaks, the number of its nodes that have the image. It needs template.prefetch."""
     unhealthy: int = 0
@@ -142,6 +153,12 @@ class StageStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
     """When its soak began, in RFC 3339, UTC."""
     completion_time: str | None = None
     """When it passed or failed, in RFC 3339, UTC."""
+    reached: int = 0
+    """The most nodes that it is known to have given the version. No others replace those whose Nodes are deleted."""
+    scope: str = ""
+    """A hash of the size and the selector with which its soak began. If an edit adds nodes, the soak begins again."""
+    approved_by: str = ""
+    """The user who approved it, if the admission webhook saw the approval."""
 
 
 class Failure(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -155,17 +172,32 @@ class Failure(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=T
     """A human-readable message."""
     roll_back: bool = False
     """Whether the revision's upgraded nodes are returned to their backups."""
+    undone: bool = False
+    """Whether an undo asked for that. It also returns the nodes of the abandoned revisions."""
+
+
+class Revision(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """A revision, as the nodes' records name it."""
+
+    revision: int
+    """The number of the revision."""
+    release: str
+    """The ID of its release."""
+    version: str
+    """The version of its release."""
+    adopted: bool = False
+    """Whether it includes the nodes to which an earlier rollout of this name gave the release."""
 
 
 class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
-    """The progress of a rollout. Together with its jobs, it is the controller's only persistent state."""
+    """The progress of a rollout. What it has done to each node is recorded with that node."""
 
     observed_generation: int = -1
     """The generation of the spec that the controller last acted on, or -1 before it has seen the rollout."""
     revision: int = 0
-    """The number of the current revision. It starts at 1 and increases with each edit of the template."""
+    """The number of the current revision. It starts at 1 and increases with each new release."""
     revision_hash: str = ""
-    """Identifies this revision of this object. An approval must name it."""
+    """Identifies this revision of this object with its current template. An approval must name it."""
     attempt: int = 0
     """The attempt within the revision. The first is 1, and each retry adds 1."""
     phase: str = ""
@@ -187,7 +219,12 @@ class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defa
     failed: int = 0
     """The number of nodes that failed. They are tried again only after a retry or in a new revision."""
     skipped: int = 0
-    """The number of nodes that are left alone: they are newer or lack the target, or their administrator refused."""
+    """The number of nodes that are left alone: they are held, were changed by hand, are newer or lack the target, or
+    their administrator refused."""
+    changed_by_hand: int = 0
+    """The number of skipped nodes that had the version until somebody rolled them back or changed them."""
+    held_nodes: int = 0
+    """The number of skipped nodes that are held."""
     conflicts: int = 0
     """The number of selected nodes that are left to an older rollout for the same target."""
     done: str = ""
@@ -198,6 +235,30 @@ class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defa
     """A row for each stage."""
     conditions: tuple[Condition, ...] | None = None
     """Ready, Reconciling, Stalled and Conflict, for kubectl wait and Flux."""
+    uid: str = ""
+    """The UID of the object for which this status was written. It differs in a status that a backup tool restored."""
+    release: str = ""
+    """The ID of the revision's release: a hash of the template's target, version, image and digests."""
+    version: str = ""
+    """The version of the revision's release."""
+    earlier_hashes: tuple[str, ...] | None = None
+    """Former values of revisionHash in this revision. The approvals and requests that name them still apply."""
+    adopted: bool = False
+    """Whether the revision includes the nodes to which an earlier rollout of this name gave the release."""
+    held: bool = False
+    """Whether the rollout starts no node because it is a restored copy. `beehive rollout resume` releases it."""
+    abandoned: tuple[Revision, ...] | None = None
+    """The last 20 revisions that were undone, or replaced before they completed. An undo returns their nodes too."""
+    reinstall: tuple[str, ...] | None = None
+    """The nodes that had been changed by hand when the revision or the attempt began, until they have the version."""
+    unrecorded_version: str = ""
+    """A version that Beehive 0.2.0 installed for this rollout. It kept no record, so the Nodes' history is used."""
+    last_job: int = 0
+    """The number of the revision's newest job, so that the name of a deleted job is not used again."""
+    digests: dict[str, str] | None = None
+    """The digests that the revision's first job looked up, by architecture. They apply to all of its jobs."""
+    builds: tuple[Build, ...] | None = None
+    """The builds that the revision's first nodes resolved. Its other nodes install the same."""
 
 
 class NodeRollout(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -215,12 +276,42 @@ class NodeRollout(Struct, frozen=True, kw_only=True, rename="camel"):
     """Always NodeRollout."""
 
 
+def owner_of(job: ObjectMeta) -> str:
+    """Return the name of the rollout that created the job with this metadata, or an empty string."""
+    labels = job.labels or {}
+    return labels.get(ROLLOUT_LABEL, "") if UID_LABEL in labels else ""
+
+
+def refuse_retry(job: ObjectMeta) -> str:
+    """Return why a job of a rollout cannot be retried, or an empty string for any other job."""
+    rollout = owner_of(job)
+    why = f"it belongs to rollout {rollout}, which tries nodes again in new jobs; run: {retry_command(job)}"
+    return why if rollout else ""
+
+
+def retry_command(job: ObjectMeta) -> str:
+    """Return the command that tries the failed nodes of the job with this metadata again."""
+    if rollout := owner_of(job):
+        return (
+            f"beehive rollout {'undo' if (job.labels or {}).get(STAGE_LABEL) == ROLLBACK_STAGE else 'retry'} {rollout}"
+        )
+    return f"beehive job retry {job.name}"
+
+
 def revision_hash(rollout: NodeRollout, revision: int) -> str:
     """Return the hash of the current template as this revision of this object.
 
     Defaults are left out, so neither writing one out nor a field that a later release adds changes the hash.
     """
     parts = (rollout.metadata.uid, revision, rollout.spec.template)
+    return hashlib.sha256(msgspec.json.encode(parts, order="sorted")).hexdigest()[:10]
+
+
+def release_id(template: NodeUpgradeJobSpec) -> str:
+    """Return the hash of what a template installs. A registry's token is no part of that, because it is renewed."""
+    pins = template.image_digest_gatter or ImageDigests()
+    registry = pins.registry_api.host if pins.registry_api else ""
+    parts = (template.target or "", canonical(template.version), template.image, pins.by_architecture() or registry)
     return hashlib.sha256(msgspec.json.encode(parts, order="sorted")).hexdigest()[:10]
 
 
@@ -234,11 +325,23 @@ def request_value(status: RolloutStatus) -> str:
     return f"{status.revision_hash}/{status.attempt}"
 
 
-def is_requested(rollout: NodeRollout, status: RolloutStatus, annotation: str) -> bool:
+def is_requested(rollout: NodeRollout, status: RolloutStatus, annotation: str, suffix: str = "") -> bool:
     """Return whether the `RETRY` or `UNDO` annotation applies to the attempt that the status describes."""
-    return (rollout.metadata.annotations or {}).get(annotation) == request_value(status)
+    named, _, attempt = (rollout.metadata.annotations or {}).get(annotation, "").partition("/")
+    return _names_revision(named, status) and attempt == f"{status.attempt}{suffix}"
 
 
 def is_approved(rollout: NodeRollout, status: RolloutStatus, stage: str) -> bool:
     """Return whether the stage is approved for the revision that the status describes."""
-    return (rollout.metadata.annotations or {}).get(APPROVAL_PREFIX + stage) == status.revision_hash
+    return _names_revision((rollout.metadata.annotations or {}).get(APPROVAL_PREFIX + stage), status)
+
+
+def approver(rollout: NodeRollout, status: RolloutStatus, stage: str) -> str:
+    """Return who approved the stage, or an empty string if nobody has, or if the webhook did not see it."""
+    annotations = rollout.metadata.annotations or {}
+    named, _, user = annotations.get(APPROVER_PREFIX + stage, "").partition(" ")
+    return user if is_approved(rollout, status, stage) and named == annotations[APPROVAL_PREFIX + stage] else ""
+
+
+def _names_revision(value: str | None, status: RolloutStatus) -> bool:
+    return value == status.revision_hash or value in (status.earlier_hashes or ())

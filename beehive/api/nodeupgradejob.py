@@ -149,7 +149,7 @@ class DisruptionBudget(Struct, frozen=True, kw_only=True, rename="camel", omit_d
     value of its own. By default all Nodes of the cluster form one group."""
     max_unavailable: int = 1
     """How many nodes of a group may be unavailable. Nodes in progress for any job count, and so do Nodes that are not
-    Ready for any reason. Default 1."""
+    Ready or are cordoned for any reason. Default 1."""
 
 
 class Drain(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -324,6 +324,23 @@ class NodeLog(Struct, frozen=True, kw_only=True, rename="camel"):
     """The lines, oldest first. The host removes what looks like a password, a token or a key."""
 
 
+class Build(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """The image that the first node of one architecture resolved. The other nodes must install the same program."""
+
+    architecture: str
+    """The architecture as images name it, such as amd64."""
+    program: str
+    """The digest of the program in the image."""
+    manifest: str = ""
+    """The digest of the image's manifest, if the node's source has one."""
+    index: str = ""
+    """The digest of the image index, if the node's source has one."""
+
+    def matches(self, other: "Build") -> bool:
+        """Return whether both are the same program or the same image. Hosts may take different files from one image."""
+        return self.program == other.program or (bool(self.manifest) and self.manifest == other.manifest)
+
+
 class JobStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """The progress of a job. Apart from Node annotations, it is the controller's only persistent state."""
 
@@ -341,6 +358,8 @@ class JobStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
     """When the job ended, in RFC 3339, UTC."""
     digests: dict[str, str] | None = None
     """The digests that the cloud looked up at the start, by architecture. They apply to every node of the job."""
+    builds: tuple[Build, ...] | None = None
+    """If the job has no digests, the build that its first node of each architecture resolved. It binds the others."""
     total: int = 0
     """The number of nodes."""
     pending: int = 0

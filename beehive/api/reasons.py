@@ -54,6 +54,14 @@ REASONS: dict[str, Reason] = {
         SKIPPED, "The Node's labels changed, and the job's selector no longer selected it when it was due to start.",
         f"To include it again, restore its labels and {_RETRY}",
     ),
+    "NodeHeld": Reason(
+        SKIPPED, "An operator holds the node with `beehive node hold`.",
+        f"To include it, run `beehive node release {{node}}`, then {_RETRY}",
+    ),
+    "ChangedByHand": Reason(
+        SKIPPED, "Somebody has rolled the host back from this version, so a rollout leaves it alone.",
+        f"To install the version again, {_RETRY}",
+    ),
     "NoSuchTarget": Reason(
         SKIPPED, "The host does not have the target that the job names. Nothing was changed.",
         f"Run `beehive keadm targets --detect` on the host and restart beehive-edge, then {_RETRY}",

@@ -256,6 +256,7 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
         "waiting": {"maxLength": _MAX_MESSAGE_LENGTH},
         "conditions": {"maxItems": 16, "x-kubernetes-list-type": "map", "x-kubernetes-list-map-keys": ["type"]},
         "nodeStatus": {"maxItems": limits.MAX_NODES, "x-kubernetes-list-type": "atomic"},
+        "builds": {"maxItems": limits.MAX_ARCHITECTURES, "x-kubernetes-list-type": "atomic"},
         "logs": {"maxItems": limits.MAX_LOGS, "x-kubernetes-list-type": "atomic"},
     },
     NodeLog: {

@@ -32,10 +32,9 @@ def matched(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node]) -> tuple[str, .
 
 def matches(selector: LabelSelector, labels: Strings) -> bool:
     """Return whether the labels meet every requirement of the selector. `NotIn` matches if the label is absent."""
-    wanted = (selector.match_labels or {}).items()
-    return all(labels.get(key) == value for key, value in wanted) and all(
-        _holds(one, labels) for one in selector.match_expressions or ()
-    )
+    if selector.match_labels and not selector.match_labels.items() <= labels.items():
+        return False
+    return not selector.match_expressions or all(_holds(one, labels) for one in selector.match_expressions)
 
 
 def _holds(one: SelectorRequirement, labels: Strings) -> bool:

@@ -3,6 +3,7 @@
 from msgspec import Struct
 
 from beehive.api.inventory import TargetInfo
+from beehive.api.nodeupgradejob import Build
 from beehive.message import Command, Event, Request
 from beehive.messages.tasks import PrefetchTask, TaskSpec
 
@@ -70,6 +71,8 @@ class StepDone(Event, frozen=True, kw_only=True, gc=False, tag="host.step-done")
     to_version: str = ""
     log: tuple[str, ...] = ()
     """The redacted last log lines of a program that failed."""
+    build: Build | None = None
+    """What a successful `Check` has staged, if the task needs an image."""
 
 
 class StepProgress(Event, frozen=True, kw_only=True, gc=False, tag="host.step-progress"):

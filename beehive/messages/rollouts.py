@@ -38,6 +38,15 @@ class PutRolloutStatus(Request[WriteResult], frozen=True, kw_only=True, gc=False
     status: RolloutStatus
 
 
+class AnnotateRollout(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="rollouts.annotate-rollout"):
+    """A request from the rollout module to replace the annotations, if the UID and resourceVersion are still these."""
+
+    name: str
+    uid: str
+    resource_version: str
+    annotations: dict[str, str]
+
+
 class CreateJob(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="rollouts.create-job"):
     """A request from the rollout module to create a job that a rollout owns.
 

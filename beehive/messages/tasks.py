@@ -7,7 +7,8 @@ from typing import TypeAlias
 
 from msgspec import UNSET, Struct, UnsetType
 
-from beehive.api.nodeupgradejob import ActionResult
+from beehive.api.installation import Installation
+from beehive.api.nodeupgradejob import ActionResult, Build
 from beehive.message import Command
 
 ROLLBACK_FEATURE = "rollback"
@@ -38,6 +39,15 @@ class TaskSpec(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
     """Whether the host returns to `version` from its local backup, instead of installing it from the image."""
     target: str = ""
     """The name of the program to upgrade, or empty for the host's default target."""
+    origin: Installation | None = None
+    """The rollout and release that the task belongs to. The host keeps it, and reports it in its inventory."""
+    needs_build: bool = False
+    """Whether a host that has staged an image reports its build, and begins `Upgrade` only once `builds` has it."""
+    builds: tuple[Build, ...] = ()
+    """The builds to which the job is bound. A host installs no other program than that of its architecture's."""
+
+    def build_for(self, architecture: str) -> Build | None:
+        return next((one for one in self.builds if one.architecture == architecture), None)
 
 
 def required_features(spec: TaskSpec) -> tuple[str, ...]:
@@ -158,6 +168,10 @@ class TaskReport(Command, frozen=True, kw_only=True, gc=False, tag="tasks.task-r
     """With `WaitingConfirmation`, how long the node will wait for the host administrator."""
     log: tuple[str, ...] | UnsetType = UNSET
     """In the final report of a failed upgrade, the program's last log lines. Other reports omit the field."""
+    target: str | UnsetType = UNSET
+    """In a final report, the target that the task named. The cloud needs it if the job has been deleted."""
+    build: Build | UnsetType = UNSET
+    """What the host has staged, while it waits for the job to be bound to a build."""
 
 
 class LeaseRequest(Command, frozen=True, kw_only=True, gc=False, tag="tasks.hello"):

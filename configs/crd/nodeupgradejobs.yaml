@@ -541,7 +541,7 @@ spec:
                   maxUnavailable:
                     description: How many nodes of a group may be unavailable. Nodes
                       in progress for any job count, and so do Nodes that are not
-                      Ready for any reason. Default 1.
+                      Ready or are cordoned for any reason. Default 1.
                     type: integer
                     default: 1
                     format: int32
@@ -744,6 +744,32 @@ spec:
                     messageExpression: '''"'' + self + ''" is not a digest; write
                       sha256: and 64 digits of 0-9 and a-f'''
                 maxProperties: 16
+              builds:
+                description: If the job has no digests, the build that its first node
+                  of each architecture resolved. It binds the others.
+                type: array
+                items:
+                  type: object
+                  properties:
+                    architecture:
+                      description: The architecture as images name it, such as amd64.
+                      type: string
+                    program:
+                      description: The digest of the program in the image.
+                      type: string
+                    manifest:
+                      description: The digest of the image's manifest, if the node's
+                        source has one.
+                      type: string
+                    index:
+                      description: The digest of the image index, if the node's source
+                        has one.
+                      type: string
+                  required:
+                  - architecture
+                  - program
+                maxItems: 16
+                x-kubernetes-list-type: atomic
               total:
                 description: The number of nodes.
                 type: integer

@@ -17,6 +17,7 @@ WAITING, QUORUM_AT_RISK = "WaitingConfirmation", "QuorumAtRisk"
 DUPLICATE_IDENTITY, NO_LONGER_SELECTED = "DuplicateIdentity", "NoLongerSelected"
 DRAIN_FAILED, VERSION_SKEW = "DrainFailed", "VersionSkew"
 NO_SUCH_TARGET, AGENT_TOO_OLD = "NoSuchTarget", "AgentTooOld"
+NODE_HELD, CHANGED_BY_HAND = "NodeHeld", "ChangedByHand"
 BUSY = "Busy"
 """The code of a Pending entry whose node is busy with another attempt. The entry's `reason` names that attempt."""
 CANCELLING = "Cancelling"
@@ -30,7 +31,16 @@ NODE_UNHEALTHY, ROLLBACK_UNSUPPORTED = "NodeUnhealthy", "RollbackUnsupported"
 INVALID, NOTHING_SELECTED = "Invalid", "NothingSelected"
 
 RETRIED = frozenset(
-    {BUDGET_EXCEEDED, NOT_CONNECTED, NOT_READY, VERSION_SKEW, NO_LONGER_SELECTED, NO_SUCH_TARGET, AGENT_TOO_OLD}
+    {
+        BUDGET_EXCEEDED,
+        NOT_CONNECTED,
+        NOT_READY,
+        VERSION_SKEW,
+        NO_LONGER_SELECTED,
+        NO_SUCH_TARGET,
+        AGENT_TOO_OLD,
+        NODE_HELD,
+    }
 )
 """The codes of the Skipped entries that `spec.retry` runs again. Failure and Unknown entries are always retried."""
 
@@ -56,6 +66,8 @@ _CONTROLLERS = frozenset(
         DUPLICATE_IDENTITY,
         ROLLBACK_UNSUPPORTED,
         AGENT_TOO_OLD,
+        NODE_HELD,
+        CHANGED_BY_HAND,
     }
 )
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff\ud800-\udfff]+")
@@ -123,6 +135,8 @@ _MESSAGES = {
     NOT_AN_EDGE_NODE: "the node is not an edge node (label node-role.kubernetes.io/edge)",
     NO_SUCH_TARGET: "its host does not have the job's target",
     AGENT_TOO_OLD: "its agent is too old for this job",
+    NODE_HELD: "an operator holds it",
+    CHANGED_BY_HAND: "somebody has taken {version} off this host",
     NO_LONGER_SELECTED: "its labels no longer matched the selector when it was due to start",
     NOT_CONNECTED: "not connected when it was due to start",
     NOT_READY: "not Ready when it was due to start",

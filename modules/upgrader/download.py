@@ -2,12 +2,13 @@
 
 import math
 from collections import Counter
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
 import anyio
 from msgspec.structs import replace
 
+from beehive.api.nodeupgradejob import Build
 from beehive.backoff import doubling
 from modules.net.registry import RegistryUnavailableError
 from modules.upgrader import further_images, staging
@@ -42,9 +43,9 @@ class Download:
             on_delta=lambda use: self._read.update([use.result]),
         )
 
-    async def run(self, request: ImageRequest) -> staging.Extracted | CheckFailure:
+    async def run(self, request: ImageRequest, builds: Sequence[Build] = ()) -> staging.Extracted | CheckFailure:
         """Stage the image. Raise RejectedError or UnavailableError."""
-        return await self._with_retries(lambda access: staging.ensure_staged(self._host, request, access))
+        return await self._with_retries(lambda access: staging.ensure_staged(self._host, request, access, builds))
 
     async def run_further(self, version: str) -> CheckFailure | None:
         """Stage the target's further images. Raise RejectedError or UnavailableError."""

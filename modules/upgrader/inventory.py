@@ -15,6 +15,8 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.hosts import Hosts
 from modules.upgrader.host.process_supervisor import start_ticks
 from modules.upgrader.images import host_architecture
+from modules.upgrader.tool.provenance import find_installation, find_withdrawn, list_changes
+from modules.upgrader.tool.prune import list_versions
 from modules.upgrader.tool.record import all_records
 
 _RETRY_DELAY = 300.0
@@ -80,13 +82,16 @@ def _changed_at(path: Path) -> tuple[int, int] | None:
 
 def _info(name: str, host: Host, version: str) -> TargetInfo:
     kind = host.config.target.preset or presets.recognised(host.config.target)
-    preset = presets.PRESETS.get(kind)
+    preset, changes = presets.PRESETS.get(kind), list_changes(all_records(host.layout).values())
     return TargetInfo(
         name=name,
         version=version,
         shown_by_node=bool(preset and preset.shown_by_node),
         kubernetes=bool(preset and preset.kubernetes),
         agent=kind == presets.BEEHIVE,
+        backups=tuple(list_versions(host.layout.backups)),
+        installation=find_installation(changes),
+        withdrawn=find_withdrawn(changes, version),
     )
 
 

@@ -172,6 +172,7 @@ class KeadmRunner:
             digest=digest,
             tool=self._task.spec.upgrade_tool,
             image=self._task.spec.image,
+            origin=self._task.spec.origin,
             settings=settings_of(self._host.config),
         )
         write_request(self._host.files, self._host.layout, request)

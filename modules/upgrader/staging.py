@@ -1,7 +1,8 @@
 """Stages the new binary: checks image policy and disk space, fetches and extracts it, and checks its version."""
 
+import contextlib
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 
 import anyio.to_thread
@@ -9,6 +10,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from beehive.api.nodeupgradejob import Build
 from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader import checks, hub_mirror, signing
@@ -326,7 +328,9 @@ def _device(path: Path) -> int:
     return path.stat().st_dev
 
 
-async def ensure_staged(host: Host, request: ImageRequest, access: Access | None = None) -> Extracted | CheckFailure:
+async def ensure_staged(
+    host: Host, request: ImageRequest, access: Access | None = None, builds: Sequence[Build] = ()
+) -> Extracted | CheckFailure:
     """Return the staged binary after checking its version, or the check failure if disk space is short.
 
     An image is never fetched twice, because a retried job would repeat the download on every node. Raises RejectedError
@@ -334,7 +338,7 @@ async def ensure_staged(host: Host, request: ImageRequest, access: Access | None
     """
     check_policy(host.config.images, request, host.layout.target)
     access = access or access_of(host.config)
-    found = await find(host, request, access)
+    request, found = await _find_bound(host, request, access, builds)
     size = 0 if isinstance(found, Extracted) else found.size
     if failure := checks.check_disk_space(await anyio.to_thread.run_sync(disk_space, host, request.version, size)):
         return failure
@@ -342,5 +346,46 @@ async def ensure_staged(host: Host, request: ImageRequest, access: Access | None
         found = await stage(host, request, access)
     elif found != await anyio.to_thread.run_sync(read_manifest, host.layout, request.version):
         await anyio.to_thread.run_sync(_save, host.files, host.layout.upgrade(request.version), found)
+    _check_bound(found, request, builds)
     await anyio.to_thread.run_sync(check_program, host, request.version)
     return found
+
+
+async def _find_bound(
+    host: Host, request: ImageRequest, access: Access, builds: Sequence[Build]
+) -> tuple[ImageRequest, Resolved | Extracted]:
+    """Find the image by its tag. If that is not the one to which the job is bound, try the bound one's digests.
+
+    A source may hold the same program under other digests or under none, so a missing digest is no error yet. Without a
+    build of its own architecture, the host follows the index that another architecture has resolved.
+    """
+    found = await find(host, request, access)
+    own = next((one for one in builds if one.architecture == request.architecture), None)
+    pins = [pin for pin in ((own.index, own.manifest) if own else (one.index for one in builds)) if pin]
+    is_staged = own is not None and isinstance(found, Extracted) and found.program == own.program
+    if not is_staged and {found.manifest_digest, found.index_digest}.isdisjoint(pins):
+        for pinned in (replace(request, pin=pin) for pin in pins):
+            with contextlib.suppress(RejectedError, UnavailableError):
+                return pinned, await find(host, pinned, access)
+    return request, found
+
+
+def _check_bound(staged: Extracted, request: ImageRequest, builds: Sequence[Build]) -> None:
+    for build in builds:
+        if build.architecture == request.architecture and not build.matches(_build_of(staged, build.architecture)):
+            raise RejectedError(
+                f"{staged.image} has another program here than on the job's first node, and no source has that node's "
+                f"image {build.index or build.manifest or '(its source has no digest)'}. The tag has moved, or a "
+                "mirror is out of date"
+            )
+
+
+def read_build(layout: Layout, version: str) -> Build | None:
+    """Return the build of a staged version, or None if its manifest is missing."""
+    staged = read_manifest(layout, version)
+    return _build_of(staged, host_architecture()) if staged else None
+
+
+def _build_of(staged: Extracted, architecture: str) -> Build:
+    manifest, index = staged.manifest_digest or "", staged.index_digest or ""
+    return Build(architecture=architecture, program=staged.program, manifest=manifest, index=index)

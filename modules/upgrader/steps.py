@@ -13,7 +13,7 @@ import anyio.to_thread
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
+from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION, Build
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import RejectedError, UnavailableError
@@ -57,6 +57,7 @@ class Outcome(Struct, frozen=True):
     from_version: str = ""
     to_version: str = ""
     log: tuple[str, ...] = ()
+    build: Build | None = None
 
 
 class Steps:
@@ -100,6 +101,7 @@ class Steps:
             from_version=outcome.from_version,
             to_version=outcome.to_version,
             log=outcome.log,
+            build=outcome.build,
         )
 
     async def _outcome(self, task: Task) -> Outcome:
@@ -139,7 +141,9 @@ class Steps:
             failure = await self._stage(task, version)
         if failure:
             return Outcome(False, failure.code, failure.reason, current, version)
-        return Outcome(from_version=current, to_version=version)
+        has_image = not spec.rollback and needs_image(host, spec.upgrade_tool)
+        build = await anyio.to_thread.run_sync(staging.read_build, host.layout, version) if has_image else None
+        return Outcome(from_version=current, to_version=version, build=build)
 
     async def _prefetch(self, task: Task) -> Outcome:
         """Stage the image as `Check` would. A host that `Check` would skip has nothing to download."""
@@ -236,7 +240,7 @@ class Steps:
         check_signable(host, spec.upgrade_tool, spec.image)
         download = Download(host, spec.timeout_seconds, report, self._downloaded)
         if needs_image(host, spec.upgrade_tool):
-            staged = await download.run(staging.image_request(spec.image, version, spec.digests))
+            staged = await download.run(staging.image_request(spec.image, version, spec.digests), spec.builds)
             if isinstance(staged, CheckFailure):
                 return staged
         await anyio.to_thread.run_sync(check_provider, host, spec.upgrade_tool, version)

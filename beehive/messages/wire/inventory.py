@@ -7,6 +7,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from beehive.api.inventory import Inventory, TargetInfo
+from beehive.api.rollout_records import is_plausible
 from beehive.errors import RejectedError
 from beehive.messages.wire.frame import Header, Other, Outgoing, Route, decoded, encode
 
@@ -44,7 +45,13 @@ def inventory_in(message: Other) -> Inventory:
 
 
 def _target(target: TargetInfo) -> TargetInfo:
-    return replace(target, version=_text(target.version))
+    return replace(
+        target,
+        version=_text(target.version),
+        backups=None if target.backups is None else tuple(map(_text, target.backups[:_MAX_LISTED])),
+        installation=target.installation if target.installation and is_plausible(target.installation) else None,
+        withdrawn=_text(target.withdrawn),
+    )
 
 
 def _text(text: str) -> str:

@@ -34,7 +34,7 @@ class Image:
     def __init__(self, grant: Grant, sources: Sources) -> None:
         self._grant, self._sources = grant, sources
         self._calls = SharedCalls()
-        self._own = dict.fromkeys(grant.pins)
+        self._own = dict.fromkeys((*grant.pins, *grant.builds))
         """The digests of the image's index and platform manifests."""
         self._attached: dict[str, None] = {}
         self._blobs: dict[str, int] = {}

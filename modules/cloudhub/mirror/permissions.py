@@ -6,6 +6,7 @@ from collections.abc import Iterable, Iterator, Sequence
 from msgspec import Struct
 
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, NodeUpgradeJob
+from beehive.api.rollout_records import release_of
 from beehive.errors import RejectedError
 from modules.net.reference import Repository, check_digest, parse_repository, parse_tagged, tag_of
 
@@ -18,6 +19,8 @@ class Grant(Struct, frozen=True):
     repository: Repository
     tag: str
     pins: tuple[str, ...] = ()
+    builds: tuple[str, ...] = ()
+    """The digests to which earlier jobs have bound the job's rollout. The tag may have moved since."""
 
 
 class _Entry(Struct, frozen=True):
@@ -59,7 +62,10 @@ def _entry(job: NodeUpgradeJob, further: Sequence[str]) -> _Entry:
     pins = (spec.image_digest_gatter.by_architecture() if spec.image_digest_gatter else {}) or status.digests or {}
     try:
         digests = tuple(sorted(set(map(check_digest, pins.values()))))
-        grant = Grant(job.metadata.uid, spec.retry, parse_repository(spec.image), tag_of(spec.version), digests)
+        bound = tuple(
+            check_digest(one) for build in release_of(job).builds for one in (build.index, build.manifest) if one
+        )
+        grant = Grant(job.metadata.uid, spec.retry, parse_repository(spec.image), tag_of(spec.version), digests, bound)
     except RejectedError:
         return _Entry(job, (), frozenset())
     nodes = (entry.node_name for entry in status.node_status or () if entry.phase in (PENDING, IN_PROGRESS))

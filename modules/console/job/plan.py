@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping, Sequence
 import msgspec
 from msgspec import Struct
 
+from beehive.api.copies import is_copy
 from beehive.api.inventory import inventory_of
 from beehive.api.limits import MAX_CONCURRENCY
 from beehive.api.meta import condition
@@ -33,7 +34,6 @@ from modules.console.job.plan_fleet import absence, fleet_of
 from modules.console.job.plan_rules import WindowPreview, rule_remarks, window_preview, with_rules, without_rules
 from modules.console.output import hanging_indent, wrapped
 from modules.taskmanager.cloud.plan import PendingUpdates, begins, plan
-from modules.taskmanager.cloud.plan.hold import is_copy
 from modules.taskmanager.cloud.plan.summary import ACCEPTED
 from modules.taskmanager.codes import nodes as count_of_nodes
 
@@ -127,7 +127,7 @@ def _remarks(job: NodeUpgradeJob, exists: bool) -> Iterator[str]:
         yield "It is suspended: no node starts before it is resumed."
     if job.spec.prefetch is not None and job.spec.rollback is None:
         yield f"Nodes download the image before their turn, {job.spec.prefetch.concurrency:,} at a time."
-    if is_copy(job):
+    if is_copy(job.metadata):
         yield "It is a saved copy of an earlier job, so it is held until you run beehive job resume."
     if job.spec.rollback is not None:
         yield "It is a rollback: each host restores its local backup, including its configuration and data."

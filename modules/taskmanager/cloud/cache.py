@@ -119,7 +119,9 @@ class ClusterCache:
     def fleet(self) -> Fleet:
         """Return the sessions for the planner. No node counts as offline until this leader has watched for a while."""
         since = max(self.open_since, self._watching_since) if self.open_since else 0.0
-        return Fleet(self._online, self._lost, since, self._config.offline_after, self._duplicates, self._features)
+        return Fleet(
+            self._online, self._lost, since, self._config.offline_after, self._duplicates, self._features, self.sessions
+        )
 
     def in_flight(self) -> Iterator[tuple[JobState, NodeEntry]]:
         """Yield every stored InProgress entry with its job."""

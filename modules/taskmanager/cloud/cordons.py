@@ -9,7 +9,7 @@ import msgspec
 
 from beehive.api.inventory import history_key, running_version
 from beehive.api.node import Node
-from beehive.api.nodeupgradejob import SUCCESSFUL, NodeEntry
+from beehive.api.nodeupgradejob import SUCCESSFUL, NodeEntry, NodeUpgradeJob
 from beehive.backoff import doubling
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
@@ -19,6 +19,7 @@ from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.job_state import RESTORED, JobState, went_back
 from modules.taskmanager.cloud.plan.cordon import Change, Owner, Patch, cordon_of, is_applied, late_history, patch_of
 from modules.taskmanager.cloud.plan.deadline import deadline
+from modules.taskmanager.cloud.plan.rollout_nodes import record_patch
 from modules.taskmanager.cloud.pod_baseline import PodBaseline
 from modules.taskmanager.cloud.requests import AsyncRequests, NodeWritten
 from modules.taskmanager.cloud.requeue import RequeueTimer
@@ -175,6 +176,8 @@ class CordonReconciler:
         if node is not None:
             owner = self._owners.get(name)
             operations = patch_of(node, owner, self._success(node), self._pods.ready_pods(name, owner))
+            if operations:
+                operations += record_patch(node, owner, self._find_entry)
             if not operations and late is not None:
                 operations = late_history(node, late)
             else:
@@ -188,6 +191,11 @@ class CordonReconciler:
         request = PatchNode(name=name, uid=meta.uid, resource_version=meta.resource_version, operations=operations)
         term = self._requests.term
         self._requests.ask(request, lambda response, _: NodeWritten(term=term, node=name, answer=response))
+
+    def _find_entry(self, uid: str, node: str) -> tuple[NodeUpgradeJob, NodeEntry] | None:
+        state = self._cache.states.get(uid)
+        entry = state.entry(node) if state else None
+        return (state.job, entry) if state and entry else None
 
     def succeeded_late(self, state: JobState, entry: NodeEntry) -> None:
         """Queue a history line for a late success. It gets its own patch unless a pending uncordon includes it."""

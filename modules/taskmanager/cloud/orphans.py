@@ -2,8 +2,11 @@
 
 import logging
 
+from beehive.api import limits
 from beehive.api.nodeupgradejob import FAILURE, SUCCESSFUL
+from beehive.api.validate import is_text
 from beehive.api.version import agent_version, is_version
+from beehive.messages.tasks import TaskReport
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.cordons import CordonReconciler
@@ -26,6 +29,8 @@ class OrphanRecorder:
         self._cordons = cordons
         self._dispatcher = dispatcher
         self._requests = requests
+        self._targets: dict[str, str] = {}
+        """By UID of a deleted job, the target that it named."""
         self._last: dict[str, tuple[str, int, str]] = {}
         """By node, the job UID, attempt and reason code last recorded. The agent and keadm both send a final report."""
         self._unacknowledged: dict[str, dict[bool, tuple[PendingReport, str]]] = {}
@@ -36,9 +41,8 @@ class OrphanRecorder:
         node, report = pending.message.node, pending.report
         if report.final:
             code = report.code if codes.is_final(report.code) else codes.UNEXPLAINED
-            change = Change(
-                *(codes.clean_version(agent_version(one)) for one in (report.from_version, report.to_version))
-            )
+            old, new = (codes.clean_version(agent_version(one)) for one in (report.from_version, report.to_version))
+            change = Change(old, new, self._find_target(report))
             self._record(node, report.job, (report.uid, report.attempt, code), change, report.reason)
         if report.final and node in self._cordons.late:
             self._unacknowledged.setdefault(node, {})[bool(pending.message.ticket)] = pending, outcome
@@ -47,11 +51,12 @@ class OrphanRecorder:
 
     def job_gone(self, state: JobState) -> None:
         """Record the nodes whose success was acknowledged, but whose verification or rollback had not ended."""
+        if target := state.job.spec.target:
+            self._targets[state.uid] = target
         for entry in state.after_success():
             code = "" if entry.reason_code == codes.VERIFYING else entry.reason_code
-            change = Change(
-                entry.historic_version, entry.current_version or state.job.spec.version_for(entry.node_name)
-            )
+            new = entry.current_version or state.job.spec.version_for(entry.node_name)
+            change = Change(entry.historic_version, new, target)
             self._record(
                 entry.node_name, state.job.metadata.name, (state.uid, entry.attempt, code), change, entry.reason
             )
@@ -62,6 +67,13 @@ class OrphanRecorder:
             if name in self._unacknowledged and name not in self._cordons.late:
                 for pending, outcome in self._unacknowledged.pop(name).values():
                     await self._dispatcher.acknowledge(pending.message, pending.report, None, outcome)
+
+    def _find_target(self, report: TaskReport) -> str | None:
+        """Return the target of the report's job. An agent older than 0.3.0 and keadm do not name it."""
+        if state := self._cache.states.get(report.uid):
+            return state.job.spec.target
+        named = report.target or ""
+        return self._targets.get(report.uid, named if is_text(named, limits.TARGET, limits.MAX_LABEL_LENGTH) else None)
 
     def _record(self, name: str, job: str, result: tuple[str, int, str], change: Change, reason: str) -> None:
         if self._last.get(name) == result:

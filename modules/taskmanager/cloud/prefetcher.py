@@ -8,6 +8,8 @@ from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
+from msgspec.structs import replace
+
 from beehive.api.nodeupgradejob import PENDING, PREFETCH_DONE, NodeEntry
 from beehive.environment import Environment
 from beehive.messages.tasks import PREFETCH_FEATURE, PrefetchReport, PrefetchTask
@@ -157,7 +159,8 @@ class Prefetcher:
             return
         if download.resend_at <= now:
             download.resend_at, download.unanswered = now + RESEND_SECONDS, download.unanswered + 1
-            spec = task_spec(state.job.spec, state.job.status.digests, node)
+            status = state.job.status
+            spec = replace(task_spec(state.job.spec, status.digests, node), builds=status.builds or ())
             await self._dispatcher.prefetch(node, PrefetchTask(job=download.job, uid=download.uid, spec=spec))
         self._timer.soon(download.resend_at)
 

@@ -70,7 +70,9 @@ def _timer(record: Record, now: Moment, policy: Policy) -> Decision:
 def _start(record: Record, task: StartTask, now: Moment, policy: Policy) -> Decision:
     attempt = record.attempt
     if attempt is not None and attempt.is_of(task.uid, task.attempt):
-        renewed = _replace(attempt, lease=lease_of(task.attempt, task.lease_seconds, now))
+        needs_build = attempt.spec.needs_build and task.spec.needs_build  # An older cloud may have taken over.
+        spec = _replace(attempt.spec, needs_build=needs_build, builds=task.spec.builds)
+        renewed = _replace(attempt, spec=spec, lease=lease_of(task.attempt, task.lease_seconds, now))
         return _renewed(record, renewed, now, policy)
     outcome = found(record.finished, task.uid, task.attempt)
     if outcome is not None:
@@ -87,6 +89,8 @@ def _start(record: Record, task: StartTask, now: Moment, policy: Policy) -> Deci
 
 def _renewed(record: Record, attempt: Attempt, now: Moment, policy: Policy) -> Decision:
     record = _replace(record, attempt=attempt)
+    if not attempt.begun and attempt.awaits_build:
+        return Decision(record)  # The acknowledgement of its report, or the timer, makes it ask again.
     if not attempt.begun and attempt.lease is not None and attempt.lease.left(now) > 0:
         return request_lease(record, attempt, now, policy)
     return Decision(record, (snapshot(attempt, policy),))
@@ -170,6 +174,8 @@ def _ack(record: Record, seen: ReportAck, now: Moment, policy: Policy) -> Decisi
             return Decision(record)
         attempt = _replace(attempt, lease=lease_of(attempt.attempt, seen.lease_seconds, now))
         record = _replace(record, attempt=attempt)
+        if not attempt.begun and attempt.awaits_build:  # Its report is stored, so the job is bound by now.
+            return Decision(record, (lease_request(attempt),))
         return Decision(record) if attempt.begun else request_lease(record, attempt, now, policy)
     return Decision(
         _replace(record, finished=_acknowledged(record.finished, seen), refused=_acknowledged(record.refused, seen))

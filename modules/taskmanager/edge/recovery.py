@@ -24,7 +24,7 @@ from modules.taskmanager.edge.state_machine import (
     end,
     enter,
     finished,
-    has_lease,
+    may_begin,
     roll_back,
     with_result,
 )
@@ -114,8 +114,8 @@ def _too_often(record: Record, attempt: Attempt, now: Moment, policy: Policy) ->
 
 
 def request_lease(record: Record, attempt: Attempt, now: Moment, policy: Policy) -> Decision:
-    """Begin `Upgrade` if the lease is valid, and request a new lease otherwise."""
-    if has_lease(attempt, now):
+    """Begin `Upgrade` if the lease is valid and the build is known, and ask the cloud otherwise."""
+    if may_begin(attempt, now):
         return enter(record, attempt, UPGRADE, now, policy)
     return Decision(record, (lease_request(attempt), snapshot(attempt, policy)))
 

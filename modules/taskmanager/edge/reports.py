@@ -41,6 +41,7 @@ def snapshot(attempt: Attempt, policy: Policy) -> SendToCloud:
             from_version=attempt.from_version,
             to_version=attempt.to_version,
             wait_seconds=policy.confirmation_limit if waits else 0.0,
+            build=attempt.build if attempt.build and attempt.awaits_build else msgspec.UNSET,
         )
     )
 
@@ -48,6 +49,8 @@ def snapshot(attempt: Attempt, policy: Policy) -> SendToCloud:
 def _progress(attempt: Attempt) -> str:
     if attempt.cancelled:
         return "is being stopped"
+    if not attempt.begun and attempt.awaits_build:
+        return "is waiting to learn which build of the image the job installs"
     if not attempt.begun:
         return "its lease expired before the upgrade began, and it has requested a new one"
     if attempt.progress:
@@ -79,6 +82,7 @@ def final(attempt: Attempt, code: str, reason: str, log: tuple[str, ...] = ()) -
         from_version=attempt.from_version,
         to_version=attempt.to_version,
         log=log or msgspec.UNSET,
+        target=attempt.spec.target or msgspec.UNSET,
     )
 
 

@@ -7,7 +7,7 @@ older agent must be able to read the record after a rollback.
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import CHECK, ROLL_BACK, UPGRADE, ActionResult
+from beehive.api.nodeupgradejob import CHECK, ROLL_BACK, UPGRADE, ActionResult, Build
 from beehive.message import Command
 from beehive.messages.tasks import TaskReport, TaskSpec
 
@@ -51,7 +51,7 @@ class Attempt(Struct, frozen=True, kw_only=True, omit_defaults=True):
     step: str = CHECK
     """The current action."""
     begun: bool = True
-    """False while the attempt waits before `Upgrade` for its expired lease to be renewed."""
+    """False while the attempt waits before `Upgrade` for its expired lease to be renewed, or for its job's build."""
     results: tuple[ActionResult, ...] = ()
     revision: int = 0
     """The revision of the last report. It never decreases."""
@@ -76,6 +76,19 @@ class Attempt(Struct, frozen=True, kw_only=True, omit_defaults=True):
     from_version: str = ""
     to_version: str = ""
     """The version that is running now, as far as it is known."""
+    build: Build | None = None
+    """What `Check` has staged, if the task needs a build."""
+
+    @property
+    def awaits_build(self) -> bool:
+        """Whether the cloud has yet to say which build the job installs on this architecture."""
+        return self.spec.needs_build and self.build is not None and not self.spec.build_for(self.build.architecture)
+
+    @property
+    def has_other_build(self) -> bool:
+        """Whether the job was bound to another program than the one that `Check` has staged."""
+        bound = self.build and self.spec.build_for(self.build.architecture)
+        return self.build is not None and bound is not None and not bound.matches(self.build)
 
     def is_of(self, uid: str, attempt: int) -> bool:
         """Return whether this is the given attempt. Jobs are identified by UID, never by name."""

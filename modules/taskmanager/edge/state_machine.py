@@ -98,17 +98,26 @@ def has_lease(attempt: Attempt, now: Moment) -> bool:
     return attempt.lease is None or attempt.lease.left(now) > 0
 
 
+def may_begin(attempt: Attempt, now: Moment) -> bool:
+    """Return whether `Upgrade` may begin without a message from the cloud."""
+    return has_lease(attempt, now) and not attempt.awaits_build
+
+
 def enter(record: Record, attempt: Attempt, step: str, now: Moment, policy: Policy) -> Decision:
-    """Advance the attempt to `step` and run it. Before `Upgrade`, request a new lease instead if the old one
-    expired.
+    """Advance the attempt to `step` and run it.
+
+    Before `Upgrade`, ask the cloud instead if the lease has expired or the job's build is not known. If the job has
+    turned out to be bound to another build, begin again with `Check`, which stages that one.
     """
+    if attempt.has_other_build:
+        step, attempt = CHECK, _replace(attempt, build=None, results=())
     if step == WAITING_CONFIRMATION and not attempt.spec.require_confirmation:
         step = BACK_UP
     attempt = _replace(
         attempt,
         step=step,
         progress="",
-        begun=step != UPGRADE or has_lease(attempt, now),
+        begun=step != UPGRADE or may_begin(attempt, now),
         revision=attempt.revision + 1,
         owner=Deadline(now.boot, now.uptime + policy.confirmation_limit) if step == WAITING_CONFIRMATION else None,
     )
@@ -156,7 +165,8 @@ def _prepared(record: Record, attempt: Attempt, done: StepDone, now: Moment, pol
     following = FLOW[done.step][0] if good else None
     if done.code in _NOT_FAILURES or following is None:
         return end(record, attempt, done.code or _FAILED[done.step], done.reason)
-    return enter(record, attempt, following, now, policy)
+    staged = done.build if attempt.spec.needs_build else None
+    return enter(record, _replace(attempt, build=staged or attempt.build), following, now, policy)
 
 
 def _host_busy(record: Record, attempt: Attempt, holder: str) -> Decision:

@@ -38,7 +38,7 @@ def record_for(host: Host, request: Request) -> Record:
     to = request.to_version if request.from_backup else request.from_version
     installed = host.installed_or_none() or request.to_version
     plan = rollback(host, request.uid, installed, to, job=request.job, attempt=request.attempt)
-    return Record(plan=replace(plan, as_upgrade=request.from_backup, timeout=request.timeout))
+    return Record(plan=replace(plan, as_upgrade=request.from_backup, timeout=request.timeout, origin=request.origin))
 
 
 def is_revert_pending(request: Request | None, record: Record | None) -> bool:
@@ -75,6 +75,7 @@ def _upgrade(request: Request, old_digest: str) -> Plan:
         image=request.image,
         backup=request.from_version,
         timeout=request.timeout,
+        origin=request.origin,
     )
 
 

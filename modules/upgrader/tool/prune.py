@@ -4,6 +4,7 @@ import contextlib
 from collections.abc import Iterable, Sequence, Set
 from pathlib import Path
 
+from beehive.api.version import canonical
 from modules.upgrader import further_images
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.host import Host
@@ -11,6 +12,7 @@ from modules.upgrader.host.layout import MANIFEST, Layout
 from modules.upgrader.host.names import checked_version
 from modules.upgrader.host.rollback_points import last_known_good
 from modules.upgrader.host.sequence import sort_key
+from modules.upgrader.tool.provenance import find_installation, list_changes
 from modules.upgrader.tool.record import Plan, all_records
 
 KEPT_VERSIONS = 2
@@ -26,16 +28,18 @@ def outdated(newest_first: Sequence[str], needed: Set[str], keep: int = KEPT_VER
 def prune_versions(host: Host, ended: Plan) -> None:
     """Delete old versions after the attempt `ended` has finished. The caller must hold the host lock.
 
-    Versions that unfinished attempts need are kept, and so are the last backup that was seen healthy and
-    directories without a Beehive manifest.
+    Versions that unfinished attempts need are kept, and so are the last backup that was seen healthy, the one
+    that an undo restores, and directories without a Beehive manifest.
     """
     needed = {ended.from_version, ended.to_version, ended.backup} | _needed(host)
     layout, good = host.layout, last_known_good(host.layout)
-    _remove_versions(host.files, layout.upgrades, outdated(_newest_first(layout.upgrades), needed))
-    _remove_versions(host.files, layout.backups, outdated(_newest_first(layout.backups), needed | good))
+    _remove_versions(host.files, layout.upgrades, outdated(list_versions(layout.upgrades), needed))
+    _remove_versions(
+        host.files, layout.backups, outdated(list_versions(layout.backups), needed | good | _way_back(layout))
+    )
     if layout.last_good.name not in good and layout.last_good.exists():
         _remove_versions(host.files, layout.backups, [layout.last_good.name])
-    further_images.prune(host, needed | set(_newest_first(layout.backups)))
+    further_images.prune(host, needed | set(list_versions(layout.backups)))
     host.program.prune_others(KEPT_VERSIONS, _programs_newest_first(host.layout))
 
 
@@ -45,7 +49,7 @@ def prune_staged(host: Host, installed: str, version: str) -> None:
     This also covers cancelled upgrades, which never reach the cleanup at the end of an attempt.
     """
     coming = checked_version(version)
-    others = [other for other in _newest_first(host.layout.upgrades) if other != coming]
+    others = [other for other in list_versions(host.layout.upgrades) if other != coming]
     needed = {coming, checked_version(installed)} | _needed(host)
     _remove_versions(host.files, host.layout.upgrades, outdated([coming, *others], needed))
 
@@ -68,6 +72,12 @@ def _needed(host: Host) -> set[str]:
     return {version for plan in orders for version in (plan.from_version, plan.to_version, plan.backup)}
 
 
+def _way_back(layout: Layout) -> set[str]:
+    """Return the version that an undo of the last rollout restores, however many releases were abandoned since."""
+    last = find_installation(list_changes(all_records(layout).values()))
+    return {canonical(last.way_back)} if last else set()
+
+
 def _remove_versions(files: Files, path: Path, versions: Iterable[str]) -> None:
     for version in versions:
         with contextlib.suppress(OSError):  # The next attempt retries the removal.
@@ -80,7 +90,8 @@ def _programs_newest_first(layout: Layout) -> list[str]:
     return [digest for plan in orders for digest in (plan.new_digest, plan.old_digest) if digest]
 
 
-def _newest_first(location: Path) -> list[str]:
+def list_versions(location: Path) -> list[str]:
+    """Return the versions that are backed up or staged in this directory, newest first."""
     return [path.parent.name for path in sorted(_manifests(location), key=sort_key, reverse=True)]
 
 

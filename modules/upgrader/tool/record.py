@@ -7,6 +7,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
+from beehive.api.installation import Installation
 from beehive.messages.host import AttemptResult
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
@@ -43,6 +44,8 @@ class Plan(Struct, frozen=True, kw_only=True):
     """Whether this requested rollback is a job's Upgrade step, and its success is reported as that of an upgrade."""
     timeout: float = 0.0
     """The job's timeout in seconds, which bounds the unit's start and stop timeouts. It is 0 for a manual attempt."""
+    origin: Installation | None = None
+    """The rollout and release that the attempt belongs to."""
 
     @property
     def is_posted(self) -> bool:

@@ -6,6 +6,7 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
+from beehive.api.installation import Installation
 from beehive.errors import ConfigError, Problem, RejectedError
 from modules.upgrader.config import Config, from_json, to_json
 from modules.upgrader.host.files import Files
@@ -35,6 +36,8 @@ class Request(Struct, frozen=True, kw_only=True):
     """Whether `to_version` is restored from its backup instead of being installed from the staged image."""
     timeout: float = 0.0
     """The job's timeout in seconds."""
+    origin: Installation | None = None
+    """The rollout and release that the attempt belongs to."""
     settings: msgspec.Raw
     """The encoded `upgrader` settings."""
 

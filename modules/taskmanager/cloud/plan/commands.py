@@ -2,9 +2,13 @@
 
 import math
 
+from msgspec.structs import replace
+
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
+from beehive.api.rollout_records import origin_of
 from beehive.messages.tasks import CancelTask, RollBackTask, StartTask
+from modules.taskmanager.cloud.plan.builds import needs_binding
 from modules.taskmanager.cloud.plan.deadline import deadline
 from modules.taskmanager.cloud.plan.task_spec import task_spec
 from modules.taskmanager.cloud.plan.windows import seconds_left
@@ -16,11 +20,17 @@ def start_task(job: NodeUpgradeJob, entry: NodeEntry, now: float, node: Node | N
     The lease is rounded down to tenths of a second, so that nodes that start together get identical commands, which
     CloudHub encodes only once.
     """
+    spec = replace(
+        task_spec(job.spec, job.status.digests, entry.node_name),
+        origin=origin_of(job, entry.node_name),
+        needs_build=needs_binding(job),
+        builds=job.status.builds or (),
+    )
     return StartTask(
         job=job.metadata.name,
         uid=job.metadata.uid,
         attempt=entry.attempt,
-        spec=task_spec(job.spec, job.status.digests, entry.node_name),
+        spec=spec,
         lease_seconds=math.floor(10 * lease(job, entry, now, node)) / 10,
     )
 

@@ -61,6 +61,13 @@ def _decode(text: str) -> Cordon | None:
         return None
 
 
+def is_cordoned_by_others(node: Node) -> bool:
+    """Return whether the node is unschedulable, and will stay so when Beehive is done with it."""
+    return node.spec.unschedulable and (
+        not _owns_flag(cordon_of(node)) or KEEP_CORDONED in (node.metadata.annotations or {})
+    )
+
+
 def is_applied(node: Node | None, owner: Owner) -> bool:
     """Return whether the cordon for this entry was applied. A deleted Node needs no cordon, so it counts as applied."""
     if node is None:
@@ -99,7 +106,7 @@ def _cordoned(node: Node, owner: Owner) -> Patch:
         from_version=owner.from_version,
         lifted=not owner.disruptive,
     )
-    annotation = _annotate(CORDON, msgspec.json.encode(value).decode())
+    annotation = annotate(CORDON, msgspec.json.encode(value).decode())
     if not owner.disruptive:  # The cordon of the node's previous attempt may still have to be lifted.
         return (*_annotations(node), annotation, *_released_flag(node))
     flag = () if now else (PatchOperation(op="add", path="/spec/unschedulable", value=True),)
@@ -111,7 +118,7 @@ def _lifted(node: Node) -> Patch:
     cordon = cordon_of(node)
     if cordon is None or node.spec.unschedulable or not _owns_flag(cordon):
         return ()
-    return (_annotate(CORDON, msgspec.json.encode(msgspec.structs.replace(cordon, lifted=True)).decode()),)
+    return (annotate(CORDON, msgspec.json.encode(msgspec.structs.replace(cordon, lifted=True)).decode()),)
 
 
 def _owns_flag(cordon: Cordon | None) -> bool:
@@ -131,7 +138,7 @@ def _released_flag(node: Node) -> Patch:
 
 def _pods(node: Node, ready_pods: Sequence[str]) -> Patch:
     if ready_pods:
-        return (_annotate(READY_PODS, ",".join(ready_pods)),)
+        return (annotate(READY_PODS, ",".join(ready_pods)),)
     present = READY_PODS in (node.metadata.annotations or {})
     return (PatchOperation(op="remove", path=_path(READY_PODS)),) if present else ()
 
@@ -141,7 +148,7 @@ def _history(node: Node, success: Change | None) -> Patch:
         return ()
     key = history_key(node, success.target)
     before = (node.metadata.annotations or {}).get(key, "")
-    return (_annotate(key, with_history(before, success.old, success.new)),)
+    return (annotate(key, with_history(before, success.old, success.new)),)
 
 
 def _annotations(node: Node) -> Patch:
@@ -151,7 +158,8 @@ def _annotations(node: Node) -> Patch:
     return (PatchOperation(op="add", path="/metadata/annotations", value={}),)
 
 
-def _annotate(key: str, value: str) -> PatchOperation:
+def annotate(key: str, value: str) -> PatchOperation:
+    """Return the operation that sets an annotation."""
     return PatchOperation(op="add", path=_path(key), value=value)
 
 

@@ -6,10 +6,12 @@ from itertools import islice
 from beehive.api.node import Node, is_ready
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
 from beehive.text import some
+from modules.taskmanager.cloud.plan.cordon import is_cordoned_by_others
 from modules.taskmanager.cloud.plan.model import ALLOW, Decision, PlanContext, Wait
 
 Group = tuple[str | None, ...]
 """A node's value for each label of `groupBy`, or None where it lacks the label."""
+_CORDONED = "cordoned"
 
 
 class _Unavailable:
@@ -22,6 +24,8 @@ class _Unavailable:
         for name, node in context.nodes.items():
             if not is_ready(node):
                 self._groups[group_of(node, keys)][name] = "not Ready"
+            elif is_cordoned_by_others(node):
+                self._groups[group_of(node, keys)][name] = _CORDONED
 
     def in_group(self, group: Group, context: PlanContext) -> dict[str, str]:
         """Return why each unavailable node of the group is unavailable, by name."""
@@ -41,7 +45,8 @@ def within_disruption_budget(job: NodeUpgradeJob, entry: NodeEntry, context: Pla
     """Wait while the node's group has no room for another unavailable node.
 
     A Node that is not Ready is unavailable already. It may start, because otherwise a broken group could not be
-    repaired.
+    repaired. A cordoned Node is unavailable too, but its Pods may still run. It does not wait for other cordoned Nodes,
+    which would wait for it in turn.
     """
     budget, node = job.spec.disruption_budget, context.nodes[entry.node_name]
     if budget is None or not is_ready(node):
@@ -49,9 +54,13 @@ def within_disruption_budget(job: NodeUpgradeJob, entry: NodeEntry, context: Pla
     keys = budget.group_by or ()
     group = group_of(node, keys)
     unavailable = context.once((_Unavailable, keys), lambda: _Unavailable(keys, context)).in_group(group, context)
+    is_cordoned = unavailable.get(entry.node_name) == _CORDONED
+    if is_cordoned:
+        unavailable = {name: why for name, why in unavailable.items() if why != _CORDONED}
     if len(unavailable) < budget.max_unavailable:
         return ALLOW
-    return context.once((Wait, keys, group, len(unavailable)), lambda: _exhausted(keys, group, unavailable))
+    key = Wait, keys, group, is_cordoned, len(unavailable)
+    return context.once(key, lambda: _exhausted(keys, group, unavailable))
 
 
 def _exhausted(keys: tuple[str, ...], group: Group, unavailable: dict[str, str]) -> Wait:

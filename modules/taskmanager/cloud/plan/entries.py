@@ -27,11 +27,12 @@ def moved(entry: NodeEntry, now: float, phase: str, code: str = "", reason: str 
 
 def since(entry: NodeEntry) -> float:
     """Return `entry.since` in seconds since the epoch. An invalid time gives 0.0, so the entry expires, not hangs."""
-    return _parse_time(entry.since)
+    return parse_time(entry.since)
 
 
 @lru_cache(maxsize=1024)  # the entries of one write share their timestamp
-def _parse_time(text: str) -> float:
+def parse_time(text: str) -> float:
+    """Return an RFC 3339 time in seconds since the epoch, or 0.0 if it is invalid."""
     try:
         return from_rfc3339(text)
     except (ValueError, OverflowError):

@@ -9,7 +9,7 @@ from functools import lru_cache
 
 from beehive.api.inventory import INVENTORY, is_connected, is_disruptive, running_version, target_of
 from beehive.api.limits import MAX_VERSION_LENGTH
-from beehive.api.node import Node, is_edge, is_ready, ready_changed_at, version_of
+from beehive.api.node import Node, hold_of, is_edge, is_ready, ready_changed_at, version_of
 from beehive.api.nodeupgradejob import (
     DEFAULT_TIMEOUT,
     FAILURE,
@@ -23,11 +23,13 @@ from beehive.api.selection import is_candidate, matches
 from beehive.api.version import is_newer, same
 from beehive.environment import rfc3339
 from modules.taskmanager import codes
+from modules.taskmanager.cloud.plan.cordon import is_cordoned_by_others
 from modules.taskmanager.cloud.plan.disruption import within_disruption_budget
 from modules.taskmanager.cloud.plan.entries import moved, since
 from modules.taskmanager.cloud.plan.etcd import keeps_etcd_quorum, one_etcd_node_at_a_time
 from modules.taskmanager.cloud.plan.model import ALLOW, Decision, End, Gate, PlanContext, Wait
 from modules.taskmanager.cloud.plan.prefetch import prefetched
+from modules.taskmanager.cloud.plan.rollout_nodes import not_withdrawn
 from modules.taskmanager.cloud.plan.targets import agent_understands, lacks_target
 from modules.taskmanager.cloud.plan.version_skew import keeps_version_skew
 from modules.taskmanager.cloud.plan.windows import in_window
@@ -99,6 +101,14 @@ def _by_version(version: str, wanted: str, allow_downgrade: bool) -> Decision:
     return ALLOW
 
 
+def not_held(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Skip a node that an operator holds."""
+    reason = hold_of(context.nodes[entry.node_name])
+    if reason is None:
+        return ALLOW
+    return End(SKIPPED, codes.NODE_HELD, codes.one_line(f"held: {reason}" if reason else "held"))
+
+
 def reachable(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Apply `onOffline` to a node that is not connected or not Ready, and wait while it is too early to tell."""
     code, reason, until = offline(entry.node_name, job.spec, context)
@@ -132,11 +142,13 @@ GATES: tuple[Gate, ...] = (
     not_backing_off,
     still_selected,
     eligible,
+    not_held,
     in_window,
     reachable,
     one_host,
     supports_rollback,
     agent_understands,
+    not_withdrawn,
     not_wanted_by_older_job,
     keeps_version_skew,
     prefetched,
@@ -205,13 +217,13 @@ def offline(name: str, spec: NodeUpgradeJobSpec, context: PlanContext) -> tuple[
 
 def eligibility_changed(before: Node, now: Node) -> bool:
     """Return whether the node changed in a way that can affect its eligibility or its verification."""
-    if before.metadata.labels != now.metadata.labels or _inventory_text(before) != _inventory_text(now):
+    if before.metadata.labels != now.metadata.labels or _annotated_inputs(before) != _annotated_inputs(now):
         return True
     return before.status != now.status and _eligibility_inputs(before) != _eligibility_inputs(now)
 
 
-def _inventory_text(node: Node) -> str | None:
-    return (node.metadata.annotations or {}).get(INVENTORY)
+def _annotated_inputs(node: Node) -> tuple[str | None, str | None, bool]:
+    return (node.metadata.annotations or {}).get(INVENTORY), hold_of(node), is_cordoned_by_others(node)
 
 
 def _eligibility_inputs(node: Node) -> tuple[bool, str, str]:

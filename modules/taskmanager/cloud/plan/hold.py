@@ -2,12 +2,10 @@
 
 One patch sets `spec.suspend` and annotations. They stay, so that a released job is never held again. The reason of the
 Suspended condition tells the hold from a later, ordinary suspension.
-
-Each job is annotated with its UID before it starts. Backup tools keep annotations, but the restored object gets a new
-UID, so the two differ in a copy.
 """
 
 from beehive.api.convert import MAX_ANNOTATIONS_SIZE
+from beehive.api.copies import ORIGINAL_UID, is_copy
 from beehive.api.meta import condition
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, NEW, JobStatus, NodeUpgradeJob
 from beehive.environment import from_rfc3339, rfc3339
@@ -16,18 +14,9 @@ from beehive.messages.kubernetes import PatchOperation
 HELD = "Held"
 """The reason of the conditions and of the Event."""
 HELD_AT = "beehive/held-at"
-ORIGINAL_UID = "beehive/original-uid"
 HELD_UID = "beehive/held-uid"
 """The UID of the copy that was held. `ORIGINAL_UID` stays as it is, because a GitOps tool may own that annotation."""
-_VELERO_LABEL = "velero.io/restore-name"
-"""The label that marks a copy even if the original ran before Beehive annotated its jobs."""
 _MAX_AGE_HOURS = 24
-
-
-def is_copy(job: NodeUpgradeJob) -> bool:
-    """Return whether the job was created from a saved earlier job."""
-    meta = job.metadata
-    return (meta.annotations or {}).get(ORIGINAL_UID, meta.uid) != meta.uid or _VELERO_LABEL in (meta.labels or {})
 
 
 def uid_patch(job: NodeUpgradeJob) -> tuple[PatchOperation, ...]:
@@ -44,7 +33,7 @@ def needs_hold(job: NodeUpgradeJob, now: float) -> bool:
     meta, status = job.metadata, job.status
     if status.phase in (COMPLETED, FAILURE) or meta.deletion_timestamp:
         return False
-    if is_copy(job):
+    if is_copy(job.metadata):
         return (meta.annotations or {}).get(HELD_UID) != meta.uid and not _has_own_status(job)
     if status.observed_generation or any(one.observed_generation for one in status.conditions or ()):
         return False
@@ -60,7 +49,7 @@ def is_on_hold(job: NodeUpgradeJob) -> bool:
     """Return whether the hold was applied and has not been released."""
     if not job.spec.suspend or HELD_AT not in (job.metadata.annotations or {}):
         return False
-    unreported = not _has_own_status(job) if is_copy(job) else not job.status.observed_generation
+    unreported = not _has_own_status(job) if is_copy(job.metadata) else not job.status.observed_generation
     return unreported or shows_hold(job.status)
 
 
@@ -80,7 +69,7 @@ def hold_message(job: NodeUpgradeJob) -> str:
     """Return the message that explains why the job is held and how to release it."""
     old = f"it was more than {_MAX_AGE_HOURS} hours old when Beehive first saw it"
     return (
-        f"held because {'it is a restored copy of an earlier job' if is_copy(job) else old}; "
+        f"held because {'it is a restored copy of an earlier job' if is_copy(job.metadata) else old}; "
         f"no node is cordoned or started. To release it, run: beehive job resume {job.metadata.name}"
     )
 
@@ -92,10 +81,10 @@ def hold_patch(job: NodeUpgradeJob, now: float) -> tuple[PatchOperation, ...]:
     """
     unobserved = PatchOperation(op="test", path="/status/observedGeneration", value=0)
     annotations = {**(job.metadata.annotations or {}), HELD_AT: rfc3339(now)}
-    if is_copy(job):
+    if is_copy(job.metadata):
         annotations[HELD_UID] = job.metadata.uid
     return (
-        *(() if job.status.phase == NEW or is_copy(job) else (unobserved,)),
+        *(() if job.status.phase == NEW or is_copy(job.metadata) else (unobserved,)),
         PatchOperation(op="add", path="/metadata/annotations", value=annotations),
         PatchOperation(op="add", path="/spec/suspend", value=True),
     )

@@ -8,6 +8,7 @@ from msgspec import Struct
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.messages.etcd import QuorumEvaluated
+from beehive.messages.fleet import Session
 from beehive.messages.tasks import ROLLBACK_FEATURE, TaskReport
 
 T = TypeVar("T")
@@ -27,6 +28,7 @@ class Fleet(Struct, frozen=True):
     """The nodes whose identity two hosts use."""
     features: Mapping[str, tuple[str, ...]] = {}
     """By connected node, the protocol features that its agent announced."""
+    sessions: Mapping[str, Session] = {}
 
     def cannot_roll_back(self, node: str) -> bool:
         """Return whether the node is connected with an agent that is too old to roll back on request."""

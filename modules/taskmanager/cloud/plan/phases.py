@@ -33,6 +33,7 @@ from beehive.api.size import base_size, fits
 from beehive.api.validate import problems
 from beehive.environment import rfc3339
 from modules.taskmanager import codes
+from modules.taskmanager.cloud.plan.builds import bind_builds, has_users
 from modules.taskmanager.cloud.plan.deadline import expire
 from modules.taskmanager.cloud.plan.entries import OPEN, Budget, attempt_of, entries_of, moved
 from modules.taskmanager.cloud.plan.etcd import clear_quorum_risk
@@ -42,6 +43,7 @@ from modules.taskmanager.cloud.plan.logs import with_logs
 from modules.taskmanager.cloud.plan.model import PlanContext
 from modules.taskmanager.cloud.plan.prefetch import count_prefetched, failed_prefetches, record_prefetches
 from modules.taskmanager.cloud.plan.scheduler import assign
+from modules.taskmanager.cloud.plan.shared_limits import rollout_of
 from modules.taskmanager.cloud.plan.size import all_fitted
 from modules.taskmanager.cloud.plan.summary import Note, accepted, conditions, counted, waiting
 from modules.taskmanager.cloud.plan.verification import verify
@@ -140,7 +142,9 @@ def _open(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     notes = [] if job.spec.suspend or job.spec.abort else assign(job, entries, context)
     _skip_pending(job, entries, context.now)
     notes += [Note(entry.node_name, entry.reason) for entry in failed_prefetches(job, entries)]
-    status = counted(job.status, all_fitted(entries, old, job))
+    is_unbound = is_retried(job) and not has_users(old)
+    builds = None if is_unbound else bind_builds(job, context)
+    status = counted(_replace(job.status, builds=builds), all_fitted(entries, old, job))
     return _summarised(job, status, [*verifying, *_delayed(entries, context), *notes], context.now)
 
 
@@ -177,8 +181,11 @@ def _adopt(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
 
 
 def is_retried(job: NodeUpgradeJob) -> bool:
-    """Return whether spec.retry was raised and the status does not reflect that yet."""
-    return job.spec.retry > job.status.observed_retry and not job.spec.abort
+    """Return whether spec.retry was raised and the status does not reflect that yet.
+
+    A rollout's job is never retried, because that would erase the failures for which the rollout has stopped.
+    """
+    return job.spec.retry > job.status.observed_retry and not job.spec.abort and not rollout_of(job)
 
 
 def _retry(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
@@ -265,7 +272,7 @@ def _observed(job: NodeUpgradeJob, status: JobStatus, now: float) -> JobStatus:
     """
     if not 0 < status.observed_generation < job.metadata.generation:
         return status
-    status = _replace(status, observed_generation=job.metadata.generation)
+    status = _replace(status, observed_generation=job.metadata.generation, observed_retry=job.spec.retry)
     return _replace(status, conditions=conditions(job, status, now))
 
 
@@ -275,6 +282,7 @@ def _reopened(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     _adopt(job, entries, context.now)
     _retry(job, entries, context.now)
     status = counted(job.status, all_fitted(entries, old, job))
+    status = status if has_users(entries) else _replace(status, builds=None)
     if not status.pending:
         return _observed(job, _replace(status, observed_retry=job.spec.retry), context.now)
     return _summarised(job, status, (), context.now)

@@ -79,8 +79,8 @@ async def test_job_upgrades_only_its_target_and_reports_the_inventory(host):
         first = await peers.heard(HostDescribed)
         assert first.default_target == "edgecore"
         assert first.targets == (
-            TargetInfo(name="edgecore", version=OLD, shown_by_node=True),
-            TargetInfo(name="k3s", version=OLD, shown_by_node=True, kubernetes=True),
+            TargetInfo(name="edgecore", version=OLD, shown_by_node=True, backups=()),
+            TargetInfo(name="k3s", version=OLD, shown_by_node=True, kubernetes=True, backups=()),
         )
         for step in ("Check", "BackUp", "Upgrade"):
             ended = await done(peers, step, target="k3s", image=IMAGE)

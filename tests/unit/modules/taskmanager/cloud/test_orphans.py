@@ -83,3 +83,17 @@ async def test_text_that_is_no_version_stays_out_of_the_history(cluster):
         await cluster.say("a", success(uid=UID, to_version="v1;v2->v3"))
         await cluster.rest()
         assert (cluster.history("a"), cluster.seen()) == ("", ["a#1.4"])
+
+
+@pytest.mark.parametrize("knows_job", [True, False], ids=["an older agent", "a leader that never saw the job"])
+async def test_success_of_a_named_target_is_recorded_in_that_target_s_history(cluster, knows_job):
+    async with cluster.planner():
+        if knows_job:
+            cluster.apply("a", target="broker", suspend=True)
+            await cluster.rest()
+            cluster.delete()
+            await cluster.rest()
+        await cluster.say("a", success(uid=UID, **({} if knows_job else {"target": "broker"})))
+        await cluster.rest()
+        annotations = cluster.store.nodes["a"].metadata.annotations
+        assert (cluster.history("a"), annotations.get("history.beehive/broker")) == ("", f"{OLD}->{NEW}")

@@ -1,0 +1,56 @@
+"""The record of what a rollout last did to one target of one node. It is kept with the node, and outlives the job.
+
+There are two copies. The task manager writes one to the Node, together with the cordon and again with the uncordon. The
+host keeps the other for each attempt that succeeded, and reports it in its inventory, so it outlives the Node too.
+"""
+
+from msgspec import Struct
+
+SUCCEEDED, FAILED, DECLINED = "Succeeded", "Failed", "Declined"
+"""The results. A host declines if its administrator refuses, or if it is newer or lacks the target."""
+
+
+class Installation(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
+    """One attempt of a rollout's job on one node. A node can write it, so it is untrusted input."""
+
+    rollout: str
+    """The name of the rollout."""
+    uid: str = ""
+    """The UID of the rollout."""
+    revision: int = 0
+    attempt: int = 0
+    sequence: int = 0
+    """The job's position in its revision."""
+    created: str = ""
+    """When the job was created, by the API server's clock."""
+    stage: str = ""
+    release: str = ""
+    """The ID of the release. It is empty if Beehive 0.2.0 created the job."""
+    version: str = ""
+    """The version of the release, also in a rollback."""
+    rollback: bool = False
+    """Whether the attempt returns the node from the release to `to_version`."""
+    to_version: str = ""
+    from_version: str = ""
+    """The version that ran before the attempt."""
+    previous: str = ""
+    """The version that an undo returns to, if that is not `from_version` because its release was abandoned."""
+    result: str = ""
+    """Succeeded, Failed or Declined. It is empty until the attempt ends, and if it was cancelled."""
+    reason: str = ""
+    """Why the attempt did not succeed."""
+    runs: str = ""
+    """The version that the host ran at the end, or empty if it did not say."""
+    shown: bool = False
+    """Whether the Node showed that version at the end. If so, any other version that it shows later is a change."""
+    ended: str = ""
+
+    @property
+    def order(self) -> tuple[str, int, int]:
+        """Return the sort key that puts later jobs last. The records of one job have the same key."""
+        return self.created, self.revision, self.sequence
+
+    @property
+    def way_back(self) -> str:
+        """Return the version that an undo returns the node to."""
+        return self.previous or self.from_version

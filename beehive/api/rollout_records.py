@@ -1,0 +1,132 @@
+"""Derive an `Installation` from a rollout's job, and read the ones that a Node holds."""
+
+from functools import lru_cache
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from beehive.api import noderollout as api
+from beehive.api import nodeupgradejob as job_api
+from beehive.api.installation import DECLINED, FAILED, SUCCEEDED, Installation
+from beehive.api.inventory import history_key
+from beehive.api.limits import MAX_LABEL_LENGTH, MAX_VERSION_LENGTH
+from beehive.api.node import HISTORY, Node
+from beehive.api.nodeupgradejob import Build, NodeEntry, NodeUpgradeJob
+from beehive.api.version import canonical
+from beehive.text import shortened
+
+INSTALLATION = "beehive/installation"
+"""The Node annotation with the default target's `Installation` as JSON."""
+TARGET_INSTALLATION = "installation.beehive/"
+"""The prefix of that annotation for the other targets. The name follows it."""
+_MAX_TEXT_LENGTH, _MAX_REASON_LENGTH, _MAX_NUMBER = 2048, 160, 10**6
+_BY_PHASE = {job_api.SUCCESSFUL: SUCCEEDED, job_api.FAILURE: FAILED, job_api.UNKNOWN: FAILED}
+_BY_SKIP_CODE = {"AlreadyAtVersion": SUCCEEDED, "Rejected": DECLINED, "Newer": DECLINED, "NoSuchTarget": DECLINED}
+
+
+class JobRelease(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """What a rollout tells the task manager about one of its jobs, in the job's `RELEASE_ANNOTATION`."""
+
+    id: str = ""
+    version: str = ""
+    template: str = ""
+    """The rollout's `revisionHash` when it created the job."""
+    previous: dict[str, tuple[str, ...]] = {}
+    """By version, the nodes that an undo returns to it although they run another one."""
+    reinstall: tuple[str, ...] = ()
+    """The nodes that get the version although somebody has taken it off them."""
+    builds: tuple[Build, ...] = ()
+    """The builds to which earlier jobs have bound the revision."""
+
+
+def release_of(job: NodeUpgradeJob) -> JobRelease:
+    """Return the job's annotation. It is empty for a job that no rollout created, or that Beehive 0.2.0 did."""
+    return _decoded_release((job.metadata.annotations or {}).get(api.RELEASE_ANNOTATION, "{}"))
+
+
+@lru_cache(maxsize=128)
+def _decoded_release(text: str) -> JobRelease:
+    try:
+        return msgspec.json.decode(text, type=JobRelease)
+    except (msgspec.MsgspecError, ValueError, RecursionError):
+        return JobRelease()
+
+
+def origin_of(job: NodeUpgradeJob, node: str) -> Installation | None:
+    """Return what is known of the node's attempt before it begins, or None if no rollout created the job."""
+    labels = job.metadata.labels or {}
+    numbers = [labels.get(key, "") for key in (api.REVISION_LABEL, api.ATTEMPT_LABEL, api.SEQUENCE_LABEL)]
+    if api.UID_LABEL not in labels or not all(map(str.isdecimal, numbers)):
+        return None
+    release, is_rollback = release_of(job), job.spec.rollback is not None
+    inherited = next((version for version, names in release.previous.items() if node in names), "")
+    restored = job.spec.version_for(node) if is_rollback else ""
+    return Installation(
+        rollout=labels.get(api.ROLLOUT_LABEL, ""),
+        uid=labels[api.UID_LABEL],
+        revision=int(numbers[0]),
+        attempt=int(numbers[1]),
+        sequence=int(numbers[2]),
+        created=job.metadata.creation_timestamp or "",
+        stage=labels.get(api.STAGE_LABEL, ""),
+        release=release.id,
+        version=canonical(release.version if is_rollback else job.spec.version),
+        rollback=is_rollback,
+        to_version=restored,
+        previous=inherited or restored,
+    )
+
+
+def installation_of(job: NodeUpgradeJob, entry: NodeEntry) -> Installation | None:
+    """Return the record of a node that the job has started, or None if no rollout created the job."""
+    origin = origin_of(job, entry.node_name)
+    if origin is None:
+        return None
+    is_skipped = entry.phase == job_api.SKIPPED
+    result = _BY_SKIP_CODE.get(entry.reason_code, "") if is_skipped else _BY_PHASE.get(entry.phase, "")
+    record = replace(origin, version=origin.version or entry.historic_version, from_version=entry.historic_version)
+    if result == SUCCEEDED:
+        return replace(record, result=result, runs=canonical(job.spec.version_for(entry.node_name)), ended=entry.since)
+    if not result:
+        return record
+    runs = "" if entry.phase == job_api.UNKNOWN else entry.current_version
+    return replace(record, result=result, reason=reason_of(entry), runs=runs, ended=entry.since)
+
+
+def reason_of(entry: NodeEntry) -> str:
+    """Return why an entry has ended, as a reason code and a short message."""
+    return shortened(": ".join(filter(None, (entry.reason_code, entry.reason))) or entry.phase, _MAX_REASON_LENGTH)
+
+
+def installation_key(node: Node, target: str | None) -> str:
+    """Return the annotation with the record of the target that a job with this `spec.target` upgrades."""
+    return INSTALLATION if history_key(node, target) == HISTORY else f"{TARGET_INSTALLATION}{target}"
+
+
+def installation_on(node: Node, key: str) -> Installation | None:
+    """Return the record in this annotation, or None if it is missing or damaged."""
+    text = (node.metadata.annotations or {}).get(key)
+    if not text or len(text) > _MAX_TEXT_LENGTH:
+        return None
+    try:
+        found = _DECODER.decode(text)
+    except (msgspec.MsgspecError, ValueError, RecursionError):
+        return None
+    return found if is_plausible(found) else None
+
+
+def is_plausible(record: Installation) -> bool:
+    """Return whether an untrusted record is small enough to be stored and counted with, and safe to print."""
+    names = (record.rollout, record.uid, record.created, record.stage, record.release, record.result, record.ended)
+    versions = (record.version, record.from_version, record.to_version, record.previous, record.runs)
+    return (
+        all(0 <= number <= _MAX_NUMBER for number in (record.revision, record.attempt, record.sequence))
+        and max(map(len, names)) <= MAX_LABEL_LENGTH
+        and max(map(len, versions)) <= MAX_VERSION_LENGTH + 1
+        and len(record.reason) <= _MAX_REASON_LENGTH
+        and "".join((*names, *versions)).isprintable()
+    )
+
+
+_DECODER = msgspec.json.Decoder(Installation)
