@@ -24,7 +24,7 @@ rules:
     verbs: [get, patch]
   - apiGroups: [beehive.kubeedge.io]
     resources: [noderollouts]
-    verbs: [get, list, watch]
+    verbs: [get, list, watch, patch] # patch adds the annotation that tells a restored copy from its original
   - apiGroups: [beehive.kubeedge.io]
     resources: [noderollouts/status]
     verbs: [patch]

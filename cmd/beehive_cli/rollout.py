@@ -5,7 +5,7 @@ from typing import Any
 
 import click
 
-from beehive.api.noderollout import PASSED, NodeRollout
+from beehive.api.noderollout import PASSED, RESUMED, NodeRollout
 from beehive.api.noderollout_validate import rollout_warnings
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE
 from beehive_cli import rollout_checks
@@ -31,7 +31,6 @@ from modules.console.rollout import plan as rollout_plan
 from modules.console.rollout import watch as rollout_watch
 from modules.console.rollout.client import Found, Rollouts
 from modules.rollout.plan.jobs import owned_jobs
-from modules.rollout.plan.rollback import changed_nodes
 
 
 @click.group()
@@ -67,6 +66,15 @@ def list_(output: str | None, where: Cluster) -> None:
         printed(found, output)
     else:
         click.echo(render.EMPTY, err=True)
+
+
+@rollout.command()
+@name
+@where
+@output
+def get(name: str, output: str | None, where: Cluster) -> None:
+    """Print one rollout as a table row, or in full with -o json or yaml."""
+    print_result(do(where, lambda rollouts: rollouts.get(name)), output or "table", False, "")
 
 
 @rollout.command()
@@ -148,6 +156,50 @@ def create(name: str, yes: bool, dry: bool, offline: bool, output: str | None, w
     return EXIT_OK
 
 
+@rollout.command("set")
+@name
+@click.option("--version", required=True, metavar="VERSION", help="The version to bring the nodes to.")
+@click.option("--image", metavar="REPOSITORY", help="The image repository; default as before.")
+@click.option("--allow-downgrade", is_flag=True, help="Also downgrade nodes that did not have this version before.")
+@where
+@yes
+@dry_run
+@output
+def set_(name: str, yes: bool, dry: bool, output: str | None, where: Cluster, **release: Any) -> int:
+    """Set a rollout's version, after showing which nodes each stage will take. This starts a new revision.
+
+    If Git owns the rollout, change the version there instead.
+    """
+    stored = _stored(where, name)
+    patch = actions.set_release(stored, **release)
+    wanted = actions.with_release(stored, patch)
+    if patch and not yes and not dry:
+        lines(rollout_plan.lines(rollout_plan.preview(wanted, do(where, _read), now()), screen=columns()), err=True)
+        if not confirmed("Set it?"):
+            return EXIT_USAGE
+    found = do(where, lambda rollouts: rollouts.change(name, lambda one: actions.set_release(one, **release), dry=dry))
+    state = f"is set to {wanted.spec.template.version}" if patch else "has this release already"
+    print_result(found, output, dry, f"Rollout {name} {state}. {_follow(found)}")
+    return EXIT_OK
+
+
+@rollout.command()
+@name
+@where
+@yes
+@dry_run
+def delete(name: str, yes: bool, dry: bool, where: Cluster) -> int:
+    """Delete a rollout and its jobs. Each node keeps its version."""
+    stored = _stored(where, name)
+    if not yes and not dry:
+        lines([*wrapped(actions.would_delete(stored), columns())], err=True)
+        if not confirmed("Delete it?"):
+            return EXIT_USAGE
+    do(where, lambda rollouts: rollouts.delete(stored, dry=dry))
+    click.echo(f"{'Would delete' if dry else 'Deleted'} rollout {name}.")
+    return EXIT_OK
+
+
 @rollout.command()
 @name
 @click.argument("stage")
@@ -181,7 +233,7 @@ def suspend(name: str, dry: bool, output: str | None, where: Cluster) -> None:
 @dry_run
 @output
 def resume(name: str, dry: bool, output: str | None, where: Cluster) -> None:
-    """Resume a suspended rollout."""
+    """Resume a suspended rollout, or release a restored one."""
     found = do(where, lambda rollouts: rollouts.change(name, actions.resume, dry=dry))
     print_result(found, output, dry, f"Rollout {name} is resumed. {_follow(found)}")
 
@@ -193,7 +245,7 @@ def resume(name: str, dry: bool, output: str | None, where: Cluster) -> None:
 @dry_run
 @output
 def retry(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) -> int:
-    """Continue a rollout that has stopped, and try its failed nodes again."""
+    """Continue a rollout that has stopped, and try again the nodes that failed or were changed by hand."""
     revision = None
     if not yes and not dry:
         stored = _stored(where, name)
@@ -213,12 +265,14 @@ def retry(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) -
 @dry_run
 @output
 def undo(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) -> int:
-    """Stop the current revision, and return the nodes that it upgraded to their local backups."""
+    """Stop the current revision, and restore the backups from before the releases that did not complete."""
     revision = None
     if not yes and not dry:
         stored = _stored(where, name)
-        revision, (ledger, _) = stored.status.revision, rollout_plan.ledger_of(stored, do(where, _read), now())
-        lines([*wrapped(actions.would_undo(stored, changed_nodes(ledger)), columns())], err=True)
+        revision = stored.status.revision
+        actions.undo(stored)  # An invalid rollout has no snapshot.
+        snapshot = rollout_plan.snapshot_of(stored, do(where, _read), now())
+        lines([*wrapped(actions.would_undo(snapshot), columns())], err=True)
         if not confirmed("Undo it?"):
             return EXIT_USAGE
     found = do(where, lambda rollouts: rollouts.change(name, lambda one: actions.undo(one, revision), dry=dry))
@@ -228,6 +282,7 @@ def undo(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) ->
 
 def _follow(found: Found) -> str:
     name = found.rollout.metadata.name
-    if found.rollout.spec.suspend:
+    is_held = found.rollout.status.held and RESUMED not in (found.rollout.metadata.annotations or {})
+    if found.rollout.spec.suspend or is_held:
         return f"It is suspended; to continue, run: beehive rollout resume {name}"
     return f"Follow it with: beehive rollout watch {name}"

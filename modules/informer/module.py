@@ -42,7 +42,7 @@ from beehive.messages.kubernetes import (
     SecretChanged,
     StoreRestored,
 )
-from beehive.messages.rollouts import CreateJob, ListRollouts, PutRolloutStatus, RolloutsChanged
+from beehive.messages.rollouts import AnnotateRollout, CreateJob, ListRollouts, PutRolloutStatus, RolloutsChanged
 from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
@@ -97,6 +97,7 @@ class Informer:
         EvictPod,
         ListRollouts,
         PutRolloutStatus,
+        AnnotateRollout,
         CreateJob,
         RecordEvent,
         Draining,
@@ -213,6 +214,7 @@ class _Run:
             EvictPod: lambda request, _: evict_pod(client, request, leader_until),
             ListRollouts: lambda request, _: self._rollouts.rollouts(request),
             PutRolloutStatus: lambda request, _: self._rollouts.put_status(request),
+            AnnotateRollout: lambda request, _: self._rollouts.annotate(request),
             CreateJob: lambda request, _: create_job(request, client, leader_until, self._add_job),
         }
 

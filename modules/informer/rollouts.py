@@ -16,11 +16,12 @@ from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
-from beehive.messages.kubernetes import Conflict, Patched, PatchOperation, Unreachable, WriteResult
-from beehive.messages.rollouts import CreateJob, ListRollouts, PutRolloutStatus, Rollouts
+from beehive.messages.kubernetes import Conflict, Patched, PatchOperation, Rejected, Unreachable, WriteResult
+from beehive.messages.rollouts import AnnotateRollout, CreateJob, ListRollouts, PutRolloutStatus, Rollouts
 from modules.informer.cache import Change
 from modules.informer.client import JSON_PATCH, Client
 from modules.informer.config import Config
+from modules.informer.crd_check import STRICT_ERROR
 from modules.informer.deadline import LeaderUntil
 from modules.informer.kinds import JOBS, ROLLOUTS
 from modules.informer.patcher import guarded
@@ -29,6 +30,10 @@ from modules.informer.responses import error_message, succeeded, write_failure
 
 _PROBE_INTERVAL = 10.0
 """Seconds between attempts to list the rollouts while their CRD or the permission is missing."""
+_OUTDATED_CRD = Rejected(
+    "the installed CRD is that of an earlier Beehive; "
+    "replace it: beehive crd noderollouts | kubectl apply --server-side --force-conflicts -f -"
+)
 _log = logging.getLogger("beehive.informer")
 
 
@@ -68,11 +73,23 @@ class RolloutStore:
         return Rollouts(reflector.cache.objects(), self._forbidden or (reflector.last_error if reflector.cache else ""))
 
     async def put_status(self, request: PutRolloutStatus) -> WriteResult:
-        """Replace the status. The cache has the current rollout afterwards, also after a conflict."""
+        """Replace the status. Strict validation keeps an outdated CRD from dropping what the next decision needs."""
+        operation = PatchOperation("add", "/status", request.status)
+        result = await self._patch(request, "/status?fieldValidation=Strict", operation)
+        return _OUTDATED_CRD if isinstance(result, Rejected) and STRICT_ERROR in result.reason else result
+
+    async def annotate(self, request: AnnotateRollout) -> WriteResult:
+        """Replace the annotations."""
+        return await self._patch(request, "", PatchOperation("add", "/metadata/annotations", request.annotations))
+
+    async def _patch(
+        self, request: PutRolloutStatus | AnnotateRollout, suffix: str, operation: PatchOperation
+    ) -> WriteResult:
+        """Patch a rollout. The cache has the current one afterwards, also after a conflict."""
         address = f"{ROLLOUTS.path}/{quote(request.name, safe='')}"
-        body = guarded((PatchOperation("add", "/status", request.status),), request.uid, request.resource_version)
+        body = guarded((operation,), request.uid, request.resource_version)
         try:
-            reply = await self._client.patch(f"{address}/status", body, JSON_PATCH, self._leader_until)
+            reply = await self._client.patch(address + suffix, body, JSON_PATCH, self._leader_until)
             failure = write_failure(reply)
             if isinstance(failure, Conflict):
                 reply = await self._client.get(address)

@@ -28,7 +28,7 @@ from beehive.messages.kubernetes import (
     RecordEvent,
     StoreRestored,
 )
-from beehive.messages.rollouts import CreateJob, ListRollouts, PutRolloutStatus, RolloutsChanged
+from beehive.messages.rollouts import AnnotateRollout, CreateJob, ListRollouts, PutRolloutStatus, RolloutsChanged
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from beehive.router import Kinds
@@ -53,7 +53,10 @@ class RolloutModule:
         Lagged,
     )  # fmt: skip
     sends: Kinds = (RecordEvent,)
-    asks: Kinds = (ListRollouts, ListJobs, ListNodes, ListOnline, PutRolloutStatus, CreateJob, PatchJob, DeleteJob)
+    asks: Kinds = (
+        ListRollouts, ListJobs, ListNodes, ListOnline, PutRolloutStatus, AnnotateRollout, CreateJob, PatchJob,
+        DeleteJob,
+    )  # fmt: skip
 
     def __init__(self, config: Config, environment: Environment, query: Query | None = None) -> None:
         self._config, self._environment = checked(config), environment

@@ -2,8 +2,10 @@
 
 import logging
 from collections.abc import Sequence
+from typing import Any
 
 from beehive.api import noderollout as api
+from beehive.api.copies import ORIGINAL_UID
 from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import Environment
@@ -22,7 +24,7 @@ from beehive.messages.kubernetes import (
     Unreachable,
     WriteResult,
 )
-from beehive.messages.rollouts import CreateJob, ListRollouts, PutRolloutStatus
+from beehive.messages.rollouts import AnnotateRollout, CreateJob, ListRollouts, PutRolloutStatus
 from beehive.module import Endpoint
 from modules.rollout.checks import Checks
 from modules.rollout.plan import jobs as job_rules
@@ -46,6 +48,8 @@ class Reconciler:
         self._boundary = ErrorBoundary("a rollout", environment, _log)
         self._rejections: dict[str, str] = {}
         """By UID of a rollout, why the API server rejected its last new job."""
+        self._caches: dict[str, dict[str, Any]] = {}
+        """By UID of a rollout, its `Observed.cache`."""
         self.fresh = True
         """Whether the next pass must list from the API server, because the caches may lack a write."""
         self.rollouts: Sequence[NodeRollout] = ()
@@ -60,6 +64,7 @@ class Reconciler:
     def stand_by(self) -> None:
         """Forget everything, because another process may lead now."""
         self.fresh, self.rollouts, self.error, self.wake_at, self._rejections = True, (), "", None, {}
+        self._caches = {}
         self._checks.keep(())
 
     async def reconcile(self) -> None:
@@ -80,6 +85,7 @@ class Reconciler:
         uids, self.problem = {one.metadata.uid for one in rollouts}, listed.problem
         self._checks.keep(uids)
         self._rejections = {uid: why for uid, why in self._rejections.items() if uid in uids}
+        self._caches = {uid: self._caches.get(uid, {}) for uid in uids}
         if not rollouts or listed.problem:  # a cached rollout may have been suspended or deleted since
             return [listed.problem] if rollouts else []
         self.fresh = False
@@ -95,6 +101,7 @@ class Reconciler:
                 online=online,
                 checks=self._checks.results(uid),
                 rejection=self._rejections.get(uid, ""),
+                cache=self._caches[uid],
             )
             if error := await self._reconcile_one(rollout, jobs, claimed[uid], observed):
                 errors.append(f"rollout {rollout.metadata.name}: {error}")
@@ -103,6 +110,10 @@ class Reconciler:
     async def _reconcile_one(
         self, rollout: NodeRollout, jobs: Sequence[NodeUpgradeJob], claim: Claim, observed: Observed
     ) -> str:
+        marked = await self._mark_original(rollout)
+        if isinstance(marked, Patched):
+            self.wake_at = observed.now  # The status cannot be written to the former resourceVersion.
+            return ""
         decision = None
         with self._boundary.guarding(rollout=rollout.metadata.name) as guard:
             decision = decide(rollout, jobs, claim, observed)
@@ -118,7 +129,9 @@ class Reconciler:
                 await self._create(rollout, decision.create),
                 *[await self._delete(job) for job in decision.prune],
             ]
-        return next(filter(None, (*errors, self._failed("its status cannot be written", stored))), "")
+        errors.append(self._failed("its status cannot be written", stored))
+        errors.append(self._failed("it cannot be annotated", marked) if marked else "")
+        return next(filter(None, errors), "")
 
     async def _store(self, rollout: NodeRollout, decision: Decision) -> WriteResult:
         """Write a changed status. A conflict updates the informer's cache, and that starts the next pass."""
@@ -131,10 +144,23 @@ class Reconciler:
         result = await self._endpoint.ask(request, _TIMEOUT)
         if isinstance(result, Conflict):
             self.wake_at = self._environment.now() + 1.0
+        elif isinstance(result, Rejected):
+            await self._endpoint.send(event(rollout, "StatusRejected", result.reason, warning=True))
         for one in events(rollout, decision.status) if isinstance(result, Patched) else ():
             _log.info("rollout %s: %s: %s", meta.name, one.reason, one.note)
             await self._endpoint.send(one)
         return result
+
+    async def _mark_original(self, rollout: NodeRollout) -> WriteResult | None:
+        """Annotate the rollout with its UID, by which a restored copy is recognised. This follows the first status."""
+        meta = rollout.metadata
+        if ORIGINAL_UID in (meta.annotations or {}) or rollout.status.uid != meta.uid:
+            return None
+        annotations = {**(meta.annotations or {}), ORIGINAL_UID: meta.uid}
+        request = AnnotateRollout(
+            name=meta.name, uid=meta.uid, resource_version=meta.resource_version, annotations=annotations
+        )
+        return await self._endpoint.ask(request, _TIMEOUT)
 
     async def _create(self, rollout: NodeRollout, job: NodeUpgradeJob | None) -> str:
         meta = rollout.metadata

@@ -16,8 +16,7 @@ from modules.console.job.build import job_of
 from modules.console.resource import Patch
 from modules.console.rollout import actions as rollout_actions
 from modules.console.rollout.client import Rollouts
-from modules.console.rollout.plan import Cluster, ledger_of
-from modules.rollout.plan.rollback import changed_nodes
+from modules.console.rollout.plan import Cluster, snapshot_of
 from modules.taskmanager.codes import nodes
 from modules.ui.access import Permission
 from modules.ui.cluster import Snapshot
@@ -134,7 +133,7 @@ def _of_rollout(rollout: NodeRollout, snapshot: Snapshot, now: float) -> Iterato
 
     def would_undo() -> list[str]:
         cluster = Cluster(list(snapshot.rollouts.values()), list(snapshot.jobs.values()), snapshot.nodes)
-        return rollout_actions.would_undo(rollout, changed_nodes(ledger_of(rollout, cluster, now)[0]))
+        return rollout_actions.would_undo(snapshot_of(rollout, cluster, now))
 
     def approve(current: NodeRollout) -> Patch:
         awaited = current.status.phase == noderollout.AWAITING_APPROVAL

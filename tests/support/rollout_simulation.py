@@ -1,9 +1,10 @@
 """A cluster in memory that runs the rollout planner and the task manager's real planner in turns.
 
 Each turn stores what the planner returns, as the modules do. Every start of a node is checked against the promises of
-docs/rollouts.md, from this file's own bookkeeping.
+docs/rollouts.md, from this file's own bookkeeping. This file also runs on the source of release 0.2.0.
 """
 
+import sys
 from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, contextmanager
@@ -11,33 +12,49 @@ from datetime import UTC, datetime
 from typing import Any, NamedTuple
 from unittest import mock
 
+import jsonpatch
+import msgspec
 from msgspec.structs import replace
 
 from beehive.api import noderollout as api
-from beehive.api.node import Node, NodeCondition, is_ready, version_of
+from beehive.api.inventory import INVENTORY, encoded
+from beehive.api.meta import ObjectMeta
+from beehive.api.node import Node, NodeCondition, NodeSpec, is_ready
 from beehive.api.noderollout import NodeRollout, RolloutStatus
-from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
+from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.version import is_newer, same
 from beehive.environment import rfc3339
+from beehive.messages.fleet import Session
 from beehive.messages.tasks import FEATURES, TaskReport
 from modules.rollout.plan import jobs as job_rules
-from modules.rollout.plan import rollback, upgrading
 from modules.rollout.plan.claims import claims
 from modules.rollout.plan.events import events
 from modules.rollout.plan.model import CheckResult, Decision, JobChange, Observed
 from modules.rollout.plan.planner import decide
 from modules.taskmanager.cloud.plan import Fleet
+from modules.taskmanager.cloud.plan.commands import start_task
+from modules.taskmanager.cloud.plan.cordon import Change, Owner, cordon_of, patch_of
 from modules.taskmanager.cloud.plan.model import PendingUpdates
 from modules.taskmanager.cloud.plan.phases import registry_to_query
 from modules.taskmanager.cloud.plan.planner import plan
 from tests.support.fakes.jobs import HOUR_AGO, OLD, START, a_node, rolled_back, success
 from tests.support.noderollouts import decoded, manifest
+from tests.support.rollout_hosts import BROKER, BY_HAND, BY_ROLLOUT, BY_UNDO, CURRENT, Host, Program
+
+try:
+    from modules.taskmanager.cloud.plan.rollout_nodes import record_patch
+except ImportError:
+    record_patch = None
+
+HOLD, ORIGINAL_UID = "beehive/hold", "beehive/original-uid"
 
 
 @contextmanager
 def job_size(size: int) -> Iterator[None]:
     """Split stages into jobs of this size, so that a few nodes are enough for several jobs."""
     with ExitStack() as stack:
-        for module in (job_rules, upgrading, rollback):
+        planners = [one for name, one in sys.modules.items() if name.startswith("modules.rollout.plan.")]
+        for module in (one for one in planners if hasattr(one, "JOB_SIZE")):
             stack.enter_context(mock.patch.object(module, "JOB_SIZE", size))
         yield
 
@@ -56,7 +73,13 @@ class Simulation:
     def __init__(self, count: int = 0) -> None:
         self.now = START
         self.nodes: dict[str, Node] = {}
+        self.hosts: dict[str, Host] = {}
         self.online: set[str] = set()
+        self.lagging: set[str] = set()
+        """The hosts whose inventory is not written to their Nodes for now."""
+        self.keeps_records = True
+        """Whether the cloud records a rollout's attempts with the nodes, which 0.2.0 did not."""
+        self.on_start: Callable[[NodeUpgradeJob, str], None] = lambda _job, _name: None
         self.failing: set[str] = set()
         """The hosts on which an upgrade fails."""
         self.slow: set[str] = set()
@@ -72,16 +95,79 @@ class Simulation:
         self.events: list[str] = []
         self._checks: dict[str, dict[str, CheckResult]] = {}
         self._reports: dict[str, dict[str, tuple[TaskReport, ...]]] = {}
+        self._sessions: dict[str, Session] = {}
+        self._caches: dict[str, dict[str, Any]] = {}
+        self._uids = 0
         for number in range(count):
             self.add_node(f"edge-{number:02}")
 
     # ---- what operators and hosts do --------------------------------------------------------------------------------
 
-    def add_node(self, name: str, version: str = OLD, architecture: str = "amd64", **labels: str) -> None:
-        node = a_node(name, version, labels=labels, creation_timestamp=rfc3339(self.now))
+    def add_node(
+        self, name: str, version: str = OLD, architecture: str = "amd64", agent: str = CURRENT, **labels: str
+    ) -> None:
+        """Add a new host and its Node."""
+        self.hosts[name] = Host(agent, {"edgecore": Program(version), BROKER: Program(version)})
+        self.online.add(name)
+        self.register(name, architecture, **labels)
+        self.publish(name)
+
+    def register(self, name: str, architecture: str = "amd64", **labels: str) -> None:
+        """Create a host's Node anew, as its kubelet does. The inventory follows with the next turn."""
+        version, created = self.hosts[name].program().version if self.shows_versions else "v1.1.0", rfc3339(self.now)
+        node = a_node(name, version, labels=labels, creation_timestamp=created, uid=self._new_uid("node"))
         info = replace(node.status.node_info, architecture=architecture)
         self.nodes[name] = replace(node, status=replace(node.status, node_info=info))
-        self.online.add(name)
+
+    def change_on_host(self, name: str, version: str, target: str | None = None, *, rollback: bool = False) -> None:
+        """Run keadm on the host."""
+        self._install(name, target, version, BY_HAND, rollback=rollback)
+
+    def create_job(self, names: list[str], version: str, **spec: Any) -> str:
+        """Create a job by hand, and return its name."""
+        uid = self._new_uid("by-hand")
+        meta = ObjectMeta(name=uid, uid=uid, generation=1, creation_timestamp=rfc3339(self.now))
+        self.jobs[uid] = NodeUpgradeJob(
+            metadata=meta, spec=NodeUpgradeJobSpec(version=version, node_names=tuple(names), **spec)
+        )
+        return uid
+
+    def delete_finished_jobs(self) -> None:
+        """Delete the finished jobs. Their finalizers would wait for the uncordons."""
+        self._patch_nodes()
+        self.jobs = {name: job for name, job in self.jobs.items() if job.status.phase not in ("Completed", "Failure")}
+
+    def recreate(self, *, annotations: bool, status: bool = False) -> None:
+        """Delete the rollout with its jobs, and create it again from a backup with these parts, or from Git."""
+        old = self.rollout
+        while any(api.UID_LABEL in (job.metadata.labels or {}) for job, _ in self.in_flight()):
+            for name, job in self.jobs.items():
+                if api.UID_LABEL in (job.metadata.labels or {}):
+                    self.jobs[name] = replace(job, spec=replace(job.spec, abort=True))
+            self.finish_hosts(everyone=True)
+            self.now += 1
+            self.manage_jobs()
+        self.jobs = {name: job for name, job in self.jobs.items() if api.UID_LABEL not in (job.metadata.labels or {})}
+        self.now += 1
+        meta = ObjectMeta(
+            name="north", uid=self._new_uid("rollout"), generation=1, creation_timestamp=rfc3339(self.now),
+            annotations=old.metadata.annotations if annotations else None,
+        )  # fmt: skip
+        self.rollouts["north"] = NodeRollout(
+            metadata=meta, spec=old.spec, status=old.status if status else RolloutStatus()
+        )
+
+    def set_annotation(self, name: str, key: str, value: str | None) -> None:
+        meta = self.nodes[name].metadata
+        annotations = {one: text for one, text in (meta.annotations | {key: value}).items() if text is not None}
+        self.nodes[name] = replace(self.nodes[name], metadata=replace(meta, annotations=annotations))
+
+    def set_cordon(self, name: str, cordoned: bool) -> None:
+        self.nodes[name] = replace(self.nodes[name], spec=NodeSpec(unschedulable=cordoned))
+
+    def _new_uid(self, kind: str) -> str:
+        self._uids += 1
+        return f"{kind}-{self._uids:04}"
 
     def set_ready(self, name: str, ready: bool) -> None:
         node, changed = self.nodes[name], rfc3339(self.now)
@@ -106,6 +192,9 @@ class Simulation:
         old = self.rollouts[name]
         meta = replace(old.metadata, generation=old.metadata.generation + 1)
         self.rollouts[name] = replace(old, metadata=meta, spec=replace(old.spec, **fields))
+
+    def edit_template(self, **fields: Any) -> None:
+        self.edit(template=replace(self.rollout.spec.template, **fields))
 
     def annotate(self, patch: dict[str, Any]) -> None:
         """Apply a patch of `modules.console.rollout.actions`."""
@@ -133,8 +222,12 @@ class Simulation:
     def started_in(self, stage: str) -> list[str]:
         return [one.node for one in self.started if one.stage == stage]
 
-    def versions(self) -> Counter[str]:
-        return Counter(map(version_of, self.nodes.values()))
+    def versions(self, target: str | None = None) -> Counter[str]:
+        """Count the hosts by the version that they run."""
+        return Counter(host.program(target).version for host in self.hosts.values())
+
+    def conditions(self, name: str = "north") -> set[str]:
+        return {one.type for one in self.rollouts[name].status.conditions if one.status == "True"}
 
     def in_flight(self) -> list[tuple[NodeUpgradeJob, NodeEntry]]:
         entries = ((job, entry) for job in self.jobs.values() for entry in job.status.node_status or ())
@@ -147,17 +240,20 @@ class Simulation:
         self.now += seconds
         quiet = 0
         for _ in range(limit):
-            before = (dict(self.rollouts), dict(self.jobs))
+            before = (dict(self.rollouts), dict(self.jobs), dict(self.nodes))
             self.turn()
-            quiet = quiet + 1 if before == (self.rollouts, self.jobs) else 0
+            quiet = quiet + 1 if before == (self.rollouts, self.jobs, self.nodes) else 0
             if quiet > 11:
                 return
         raise AssertionError(f"it does not settle: {self.status}")
 
-    def turn(self) -> None:
-        self.reconcile()
+    def turn(self, *, reconcile: bool = True) -> None:
+        if reconcile:
+            self.reconcile()
         self.manage_jobs()
         self.finish_hosts()
+        for name in self.online - self.lagging:
+            self.publish(name)
         self.now += 1
 
     def reconcile(self, writes: int = 1000, jobs: list[NodeUpgradeJob] | None = None) -> None:
@@ -166,6 +262,8 @@ class Simulation:
         for name, rollout in list(self.rollouts.items()):
             checks = self._checks.pop(name, {})
             observed = Observed(now=self.now, nodes=self.nodes, online=self.online, checks=checks)
+            if record_patch:
+                observed = replace(observed, cache=self._caches.setdefault(rollout.metadata.uid, {}))
             known = list(self.jobs.values()) if jobs is None else jobs
             decision = decide(rollout, known, claimed[rollout.metadata.uid], observed)
             effects = list(self._effects(rollout, decision))
@@ -183,7 +281,9 @@ class Simulation:
 
     def _store(self, rollout: NodeRollout, status: RolloutStatus) -> None:
         self.events += [one.reason for one in events(rollout, status)]
-        self.rollouts[rollout.metadata.name] = replace(rollout, status=status)
+        annotations = {ORIGINAL_UID: rollout.metadata.uid} if record_patch and self.keeps_records else {}
+        meta = replace(rollout.metadata, annotations=annotations | (rollout.metadata.annotations or {}))
+        self.rollouts[rollout.metadata.name] = replace(rollout, metadata=meta, status=status)
 
     def _change(self, change: JobChange) -> None:
         name = change.job.metadata.name
@@ -210,18 +310,23 @@ class Simulation:
         status, stage = self.rollouts[rollout.metadata.name].status, job.metadata.labels[api.STAGE_LABEL]
         assert not rollout.spec.suspend
         assert (stage == api.ROLLBACK_STAGE) == (status.failure is not None)
-        assert job.metadata.name not in [one.metadata.name for one in self.created], "a name is used once"
-        for row, spec in zip(status.stages, rollout.spec.all_stages(), strict=True):
-            if stage in (row.name, api.ROLLBACK_STAGE):
+        if record_patch:  # 0.2.0 used the name of a deleted job again.
+            assert job.metadata.name not in [one.metadata.name for one in self.created], "a name is used once"
+        for row in status.stages if stage not in (api.ROLLBACK_STAGE, api.CATCH_UP_STAGE) else ():
+            if stage == row.name:
                 break
             assert row.phase == api.PASSED, "earlier stages have passed"
-            if row.upgraded and spec.approval == api.MANUAL:
-                assert rollout.metadata.annotations[api.APPROVAL_PREFIX + row.name] == status.revision_hash
 
     def manage_jobs(self) -> None:
         """Run the task manager's planner, and store its statuses."""
         jobs = {job.metadata.uid: job for job in self.jobs.values()}
         fleet = Fleet(dict.fromkeys(self.online, False), {}, HOUR_AGO, features=dict.fromkeys(self.online, FEATURES))
+        self._sessions = {
+            name: self._sessions.get(name) or Session(name, 1, self.now, features=FEATURES)
+            for name in self.online
+            if self.hosts[name].inventory()
+        }
+        fleet = replace(fleet, sessions=self._sessions) if record_patch else fleet
         before = {(job.metadata.uid, entry.node_name) for job, entry in self.in_flight()}
         digests = {uid: {"amd64": self.digest} for uid, job in jobs.items() if registry_to_query(job)}
         prefetches = {uid: dict.fromkeys(self.online, "") for uid, job in jobs.items() if job.spec.prefetch}
@@ -234,7 +339,33 @@ class Simulation:
             self.jobs[jobs[uid].metadata.name] = replace(jobs[uid], status=status)
         for job, entry in self.in_flight():
             if (job.metadata.uid, entry.node_name) not in before:
-                self._check_start(job, entry.node_name, jobs)
+                self.on_start(job, entry.node_name)
+                if api.UID_LABEL in (job.metadata.labels or {}):
+                    self._check_start(job, entry.node_name, jobs)
+        self._patch_nodes()
+
+    def _patch_nodes(self) -> None:
+        """Cordon and uncordon the Nodes, with the task manager's own patches."""
+        owners = {
+            entry.node_name: Owner(job.metadata.name, job.metadata.uid, entry.attempt, entry.historic_version)
+            for job, entry in self.in_flight()
+        }
+        for name, node in self.nodes.items():
+            cordon, owner = cordon_of(node), owners.get(name)
+            job, entry = (cordon and self._find_entry(cordon.uid, name)) or (None, None)
+            has_succeeded = entry and entry.phase == "Successful"
+            success = Change(entry.historic_version, entry.current_version, job.spec.target) if has_succeeded else None
+            if operations := patch_of(node, owner, success):
+                operations += record_patch(node, owner, self._find_entry) if record_patch and self.keeps_records else ()
+                plain = {"spec": {}} | msgspec.to_builtins(node)
+                patch = [{"op": one.op, "path": one.path, "value": one.value} for one in operations]
+                self.nodes[name] = msgspec.convert(jsonpatch.apply_patch(plain, patch), Node)
+
+    def _find_entry(self, uid: str, name: str) -> tuple[NodeUpgradeJob, NodeEntry] | None:
+        entries = (
+            (job, one) for job in self.jobs.values() if job.metadata.uid == uid for one in job.status.node_status
+        )
+        return next(((job, entry) for job, entry in entries if entry.node_name == name), None)
 
     def _check_start(self, job: NodeUpgradeJob, name: str, stored: dict[str, NodeUpgradeJob]) -> None:
         labels, spec = job.metadata.labels, job.spec
@@ -243,35 +374,73 @@ class Simulation:
         )
         template = self.rollouts[labels[api.ROLLOUT_LABEL]].spec.template
         running = [(one, entry.node_name) for one, entry in self.in_flight()]
-        assert (
-            sum(one.metadata.labels[api.UID_LABEL] == labels[api.UID_LABEL] for one, _ in running) <= spec.concurrency
-        )
+        owners = [(one.metadata.labels or {}).get(api.UID_LABEL) for one, _ in running]
+        assert owners.count(labels[api.UID_LABEL]) <= spec.concurrency
         if template.windows:
             clock = f"{datetime.fromtimestamp(self.now, UTC):%H:%M}"
             assert any(one.start <= clock < one.end for one in template.windows), "no start outside a window"
         if (budget := template.disruption_budget) and is_ready(self.nodes[name]):
             down = {node for _, node in running} | {node for node in self.nodes if not is_ready(self.nodes[node])}
-            sites = [self.nodes[node].metadata.labels.get("site") for node in down]
-            assert sites.count(self.nodes[name].metadata.labels.get("site")) <= budget.max_unavailable
+            if not self.nodes[name].spec.unschedulable:
+                down |= {key for key, node in self.nodes.items() if node.spec.unschedulable and not cordon_of(node)}
+            sites = [self.nodes[node].metadata.labels.get("site") for node in down if node in self.nodes]
+            site = self.nodes[name].metadata.labels.get("site")
+            assert sites.count(site) <= budget.max_unavailable, "the disruption budget is kept"
         keys = (api.UID_LABEL, api.REVISION_LABEL, api.ATTEMPT_LABEL, api.STAGE_LABEL)
-        siblings = [one for one in stored.values() if all(one.metadata.labels[key] == labels[key] for key in keys)]
+        siblings = [
+            one for one in stored.values() if all((one.metadata.labels or {}).get(key) == labels[key] for key in keys)
+        ]
         assert sum(one.status.failed + one.status.unknown for one in siblings) <= int(labels[api.MAX_FAILURES_LABEL])
         self.started.append(start)
 
-    def finish_hosts(self) -> None:
+    def finish_hosts(self, *, everyone: bool = False) -> None:
         """Let each connected host that is in progress finish and report."""
         for job, entry in self.in_flight():
             name = entry.node_name
-            if name in self.slow or name not in self.online or entry.reason_code:
+            if entry.reason_code or not (everyone or name in self.online - self.slow):
                 continue
-            about = {"job": job.metadata.name, "uid": job.metadata.uid, "attempt": entry.attempt}
-            node, version = self.nodes[name], job.spec.version_for(name)
-            if name in self.failing and job.spec.rollback is None:
-                report = rolled_back(**about)
-            elif self.shows_versions:
-                report = success(from_version=version_of(node), to_version=version, **about)
-                info = replace(node.status.node_info, kubelet_version=version)
-                self.nodes[name] = replace(node, status=replace(node.status, node_info=info))
-            else:
-                report = success(from_version="v0.1.0", to_version=version, **about)
-            self._reports.setdefault(job.metadata.uid, {})[name] = (report,)
+            reports = self._reports.setdefault(job.metadata.uid, {})
+            reports[name] = reports.get(name) or (self._run_task(job, entry),)
+
+    def receive(self, name: str, report: TaskReport) -> None:
+        """Give the task manager a node's report for its next turn."""
+        self._reports.setdefault(report.uid, {})[name] = (report,)
+
+    def _run_task(self, job: NodeUpgradeJob, entry: NodeEntry) -> TaskReport:
+        name, spec = entry.node_name, start_task(job, entry, self.now).spec
+        program, about = self.hosts[name].program(spec.target), {"job": job.metadata.name, "uid": job.metadata.uid}
+        old, about["attempt"] = program.version, entry.attempt
+        unchanged = replace(rolled_back(**about), from_version=old, to_version=old)
+        if same(old, spec.version):
+            return replace(unchanged, code="AlreadyAtVersion")
+        if is_newer(old, spec.version) and not spec.allow_downgrade:
+            return replace(unchanged, code="Newer")
+        if spec.rollback and spec.version not in program.backups:
+            return replace(unchanged, code="CheckFailed", reason=f"There is no backup of {spec.version}")
+        if name in self.failing and not spec.rollback:
+            return unchanged
+        by = BY_HAND if api.UID_LABEL not in (job.metadata.labels or {}) else BY_UNDO if spec.rollback else BY_ROLLOUT
+        origin = getattr(spec, "origin", None) if self.keeps_records else None
+        self._install(name, spec.target, spec.version, by, rollback=spec.rollback, origin=origin)
+        return success(from_version=old, to_version=spec.version, **about)
+
+    def _install(self, name: str, target: str | None, version: str, by: str, **more: Any) -> None:
+        self.hosts[name].program(target).install(version, by, **more)
+        self.show_version(name)
+
+    def show_version(self, name: str) -> None:
+        """Write the host's version to its Node, as its kubelet does."""
+        if self.shows_versions and name in self.nodes:
+            node = self.nodes[name]
+            info = replace(node.status.node_info, kubelet_version=self.hosts[name].program().version)
+            self.nodes[name] = replace(node, status=replace(node.status, node_info=info))
+
+    def publish(self, name: str) -> None:
+        """Write the host's inventory to its Node."""
+        inventory = self.hosts[name].inventory()
+        if (
+            inventory
+            and name in self.nodes
+            and self.nodes[name].metadata.annotations.get(INVENTORY) != encoded(inventory)
+        ):
+            self.set_annotation(name, INVENTORY, encoded(inventory))

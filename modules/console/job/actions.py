@@ -7,6 +7,7 @@ from typing import Any
 
 from rich.console import Console
 
+from beehive.api.noderollout import STOPPED_LABEL, owner_of, refuse_retry, retry_command
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, SKIPPED, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
 from beehive.errors import RejectedError
 from beehive.messages.etcd import QuorumEvaluated
@@ -31,8 +32,13 @@ def suspend(job: NodeUpgradeJob) -> Change:
 def resume(job: NodeUpgradeJob) -> Change:
     """Return the spec change that resumes the job. Raise RejectedError if it was aborted or has finished."""
     _must_not_be_aborted(job)
+    if (job.metadata.labels or {}).get(STOPPED_LABEL) and not ended(job):
+        rollout = owner_of(job.metadata)
+        raise RejectedError(
+            f"Job {job.metadata.name} was stopped by its rollout. To see why, run: beehive rollout describe {rollout}"
+        )
     if ended(job) and job.status.observed_retry >= job.spec.retry:
-        left = f" To retry the nodes that failed, run: beehive job retry {job.metadata.name}" if retryable(job) else ""
+        left = f" To retry the nodes that failed, run: {retry_command(job.metadata)}" if retryable(job) else ""
         raise RejectedError(f"{_has_ended(job)}; there is nothing to resume.{left}")
     return {"suspend": False} if job.spec.suspend else {}
 
@@ -45,6 +51,8 @@ def abort(job: NodeUpgradeJob) -> Change:
 
 def retry(job: NodeUpgradeJob) -> Change:
     """Return the spec change that retries the job. Raise RejectedError if it was aborted or has no node to retry."""
+    if refusal := refuse_retry(job.metadata):
+        raise RejectedError(f"Job {job.metadata.name} cannot be retried: {refusal}")
     _must_not_be_aborted(job)
     if not retryable(job):
         raise RejectedError(
@@ -77,6 +85,8 @@ def would_abort(job: NodeUpgradeJob) -> list[str]:
 
 def would_delete(job: NodeUpgradeJob) -> str:
     """Describe the effect of deleting the job."""
+    if ended(job) and (rollout := owner_of(job.metadata)):
+        return f"{_has_ended(job)}. Rollout {rollout} does not need it, and can still be retried and undone."
     if ended(job):
         return f"{_has_ended(job)}. Once it is deleted, it cannot be retried or rolled back."
     return (

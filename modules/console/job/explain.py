@@ -4,7 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from beehive.api.meta import condition
-from beehive.api.noderollout import PREFETCH_LABEL
+from beehive.api.noderollout import PREFETCH_LABEL, STOPPED_LABEL, owner_of, retry_command
 from beehive.api.nodeupgradejob import (
     CHECK,
     COMPLETED,
@@ -22,6 +22,7 @@ from beehive.api.reasons import REASONS
 from beehive.api.tolerance import tolerance
 from beehive.text import some
 from modules.console.output import format_duration, parse_time, relative
+from modules.console.view import outcome_of
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.hold import hold_message, is_on_hold
 from modules.taskmanager.cloud.plan.summary import VERIFY, step_of
@@ -115,7 +116,7 @@ def state(job: NodeUpgradeJob, now: float) -> list[str]:
 
 def _fix_advice(job: NodeUpgradeJob) -> str:
     failed = nodes(job.status.failed + job.status.unknown)
-    return f"Fix {failed} (the table gives the reasons), then run: beehive job retry {job.metadata.name}"
+    return f"Fix {failed} (the table gives the reasons), then run: {retry_command(job.metadata)}"
 
 
 def _remedies(job: NodeUpgradeJob) -> Iterator[str]:
@@ -124,7 +125,13 @@ def _remedies(job: NodeUpgradeJob) -> Iterator[str]:
     for code, count in Counter(entry.reason_code for entry in failed).most_common(_MAX_REMEDIES):
         if code in REASONS:
             node = next(entry.node_name for entry in failed if entry.reason_code == code)
-            yield f"{code} ({count:,}): {REASONS[code].remedy.format(job=job.metadata.name, node=node)}"
+            yield f"{code} ({count:,}): {remedy(job, code, node)}"
+
+
+def remedy(job: NodeUpgradeJob, code: str, node: str) -> str:
+    """Return what to do about a node with this reason code, or an empty string if the code is not known."""
+    text = REASONS[code].remedy.format(job=job.metadata.name, node=node) if code in REASONS else ""
+    return text.replace(f"beehive job retry {job.metadata.name}", retry_command(job.metadata))
 
 
 def _unreconciled(job: NodeUpgradeJob, now: float) -> Iterator[str]:
@@ -140,7 +147,7 @@ def _unreconciled(job: NodeUpgradeJob, now: float) -> Iterator[str]:
 
 
 def _end(job: NodeUpgradeJob) -> Iterator[str]:
-    status, name = job.status, job.metadata.name
+    status = job.status
     accepted = condition(status.conditions or (), "Accepted")
     if accepted and accepted.status == "False":
         yield f"It is invalid: {accepted.message}. Create a corrected job."
@@ -156,11 +163,12 @@ def _end(job: NodeUpgradeJob) -> Iterator[str]:
     failed = status.failed + status.unknown
     found = {entry.reason_code for entry in status.node_status or () if entry.phase != SUCCESSFUL}
     if status.phase == COMPLETED and not status.successful:
-        yield "No node was upgraded."
+        yield f"No node was {outcome_of(job)}."
     if failed and _CHECK_FAILED not in found:  # that code's remedy says when a retry cannot help
         yield _fix_advice(job)
     elif not failed and found & codes.RETRIED:
-        yield f"Skipped: {nodes(status.skipped)}. To retry those that were unavailable, run: beehive job retry {name}"
+        command = retry_command(job.metadata)
+        yield f"Skipped: {nodes(status.skipped)}. To retry those that were unavailable, run: {command}"
 
 
 def _waiting(job: NodeUpgradeJob, now: float) -> Iterator[str]:
@@ -171,6 +179,8 @@ def _waiting(job: NodeUpgradeJob, now: float) -> Iterator[str]:
         yield "It is being deleted: no further node is started, and nodes in progress are cancelled."
     elif spec.abort:
         yield f"Aborted: no further node is started; it ends after those in progress ({nodes(len(running))})."
+    elif spec.suspend and STOPPED_LABEL in (job.metadata.labels or {}):
+        yield f"Stopped by its rollout. To see why, run: beehive rollout describe {owner_of(job.metadata)}"
     elif spec.suspend and status.pending:
         yield f"Suspended, with {nodes(status.pending)} to start. To continue, run: beehive job resume {name}"
     elif status.pending and len(running) >= spec.concurrency:

@@ -34,13 +34,18 @@ def listing(jobs: Sequence[NodeUpgradeJob], now: float, *, wide: bool = False, s
         status = job.status
         line = [
             job.metadata.name, job.spec.version, _phase(job), status.done or "-",
-            str(status.failed + status.unknown), str(status.successful), str(status.skipped),
+            str(status.failed + status.unknown), _successes(job), str(status.skipped),
             since(job.metadata.creation_timestamp, now),
         ]  # fmt: skip
         rows.append(line + ([status.reason or "-", relative(status.waiting, now) or "-"] if wide else []))
     if screen and screen < _NARROW:
         rows = [row[:5] + row[7:] for row in rows]
     return table(rows, screen=screen, gap=2 if screen else 3)
+
+
+def _successes(job: NodeUpgradeJob) -> str:
+    """Return the cell of the column UPGRADED. A rollback upgrades no node."""
+    return str(job.status.successful) if job.spec.rollback is None else f"0 ({job.status.successful} rolled back)"
 
 
 def _phase(job: NodeUpgradeJob) -> str:

@@ -6,8 +6,10 @@ from typing import Any, NamedTuple
 
 import msgspec
 
+from beehive.api.inventory import history_of
 from beehive.api.limits import MAX_JOB_NAME_LENGTH
-from beehive.api.node import HISTORY, Node
+from beehive.api.node import Node
+from beehive.api.noderollout import owner_of
 from beehive.api.nodeupgradejob import API_VERSION, KIND, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
 from beehive.api.validate import printable
 from beehive.api.version import is_version, same
@@ -48,7 +50,8 @@ def select(job: NodeUpgradeJob, nodes: Mapping[str, Node], names: Sequence[str] 
     """
     job_name = job.metadata.name
     if not (ended(job) or job.spec.suspend or job.spec.abort):
-        raise RejectedError(f"Job {job_name} is still upgrading nodes. Stop it first: beehive job abort {job_name}")
+        stop = f"rollout suspend {rollout}" if (rollout := owner_of(job.metadata)) else f"job abort {job_name}"
+        raise RejectedError(f"Job {job_name} is still upgrading nodes. Stop it first: beehive {stop}")
     entries = {entry.node_name: entry for entry in job.status.node_status or ()}
     selection = Selection({}, {})
     for name in names or [name for name, entry in entries.items() if _was_upgraded(entry)]:
@@ -74,10 +77,10 @@ def _previous_version(job: NodeUpgradeJob, entry: NodeEntry | None, node: Node |
     if node is None:
         return "", "its Node no longer exists"
     installed = job.spec.version_for(entry.node_name)
-    history = [line.partition("->") for line in (node.metadata.annotations or {}).get(HISTORY, "").split(";")]
-    replaced = [old for old, _, new in history if same(new, installed)]
-    if replaced and entry.phase == SUCCESSFUL and not same(history[-1][2], installed):
-        return "", f"it has changed to {codes.clean_version(history[-1][2])} since"
+    history = history_of(node, job.spec.target)
+    replaced = [old for old, new in history if same(new, installed)]
+    if replaced and entry.phase == SUCCESSFUL and not same(history[-1][1], installed):
+        return "", f"it has changed to {codes.clean_version(history[-1][1])} since"
     version = entry.historic_version or (replaced[-1] if replaced else "")  # a very large job may lack the field
     return (version, "") if is_version(version) else ("", "its previous version is not known")
 

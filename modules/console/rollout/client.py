@@ -54,6 +54,10 @@ class Rollouts:
         """Apply the merge patch that `patch` returns for the current rollout. On a conflict, reread and retry."""
         return Found(*await self._rollouts.change(name, patch, dry=dry))
 
+    async def delete(self, rollout: NodeRollout, *, dry: bool = False) -> None:
+        """Delete the rollout. Kubernetes then deletes its jobs."""
+        await self._rollouts.delete(rollout.metadata, dry=dry)
+
     async def follow(self, name: str, on_error: Callable[[str], None]) -> AsyncGenerator[NodeRollout, None]:
         """Yield the rollout's current state and then each update, as `Resource.follow` does."""
         async with contextlib.aclosing(self._rollouts.follow(name, on_error)) as updates:
@@ -76,7 +80,9 @@ def _error_for(reply: Reply, verb: str, what: str, where: str) -> BeehiveError:
     if reply.status == 404:
         return RejectedError(f"There is no rollout {what}. To list the rollouts, run: beehive rollout list")
     if reply.status == 409:
-        return RejectedError(f"Rollout {what} already exists. To change it, run: kubectl edit noderollout {what}")
+        return RejectedError(
+            f"Rollout {what} already exists. To change its version, run: beehive rollout set {what} --version VERSION"
+        )
     if reply.status == 422:
         causes = (status.details.causes if status.details else None) or ()
         return invalid(what, [f"{one.field}: {one.message}" for one in causes] or [error_message(reply)])

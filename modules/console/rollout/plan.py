@@ -14,13 +14,14 @@ from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.tolerance import tolerance
 from beehive.environment import rfc3339
 from beehive.text import some
+from modules.console.job.plan_fleet import absence
 from modules.console.output import format_duration, table, wrapped
-from modules.rollout.plan.allocation import chosen, shares
-from modules.rollout.plan.claims import claims
-from modules.rollout.plan.jobs import owned_jobs
-from modules.rollout.plan.ledger import DECLINED, UPGRADED, Ledger
+from modules.rollout.plan.allocation import Share, allocate, choose
+from modules.rollout.plan.claims import claims, explain_conflict
+from modules.rollout.plan.classify import DUE, NEWER, SKIPPED_STATES, UPDATED, Snapshot
 from modules.rollout.plan.model import Observed
-from modules.rollout.plan.planner import current_revision
+from modules.rollout.plan.planner import take_snapshot
+from modules.rollout.plan.stage import explain_newer
 from modules.taskmanager.codes import nodes as count_of
 
 
@@ -35,18 +36,17 @@ class Cluster(Struct, frozen=True):
 class Preview(Struct, frozen=True):
     """What a rollout would do from now on."""
 
-    ledger: Ledger
-    stages: list[tuple[Stage, list[str]]]
+    snapshot: Snapshot
+    stages: list[tuple[Share, list[str]]]
     """The stages that have not passed, each with the nodes that it has yet to put into a job."""
-    lost: Mapping[str, str]
 
 
-def ledger_of(rollout: NodeRollout, cluster: Cluster, now: float) -> tuple[Ledger, Mapping[str, str]]:
-    """Return the rollout's ledger and the nodes that older rollouts have. Every agent is taken to be connected."""
+def snapshot_of(rollout: NodeRollout, cluster: Cluster, now: float) -> Snapshot:
+    """Classify the rollout's nodes. An agent counts as connected unless its Node says otherwise."""
     others = (one for one in cluster.rollouts if one.metadata.uid != rollout.metadata.uid)
     claim = claims((*others, rollout), cluster.nodes)[rollout.metadata.uid]
-    owned, observed = owned_jobs(rollout, cluster.jobs), Observed(now=now, nodes=cluster.nodes, online=cluster.nodes)
-    return Ledger(rollout, current_revision(rollout, owned), owned, claim, observed), claim.lost
+    online = {name for name, node in cluster.nodes.items() if not absence(node)}
+    return take_snapshot(rollout, cluster.jobs, claim, Observed(now=now, nodes=cluster.nodes, online=online))
 
 
 def preview(rollout: NodeRollout, cluster: Cluster, now: float) -> Preview:
@@ -56,48 +56,54 @@ def preview(rollout: NodeRollout, cluster: Cluster, now: float) -> Preview:
     whole = (
         msgspec.structs.replace(stored, spec=rollout.spec) if stored else NodeRollout(metadata=new, spec=rollout.spec)
     )
-    ledger, lost = ledger_of(whole, cluster, now)
-    rows = ledger.status.stages or ()
-    first = next((index for index, row in enumerate(rows) if row.phase != api.PASSED), len(rows))
-    return Preview(ledger, [(share.stage, chosen(ledger, share)) for share in shares(ledger, first, exact=True)], lost)
+    snapshot = snapshot_of(whole, cluster, now)
+    rows = zip(snapshot.status.stages or (), allocate(snapshot, exact=True), strict=True)
+    return Preview(snapshot, [(share, choose(snapshot, share)) for row, share in rows if row.phase != api.PASSED])
 
 
 def plain(expected: Preview) -> dict[str, Any]:
     """Return the preview for `-o json`."""
-    ledger = expected.ledger
+    snapshot = expected.snapshot
     return {
-        "name": ledger.rollout.metadata.name,
-        "version": ledger.template.version,
-        "revision": ledger.status.revision,
-        "selected": len(ledger.selected),
-        "updated": ledger.counts()[UPGRADED],
-        "stages": [{"name": stage.name, "nodes": names} for stage, names in expected.stages],
-        "conflicts": dict(expected.lost),
+        "name": snapshot.rollout.metadata.name,
+        "version": snapshot.template.version,
+        "revision": snapshot.status.revision,
+        "selected": len(snapshot.selected),
+        "updated": len(snapshot.find(UPDATED)),
+        "stages": [{"name": share.stage.name, "nodes": names} for share, names in expected.stages],
+        "reverted": _find_reverting(snapshot),
+        "conflicts": dict(snapshot.claim.lost),
         "warnings": warnings(expected),
     }
 
 
 def lines(expected: Preview, *, everything: bool = False, screen: int | None = None) -> list[str]:
     """Format the preview. `everything` names all nodes."""
-    ledger, template, counts = expected.ledger, expected.ledger.template, expected.ledger.counts()
-    failure = "rolls back" if ledger.rollout.spec.on_failure == api.ROLL_BACK else "halts"
+    snapshot, template = expected.snapshot, expected.snapshot.template
+    failure = "rolls back" if snapshot.rollout.spec.on_failure == api.ROLL_BACK else "halts"
     head = [
-        f"Rollout {ledger.rollout.metadata.name} to {template.version}, revision {ledger.status.revision}: "
-        f"{count_of(len(ledger.selected))} selected, {counts[UPGRADED]:,} at the version, "
-        f"{counts[DECLINED]:,} left alone.",
+        f"Rollout {snapshot.rollout.metadata.name} to {template.version}, revision {snapshot.status.revision}: "
+        f"{count_of(len(snapshot.selected))} selected, {len(snapshot.find(UPDATED)):,} at the version, "
+        f"{len(snapshot.find(*SKIPPED_STATES)):,} left alone.",
         f"It upgrades {template.concurrency:,} at a time, and {failure} if a stage fails.",
     ]
+    if reverting := _find_reverting(snapshot):
+        head.append(f"These return to {template.version} before the stages, and keep their data: {some(reverting)}.")
     rows = [["STAGE", "NODES", "MAY FAIL", "THEN", "WHICH"]]
-    for stage, names in expected.stages:
-        tolerated = tolerance(template.failure_tolerate).max_failures(len(names) + len(ledger.members[stage.name]))
+    for share, names in expected.stages:
+        tolerated = tolerance(template.failure_tolerate).max_failures(len((*names, *share.members, *share.queued)))
         which = ", ".join(names) if everything else some(names)
-        rows.append([stage.name, f"{len(names):,}", f"{tolerated:,}", gates(stage), which or "-"])
+        rows.append([share.stage.name, f"{len(names):,}", f"{tolerated:,}", gates(share.stage), which or "-"])
     body = (
         table(rows, screen=screen)
         if expected.stages
-        else [f"All stages have passed. To catch up: {some(ledger.due) or 'none'}"]
+        else [f"All stages have passed. To catch up: {some(snapshot.find(DUE)) or 'none'}"]
     )
     return [*wrapped(head, screen), "", *body, *wrapped((f"Warning: {one}" for one in warnings(expected)), screen)]
+
+
+def _find_reverting(snapshot: Snapshot) -> list[str]:
+    return list(filter(snapshot.is_reverting, snapshot.find(DUE)))
 
 
 def gates(stage: Stage) -> str:
@@ -113,23 +119,25 @@ def gates(stage: Stage) -> str:
 
 def warnings(expected: Preview) -> list[str]:
     """Return what may surprise the author, including the stages that would wait."""
-    ledger = expected.ledger
-    found = rollout_warnings(ledger.rollout.spec)
-    if expected.lost:
-        found.append(
-            f"left to the older rollout {some(sorted(set(expected.lost.values())))}: {some(list(expected.lost))}"
-        )
-    if ledger.status.failure is not None:
+    snapshot = expected.snapshot
+    found = rollout_warnings(snapshot.rollout.spec)
+    if snapshot.claim.lost:
+        found.append(explain_conflict(snapshot.claim))
+    if snapshot.status.held:
+        found.append("it is a restored copy, so it is held until it is resumed")
+    if snapshot.status.failure is not None:
         found.append("this revision has stopped; it continues only after a retry")
-    if not ledger.selected:
+    if not snapshot.selected:
         return [*found, "no node is selected, so the first stage will wait"]
-    for stage, names in expected.stages:
-        if ledger.members[stage.name]:
+    if newer := snapshot.find(NEWER):
+        found.append(explain_newer(snapshot, newer))
+    has_due = len(snapshot.find(DUE)) > len(_find_reverting(snapshot))
+    for share, names in expected.stages:
+        name = share.stage.name
+        if share.members or share.queued:
             continue
-        if names and not any(is_ready(ledger.selected[name]) for name in names):
-            found.append(f"stage {stage.name} has no Ready node, and will wait for one")
-        elif not names and ledger.due and stage.selector is not None:
-            found.append(
-                f"stage {stage.name} has no node to upgrade, and will wait unless one runs the version already"
-            )
+        if names and not any(is_ready(snapshot.selected[one]) for one in names):
+            found.append(f"stage {name} has no Ready node, and will wait for one")
+        elif not names and has_due and share.stage.selector is not None:
+            found.append(f"stage {name} has no node to upgrade, and will wait unless one runs the version already")
     return found

@@ -42,7 +42,9 @@ def headline(rollout: NodeRollout) -> str:
         (status.in_progress, "in progress"),
         (status.pending, "pending"),
         (status.failed, "failed"),
-        (status.skipped, "skipped"),
+        (status.changed_by_hand, "changed by hand"),
+        (status.held_nodes, "held"),
+        (status.skipped - status.changed_by_hand - status.held_nodes, "skipped"),
     )
     more = "".join(f", {count:,} {what}" for count, what in counts if count)
     attempt = f", attempt {status.attempt}" if status.attempt > 1 else ""
@@ -58,7 +60,8 @@ def waiting(rollout: NodeRollout, now: float) -> str:
 def overview(rollout: NodeRollout, now: float, screen: int | None) -> list[str]:
     """Format the headline, what the rollout waits for, and a row per stage. On a terminal, the rows have bars."""
     conflict = condition(rollout.status.conditions or (), api.CONFLICT)
-    notes = (waiting(rollout, now), one_line(conflict.message, _MAX_LINE_LENGTH) if conflict else "", advice(rollout))
+    lost = conflict.message if conflict and conflict.message not in rollout.status.waiting else ""
+    notes = (waiting(rollout, now), one_line(lost, _MAX_LINE_LENGTH), advice(rollout))
     head = wrapped([headline(rollout), *(f"  {note}" for note in notes if note)], screen)
     return [*head, "", *_stage_table(rollout, now, screen)]
 
@@ -103,7 +106,7 @@ def _done(row: StageStatus) -> int:
 
 
 def _bar(row: StageStatus, width: int) -> str:
-    full = width if row.phase == api.PASSED else min(width, width * _done(row) // max(1, row.total))
+    full = width if row.phase == api.PASSED and not row.total else min(width, width * _done(row) // max(1, row.total))
     return "█" * full + "░" * (width - full)
 
 
@@ -113,6 +116,8 @@ def _then(stage: Stage, row: StageStatus, now: float) -> str:
         gates(stage),
         f"({format_duration(left)} left)" if row.phase == api.SOAKING and left >= 1 else "",
         f"({row.unhealthy:,} unhealthy)" if row.unhealthy else "",
+        f"({row.rolled_back:,} rolled back)" if row.rolled_back else "",
+        f"(approved by {one_line(row.approved_by)})" if row.approved_by else "",
         f"({row.prefetched:,} prefetched)" if row.prefetched is not None else "",
     )
     return " ".join(filter(None, parts))

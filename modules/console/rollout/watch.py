@@ -25,8 +25,10 @@ def has_settled(rollout: NodeRollout) -> bool:
     """Return whether the rollout has ended, and no edit or request is about to change that."""
     status = rollout.status
     undone = status.failure is not None and status.failure.roll_back
-    requested = api.is_requested(rollout, status, api.RETRY) or (
-        api.is_requested(rollout, status, api.UNDO) and not undone
+    requested = (
+        api.is_requested(rollout, status, api.RETRY)
+        or api.is_requested(rollout, status, api.UNDO, api.AGAIN)
+        or (api.is_requested(rollout, status, api.UNDO) and not undone)
     )
     is_current = status.observed_generation >= rollout.metadata.generation
     return is_current and status.phase in _FINAL and (status.phase == api.INVALID or not requested)

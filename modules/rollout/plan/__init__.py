@@ -1,8 +1,10 @@
 """The rules of a rollout as pure functions: the stored objects and the time in, a status and job changes out.
 
-`planner.decide` is the entry point. No rule remembers anything, so a process can stop after any write:
+`planner.decide` is the entry point. It makes one pass in one direction, and needs nothing from the last pass:
 
-* The status holds the revision, the attempt, each stage's phase and the failure.
-* The jobs hold which stage each node belongs to and what happened to it (`ledger.py`).
-* A job's name follows from the jobs before it (`jobs.py`), so creating it twice fails.
+1. `observe` finds out what each node runs, and what this rollout last did to it.
+2. `revision` applies the edits and the requests to the status.
+3. `classify` gives each node one state.
+4. `allocation`, `stage`, `soak`, `catch_up` and `rollback` decide what must happen next.
+5. `jobs` and `next_job` turn that into jobs, and `summary` into the status.
 """

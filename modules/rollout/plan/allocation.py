@@ -1,85 +1,127 @@
-"""Decide which nodes each stage has yet to put into a job. A node that has been in one stage never enters another."""
+"""Divide the nodes among the stages. A started node stays in its stage, and every other follows today's spec."""
 
 import math
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 
-from beehive.api.node import is_ready
-from beehive.api.noderollout import Stage
-from beehive.api.noderollout_validate import percentage
+from beehive.api import noderollout as api
+from beehive.api.node import Node, is_ready
+from beehive.api.noderollout import Stage, StageStatus
+from beehive.api.noderollout_validate import RESERVED_STAGES, percentage
+from beehive.api.nodeupgradejob import IN_PROGRESS, SUCCESSFUL
 from beehive.api.selection import matches
-from modules.rollout.plan.ledger import FAILED, OFFLINE, PENDING, RUNNING, UNCHANGED, UPGRADED, Ledger
+from modules.rollout.plan.classify import CHANGED, DUE, OFFLINE, QUEUED, RETURNED, STARTED_STATES, UPDATED, Snapshot
 from modules.rollout.plan.spread import spread
 
 
 class Share(NamedTuple):
-    """The nodes that a stage may still take."""
+    """The nodes of one stage."""
 
     stage: Stage
+    members: list[str]
+    """The nodes that it has started or skipped."""
+    queued: list[str]
+    """The nodes that wait in its jobs, as far as they still belong to it."""
     candidates: list[str]
     wanted: int
-    """How many of them it takes."""
+    """How many of the candidates it has yet to put into a job."""
+    reached: int = 0
+    """The value for `StageStatus.reached`."""
 
 
-def shares(ledger: Ledger, first: int, *, exact: bool = False) -> Iterator[Share]:
-    """Yield the share of each stage from index `first` on, assuming that each takes its share in turn.
+def allocate(snapshot: Snapshot, *, exact: bool = False) -> list[Share]:
+    """Return the share of each stage, assuming that each takes its share in turn.
 
-    Unless `exact` is set, the nodes are not ordered, so the later stages' numbers are estimates.
+    Unless `exact` is set, the candidates are not ordered, so the later stages' numbers are estimates. The nodes of a
+    stage that was renamed or removed go to the first one that has room for them, so that the edit starts no more nodes.
     """
-    stages = ledger.rollout.spec.all_stages()
-    names = {stage.name for stage in stages}
-    homes = {name: record.owned.stage for name, record in ledger.records.items() if record.owned.stage in names}
-    free = ledger.due
-    covered = sum(_used(ledger, stage) for stage in stages[:first])
-    for index, stage in enumerate(stages[first:], first):
-        unplaced = [name for name in free if name not in homes and _fits(ledger, name, stage, stages[index + 1 :])]
-        returning = [name for name in free if homes.get(name) == stage.name]
-        candidates = _startable(ledger, stage, returning, unplaced)
-        used, size = _used(ledger, stage), _size(stage, len(ledger.selected), covered)
-        is_limited = size is not None and index < len(stages) - 1
-        wanted = min(len(candidates), max(0, (size or 0) - used)) if is_limited else len(candidates)
-        share = Share(stage, candidates, wanted)
-        yield share
-        taken = set(chosen(ledger, share) if exact else candidates[:wanted])
-        free = [name for name in free if name not in taken]
-        covered += used + wanted
+    stages, rows = snapshot.rollout.spec.all_stages(), snapshot.status.stages or ()
+    labels = {*RESERVED_STAGES, *(stage.name for stage in stages)}
+    homeless = [name for label, names in snapshot.by_stage.items() if label not in labels for name in names]
+    free = [name for name in snapshot.find(QUEUED, DUE) if not snapshot.is_reverting(name)]
+    shares, covered = [], 0
+    for index, (stage, row) in enumerate(zip(stages, rows, strict=True)):
+        later, members = stages[index + 1 :], snapshot.by_stage[stage.name]
+        size = _find_size(stage, len(snapshot.selected), covered) if later else None
+        limit, used = len(snapshot.nodes) if size is None else size, len(snapshot.filter(members, *STARTED_STATES))
+        moved = _select(snapshot, snapshot.filter(homeless, *STARTED_STATES), stage, later)[: max(0, limit - used)]
+        members, used, homeless = [*members, *moved], used + len(moved), _without(homeless, moved)
+        known = len(snapshot.filter(members, UPDATED, CHANGED, RETURNED))
+        share = Share(stage, members, [], [], 0, max(row.reached, known + _count_deleted(snapshot, stage)))
+        used += share.reached - known
+        if row.phase != api.PASSED:
+            share = _fill(snapshot, share, row, _select(snapshot, free, stage, later), max(0, limit - used))
+            taken = choose(snapshot, share) if exact else share.candidates[: share.wanted]
+            free = _without(free, (*share.queued, *taken))
+        shares.append(share)
+        covered += used + len(share.queued) + share.wanted
+    return shares
 
 
-def chosen(ledger: Ledger, share: Share) -> list[str]:
-    """Return the nodes that the stage takes, in the order in which they start.
+def _count_deleted(snapshot: Snapshot, stage: Stage) -> int:
+    """Count the nodes that the stage's jobs are upgrading or have upgraded, and whose Nodes no longer exist."""
+    entries = (entry for one in snapshot.jobs if one.stage == stage.name for entry in one.job.status.node_status or ())
+    nodes = snapshot.observed.nodes
+    return sum(one.node_name not in nodes and one.phase in (IN_PROGRESS, SUCCESSFUL) for one in entries)
+
+
+def _fill(snapshot: Snapshot, share: Share, row: StageStatus, fitting: list[str], room: int) -> Share:
+    """Give a stage as many nodes as it has room for. Those that wait in its jobs keep their place."""
+    in_jobs = {name for name in snapshot.find(QUEUED) if _queued_for(snapshot, name) == share.stage.name}
+    queued, candidates = [name for name in fitting if name in in_jobs], _without(fitting, in_jobs)
+    if row.soak_start_time or (share.stage.size is not None and snapshot.filter(share.members, OFFLINE)):
+        candidates = list(filter(snapshot.is_available, candidates))  # Otherwise it would wait for them again.
+    wanted = min(len(candidates), max(0, room - len(in_jobs)))
+    return share._replace(queued=queued[:room], candidates=candidates, wanted=wanted)
+
+
+def _queued_for(snapshot: Snapshot, name: str) -> str:
+    found = snapshot.find_unstarted(name)
+    return found.owned.stage if found else ""
+
+
+def choose(snapshot: Snapshot, share: Share) -> list[str]:
+    """Return the candidates that the stage takes, in the order in which they start.
 
     Nodes that it had before come first, and Nodes that are not Ready last. The stage's earlier nodes take part in the
     spreading, so the order is the same however many jobs it is split into.
     """
-    budget, nodes = ledger.template.disruption_budget, ledger.observed.nodes
-    candidates, members = set(share.candidates), set(ledger.members[share.stage.name])
-    group_by, salt = (budget.group_by if budget else None) or (), ledger.rollout.metadata.name
-    ready = {name for name in candidates | members if is_ready(nodes[name])}
+    budget, nodes = snapshot.template.disruption_budget, snapshot.observed.nodes
+    candidates = set(share.candidates)
+    group_by, salt = (budget.group_by if budget else None) or (), snapshot.rollout.metadata.name
+    ready = {name for name in (*candidates, *share.members, *share.queued) if is_ready(nodes[name])}
     ordered = (*spread(ready, nodes, group_by, salt), *spread(candidates - ready, nodes, group_by, salt))
-    taken = sorted((name for name in ordered if name in candidates), key=lambda name: name not in members)
-    return taken[: share.wanted]
+    taken = [name for name in ordered if name in candidates]
+    return sorted(taken, key=lambda name: not _was_in(snapshot, name, share.stage))[: share.wanted]
 
 
-def _fits(ledger: Ledger, name: str, stage: Stage, later: Sequence[Stage]) -> bool:
-    labels = ledger.selected[name].metadata.labels or {}
+def _was_in(snapshot: Snapshot, name: str, stage: Stage) -> bool:
+    record = snapshot.nodes[name].record
+    return record is not None and record.stage == stage.name and snapshot.is_of_revision(record)
+
+
+def _select(snapshot: Snapshot, names: list[str], stage: Stage, later: Sequence[Stage]) -> list[str]:
+    """Return the nodes whose labels fit the stage. One without a selector leaves out the nodes of later selectors."""
+    nodes = snapshot.observed.nodes
     if stage.selector is not None:
-        return matches(stage.selector, labels)
-    return not any(one.selector is not None and matches(one.selector, labels) for one in later)
+        return [name for name in names if is_in_scope(nodes[name], stage)]
+    reserving = [one for one in later if one.selector is not None]
+    return (
+        [name for name in names if not any(is_in_scope(nodes[name], one) for one in reserving)] if reserving else names
+    )
 
 
-def _startable(ledger: Ledger, stage: Stage, returning: list[str], unplaced: list[str]) -> list[str]:
-    """Leave out the nodes that were offline and still are, and replace such a node only with one that is available."""
-    if stage.size is not None and ledger.in_state(stage.name, OFFLINE):
-        unplaced = [name for name in unplaced if ledger.is_available(name)]
-    return [name for name in returning if ledger.state(name) != OFFLINE or ledger.is_available(name)] + unplaced
+def is_in_scope(node: Node, stage: Stage) -> bool:
+    """Return whether the stage's selector, if it has one, matches the node."""
+    return stage.selector is None or matches(stage.selector, node.metadata.labels or {})
 
 
-def _used(ledger: Ledger, stage: Stage) -> int:
-    """Count the nodes that use up the stage's size. A skipped node does not, so another one replaces it."""
-    return len(ledger.in_state(stage.name, PENDING, RUNNING, UPGRADED, UNCHANGED, FAILED))
+def _without(names: list[str], others: Sequence[str] | set[str]) -> list[str]:
+    excluded = set(others)
+    return [name for name in names if name not in excluded] if excluded else names
 
 
-def _size(stage: Stage, total: int, covered: int) -> int | None:
+def _find_size(stage: Stage, total: int, covered: int) -> int | None:
     """Return the stage's number of nodes, or None if it has no size. A percentage is rounded up, to at least 1."""
     share = percentage(stage.size)
     if share is None:

@@ -1,39 +1,107 @@
-"""After the last stage, upgrade the nodes that join, return, get the label or have lost the version."""
+"""Upgrade nodes outside the stages: before them those that return from an abandoned release, and after them all."""
 
-import msgspec
+from msgspec.structs import replace
 
-from beehive.api.noderollout import CATCH_UP_STAGE
+from beehive.api.noderollout import CATCH_UP_STAGE, Failure
 from beehive.api.tolerance import tolerance
+from beehive.api.version import is_newer
 from beehive.api.warnings import listed
 from modules.rollout.plan import model
-from modules.rollout.plan.ledger import FAILED, Ledger
+from modules.rollout.plan.classify import (
+    CHANGED,
+    DECLINED,
+    DUE,
+    FAILED,
+    HELD,
+    IN_PROGRESS,
+    NEWER,
+    OFFLINE,
+    QUEUED,
+    UPDATED,
+    Snapshot,
+)
 from modules.rollout.plan.model import Step
-from modules.rollout.plan.upgrading import continued, job_failure, upgrade_spec
+from modules.rollout.plan.next_job import build_upgrade_spec, continue_jobs, describe_nodes, find_failure
+from modules.rollout.plan.stage import explain_newer, find_unreturned
 
 
-def advance(ledger: Ledger) -> Step:
-    """Return the next step. Only available nodes get a job, so an offline node causes none until it returns.
+def revert(snapshot: Snapshot) -> Step | None:
+    """Return the next step while nodes return to the version that they had before an abandoned release.
 
-    The tolerance is a share of all selected nodes, because a catch-up job often has a single node.
+    They have run that version, so they need no stage to prove it.
     """
-    total, failed = len(ledger.selected), ledger.in_state(CATCH_UP_STAGE, FAILED)
-    failed = [name for name in failed if name in ledger.selected and not ledger.has_version(name)]
-    tolerated = tolerance(ledger.template.failure_tolerate).max_failures(total)
-    if failure := job_failure(ledger, CATCH_UP_STAGE, failed, tolerated, total):
+    if not snapshot.status.abandoned:
+        return None
+    names = list(filter(snapshot.is_reverting, snapshot.find(IN_PROGRESS, QUEUED, DUE)))
+    step = _continue(snapshot, names)
+    if step is None or step.failure:
+        return step
+    if not any(snapshot.states[name] != DUE or snapshot.is_available(name) for name in names):
+        return None
+    return replace(step, is_reverting=True, waiting=f"returning nodes to {snapshot.status.version}: {step.waiting}")
+
+
+def advance(snapshot: Snapshot) -> Step:
+    """Return the next step once all stages have passed."""
+    if (changed := snapshot.find(CHANGED)) and not snapshot.find(UPDATED, IN_PROGRESS):
+        message = f"no node runs {snapshot.status.version} any more; these were changed by hand: {listed(changed)}"
+        failure = Failure(stage=CATCH_UP_STAGE, reason=model.NODES_CHANGED, message=message)
         return Step(reason=failure.reason, failure=failure)
-    now = ledger.observed.now
-    step = _next(
-        ledger, [*ledger.due, *(name for name, at in ledger.reverted.items() if at <= now)], tolerated - len(failed)
+    step = _continue(snapshot, snapshot.find(QUEUED, DUE)) or Step(reason=model.UP_TO_DATE, waiting=_explain(snapshot))
+    if step.failure is None and (unreturned := _explain_unreturned(snapshot)):
+        return replace(step, reason=model.NODES_NOT_RETURNED, waiting=unreturned)
+    return replace(step, reason=model.CATCHING_UP) if step.reason == model.UPGRADING else step
+
+
+def _continue(snapshot: Snapshot, names: list[str]) -> Step | None:
+    """Return the step that upgrades these nodes, or None if there is nothing to do for now.
+
+    Only available nodes get a job, so an offline node causes none until it returns. The tolerance is a share of all
+    selected nodes, because a catch-up job often has a single node.
+    """
+    total = len(snapshot.selected)
+    failed = [name for name in snapshot.filter(snapshot.by_stage[CATCH_UP_STAGE], FAILED) if name in snapshot.selected]
+    tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(total)
+    if failure := find_failure(snapshot, CATCH_UP_STAGE, failed, tolerated, total):
+        return Step(reason=failure.reason, failure=failure)
+    due = list(filter(snapshot.is_available, snapshot.filter(names, DUE)))
+    if not due and not snapshot.find_open_jobs(CATCH_UP_STAGE):
+        return None
+    spec = (lambda: build_upgrade_spec(snapshot, due)) if due else None
+    return continue_jobs(snapshot, CATCH_UP_STAGE, snapshot.filter(names, QUEUED), tolerated - len(failed), spec)
+
+
+def _explain(snapshot: Snapshot) -> str:
+    """Name the nodes that do not run the version although the rollout has completed."""
+    retry = f"beehive rollout retry {snapshot.rollout.metadata.name}"
+    notes = (
+        ("waiting for offline nodes to return", snapshot.find(DUE, OFFLINE)),
+        (f"changed by hand, and left alone until `{retry}` or a new release", snapshot.find(CHANGED)),
+        ("held", snapshot.find(HELD)),
+        ("newer, and left alone", snapshot.find(NEWER)),
     )
-    times = (step.wake_at, *(at for at in ledger.reverted.values() if at > now))
-    return msgspec.structs.replace(step, wake_at=min(filter(None, times), default=None))
+    return "; ".join(f"{what}: {listed(names)}" for what, names in notes if names)
 
 
-def _next(ledger: Ledger, due: list[str], tolerated: int) -> Step:
-    names = [name for name in due if ledger.is_available(name)]
-    if not names and not ledger.open_jobs(CATCH_UP_STAGE):
-        return Step(
-            reason=model.UP_TO_DATE, waiting=f"waiting for offline nodes to return: {listed(due)}" if due else ""
+def _explain_unreturned(snapshot: Snapshot) -> str:
+    """Name the nodes that still run a version which this rollout has installed and then withdrawn."""
+    if newer := find_unreturned(snapshot):
+        return explain_newer(snapshot, newer)
+    start = f"these have not returned to {snapshot.status.version}"
+    if stuck := _find_withdrawn(snapshot, FAILED, DECLINED):
+        return f"{start}: {describe_nodes(snapshot, stuck)}"
+    waiting = _find_withdrawn(snapshot, IN_PROGRESS, QUEUED, DUE, OFFLINE)
+    why = "yet" if any(map(snapshot.is_available, waiting)) else "because they are offline"
+    return f"{start} {why}: {listed(waiting)}" if waiting else ""
+
+
+def _find_withdrawn(snapshot: Snapshot, *states: str) -> list[str]:
+    """Return the nodes in these states for which the template's version is a revert."""
+
+    def is_withdrawn(name: str) -> bool:
+        is_lower = not snapshot.template.allow_downgrade and is_newer(
+            snapshot.nodes[name].version, snapshot.status.version
         )
-    step = continued(ledger, CATCH_UP_STAGE, tolerated, (lambda: upgrade_spec(ledger, names)) if names else None)
-    return msgspec.structs.replace(step, reason=model.CATCHING_UP) if step.reason == model.UPGRADING else step
+        return is_lower or snapshot.is_reverting(name)
+
+    return list(filter(is_withdrawn, snapshot.find(*states)))

@@ -6,6 +6,7 @@ from beehive.api.inventory import target_of
 from beehive.api.node import Node
 from beehive.api.noderollout import NodeRollout
 from beehive.api.selection import selected
+from beehive.api.warnings import listed
 from modules.rollout.plan.model import Claim
 
 
@@ -23,6 +24,16 @@ def claims(rollouts: Iterable[NodeRollout], nodes: Mapping[str, Node]) -> dict[s
                 lost[node] = holder
         result[rollout.metadata.uid] = Claim({node: nodes[node] for node in names if node not in lost}, lost)
     return result
+
+
+def explain_conflict(claim: Claim) -> str:
+    """Say which nodes older rollouts have, and how to take them over."""
+    holders = sorted(set(claim.lost.values()))
+    return (
+        f"left to the older rollout {listed(holders)}, which has the same target: {listed(list(claim.lost))}; to take "
+        f"them over, narrow its selector or run: beehive rollout delete {holders[0]}; to upgrade them with it instead, "
+        f"run: beehive rollout set {holders[0]} --version VERSION"
+    )
 
 
 def age(rollout: NodeRollout) -> tuple[str, str]:

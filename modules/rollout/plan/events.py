@@ -23,8 +23,9 @@ def events(rollout: NodeRollout, new: RolloutStatus) -> Iterator[RecordEvent]:
     if new.revision != old.revision:
         yield event(rollout, "RevisionStarted", f"revision {new.revision} brings {new.total:,} nodes to {version}")
         old = RolloutStatus(conditions=old.conditions)
-    elif new.attempt != old.attempt:
-        yield event(rollout, "Retried", f"attempt {new.attempt} of revision {new.revision} has started")
+    elif new.attempt > old.attempt:
+        what = "another rollback" if new.failure and new.failure.roll_back else f"attempt {new.attempt}"
+        yield event(rollout, "Retried", f"{what} of revision {new.revision} has started")
     before = {row.name: row for row in old.stages or ()}
     for row in new.stages or ():
         yield from _stage_events(rollout, before.get(row.name) or StageStatus(name=row.name), row)
@@ -34,6 +35,11 @@ def events(rollout: NodeRollout, new: RolloutStatus) -> Iterator[RecordEvent]:
         yield event(rollout, api.COMPLETED, f"all stages passed; {new.done} nodes are at {version}")
     if new.reason != old.reason and new.reason in model.HELD:
         yield event(rollout, new.reason, new.waiting, warning=True)
+    if new.changed_by_hand > old.changed_by_hand:
+        note = (
+            f"{new.changed_by_hand:,} nodes no longer run {version}, and are left alone until a retry or a new release"
+        )
+        yield event(rollout, model.NODES_CHANGED, note, warning=True)
     was, conflict = condition(old.conditions or (), api.CONFLICT), condition(new.conditions or (), api.CONFLICT)
     if conflict and conflict.status == "True" and (was is None or was.status != "True"):
         yield event(rollout, api.CONFLICT, conflict.message, warning=True)
@@ -44,4 +50,5 @@ def _stage_events(rollout: NodeRollout, old: StageStatus, new: StageStatus) -> I
         yield event(rollout, "StageStarted", f"stage {new.name} has started; its size is {new.total:,}")
     if new.phase == api.PASSED and old.phase != api.PASSED:
         counts = f"{new.upgraded:,} upgraded, {new.failed:,} failed, {new.skipped:,} skipped"
-        yield event(rollout, "StagePassed", f"stage {new.name} has passed: {counts}")
+        approval = f"; approved by {new.approved_by}" if new.approved_by else ""
+        yield event(rollout, "StagePassed", f"stage {new.name} has passed: {counts}{approval}")

@@ -13,9 +13,18 @@ import msgspec
 from beehive.api import noderollout as api
 from beehive.api.meta import ObjectMeta
 from beehive.api.noderollout import NodeRollout, RolloutStatus
-from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.nodeupgradejob import (
+    COMPLETED,
+    FAILURE,
+    IN_PROGRESS,
+    PENDING,
+    NodeEntry,
+    NodeUpgradeJob,
+    NodeUpgradeJobSpec,
+)
+from beehive.api.rollout_records import release_of
 from beehive.environment import from_rfc3339
-from modules.rollout.plan.model import JobChange
+from modules.rollout.plan.model import JobChange, Step
 
 JOB_SIZE = 500
 """The most nodes in one job. Each status write rewrites the whole job, so the cost per node grows with its size."""
@@ -24,6 +33,7 @@ SUSPEND, RESUME, CLOSE, ABORT = "Suspended", "Resumed", "Closed", "Aborted"
 _IDLE_SECONDS = 10.0
 """Seconds that the newest job has to fill the free slots, before another job is opened for them."""
 MAX_OPEN = 50
+_UNLIMITED = 10**6
 
 
 class OwnedJob(NamedTuple):
@@ -42,9 +52,21 @@ class OwnedJob(NamedTuple):
 
     @property
     def is_open(self) -> bool:
-        """Whether the job has not ended, or was retried by hand and will reopen."""
-        spec, status = self.job.spec, self.job.status
-        return status.phase not in (COMPLETED, FAILURE) or (spec.retry > status.observed_retry and not spec.abort)
+        return self.job.status.phase not in (COMPLETED, FAILURE)
+
+    @property
+    def may_start(self) -> bool:
+        """Whether the job can still start a node. A closed one cannot, once the task manager has seen that."""
+        job = self.job
+        is_closed = (
+            self.stopped == CLOSE and job.spec.suspend and job.status.observed_generation >= job.metadata.generation
+        )
+        return self.is_open and not is_closed
+
+    @property
+    def order(self) -> tuple[str, int, int]:
+        """The `Installation.order` of the job's records."""
+        return self.job.metadata.creation_timestamp or "", self.revision, self.sequence
 
     @property
     def stopped(self) -> str:
@@ -86,16 +108,22 @@ def owned_jobs(rollout: NodeRollout, jobs: Iterable[NodeUpgradeJob]) -> list[Own
     return sorted(found, key=lambda one: (one.revision, one.sequence))
 
 
-def new_job(
+def list_entries(job: NodeUpgradeJob) -> Sequence[NodeEntry]:
+    """Return the entry of each node of a job, including a job that has no entries yet."""
+    return job.status.node_status or [NodeEntry(node_name=name, phase=PENDING) for name in job.spec.node_names or ()]
+
+
+def build_job(
     rollout: NodeRollout,
     status: RolloutStatus,
     earlier: Sequence[OwnedJob],
     stage: str,
     spec: NodeUpgradeJobSpec,
-    tolerated: int,
+    tolerated: int | None,
+    annotations: dict[str, str],
 ) -> NodeUpgradeJob:
-    """Return the job that follows the revision's `earlier` jobs. `tolerated` more nodes of its stage may fail."""
-    sequence = earlier[-1].sequence + 1 if earlier else 1
+    """Return the job that follows the attempt's `earlier` jobs. `tolerated` more nodes of its stage may fail."""
+    sequence, tolerated = status.last_job + 1, _UNLIMITED if tolerated is None else tolerated
     labels = {
         api.ROLLOUT_LABEL: rollout.metadata.name,
         api.UID_LABEL: rollout.metadata.uid,
@@ -103,17 +131,40 @@ def new_job(
         api.ATTEMPT_LABEL: str(status.attempt),
         api.STAGE_LABEL: stage,
         api.SEQUENCE_LABEL: str(sequence),
-        api.MAX_FAILURES_LABEL: str(shared_failures(earlier, stage, status.attempt) + tolerated),
+        api.MAX_FAILURES_LABEL: str(count_failures(earlier, stage) + tolerated),
     }
     return NodeUpgradeJob(
-        metadata=ObjectMeta(name=job_name(rollout, status.revision, stage, sequence), labels=labels),
+        metadata=ObjectMeta(
+            name=job_name(rollout, status.revision, stage, sequence), labels=labels, annotations=annotations
+        ),
         spec=msgspec.structs.replace(spec, failure_tolerate=ratio(tolerated, len(spec.node_names or ()))),
     )
 
 
-def shared_failures(jobs: Iterable[OwnedJob], stage: str, attempt: int) -> int:
-    """Count the failures that the task manager compares with the `MAX_FAILURES_LABEL` of this stage's jobs."""
-    return sum(one.failures for one in jobs if (one.stage, one.attempt) == (stage, attempt))
+def count_failures(jobs: Iterable[OwnedJob], stage: str) -> int:
+    """Count the failures in an attempt's jobs that the task manager compares with the stage's `MAX_FAILURES_LABEL`."""
+    return sum(one.failures for one in jobs if one.stage == stage)
+
+
+def has_template(job: NodeUpgradeJob, status: RolloutStatus) -> bool:
+    """Return whether a job of the current revision has today's template. One of Beehive 0.2.0 has the first."""
+    template = release_of(job).template
+    return template == status.revision_hash if template else status.earlier_hashes is None
+
+
+def is_outdated(owned: OwnedJob, jobs: Sequence[OwnedJob], status: RolloutStatus, step: Step) -> bool:
+    """Return whether an open job of the current stage must be replaced, because a job's spec cannot change.
+
+    That is so if the template or the tolerance has changed, or if it has yet to start a node that it no longer should.
+    """
+    job, failures = owned.job, count_failures(jobs, owned.stage)
+    pending = [one.node_name for one in list_entries(job) if one.phase == PENDING]
+    if not pending:
+        return False
+    tolerates_more = step.tolerated is not None and owned.max_failures > failures + step.tolerated
+    if tolerates_more or failures > owned.max_failures or not has_template(job, status):
+        return True
+    return not set(step.queued).issuperset(pending)
 
 
 def ratio(failures: int, total: int) -> str:

@@ -1,6 +1,7 @@
 """The planner's input and output."""
 
-from collections.abc import Container, Mapping
+from collections.abc import Collection, Container, Mapping
+from typing import Any
 
 from msgspec import Struct
 
@@ -12,11 +13,15 @@ from beehive.api.nodeupgradejob import NodeUpgradeJob
 UPGRADING, SOAKING, CHECKING, AWAITING_APPROVAL = "Upgrading", "Soaking", "Checking", "AwaitingApproval"
 FINISHING, CATCHING_UP, UP_TO_DATE = "FinishingEarlierJobs", "CatchingUp", "AllStagesPassed"
 NO_NODE_UPGRADED, CHECK_UNAVAILABLE, JOB_REJECTED = "NoNodeUpgraded", "CheckUnavailable", "JobRejected"
-HELD = frozenset({NO_NODE_UPGRADED, CHECK_UNAVAILABLE, JOB_REJECTED})
+NODES_NOT_RETURNED, RESTORED = "NodesNotReturned", "Held"
+HELD = frozenset({NO_NODE_UPGRADED, CHECK_UNAVAILABLE, JOB_REJECTED, NODES_NOT_RETURNED, RESTORED})
 """The reasons that may need an operator, although nothing has failed."""
 # The reasons for which a revision stops.
 TOO_MANY_FAILURES, NODES_UNHEALTHY, CHECK_FAILED = "TooManyFailures", "NodesUnhealthy", "CheckFailed"
 JOB_ABORTED, JOB_INVALID, UNDONE = "JobAborted", "JobInvalid", "Undone"
+NODES_CHANGED = "NodesChangedByHand"
+# The reasons with which a rollback ends.
+ROLLED_BACK, ROLLBACK_INCOMPLETE = "RolledBack", "RollbackIncomplete"
 
 
 class CheckResult(Struct, frozen=True):
@@ -41,6 +46,8 @@ class Observed(Struct, frozen=True, kw_only=True):
     """The latest result of each query in the rollout's previous `Decision.queries`."""
     rejection: str = ""
     """Why the API server rejected the rollout's last new job."""
+    cache: dict[str, Any] = {}
+    """Where the planner keeps what it has derived from each Node. It changes no result, and may be empty."""
 
 
 class Claim(Struct, frozen=True):
@@ -59,6 +66,14 @@ class Step(Struct, frozen=True, kw_only=True):
     waiting: str = ""
     row: StageStatus | None = None
     failure: Failure | None = None
+    stage: str = ""
+    """The stage label of the jobs that may stay open. All others are closed."""
+    queued: Collection[str] = ()
+    """The nodes that those jobs may still start. A job that has another one is replaced."""
+    tolerated: int | None = None
+    """How many more of their nodes may fail, or None for any number."""
+    is_reverting: bool = False
+    """Whether nodes are returning from an abandoned release, which they do before the stages."""
     create: NodeUpgradeJob | None = None
     queries: tuple[str, ...] = ()
     soak_end: float = 0.0

@@ -4,7 +4,7 @@ That is done by suspended jobs, because the hub's mirror serves a node only the 
 record no upgrade, so they are deleted when the soak ends. The stage's own jobs finish the remaining downloads.
 """
 
-from collections.abc import Iterable
+from collections.abc import Sequence
 from typing import NamedTuple
 
 import msgspec
@@ -13,10 +13,10 @@ from beehive.api import noderollout as api
 from beehive.api.meta import ObjectMeta
 from beehive.api.noderollout import RolloutStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob
-from modules.rollout.plan.allocation import chosen, shares
-from modules.rollout.plan.jobs import MAX_OPEN, prefetch_job_name
-from modules.rollout.plan.ledger import Ledger
-from modules.rollout.plan.upgrading import upgrade_spec
+from modules.rollout.plan.allocation import Share, choose
+from modules.rollout.plan.classify import Snapshot
+from modules.rollout.plan.jobs import MAX_OPEN, has_template, prefetch_job_name
+from modules.rollout.plan.next_job import annotate_job, build_upgrade_spec
 
 _replace = msgspec.structs.replace
 
@@ -29,36 +29,42 @@ class Prefetching(NamedTuple):
     delete: tuple[NodeUpgradeJob, ...]
 
 
-def plan_prefetch(ledger: Ledger, status: RolloutStatus, jobs: Iterable[NodeUpgradeJob]) -> Prefetching:
+def plan_prefetch(snapshot: Snapshot, status: RolloutStatus, shares: Sequence[Share]) -> Prefetching:
     """Return the status with the next stage's count, and the prefetch jobs to create and to delete."""
-    own = [job for job in jobs if _label(job, api.UID_LABEL) == ledger.rollout.metadata.uid and _stage_of(job)]
-    rows, index = status.stages or (), _next_stage(ledger, status)
+    own = [
+        job
+        for job in snapshot.other_jobs
+        if _label(job, api.UID_LABEL) == snapshot.rollout.metadata.uid and _stage_of(job)
+    ]
+    rows, index = status.stages or (), _next_stage(snapshot, status)
     wanted = None if index is None else (str(status.revision), rows[index].name)
     current = [job for job in own if (_label(job, api.REVISION_LABEL), _stage_of(job)) == wanted]
+    current = [job for job in current if has_template(job, status)]
     delete = tuple(job for job in own if job not in current and not job.metadata.deletion_timestamp)
     count = sum(job.status.prefetched or 0 for job in current)
     stages = tuple(_replace(row, prefetched=count if at == index else None) for at, row in enumerate(rows))
-    create = None if index is None or len(current) >= MAX_OPEN else _next_job(ledger, index, current, own)
+    create = (
+        None if index is None or len(current) >= MAX_OPEN else _build_next_job(snapshot, shares[index], current, own)
+    )
     return Prefetching(_replace(status, stages=stages), create, delete)
 
 
-def _next_stage(ledger: Ledger, status: RolloutStatus) -> int | None:
+def _next_stage(snapshot: Snapshot, status: RolloutStatus) -> int | None:
     """Return the index of the stage to prefetch, if there is one."""
     rows = status.stages or ()
     remaining = [index for index, row in enumerate(rows) if row.phase != api.PASSED]
-    if ledger.template.prefetch is None or status.failure is not None or len(remaining) < 2:
+    if snapshot.template.prefetch is None or status.failure is not None or status.held or len(remaining) < 2:
         return None
     return remaining[1] if rows[remaining[0]].phase in (api.SOAKING, api.AWAITING_APPROVAL) else None
 
 
-def _next_job(
-    ledger: Ledger, index: int, current: list[NodeUpgradeJob], own: list[NodeUpgradeJob]
+def _build_next_job(
+    snapshot: Snapshot, share: Share, current: list[NodeUpgradeJob], own: list[NodeUpgradeJob]
 ) -> NodeUpgradeJob | None:
-    share = next(shares(ledger, index))
     covered = {name for job in current for name in job.spec.node_names or ()}
     if len(covered.intersection(share.candidates)) >= share.wanted:
         return None
-    rollout, revision, taken = ledger.rollout, ledger.status.revision, {job.metadata.name for job in own}
+    rollout, revision, taken = snapshot.rollout, snapshot.status.revision, {job.metadata.name for job in own}
     names = (prefetch_job_name(rollout, revision, number) for number in range(1, len(taken) + 2))
     labels = {
         api.ROLLOUT_LABEL: rollout.metadata.name,
@@ -66,9 +72,13 @@ def _next_job(
         api.REVISION_LABEL: str(revision),
         api.PREFETCH_LABEL: share.stage.name,
     }
-    spec = upgrade_spec(ledger, [name for name in chosen(ledger, share) if name not in covered])
+    spec = build_upgrade_spec(snapshot, [name for name in choose(snapshot, share) if name not in covered])
     return NodeUpgradeJob(
-        metadata=ObjectMeta(name=next(name for name in names if name not in taken), labels=labels),
+        metadata=ObjectMeta(
+            name=next(name for name in names if name not in taken),
+            labels=labels,
+            annotations=annotate_job(snapshot, ()),
+        ),
         spec=_replace(spec, suspend=True, failure_tolerate="100%", drain=None, verify=None, windows=None),
     )
 

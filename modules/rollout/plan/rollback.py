@@ -1,85 +1,145 @@
-"""Return the nodes that a revision upgraded to their local backups, last first."""
+"""Return nodes to their local backups, last first, and name those that cannot return.
 
-from collections import Counter
+After a failure, the nodes of the current revision return to what they ran before it. An undo goes further, because a
+person has asked for it: it also takes off the releases that were abandoned before, and restores older data for that.
+"""
+
+from collections import Counter, defaultdict
 from collections.abc import Mapping
 from itertools import islice, takewhile
 
-import msgspec
+from msgspec.structs import replace
 
-from beehive.api.node import is_ready
+from beehive.api import installation
+from beehive.api import nodeupgradejob as job_api
+from beehive.api.inventory import is_connected
+from beehive.api.node import hold_of, is_ready
 from beehive.api.noderollout import ROLLBACK_STAGE
-from beehive.api.nodeupgradejob import UNKNOWN, NodeUpgradeJobSpec, Rollback
-from beehive.api.version import is_version
+from beehive.api.nodeupgradejob import NodeUpgradeJobSpec, Rollback
+from beehive.api.rollout_records import reason_of
+from beehive.api.version import is_version, same
 from beehive.api.warnings import listed
-from modules.rollout.plan.jobs import JOB_SIZE
-from modules.rollout.plan.ledger import AT_VERSION, DECLINED, FAILED, OFFLINE, UNSTARTED, UPGRADED, Ledger, Record
+from modules.rollout.plan import model
+from modules.rollout.plan.classify import UPDATED, Snapshot
+from modules.rollout.plan.jobs import JOB_SIZE, job_name
 from modules.rollout.plan.model import Step
-from modules.rollout.plan.upgrading import continued
+from modules.rollout.plan.next_job import continue_jobs
 
-DONE = "RolledBack"
-"""The reason of the step once no node can be rolled back for now."""
+_OFFLINE = "offline, and will be rolled back when they return"
 
 
-def advance(ledger: Ledger) -> Step:
-    """Return the next step. A node that was offline is rolled back when it returns; one that failed is not retried."""
-    changed = changed_nodes(ledger)
-    states = {name: _state(ledger, name) for name in changed}
-    startable = {
-        name: version
-        for name, version in changed.items()
-        if is_version(version)
-        and (states[name] == UNSTARTED or (states[name] == OFFLINE and name in ledger.observed.online))
-    }
-    if startable or ledger.open_jobs(ROLLBACK_STAGE):
-        return continued(
-            ledger, ROLLBACK_STAGE, len(changed), (lambda: _spec(ledger, startable)) if startable else None
+def advance(snapshot: Snapshot, *, is_undo: bool) -> Step:
+    """Return the next step. A node whose rollback has failed is tried again only after another undo."""
+    versions = find_returning(snapshot, is_undo=is_undo)
+    queued, due, obstacles = [], {}, defaultdict(list)
+    for name, version in versions.items():
+        if snapshot.nodes[name].is_in_progress:
+            continue
+        if obstacle := find_lasting_obstacle(snapshot, name, version) or _find_failed_try(snapshot, name):
+            obstacles[obstacle].append(name)
+        elif _is_queued(snapshot, name):
+            queued.append(name)
+        elif name in snapshot.observed.online:
+            due[name] = version
+        else:
+            obstacles[_OFFLINE].append(name)
+    if due or snapshot.find_open_jobs(ROLLBACK_STAGE):
+        return continue_jobs(
+            snapshot, ROLLBACK_STAGE, queued, None, (lambda: _build_spec(snapshot, due)) if due else None
         )
-    offline = [name for name in changed if states[name] == OFFLINE]
-    stuck = [name for name in changed if states[name] != OFFLINE]
-    parts = (
-        f"to be rolled back when they return: {listed(offline)}" if offline else "",
-        f"could not be rolled back: {listed(stuck)}" if stuck else "",
+    if reconnecting := [name for name in obstacles.get(_OFFLINE, ()) if is_connected(snapshot.nodes[name].node)]:
+        return Step(reason=model.UPGRADING, waiting=f"waiting for these to connect: {listed(reconnecting)}")
+    if silent := [name for name in snapshot.nodes if name not in versions and _is_silent(snapshot, name)]:
+        obstacles["offline, and it is not known which version their upgrade left"] = silent
+    if obstacles:
+        waiting = "; ".join(f"{listed(names)}: {why}" for why, names in obstacles.items())
+        return Step(reason=model.ROLLBACK_INCOMPLETE, waiting=waiting)
+    return Step(reason=model.ROLLED_BACK, waiting=_explain_others(snapshot))
+
+
+def find_returning(snapshot: Snapshot, *, is_undo: bool) -> dict[str, str]:
+    """Return the version that each node must return to, the last upgraded node first."""
+    found = []
+    for name, seen in snapshot.nodes.items():
+        if seen.record and (version := snapshot.find_way_back(name) if is_undo else _find_former(snapshot, name)):
+            found.append((seen.record.ended, seen.record.order, name, version))
+    return {name: version for _, _, name, version in sorted(found, reverse=True)}
+
+
+def _find_former(snapshot: Snapshot, name: str) -> str:
+    """Return the version that a node ran before this revision, or an empty string if it has not changed since."""
+    seen = snapshot.nodes[name]
+    record = seen.record
+    if record is None or not snapshot.is_of_revision(record) or not same(seen.version, record.version):
+        return ""
+    is_repeated = same(record.from_version, record.version)
+    former = record.to_version if record.rollback else "" if is_repeated else record.from_version
+    return snapshot.find_way_back(name) and (former or record.way_back)
+
+
+def find_lasting_obstacle(snapshot: Snapshot, name: str, version: str) -> str:
+    """Return why no rollback to the version can be tried on the node, or an empty string."""
+    seen = snapshot.nodes[name]
+    if hold_of(seen.node) is not None:
+        return "held"
+    if not is_version(version):
+        return "the previous version is not known"
+    if seen.backups is not None and not any(same(version, one) for one in seen.backups):
+        return f"no backup of {version} is left on the host; set that version in the template instead"
+    return ""
+
+
+def _find_failed_try(snapshot: Snapshot, name: str) -> str:
+    """Return why this attempt's rollback of the node has failed or was skipped, or an empty string."""
+    record, found = snapshot.nodes[name].record, snapshot.find_unstarted(name)
+    if found and found.owned.stage == ROLLBACK_STAGE and found.entry.phase != job_api.PENDING:
+        is_passing = found.entry.reason_code in ("NotConnected", "NodeHeld") or (
+            found.entry.reason_code == "Aborted" and found.owned.stopped
+        )
+        return "" if is_passing else reason_of(found.entry)
+    if record and record.rollback and record.result not in ("", installation.SUCCEEDED):
+        return record.reason if snapshot.is_of_attempt(record) else ""
+    return ""
+
+
+def _is_queued(snapshot: Snapshot, name: str) -> bool:
+    found = snapshot.find_unstarted(name)
+    is_pending = found is not None and found.entry.phase == job_api.PENDING and found.owned.may_start
+    return is_pending and found is not None and found.owned.stage == ROLLBACK_STAGE
+
+
+def _is_silent(snapshot: Snapshot, name: str) -> bool:
+    """Return whether the node has not been heard from since it was told to upgrade, so it may run the version."""
+    record = snapshot.nodes[name].record
+    if record is None or record.rollback or name in snapshot.observed.online:
+        return False
+    return snapshot.is_of_revision(record) and (not record.result or record.reason.startswith("TimedOut"))
+
+
+def _explain_others(snapshot: Snapshot) -> str:
+    """Name the nodes that a finished rollback has left on a version which did not complete."""
+    version, undo = snapshot.status.version, f"beehive rollout undo {snapshot.rollout.metadata.name}"
+    notes = (
+        (f"these run {version}, but did not get it from this revision", snapshot.find(UPDATED)),
+        (f"these run an abandoned release, which `{undo}` takes off", list(find_returning(snapshot, is_undo=True))),
     )
-    return Step(reason=DONE, waiting="; ".join(filter(None, parts)))
+    return "; ".join(f"{what}: {listed(names)}" for what, names in notes if names)
 
 
-def changed_nodes(ledger: Ledger) -> dict[str, str]:
-    """Return the previous version of each node that has this revision's version through one of its jobs, last first."""
-    records = [record for record in ledger.records.values() if _was_changed(ledger, record)]
-    records.sort(key=lambda record: (record.entry.since, record.owned.sequence))
-    return {record.entry.node_name: record.entry.historic_version for record in reversed(records)}
-
-
-def _was_changed(ledger: Ledger, record: Record) -> bool:
-    """Return whether the node was upgraded, or failed in a way that left the new version installed."""
-    entry = record.entry
-    if record.state == UPGRADED or entry.reason_code == "NodeUnhealthy":
-        return True
-    return entry.phase == UNKNOWN and ledger.compare(ledger.observed.nodes[entry.node_name]) == AT_VERSION
-
-
-def _state(ledger: Ledger, name: str) -> str:
-    """Return the state of the node's rollback. A rollback job that was aborted by hand is not replaced."""
-    record = ledger.rollbacks.get(name)
-    if record is None or (
-        record.state in (FAILED, DECLINED, UNSTARTED) and record.owned.attempt < ledger.status.attempt
-    ):
-        return UNSTARTED
-    return DECLINED if record.state == UNSTARTED and not record.owned.stopped else record.state
-
-
-def _spec(ledger: Ledger, startable: Mapping[str, str]) -> NodeUpgradeJobSpec:
+def _build_spec(snapshot: Snapshot, due: Mapping[str, str]) -> NodeUpgradeJobSpec:
     """Return the spec of the next job. It keeps the template's windows and budget.
 
     With a drain, Nodes that are not Ready get jobs of their own without it, because no kubelet would end their Pods.
     """
-    template, nodes, names = ledger.template, ledger.observed.nodes, list(islice(startable, JOB_SIZE))
-    ready = is_ready(nodes[names[0]])
+    template, nodes, names = snapshot.template, snapshot.observed.nodes, list(islice(due, JOB_SIZE))
+    ready, record = is_ready(nodes[names[0]]), snapshot.nodes[names[0]].record
     if template.drain is not None:
         names = list(takewhile(lambda name: is_ready(nodes[name]) == ready, names))
-    version = Counter(startable[name] for name in names).most_common(1)[0][0]
-    others = {name: startable[name] for name in names if startable[name] != version}
-    return msgspec.structs.replace(
+    version = Counter(due[name] for name in names).most_common(1)[0][0]
+    others = {name: due[name] for name in names if due[name] != version}
+    is_known = record is not None and record.uid == snapshot.rollout.metadata.uid and not record.rollback
+    undone = job_name(snapshot.rollout, record.revision, record.stage, record.sequence) if record and is_known else ""
+    return replace(
         template,
         version=version,
         node_names=tuple(names),
@@ -88,5 +148,5 @@ def _spec(ledger: Ledger, startable: Mapping[str, str]) -> NodeUpgradeJobSpec:
         prefetch=None,
         on_offline="Skip",
         drain=template.drain if ready else None,
-        rollback=Rollback(job=ledger.records[names[0]].owned.name, node_versions=others or None),
+        rollback=Rollback(job=undone, node_versions=others or None),
     )

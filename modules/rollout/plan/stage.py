@@ -1,128 +1,188 @@
 """Advance the first stage that has not passed: Upgrading, Soaking, AwaitingApproval, and then Passed or Failed."""
 
+import hashlib
 import math
 
 import msgspec
+from msgspec.structs import replace
 
 from beehive.api import noderollout as api
 from beehive.api.node import is_ready, ready_changed_at
 from beehive.api.noderollout import Failure, Stage, StageStatus
-from beehive.api.selection import matches
 from beehive.api.tolerance import tolerance
 from beehive.api.warnings import listed
 from beehive.environment import rfc3339
 from modules.rollout.plan import model, soak
-from modules.rollout.plan.allocation import Share, chosen
-from modules.rollout.plan.ledger import (
+from modules.rollout.plan.allocation import Share, choose, is_in_scope
+from modules.rollout.plan.claims import explain_conflict
+from modules.rollout.plan.classify import (
+    CHANGED,
     DECLINED,
+    DUE,
     FAILED,
+    HELD,
+    IN_PROGRESS,
     NEWER,
     NO_TARGET,
     OFFLINE,
-    UNCHANGED,
-    UNSTARTED,
-    UPGRADED,
-    Ledger,
+    QUEUED,
+    RETURNED,
+    UPDATED,
+    Snapshot,
 )
 from modules.rollout.plan.model import Step
-from modules.rollout.plan.upgrading import continued, failed_nodes, job_failure, upgrade_spec
+from modules.rollout.plan.next_job import (
+    build_upgrade_spec,
+    continue_jobs,
+    describe_nodes,
+    find_failure,
+    wait_for_jobs,
+)
 
-_replace = msgspec.structs.replace
-
-
-def advance(ledger: Ledger, row: StageStatus, share: Share) -> Step:
-    """Return the stage's next step, whose `row` is always set. Once it soaks, the stage takes no further node."""
-    stage, now = share.stage, ledger.observed.now
-    open_jobs = ledger.open_jobs(stage.name)
-    is_closed = row.soak_start_time is not None and not open_jobs and bool(witnesses(ledger, stage, row))
-    if is_closed:
-        share = share._replace(candidates=[], wanted=0)
-    else:
-        row = StageStatus(name=row.name, phase=api.UPGRADING, start_time=row.start_time or rfc3339(now))
-    row = counted(ledger, row, share)
-    failed = ledger.in_state(stage.name, FAILED)
-    tolerated = tolerance(ledger.template.failure_tolerate).max_failures(row.total)
-    if failure := job_failure(ledger, stage.name, failed, tolerated, row.total):
-        return Step(reason=failure.reason, row=row, failure=failure)
-    if open_jobs or share.wanted:
-        spec = (lambda: upgrade_spec(ledger, chosen(ledger, share))) if share.wanted else None
-        return _replace(continued(ledger, stage.name, tolerated - len(failed), spec), row=row)
-    return _after_jobs(ledger, stage, row, failed, tolerated)
+_UNPROVEN = (OFFLINE, FAILED, CHANGED)
+"""The states of a stage's nodes for which no other node that runs the version can stand in."""
 
 
-def counted(ledger: Ledger, row: StageStatus, share: Share) -> StageStatus:
-    """Return the row with the stage's current numbers."""
-    name = row.name
-    returning = sum(one in ledger.records and ledger.records[one].owned.stage == name for one in share.candidates)
-    again = min(returning, share.wanted)
-    return _replace(
+def count_nodes(snapshot: Snapshot, row: StageStatus, share: Share) -> StageStatus:
+    """Return the row with the present state of the stage's nodes."""
+    members = share.members
+    return replace(
         row,
-        total=len(ledger.members[name]) + share.wanted - again,
-        upgraded=len(ledger.in_state(name, UPGRADED)),
-        failed=len(ledger.in_state(name, FAILED)),
-        skipped=len(ledger.in_state(name, UNCHANGED, OFFLINE, UNSTARTED, DECLINED)) - again,
+        total=len(members) + len(share.queued) + share.wanted,
+        upgraded=len(snapshot.filter(members, UPDATED)),
+        failed=len(snapshot.filter(members, FAILED)),
+        skipped=len(snapshot.filter(members, OFFLINE, DECLINED)),
+        rolled_back=len(snapshot.filter(members, CHANGED, RETURNED)),
+        reached=share.reached,
+        approved_by=api.approver(snapshot.rollout, snapshot.status, row.name),
     )
 
 
-def _after_jobs(ledger: Ledger, stage: Stage, row: StageStatus, failed: list[str], tolerated: int) -> Step:
-    now = ledger.observed.now
-    if _has_nothing_to_prove(ledger, stage, row):
-        return Step(reason=model.UP_TO_DATE, row=_replace(row, phase=api.PASSED, completion_time=rfc3339(now)))
-    if observed := witnesses(ledger, stage, row):
-        begun = row.soak_start_time or rfc3339(math.ceil(now) if stage.soak_seconds else now)
-        return soak.advance(ledger, stage, _replace(row, soak_start_time=begun), observed, tolerated)
-    if failed:
-        message = f"no node was upgraded, and these failed: {failed_nodes(ledger, failed)}"
-        failure = Failure(stage=stage.name, reason=model.TOO_MANY_FAILURES, message=message)
+def advance(snapshot: Snapshot, row: StageStatus, share: Share) -> Step:
+    """Return the stage's next step, whose `row` is always set.
+
+    A stage that soaks still takes the nodes that join it, but they neither restart its soak nor hold it up.
+    """
+    stage, scope = share.stage, _hash_scope(share.stage)
+    watched = _find_watched(snapshot, row, share)
+    was_extended = share.wanted > 0 and row.scope not in ("", scope)
+    if not (row.soak_start_time and watched) or was_extended:
+        row = StageStatus(
+            name=row.name, phase=api.UPGRADING, start_time=row.start_time or rfc3339(snapshot.observed.now)
+        )
+    row = count_nodes(snapshot, row, share)
+    failed = snapshot.filter(share.members, FAILED)
+    tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(row.total)
+    failure = find_failure(snapshot, stage.name, failed, tolerated, row.total)
+    if failure := failure or (_fail_by_hand(snapshot, share) if row.failed + row.rolled_back > tolerated else None):
         return Step(reason=failure.reason, row=row, failure=failure)
-    return Step(reason=model.NO_NODE_UPGRADED, waiting=_why_none(ledger, stage), row=row)
+    open_jobs, jobs = snapshot.find_open_jobs(stage.name), None
+    if open_jobs or share.wanted:
+        spec = (lambda: build_upgrade_spec(snapshot, choose(snapshot, share))) if share.wanted else None
+        jobs = continue_jobs(snapshot, stage.name, share.queued, tolerated - row.failed, spec)
+    if not row.soak_start_time:
+        if step := jobs or _end_without_soak(snapshot, row, share, watched):
+            return replace(step, row=step.row or row)
+        now = snapshot.observed.now
+        row = replace(row, soak_start_time=rfc3339(math.ceil(now) if stage.soak_seconds else now))
+    step = soak.advance(snapshot, stage, replace(row, scope=scope), watched, tolerated)
+    if jobs is None or step.failure:
+        return step
+    if step.row and step.row.phase == api.PASSED:
+        waiting = wait_for_jobs(open_jobs)
+        return replace(step, reason=waiting.reason, waiting=waiting.waiting, row=row) if open_jobs else step
+    wake_at = min(filter(None, (step.wake_at, jobs.wake_at)), default=None)
+    return replace(
+        step, stage=jobs.stage, queued=jobs.queued, tolerated=jobs.tolerated, create=jobs.create, wake_at=wake_at
+    )
 
 
-def _has_nothing_to_prove(ledger: Ledger, stage: Stage, row: StageStatus) -> bool:
-    """Return whether the version already runs and no node is left for this stage or a later one."""
-    if row.soak_start_time or ledger.members[stage.name]:
-        return False
-    stages = [one.name for one in ledger.rollout.spec.all_stages()]
-    earlier = {name for one in stages[: stages.index(stage.name)] for name in ledger.members[one]}
-    return earlier.issuperset(ledger.due) and any(map(ledger.has_version, ledger.selected))
+def check_passed(snapshot: Snapshot, share: Share) -> Failure | None:
+    """Return the failure of a stage that has passed, if the version was since taken off all nodes that it upgraded."""
+    return None if snapshot.filter(share.members, UPDATED, IN_PROGRESS) else _fail_by_hand(snapshot, share)
 
 
-def witnesses(ledger: Ledger, stage: Stage, row: StageStatus) -> list[str]:
+def _fail_by_hand(snapshot: Snapshot, share: Share) -> Failure | None:
+    changed = snapshot.filter(share.members, CHANGED)
+    message = f"these no longer run {snapshot.status.version}, because they were changed by hand: {listed(changed)}"
+    return Failure(stage=share.stage.name, reason=model.NODES_CHANGED, message=message) if changed else None
+
+
+def _hash_scope(stage: Stage) -> str:
+    return hashlib.sha256(msgspec.json.encode((stage.size, stage.selector), order="sorted")).hexdigest()[:10]
+
+
+def _find_watched(snapshot: Snapshot, row: StageStatus, share: Share) -> list[str]:
     """Return the nodes whose health shows whether the version works.
 
     They are the nodes that the stage upgraded. If it has none that needs the upgrade, they are the nodes in its scope
     that had the version before, so that a canary which was upgraded by hand or by an earlier revision counts.
     """
-    names = ledger.in_state(stage.name, UPGRADED, UNCHANGED)
-    if names and not ledger.template.starts_not_ready():
+    upgraded = names = snapshot.filter(share.members, UPDATED)
+    if names and not snapshot.template.starts_not_ready():
         return names
-    if not names:
-        waiting = ledger.in_state(stage.name, OFFLINE, UNSTARTED, FAILED)
-        if all(name not in ledger.selected or ledger.has_version(name) for name in waiting):
-            names = [name for name in _scope(ledger, stage) if ledger.has_version(name)]
-    nodes, start = ledger.observed.nodes, row.start_time or ""
-    return [name for name in names if is_ready(nodes[name]) or ready_changed_at(nodes[name]) > start] or (
-        ledger.in_state(stage.name, UPGRADED)
+    if not names and not any(name in snapshot.selected for name in snapshot.filter(share.members, *_UNPROVEN)):
+        names = _find_in_scope(snapshot, share.stage, UPDATED)
+    nodes, start = snapshot.observed.nodes, row.start_time or rfc3339(snapshot.observed.now)
+    return [name for name in names if is_ready(nodes[name]) or ready_changed_at(nodes[name]) > start] or upgraded
+
+
+def _find_in_scope(snapshot: Snapshot, stage: Stage, state: str) -> list[str]:
+    return [name for name in snapshot.find(state) if is_in_scope(snapshot.selected[name], stage)]
+
+
+def _end_without_soak(snapshot: Snapshot, row: StageStatus, share: Share, watched: list[str]) -> Step | None:
+    """Return the step of a stage whose jobs have ended, unless it has nodes to observe."""
+    if not share.members and all(map(snapshot.is_reverting, snapshot.find(DUE, QUEUED))):
+        if newer := find_unreturned(snapshot) or ([] if any(snapshot.by_stage.values()) else snapshot.find(NEWER)):
+            return Step(reason=model.NO_NODE_UPGRADED, waiting=explain_newer(snapshot, newer))
+        if snapshot.find(UPDATED):  # No node is left for this stage or a later one.
+            passed = replace(row, phase=api.PASSED, completion_time=rfc3339(snapshot.observed.now))
+            return Step(reason=model.UP_TO_DATE, row=passed)
+    if watched:
+        return None
+    failure = _fail_by_hand(snapshot, share)
+    if failed := snapshot.filter(share.members, FAILED):
+        message = f"no node was upgraded, and these failed: {describe_nodes(snapshot, failed)}"
+        failure = Failure(stage=row.name, reason=model.TOO_MANY_FAILURES, message=message)
+    if failure:
+        return Step(reason=failure.reason, failure=failure)
+    return Step(reason=model.NO_NODE_UPGRADED, waiting=_explain_no_upgrade(snapshot, share))
+
+
+def find_unreturned(snapshot: Snapshot) -> list[str]:
+    """Return the nodes that run a newer version from this rollout, and may not return to the template's."""
+    return [name for name in snapshot.find(NEWER) if snapshot.runs_own_release(name)]
+
+
+def explain_newer(snapshot: Snapshot, names: list[str]) -> str:
+    """Say why these nodes are not downgraded, and what to set."""
+    return (
+        f"allowDowngrade is false, and these run a newer version: {listed(names)}; "
+        f"to downgrade them to {snapshot.status.version}, set spec.template.allowDowngrade: true"
     )
 
 
-def _scope(ledger: Ledger, stage: Stage) -> list[str]:
-    selector = stage.selector
-    return [
-        name for name, node in ledger.selected.items() if not selector or matches(selector, node.metadata.labels or {})
-    ]
-
-
-def _why_none(ledger: Ledger, stage: Stage) -> str:
-    scope = _scope(ledger, stage)
-    if offline := ledger.in_state(stage.name, OFFLINE):
-        return f"no node was upgraded; waiting for an offline node to return: {listed(offline)}"
-    if declined := ledger.in_state(stage.name, DECLINED):
-        return f"no node was upgraded; skipped: {failed_nodes(ledger, declined)}"
-    if newer := [name for name in scope if ledger.versions[name] == NEWER]:
-        return f"no node was upgraded; allowDowngrade is false, and these run a newer version: {listed(newer)}"
-    if lacking := [name for name in scope if ledger.versions[name] == NO_TARGET]:
-        return f"no node was upgraded; these report no target {ledger.template.target}: {listed(lacking)}"
-    if scope:
-        return f"no node was upgraded; these are not Ready or belong to other stages: {listed(scope)}"
-    return f"no node matches {'its selector' if ledger.selected else 'spec.selector'}; label one, or edit the rollout"
+def _explain_no_upgrade(snapshot: Snapshot, share: Share) -> str:
+    stage, start = share.stage, "no node was upgraded"
+    if offline := snapshot.filter(share.members, OFFLINE):
+        return f"{start}; waiting for an offline node to return: {listed(offline)}"
+    if declined := snapshot.filter(share.members, DECLINED):
+        return f"{start}; skipped: {describe_nodes(snapshot, declined)}"
+    if share.reached and stage.size is not None:
+        retry = f"beehive rollout retry {snapshot.rollout.metadata.name}"
+        return f"the Nodes that it upgraded are gone; to upgrade others in their place, run: {retry}"
+    if newer := _find_in_scope(snapshot, stage, NEWER):
+        return f"{start}; {explain_newer(snapshot, newer)}"
+    for state, why in (
+        (NO_TARGET, f"report no target {snapshot.template.target}"),
+        (HELD, "are held"),
+        (CHANGED, "were changed by hand, and are left alone until a retry"),
+    ):
+        if names := _find_in_scope(snapshot, stage, state):
+            return f"{start}; these {why}: {listed(names)}"
+    if scope := [name for name, node in snapshot.selected.items() if is_in_scope(node, stage)]:
+        return f"{start}; these are not Ready or belong to other stages: {listed(scope)}"
+    if not snapshot.selected and snapshot.claim.lost:
+        return explain_conflict(snapshot.claim)
+    return f"no node matches {'its selector' if snapshot.selected else 'spec.selector'}; label one, or edit the rollout"

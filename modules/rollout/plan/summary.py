@@ -6,12 +6,12 @@ import msgspec
 
 from beehive.api import noderollout as api
 from beehive.api.meta import Condition, set_condition
-from beehive.api.noderollout import NodeRollout, RolloutStatus
-from beehive.api.warnings import listed
+from beehive.api.noderollout import Failure, NodeRollout, RolloutStatus
 from beehive.environment import rfc3339
 from beehive.text import shortened
-from modules.rollout.plan import model, rollback
-from modules.rollout.plan.ledger import DECLINED, FAILED, PENDING, RUNNING, UPGRADED, Ledger
+from modules.rollout.plan import classify, model
+from modules.rollout.plan.claims import explain_conflict
+from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.model import Claim, Step
 
 _MAX_MESSAGE_LENGTH = 1024
@@ -19,33 +19,36 @@ _STALLED = (api.FAILED, api.ROLLING_BACK, api.ROLLED_BACK, api.INVALID)
 _replace = msgspec.structs.replace
 
 
-def summarised(ledger: Ledger, status: RolloutStatus, step: Step, claim: Claim) -> RolloutStatus:
-    """Return the status with everything that follows from its stages, its failure and the current step."""
-    counts = ledger.counts()
+def summarise(snapshot: Snapshot, status: RolloutStatus, step: Step) -> RolloutStatus:
+    """Return the status with everything that follows from its nodes, its stages, its failure and the current step."""
+    counts, claim = snapshot.count(), snapshot.claim
     stage = next((row.name for row in status.stages or () if row.phase != api.PASSED), "")
     status = _replace(status, stage=stage)
-    phase, reason, waiting = _state(ledger.rollout, status, step)
+    phase, reason, waiting = _find_phase(snapshot.rollout, status, step)
     status = _replace(
         status,
         phase=phase,
         reason=reason,
         waiting=one_line(waiting),
-        total=len(ledger.selected),
-        updated=counts[UPGRADED],
-        in_progress=counts[RUNNING],
-        pending=counts[PENDING],
-        failed=counts[FAILED],
-        skipped=counts[DECLINED],
+        total=len(snapshot.selected),
+        updated=counts[classify.UPDATED],
+        in_progress=counts[classify.IN_PROGRESS],
+        pending=sum(counts[state] for state in classify.PENDING_STATES),
+        failed=counts[classify.FAILED],
+        skipped=sum(counts[state] for state in classify.SKIPPED_STATES),
+        changed_by_hand=counts[classify.CHANGED],
+        held_nodes=counts[classify.HELD],
         conflicts=len(claim.lost),
-        done=f"{counts[UPGRADED]}/{len(ledger.selected)}",
+        done=f"{counts[classify.UPDATED]}/{len(snapshot.selected)}",
     )
-    return _with_conditions(ledger.rollout, status, claim, ledger.observed.now)
+    is_ready = not stage and step.reason != model.NODES_NOT_RETURNED and not step.is_reverting
+    return _set_conditions(snapshot.rollout, status, claim, snapshot.observed.now, is_ready=is_ready)
 
 
-def invalid(rollout: NodeRollout, problems: Sequence[str], claim: Claim, now: float) -> RolloutStatus:
+def summarise_invalid(rollout: NodeRollout, problems: Sequence[str], claim: Claim, now: float) -> RolloutStatus:
     """Return the status of an invalid rollout. It keeps its progress, so that it continues once it is corrected."""
     status = _replace(rollout.status, phase=api.INVALID, reason=api.INVALID, waiting=one_line("; ".join(problems)))
-    return _with_conditions(rollout, status, claim, now)
+    return _set_conditions(rollout, status, claim, now, is_ready=False)
 
 
 def one_line(text: str) -> str:
@@ -54,30 +57,43 @@ def one_line(text: str) -> str:
     return shortened(printable, _MAX_MESSAGE_LENGTH)
 
 
-def _state(rollout: NodeRollout, status: RolloutStatus, step: Step) -> tuple[str, str, str]:
+def _find_phase(rollout: NodeRollout, status: RolloutStatus, step: Step) -> tuple[str, str, str]:
+    """Return the phase, its reason and the waiting message."""
+    resume = f"run: beehive rollout resume {rollout.metadata.name}"
+    if status.held:
+        stopped = f"; it had stopped: {status.failure.message}" if status.failure else ""
+        held = f"held because it is a restored copy of an earlier rollout, so no node is started{stopped}"
+        return api.SUSPENDED, model.RESTORED, f"{held}; to release it, {resume}"
     if failure := status.failure:
-        phase = api.ROLLED_BACK if step.reason == rollback.DONE else api.ROLLING_BACK
-        cause = failure.message if failure.reason == model.UNDONE else f"{failure.stage} failed: {failure.message}"
-        suspended = "suspended" if rollout.spec.suspend and failure.roll_back and phase == api.ROLLING_BACK else ""
-        waiting = "; ".join(filter(None, (cause, suspended, step.waiting)))
-        return phase if failure.roll_back else api.FAILED, failure.reason, waiting
+        return _find_stopped_phase(rollout, failure, step)
     if step.reason == model.UP_TO_DATE:
         return api.COMPLETED, step.reason, step.waiting
-    waiting = f"{status.stage or api.CATCH_UP_STAGE}: {step.waiting}"
     if rollout.spec.suspend:
-        return (
-            api.SUSPENDED,
-            api.SUSPENDED,
-            f"suspended; to continue, run: beehive rollout resume {rollout.metadata.name}",
-        )
+        return api.SUSPENDED, api.SUSPENDED, f"suspended; to continue, {resume}"
+    if step.is_reverting or step.reason == model.NODES_NOT_RETURNED:
+        return api.PROGRESSING, step.reason, step.waiting
+    waiting = f"{status.stage or api.CATCH_UP_STAGE}: {step.waiting}"
     if not status.stage:
         return api.CATCHING_UP, step.reason, waiting
     return api.AWAITING_APPROVAL if step.reason == model.AWAITING_APPROVAL else api.PROGRESSING, step.reason, waiting
 
 
-def _with_conditions(rollout: NodeRollout, status: RolloutStatus, claim: Claim, now: float) -> RolloutStatus:
+def _find_stopped_phase(rollout: NodeRollout, failure: Failure, step: Step) -> tuple[str, str, str]:
+    """Return the phase of a revision that has stopped. `RolledBack` means that no node is left to return."""
+    cause = failure.message if failure.reason == model.UNDONE else f"{failure.stage} failed: {failure.message}"
+    if step.reason == model.ROLLBACK_INCOMPLETE:
+        return api.FAILED, step.reason, f"the rollback is incomplete; {step.waiting}; {cause}"
+    phase = api.ROLLED_BACK if step.reason == model.ROLLED_BACK else api.ROLLING_BACK
+    suspended = "suspended" if rollout.spec.suspend and failure.roll_back and phase == api.ROLLING_BACK else ""
+    waiting = "; ".join(filter(None, (cause, suspended, step.waiting)))
+    return phase if failure.roll_back else api.FAILED, failure.reason, waiting
+
+
+def _set_conditions(
+    rollout: NodeRollout, status: RolloutStatus, claim: Claim, now: float, *, is_ready: bool
+) -> RolloutStatus:
     generation, conditions = rollout.metadata.generation, rollout.status.conditions or ()
-    for type_, value, reason, message in _condition_values(rollout, status, claim):
+    for type_, value, reason, message in _list_conditions(rollout, status, claim, is_ready):
         new = Condition(
             type=type_,
             status=str(value),
@@ -90,17 +106,18 @@ def _with_conditions(rollout: NodeRollout, status: RolloutStatus, claim: Claim, 
     return _replace(status, observed_generation=generation, conditions=conditions)
 
 
-def _condition_values(
-    rollout: NodeRollout, status: RolloutStatus, claim: Claim
+def _list_conditions(
+    rollout: NodeRollout, status: RolloutStatus, claim: Claim, is_ready: bool
 ) -> Iterator[tuple[str, bool, str, str]]:
     """Yield the conditions. Ready stays true during a catch-up, which may wait days for a window."""
     stalled = status.phase in _STALLED
-    ready = not stalled and not status.stage
+    ready = is_ready and not stalled and status.failure is None
     passed = f"all stages passed; {status.done} nodes are at {rollout.spec.template.version}"
     yield api.READY, ready, status.reason, passed if ready else status.waiting
     reconciling = not stalled and not ready
     yield api.RECONCILING, reconciling, status.reason, status.waiting if reconciling else ""
     yield api.STALLED, stalled, status.reason, status.waiting if stalled else ""
-    holders = listed(sorted(set(claim.lost.values())))
-    lost = f"left to the older rollout {holders}, which has the same target: {listed(list(claim.lost))}"
-    yield (api.CONFLICT, True, "OlderRollout", lost) if claim.lost else (api.CONFLICT, False, "NoConflict", "")
+    if claim.lost:
+        yield api.CONFLICT, True, "OlderRollout", one_line(explain_conflict(claim))
+    else:
+        yield api.CONFLICT, False, "NoConflict", ""

@@ -6,8 +6,8 @@ from collections.abc import Mapping, Sequence
 
 from beehive.api.noderollout import ROLLOUT_LABEL, STAGE_LABEL
 from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, PENDING, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
-from beehive.api.reasons import REASONS
 from modules.console.job import explain, logs
+from modules.console.job.explain import remedy
 from modules.console.job.render import entry_row
 from modules.console.output import parse_time
 from modules.console.view import message_of
@@ -93,15 +93,10 @@ def _causes(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> list[dict[str,
             "count": len(failed),
             "message": message_of(failed[0]),
             "nodes": [entry.node_name for entry in failed[:_MAX_EXAMPLES]],
-            "remedy": _remedy(job, failed[0]),
+            "remedy": remedy(job, failed[0].reason_code, failed[0].node_name),
         }
         for code, failed in sorted(groups.items(), key=lambda item: -len(item[1]))[:_MAX_CAUSES]
     ]
-
-
-def _remedy(job: NodeUpgradeJob, entry: NodeEntry) -> str:
-    reason = REASONS.get(entry.reason_code)
-    return reason.remedy.format(job=job.metadata.name, node=entry.node_name) if reason else ""
 
 
 def entry_view(snapshot: Snapshot, parameters: Mapping[str, str], _now: float) -> Parts:

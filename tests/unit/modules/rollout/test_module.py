@@ -22,7 +22,14 @@ from beehive.messages.kubernetes import (
     Rejected,
     Unreachable,
 )
-from beehive.messages.rollouts import CreateJob, ListRollouts, PutRolloutStatus, Rollouts, RolloutsChanged
+from beehive.messages.rollouts import (
+    AnnotateRollout,
+    CreateJob,
+    ListRollouts,
+    PutRolloutStatus,
+    Rollouts,
+    RolloutsChanged,
+)
 from modules.rollout import metrics
 from modules.rollout.config import Config, Prometheus
 from modules.rollout.module import RolloutModule
@@ -45,10 +52,16 @@ class Harness:
         peers.answer(ListNodes, lambda _: Nodes(tuple(sim.nodes.values())))
         peers.answer(ListOnline, lambda _: Online(tuple(Session(name, 1, 0.0) for name in sim.online), 1.0))
         peers.answer(PutRolloutStatus, self.store)
+        peers.answer(AnnotateRollout, self.annotate)
         peers.answer(CreateJob, self.create)
 
     def store(self, request):
         self.sim.rollouts[request.name] = replace(self.sim.rollouts[request.name], status=request.status)
+        self.peers.publish(RolloutsChanged())
+        return Patched()
+
+    def annotate(self, request):
+        self.sim.annotate({"metadata": {"annotations": request.annotations}})
         self.peers.publish(RolloutsChanged())
         return Patched()
 

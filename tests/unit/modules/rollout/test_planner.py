@@ -5,12 +5,12 @@ from collections import Counter
 import pytest
 from msgspec.structs import replace
 
-from beehive.api import inventory
 from beehive.api.noderollout import RolloutStatus
 from modules.console.rollout import actions
 from modules.rollout.plan.model import CheckResult
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.noderollouts import CANARY, REST
+from tests.support.rollout_hosts import FIRST, Program
 from tests.support.rollout_simulation import Simulation, job_size
 
 NEWEST = "v1.24.0"
@@ -25,10 +25,6 @@ def fleet(count: int = 5, canaries: int = 1) -> Simulation:
     return made
 
 
-def conditions(sim, name="north"):
-    return {one.type for one in sim.rollouts[name].status.conditions if one.status == "True"}
-
-
 # ---- stages ---------------------------------------------------------------------------------------------------------
 
 
@@ -39,14 +35,14 @@ def test_stages_run_in_order_through_soak_and_approval():
     sim.run()
     assert sim.stage_phases() == ["Soaking", "Pending", "Pending"]
     assert [row.total for row in sim.status.stages] == [1, 4, 15]
-    assert conditions(sim) == {"Reconciling"}
+    assert sim.conditions() == {"Reconciling"}
     sim.run(600)
     assert (sim.status.phase, sim.versions()[NEW]) == ("AwaitingApproval", 1)
     assert "beehive rollout approve north canary" in sim.status.waiting
     sim.annotate(actions.approve(sim.rollout, "canary"))
     sim.run()
     assert Counter(one.stage for one in sim.started) == {"canary": 1, "early": 4, "rest": 15}
-    assert (sim.status.phase, sim.status.done, conditions(sim)) == ("Completed", "20/20", {"Ready"})
+    assert (sim.status.phase, sim.status.done, sim.conditions()) == ("Completed", "20/20", {"Ready"})
     passing = ["StageStarted", "StagePassed"]
     assert sim.events == [
         "RevisionStarted",
@@ -123,7 +119,7 @@ def test_fleet_at_the_version_is_ready_at_once():
     sim.add_node("done", NEW)
     sim.apply(stages=[{**CHECKED, "approval": "Manual"}, REST])
     sim.turn()
-    assert (sim.status.phase, conditions(sim), sim.created) == ("Completed", {"Ready"}, [])
+    assert (sim.status.phase, sim.conditions(), sim.created) == ("Completed", {"Ready"}, [])
 
 
 # ---- several jobs ---------------------------------------------------------------------------------------------------
@@ -137,7 +133,7 @@ def test_jobs_of_a_stage_share_its_failure_tolerance():
         sim.run()
     assert (len(sim.started), sim.status.phase, sim.status.reason) == (6, "Failed", "TooManyFailures")
     assert sim.status.failure.message.startswith("6 of 20 nodes failed, more than the 5 tolerated")
-    assert conditions(sim) == {"Stalled"}
+    assert sim.conditions() == {"Stalled"}
 
 
 def test_failure_in_one_job_stops_the_others_before_the_rollout_reacts():
@@ -165,7 +161,8 @@ def test_failed_stage_counts_the_nodes_that_were_in_flight(on_failure):
     sim.slow = set()
     sim.run()
     (row,) = sim.status.stages
-    assert (row.phase, row.upgraded, row.failed, sim.status.failed) == ("Failed", 1, 2, 2)
+    assert (row.phase, row.failed, sim.status.failed) == ("Failed", 2, 2)
+    assert (row.upgraded, row.rolled_back) == ((1, 0) if on_failure == "Halt" else (0, 1))
 
 
 def test_jobs_share_the_concurrency_and_a_blocked_job_holds_up_no_other():
@@ -311,7 +308,7 @@ def test_rollback_returns_each_node_to_its_own_version_last_first():
     upgraded = [one.node for one in sim.started if one.stage != "rollback"]
     assert len(upgraded) == 7
     assert sim.started_in("rollback") == upgraded[::-1]
-    assert (sim.status.phase, sim.versions(), conditions(sim)) == ("RolledBack", before, {"Stalled"})
+    assert (sim.status.phase, sim.versions(), sim.conditions()) == ("RolledBack", before, {"Stalled"})
     sim.prometheus = lambda _: CheckResult(sim.now)
     sim.annotate(actions.retry(sim.rollout))
     sim.run()
@@ -343,8 +340,8 @@ def test_undo_rolls_an_offline_node_back_when_it_returns():
     sim.online.discard("edge-01")
     sim.annotate(actions.undo(sim.rollout))
     sim.run()
-    assert (sim.status.phase, sim.versions()) == ("RolledBack", {OLD: 2, NEW: 1})
-    assert "when they return: edge-01" in sim.status.waiting
+    assert (sim.status.phase, sim.versions()) == ("Failed", {OLD: 2, NEW: 1})
+    assert "edge-01: offline, and will be rolled back when they return" in sim.status.waiting
     sim.online.add("edge-01")
     sim.run()
     assert (sim.status.phase, sim.versions()) == ("RolledBack", {OLD: 3})
@@ -394,20 +391,22 @@ def test_invalid_edit_suspends_the_jobs_and_keeps_the_revision():
     sim.apply(template={"windows": [{"start": "01:00", "end": "02:00", "timeZone": "Mars/Olympus"}]})
     sim.slow = set()
     sim.run()
-    assert (sim.status.phase, conditions(sim), len(sim.started)) == ("Invalid", {"Stalled"}, 1)
+    assert (sim.status.phase, sim.conditions(), len(sim.started)) == ("Invalid", {"Stalled"}, 1)
     assert "spec.template.windows[0].timeZone" in sim.status.waiting
     sim.apply()
     sim.run()
     assert (sim.status.phase, sim.status.revision, len(sim.created)) == ("Completed", 1, 1)
 
 
-def test_lost_status_does_not_reuse_a_revision():
+def test_lost_status_continues_the_revision_that_the_nodes_name():
     sim = fleet()
-    sim.apply()
-    sim.run()
+    for version in (NEW, NEWEST):
+        sim.apply(template={"version": version})
+        sim.run()
+    sim.delete_finished_jobs()
     sim.rollouts["north"] = replace(sim.rollout, status=RolloutStatus())
     sim.run()
-    assert (sim.status.phase, sim.status.revision, len(sim.created)) == ("Completed", 2, 1)
+    assert (sim.status.phase, sim.status.revision, len(sim.created)) == ("Completed", 2, 2)
 
 
 # ---- catch-up, conflicts and pruning --------------------------------------------------------------------------------
@@ -425,25 +424,21 @@ def test_nodes_that_join_return_or_get_the_label_are_caught_up():
     sim.online.add("away")
     sim.set_label("moved", "region", "north")
     sim.turn()
-    assert (sim.status.phase, conditions(sim)) == ("CatchingUp", {"Ready"})
+    assert (sim.status.phase, sim.conditions()) == ("CatchingUp", {"Ready"})
     sim.run()
     assert (sorted(sim.started_in("catch-up")), sim.status.done) == (["away", "joined", "moved"], "4/4")
 
 
-def test_host_that_has_lost_the_version_is_upgraded_again_if_its_agent_says_so():
+def test_host_that_was_installed_anew_is_upgraded_again():
     sim = fleet(2)
-    originals = dict(sim.nodes)
     sim.apply()
     sim.run()
-    targets = (inventory.TargetInfo(name="edgecore", version=OLD, shown_by_node=True),)
-    noted = {inventory.INVENTORY: inventory.encoded(inventory.Inventory(targets=targets, default_target="edgecore"))}
-    reinstalled = replace(originals["edge-00"], metadata=replace(originals["edge-00"].metadata, annotations=noted))
-    sim.nodes = originals | {"edge-00": reinstalled}
+    sim.run(300)
+    sim.hosts["edge-00"].programs["edgecore"] = Program(OLD)
+    sim.show_version("edge-00")
+    sim.publish("edge-00")
     sim.run()
-    assert sim.started_in("catch-up") == [], "the reports may be late"
-    sim.run(300)
-    sim.run(300)
-    assert (sim.started_in("catch-up"), sim.status.phase) == (["edge-00"], "Completed")
+    assert (sim.started_in("catch-up"), sim.status.phase, sim.versions()) == (["edge-00"], "Completed", {NEW: 2})
 
 
 def test_failed_joiner_is_not_retried_until_its_node_is_replaced_and_rolls_nothing_back():
@@ -467,16 +462,21 @@ def test_failed_joiner_is_not_retried_until_its_node_is_replaced_and_rolls_nothi
     assert (sim.status.phase, sim.status.failure.stage, sim.versions()[NEW]) == ("Failed", "catch-up", 5)
 
 
-@pytest.mark.parametrize(("shows_versions", "kept"), [(True, 4), (False, 7)])
-def test_history_is_pruned_unless_a_job_is_the_only_record_of_an_upgrade(shows_versions, kept):
-    sim = fleet(1)
+@pytest.mark.parametrize("shows_versions", [True, False])
+def test_history_is_pruned_and_an_undo_needs_none_of_it(shows_versions):
+    sim = Simulation()
     sim.shows_versions = shows_versions
+    sim.add_node("first", agent=FIRST)
     sim.apply(historyLimit=2)
-    for number in range(7):
+    for number in range(6):
         sim.run()
-        sim.add_node(f"joiner-{number}")
-    assert (len(sim.created), len(sim.jobs)) == (7, kept)
-    assert sim.created[0].metadata.name in sim.jobs, "the stage's job is needed for an undo"
+        sim.add_node(f"joiner-{number}", agent=FIRST)
+    sim.run()
+    assert (len(sim.created), len(sim.jobs), sim.status.done) == (7, 3, "7/7")
+    assert sim.created[0].metadata.name in sim.jobs, "the stage's job is kept in addition"
+    sim.annotate(actions.undo(sim.rollout))
+    sim.run()
+    assert (sim.status.phase, sim.versions()) == ("RolledBack", {OLD: 7})
 
 
 def test_jobs_for_nodes_that_were_offline_in_their_stage_are_pruned_too():
@@ -486,7 +486,7 @@ def test_jobs_for_nodes_that_were_offline_in_their_stage_are_pruned_too():
     for name in sim.nodes:
         sim.online.add(name)
         sim.run()
-    assert (len(sim.created), len(sim.jobs), sim.status.done) == (6, 2, "6/6")
+    assert (len(sim.created), len(sim.jobs), sim.status.done) == (6, 1, "6/6")
 
 
 def test_older_rollout_has_a_node_unless_the_targets_differ():
@@ -498,13 +498,9 @@ def test_older_rollout_has_a_node_unless_the_targets_differ():
     sim.apply()
     sim.run()
     assert ([one.node for one in sim.started], sim.status.conflicts) == (["other"], 1)
-    assert (conditions(sim), conditions(sim, "older")) == ({"Ready", "Conflict"}, {"Reconciling"})
+    assert (sim.conditions(), sim.conditions("older")) == ({"Ready", "Conflict"}, {"Reconciling"})
     assert "older rollout older" in sim.status.conditions[-1].message
-    targets = (inventory.TargetInfo(name="edgecore", shown_by_node=True), inventory.TargetInfo(name="beehive"))
-    noted = {inventory.INVENTORY: inventory.encoded(inventory.Inventory(targets=targets, default_target="edgecore"))}
-    node = sim.nodes["shared"]
-    sim.nodes["shared"] = replace(node, metadata=replace(node.metadata, annotations=noted))
-    for target, conflicts in (("edgecore", 1), ("beehive", 0)):
+    for target, conflicts in (("edgecore", 1), ("broker", 0)):
         sim.apply("older", selector=NORTH, suspend=True, template={"target": target})
         sim.turn()
         assert sim.status.conflicts == conflicts

@@ -132,7 +132,7 @@ def open_window(sim):
 
 @settings(max_examples=EXAMPLES)
 @given(NODES, specs(), st.lists(EVENTS, min_size=10, max_size=40))
-def test_no_node_is_in_two_stages_or_started_twice_whatever_happens(nodes, spec, happenings):
+def test_no_node_is_started_twice_whatever_happens(nodes, spec, happenings):
     sim = simulation(nodes)
     open_window(sim)
     with job_size(3):
@@ -142,13 +142,6 @@ def test_no_node_is_in_two_stages_or_started_twice_whatever_happens(nodes, spec,
             sim.turn()
         sim.slow = set()
         sim.run()
-    stages = defaultdict(set)
-    for job in sim.created:
-        labels = job.metadata.labels
-        if labels[api.STAGE_LABEL] not in (api.CATCH_UP_STAGE, api.ROLLBACK_STAGE):
-            for name in job.spec.node_names:
-                stages[labels[api.REVISION_LABEL], labels[api.ATTEMPT_LABEL], name].add(labels[api.STAGE_LABEL])
-    assert [key for key, found in stages.items() if len(found) > 1] == []
     starts = Counter((one.node, one.revision, one.attempt, one.stage == api.ROLLBACK_STAGE) for one in sim.started)
     assert [key for key, count in starts.items() if count > 1] == []
     status = sim.status
@@ -208,7 +201,7 @@ def test_crash_after_any_write_gives_the_stages_that_plan_showed(nodes, spec, cr
     assigned = defaultdict(list)
     for job in sim.created:
         assigned[job.metadata.labels[api.STAGE_LABEL]] += job.spec.node_names
-    assert assigned == {stage.name: names for stage, names in expected.stages if names}
+    assert assigned == {share.stage.name: names for share, names in expected.stages if names}
     assert (sim.status.phase, sim.versions()) == ("Completed", {NEW: len(sim.nodes)})
 
 

@@ -1,0 +1,220 @@
+"""Give each observed node one state, from what it runs now and from today's spec and labels."""
+
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
+from functools import cache
+
+from beehive.api import installation
+from beehive.api import noderollout as api
+from beehive.api import nodeupgradejob as job_api
+from beehive.api.installation import Installation
+from beehive.api.inventory import running_version
+from beehive.api.node import hold_of, is_ready, ready_changed_at
+from beehive.api.noderollout import NodeRollout, RolloutStatus
+from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.rollout_records import reason_of
+from beehive.api.version import is_newer, same
+from modules.rollout.plan.jobs import OwnedJob
+from modules.rollout.plan.model import Claim, Observed
+from modules.rollout.plan.observe import JobEntry, ObservedNode
+from modules.rollout.plan.revision import as_revision, is_part_of, was_changed_by_hand
+
+UPDATED, IN_PROGRESS, FAILED = "Updated", "InProgress", "Failed"
+DUE = "Due"
+"""The node needs the version, and no job has it."""
+QUEUED = "Queued"
+"""The node waits for its turn in an open job."""
+OFFLINE = "Offline"
+"""A job has skipped the node because it was offline, and it still is."""
+RETURNED = "Returned"
+"""The rollout has rolled the node back."""
+CHANGED = "ChangedByHand"
+DECLINED = "Declined"
+"""The node was skipped for a reason that another job would meet too."""
+HELD, NEWER, NO_TARGET = "Held", "Newer", "NoTarget"
+UNSELECTED = "Unselected"
+"""The rollout no longer selects the node, and has not changed it."""
+
+PENDING_STATES = (DUE, QUEUED, OFFLINE, RETURNED)
+SKIPPED_STATES = (CHANGED, DECLINED, HELD, NEWER, NO_TARGET)
+STARTED_STATES = (UPDATED, IN_PROGRESS, FAILED, CHANGED, RETURNED)
+"""The states of the nodes that use up the size of their stage."""
+_OFFLINE_CODES = ("NotConnected", "NotReady")
+_PASSING_CODES = ("Aborted", "BudgetExceeded", "NodeHeld")
+"""The codes of a skip that says nothing about the node's next turn."""
+
+
+class Snapshot:
+    """The nodes of one rollout, classified for the revision and the attempt that `status` names."""
+
+    def __init__(
+        self,
+        rollout: NodeRollout,
+        status: RolloutStatus,
+        nodes: Mapping[str, ObservedNode],
+        owned: Sequence[OwnedJob],
+        other_jobs: Sequence[NodeUpgradeJob],
+        claim: Claim,
+        observed: Observed,
+    ) -> None:
+        self.rollout, self.status, self.template = rollout, status, rollout.spec.template
+        self.nodes, self.owned, self.other_jobs, self.claim, self.observed = nodes, owned, other_jobs, claim, observed
+        self.selected = claim.nodes
+        self.is_paused = rollout.spec.suspend or status.held
+        self.jobs = [one for one in owned if (one.revision, one.attempt) == (status.revision, status.attempt)]
+        """The jobs of the current attempt."""
+        self._revision, self._reinstall = as_revision(status), frozenset(status.reinstall or ())
+        self._is_at_version = cache(lambda version: same(version, status.version))  # A fleet has few versions.
+        self._is_newer = cache(lambda version: is_newer(version, status.version))
+        self.states: dict[str, str] = {}
+        self.by_state: dict[str, list[str]] = defaultdict(list)
+        """By state, the selected nodes."""
+        self.by_stage: dict[str, list[str]] = defaultdict(list)
+        """By the stage label of a job, the nodes that it has started or skipped, whether they are selected or not."""
+        for name, seen in nodes.items():
+            state, stage = self._classify(name, seen)
+            self.states[name] = state
+            if name in self.selected:
+                self.by_state[state].append(name)
+            if stage is not None:
+                self.by_stage[stage].append(name)
+
+    # ---- questions about nodes --------------------------------------------------------------------------------------
+
+    def filter(self, names: Sequence[str], *states: str) -> list[str]:
+        """Return those of the nodes that are in one of these states."""
+        return [name for name in names if self.states[name] in states]
+
+    def find(self, *states: str) -> list[str]:
+        """Return the selected nodes that are in one of these states."""
+        return [name for state in states for name in self.by_state[state]]
+
+    def count(self) -> Counter[str]:
+        """Count the selected nodes by state."""
+        return Counter({state: len(names) for state, names in self.by_state.items()})
+
+    def find_open_jobs(self, stage: str) -> list[OwnedJob]:
+        return [one for one in self.jobs if one.stage == stage and one.is_open]
+
+    def is_available(self, name: str) -> bool:
+        """Return whether a job would start the node instead of finding it offline."""
+        return name in self.observed.online and (is_ready(self.nodes[name].node) or self.template.starts_not_ready())
+
+    def is_of_revision(self, record: Installation) -> bool:
+        return is_part_of(record, self._revision, self.rollout.metadata.uid)
+
+    def is_of_attempt(self, record: Installation) -> bool:
+        """Return whether no retry has followed the record."""
+        status = self.status
+        if record.uid != self.rollout.metadata.uid:
+            return status.attempt == 1 and self.is_of_revision(record)
+        return (record.revision, record.attempt) >= (status.revision, status.attempt) and self.is_of_revision(record)
+
+    def find_unstarted(self, name: str) -> JobEntry | None:
+        """Return the node's entry in a job of this attempt that has skipped it or has yet to start it."""
+        found, status = self.nodes[name].unstarted, self.status
+        is_current = found and (found.owned.revision, found.owned.attempt) == (status.revision, status.attempt)
+        return found if is_current else None
+
+    def find_way_back(self, name: str) -> str:
+        """Return the version that an undo returns the node to, or an empty string if it leaves the node alone.
+
+        That is the version from before the first of this rollout's releases that did not complete.
+        """
+        seen, uid = self.nodes[name], self.rollout.metadata.uid
+        record = seen.record
+        if record is None or same(seen.version, record.way_back):
+            return ""
+        if not any(is_part_of(record, one, uid) for one in (self._revision, *(self.status.abandoned or ()))):
+            return ""
+        has_succeeded = record.result == installation.SUCCEEDED
+        installed = (record.runs,) if has_succeeded else (record.version, record.from_version)
+        return record.way_back if any(same(seen.version, one) for one in installed) else ""
+
+    def runs_own_release(self, name: str) -> bool:
+        """Return whether the node runs a version that this rollout has installed, in any revision."""
+        seen = self.nodes[name]
+        records = filter(None, (seen.record, seen.last_success))
+        return any(one.result == installation.SUCCEEDED and same(seen.version, one.runs) for one in records)
+
+    def is_reverting(self, name: str) -> bool:
+        """Return whether the template's version is the one from which an abandoned release has taken the node."""
+        return self.status.abandoned is not None and same(self.find_way_back(name), self.status.version)
+
+    def may_return(self, name: str) -> bool:
+        """Return whether the node had the template's version before this rollout gave it the one that it runs."""
+        seen, wanted = self.nodes[name], self.status.version
+        for record in filter(None, (seen.record, seen.last_success)):
+            if same(seen.version, record.runs or record.version) and same(wanted, record.from_version):
+                return True
+            is_its_version = any(same(seen.version, one) for one in (record.version, record.from_version, record.runs))
+            is_repeated = record.result != installation.SUCCEEDED and same(wanted, record.version)
+            if is_its_version and (is_repeated or same(wanted, record.previous)):
+                return True
+        return False
+
+    def explain(self, name: str) -> str:
+        """Say why a node has failed or was skipped."""
+        record, unstarted = self.nodes[name].record, self.find_unstarted(name)
+        if unstarted and unstarted.entry.phase != job_api.PENDING:
+            return reason_of(unstarted.entry)
+        return record.reason if record else ""
+
+    # ---- the classification -----------------------------------------------------------------------------------------
+
+    def _classify(self, name: str, seen: ObservedNode) -> tuple[str, str | None]:
+        """Return the node's state, and the stage in which it got that state."""
+        record = seen.record
+        stage = record.stage if record and self.is_of_revision(record) else None
+        if seen.is_in_progress:
+            return IN_PROGRESS, stage
+        ended = record.result if record and stage is not None and self.is_of_attempt(record) else ""
+        if self._is_at_version(seen.version):
+            is_unhealthy = record and ended == installation.FAILED and not _has_recovered(seen, record)
+            return FAILED if is_unhealthy else UPDATED, stage
+        if record and record.rollback and stage is not None and record.result == installation.SUCCEEDED:
+            if ended or (self.status.failure and self.status.failure.roll_back):
+                return RETURNED, stage
+        elif ended in (installation.FAILED, installation.DECLINED) and record and not record.rollback:
+            return FAILED if ended == installation.FAILED else DECLINED, stage
+        if name not in self._reinstall and was_changed_by_hand(seen, self.status.version):
+            return CHANGED, stage
+        return self._classify_unstarted(name, seen)
+
+    def _classify_unstarted(self, name: str, seen: ObservedNode) -> tuple[str, str | None]:
+        if name not in self.selected:
+            return UNSELECTED, None
+        if hold_of(seen.node) is not None:
+            return HELD, None
+        if not seen.has_target:
+            return NO_TARGET, None
+        is_newer_now = not self.template.allow_downgrade and self._is_newer(seen.version)
+        if is_newer_now and not self.may_return(name):
+            return NEWER, None
+        found = self.find_unstarted(name)
+        if found is None or found.owned.stage == api.ROLLBACK_STAGE:
+            return DUE, None
+        if found.entry.phase == job_api.PENDING:
+            return QUEUED if found.owned.may_start else DUE, None
+        state = FAILED if found.entry.phase == job_api.FAILURE else self._classify_skipped(name, found)
+        return state, None if state == DUE else found.owned.stage
+
+    def _classify_skipped(self, name: str, found: JobEntry) -> str:
+        """Return the state of a node that a gate has skipped. It is due again once that gate would let it pass."""
+        code, seen = found.entry.reason_code, self.nodes[name]
+        if code in _OFFLINE_CODES:
+            return DUE if self.is_available(name) else OFFLINE
+        shown = running_version(seen.node, self.template.target)
+        is_allowed = self.template.allow_downgrade or self.may_return(name)
+        lasts = {
+            "AlreadyAtVersion": same(shown, self.status.version),
+            "Newer": is_newer(shown, self.status.version) and not is_allowed,
+            "NoSuchTarget": False,
+        }
+        return DECLINED if lasts.get(code, code not in _PASSING_CODES) else DUE
+
+
+def _has_recovered(seen: ObservedNode, record: Installation) -> bool:
+    """Return whether a failed node that runs the version has shown since that it works."""
+    was_judged = not record.rollback and same(record.runs, record.version)
+    return record.rollback or (is_ready(seen.node) and (not was_judged or ready_changed_at(seen.node) > record.ended))

@@ -1,0 +1,115 @@
+"""What a stage, the catch-up and the rollback have in common: opening the next job, and noticing that jobs failed."""
+
+from collections import defaultdict
+from collections.abc import Callable, Collection, Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from beehive.api import noderollout as api
+from beehive.api.meta import condition
+from beehive.api.noderollout import Failure
+from beehive.api.nodeupgradejob import ImageDigests, NodeUpgradeJobSpec
+from beehive.api.rollout_records import JobRelease
+from beehive.api.version import is_newer
+from beehive.api.warnings import listed
+from modules.rollout.plan import model
+from modules.rollout.plan.classify import Snapshot
+from modules.rollout.plan.jobs import CLOSE, JOB_SIZE, OwnedJob, build_job, next_job_at
+from modules.rollout.plan.model import Step
+
+
+def continue_jobs(
+    snapshot: Snapshot,
+    stage: str,
+    queued: Collection[str],
+    tolerated: int | None,
+    build_spec: Callable[[], NodeUpgradeJobSpec] | None,
+) -> Step:
+    """Return the step of a stage that has open jobs or nodes left.
+
+    `queued` are the nodes that may go on waiting in its jobs. `tolerated` more nodes may fail, or any number if it is
+    None. `build_spec` builds the next job, if nodes are left.
+    """
+    open_jobs, now = snapshot.find_open_jobs(stage), snapshot.observed.now
+    step = Step(
+        reason=model.UPGRADING, waiting=describe_jobs(open_jobs), stage=stage, queued=queued, tolerated=tolerated
+    )
+    at = next_job_at(open_jobs, snapshot.template.concurrency, now) if build_spec and not snapshot.is_paused else None
+    if build_spec is None or at is None or at > now:
+        return replace(step, wake_at=at)
+    spec = build_spec()
+    annotations = annotate_job(snapshot, spec.node_names or ())
+    job = build_job(snapshot.rollout, snapshot.status, snapshot.jobs, stage, spec, tolerated, annotations)
+    if rejection := snapshot.observed.rejection:
+        return replace(step, reason=model.JOB_REJECTED, waiting=f"its next job was rejected: {rejection}", create=job)
+    return replace(step, create=job)
+
+
+def build_upgrade_spec(snapshot: Snapshot, names: Sequence[str]) -> NodeUpgradeJobSpec:
+    """Return the template for as many of these nodes as one job takes.
+
+    Digests that an earlier job looked up apply to the whole revision, so that later nodes get the canary's image. Nodes
+    that return to their former version get jobs of their own, so that no other node may be downgraded.
+    """
+    template, status = snapshot.template, snapshot.status
+    pins = ImageDigests(digests=status.digests) if status.digests else template.image_digest_gatter
+
+    def is_downgrade(name: str) -> bool:
+        return template.allow_downgrade or is_newer(snapshot.nodes[name].version, status.version)
+
+    downgrades = is_downgrade(names[0])
+    alike = tuple(name for name in names[:JOB_SIZE] if is_downgrade(name) == downgrades)
+    return replace(template, node_names=alike, image_digest_gatter=pins, allow_downgrade=downgrades)
+
+
+def annotate_job(snapshot: Snapshot, names: Sequence[str]) -> dict[str, str]:
+    """Return the annotations of a job for these nodes."""
+    status, previous = snapshot.status, defaultdict(list)
+    for name in names:
+        if version := snapshot.find_way_back(name):
+            previous[version].append(name)
+    release = JobRelease(
+        id=status.release,
+        version=status.version,
+        template=status.revision_hash,
+        previous={version: tuple(nodes) for version, nodes in previous.items()},
+        reinstall=tuple(sorted(set(names).intersection(status.reinstall or ()))),
+        builds=status.builds or (),
+    )
+    return {api.RELEASE_ANNOTATION: msgspec.json.encode(release).decode()}
+
+
+def describe_jobs(open_jobs: Sequence[OwnedJob]) -> str:
+    """Say what the oldest open job is waiting for."""
+    if not open_jobs:
+        return "its next job has not started"
+    more = f" (and {len(open_jobs) - 1} more)" if len(open_jobs) > 1 else ""
+    return f"job {open_jobs[0].name}{more}: {open_jobs[0].job.status.waiting or 'starting'}"
+
+
+def wait_for_jobs(open_jobs: Sequence[OwnedJob]) -> Step:
+    """Return the step that lets these jobs start no further node, and waits for their nodes in progress."""
+    return Step(reason=model.FINISHING, waiting=f"nodes in progress finish first; {describe_jobs(open_jobs)}")
+
+
+def find_failure(snapshot: Snapshot, stage: str, failed: Sequence[str], tolerated: int, total: int) -> Failure | None:
+    """Return the failure if too many nodes failed, or if a job of this attempt was invalid or aborted by hand."""
+    if len(failed) > tolerated:
+        limit = f"more than the {tolerated:,} tolerated" if tolerated else "and no failure is tolerated"
+        message = f"{len(failed):,} of {total:,} nodes failed, {limit}: {describe_nodes(snapshot, failed)}"
+        return Failure(stage=stage, reason=model.TOO_MANY_FAILURES, message=message)
+    for owned in (one for one in snapshot.jobs if one.stage == stage):
+        job = owned.job
+        if job.spec.abort and owned.stopped != CLOSE:
+            return Failure(stage=stage, reason=model.JOB_ABORTED, message=f"job {owned.name} was aborted")
+        if job.status.reason == "Invalid" and not owned.is_open:
+            accepted = condition(job.status.conditions or (), "Accepted")
+            message = f"job {owned.name} is invalid: {accepted.message if accepted else 'no reason was given'}"
+            return Failure(stage=stage, reason=model.JOB_INVALID, message=message)
+    return None
+
+
+def describe_nodes(snapshot: Snapshot, names: Sequence[str]) -> str:
+    """Name some of the nodes, and say why the first one failed or was skipped."""
+    return f"{listed(names)} ({snapshot.explain(names[0]) or 'no reason was given'})"

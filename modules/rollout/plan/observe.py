@@ -1,0 +1,225 @@
+"""Find out what each node runs now, and what the rollout last did to it.
+
+The Node, its host's inventory and the jobs may each hold a record of the last attempt. The newest one counts, so the
+loss of a job or of a Node changes nothing.
+"""
+
+import math
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from beehive.api import nodeupgradejob as job_api
+from beehive.api.installation import SUCCEEDED, Installation
+from beehive.api.inventory import TargetInfo, history_of, running_version, target_of
+from beehive.api.limits import MAX_VERSION_LENGTH
+from beehive.api.node import CORDON, Node
+from beehive.api.noderollout import NodeRollout
+from beehive.api.nodeupgradejob import NodeEntry
+from beehive.api.rollout_records import installation_key, installation_of, installation_on
+from beehive.api.version import is_newer, same
+from modules.rollout.plan.jobs import OwnedJob, list_entries, seconds
+from modules.rollout.plan.model import Claim, Observed
+
+_REPORT_DELAY = 300.0
+"""Seconds after an attempt in which an inventory that does not mention the attempt may still be from before it."""
+
+
+class JobEntry(NamedTuple):
+    """A node's entry in one of the rollout's jobs."""
+
+    owned: OwnedJob
+    entry: NodeEntry
+
+
+class ObservedNode(Struct, frozen=True, kw_only=True, gc=False):
+    """What is known about one node, for the rollout's target."""
+
+    node: Node
+    version: str
+    """The version that it runs, or an empty string if that is not known."""
+    has_target: bool
+    record: Installation | None = None
+    """The last attempt of this rollout, unless another rollout has started the node since."""
+    last_success: Installation | None = None
+    """The host's own record of this rollout's last attempt that succeeded."""
+    backups: tuple[str, ...] | None = None
+    """The versions that the host can return to, or None if it has not listed them since the last attempt."""
+    withdrawn: str = ""
+    """The version from which somebody last rolled the node back, without a rollout."""
+    is_in_progress: bool = False
+    unstarted: JobEntry | None = None
+    """Its entry in the newest job that has it, if that job has skipped it or has yet to start it."""
+    recheck_at: float | None = None
+    """When these facts are expected to change through time alone."""
+    valid_until: float = math.inf
+    """Until when they cannot change through time alone."""
+
+
+def observe_nodes(
+    rollout: NodeRollout, owned: Sequence[OwnedJob], claim: Claim, observed: Observed, unrecorded: str
+) -> dict[str, ObservedNode]:
+    """Observe the selected nodes, and all others that the rollout has started or put into a job.
+
+    `unrecorded` is the status's `unrecordedVersion`.
+    """
+    started: dict[str, JobEntry] = {}
+    unstarted: dict[str, JobEntry] = {}
+    for one in owned:
+        for entry in list_entries(one.job):
+            name = entry.node_name
+            if entry.phase != job_api.PENDING and _has_started(entry):
+                started[name] = JobEntry(one, entry)
+                unstarted.pop(name, None)
+            else:
+                unstarted[name] = JobEntry(one, entry)
+    found, mention = {}, f'"rollout":"{rollout.metadata.name}"'
+    former, cache = dict(observed.cache), observed.cache
+    cache.clear()
+    for name, node in observed.nodes.items():
+        is_selected, last, waiting = name in claim.nodes, started.get(name), unstarted.get(name)
+        if not (
+            is_selected
+            or last
+            or waiting
+            or any(mention in text for text in (node.metadata.annotations or {}).values())
+        ):
+            continue
+        inferred = unrecorded if is_selected else ""
+        inputs = (
+            node,
+            last and (last.owned.name, last.entry),
+            name in observed.online,
+            rollout.spec.template.target,
+            inferred,
+        )
+        known, seen = former.get(name, (None, None))
+        if seen is None or known != inputs or observed.now >= seen.valid_until:
+            seen = _observe_node(rollout, node, last, observed, inferred)
+        cache[name] = inputs, seen
+        found[name] = replace(seen, unstarted=waiting) if waiting and not _was_replaced(node, waiting.entry) else seen
+    return found
+
+
+def _has_started(entry: NodeEntry) -> bool:
+    """Return whether the node was given a slot, as opposed to being ended by a gate."""
+    return entry.phase not in (job_api.FAILURE, job_api.SKIPPED) or bool(entry.historic_version or entry.revision)
+
+
+def _observe_node(
+    rollout: NodeRollout,
+    node: Node,
+    started: JobEntry | None,
+    observed: Observed,
+    unrecorded: str,
+) -> ObservedNode:
+    name, wanted = rollout.metadata.name, rollout.spec.template.target
+    target, shown = target_of(node, wanted), running_version(node, wanted)[: 2 * MAX_VERSION_LENGTH]
+    history, on_host = history_of(node, wanted), target.installation if target else None
+    record = _newest_record(node, installation_on(node, installation_key(node, wanted)), on_host, started, shown)
+    record = record or _infer_record(name, history, unrecorded)
+    is_reported = record is None or (on_host is not None and on_host.order >= record.order)
+    settles_at = 0.0 if record is None or is_reported or target is None else seconds(record.ended) + _REPORT_DELAY
+    is_connected = node.metadata.name in observed.online
+    is_settled = is_connected and observed.now >= settles_at
+    version = shown if record is None else _find_version(node, record, target, shown, history, is_reported, is_settled)
+    if record and record.result == SUCCEEDED and is_settled and _was_reinstalled(target, record):
+        record, history = None, []
+    is_in_doubt = record is not None and target is not None and not same(target.version, version)
+    return ObservedNode(
+        node=node,
+        version=version,
+        has_target=target is not None or not wanted,
+        record=record if record and record.rollout == name else None,
+        last_success=on_host if on_host and on_host.rollout == name else None,
+        backups=target.backups if target and is_reported else None,
+        withdrawn=_find_withdrawn(record, target, history, version),
+        is_in_progress=started is not None and started.entry.phase == job_api.IN_PROGRESS,
+        recheck_at=settles_at if is_in_doubt and settles_at > observed.now else None,
+        valid_until=settles_at if settles_at > observed.now else math.inf,
+    )
+
+
+def _newest_record(
+    node: Node, on_node: Installation | None, on_host: Installation | None, started: JobEntry | None, shown: str
+) -> Installation | None:
+    """Return the record of the last attempt. Of several records of one attempt, prefer the one that knows the most."""
+    record = on_node
+    if started and (on_node is None or on_node.order <= started.owned.order):
+        record = _merge_entry(node, on_node, started, shown)
+    if on_host is None or (record is not None and record.order > on_host.order):
+        return record
+    return record if record is not None and record.order == on_host.order and record.result else on_host
+
+
+def _merge_entry(node: Node, on_node: Installation | None, started: JobEntry, shown: str) -> Installation | None:
+    """Return the record of a job's entry. The Node has it only after the uncordon, and never if 0.2.0 ran the job."""
+    is_same_job = on_node is not None and on_node.order == started.owned.order
+    if on_node and is_same_job and on_node.result and on_node.ended == started.entry.since:
+        return on_node
+    record = installation_of(started.owned.job, started.entry)
+    if record and _was_replaced(node, started.entry) and not (record.result == SUCCEEDED and same(shown, record.runs)):
+        return on_node
+    return replace(record, stage=on_node.stage) if record and on_node and is_same_job else record
+
+
+def _was_replaced(node: Node, entry: NodeEntry) -> bool:
+    """Return whether the Node was created after the entry ended, so that the entry may be about another host."""
+    has_ended = entry.phase not in (job_api.PENDING, job_api.IN_PROGRESS) and bool(entry.since)
+    return has_ended and (node.metadata.creation_timestamp or "") > entry.since
+
+
+def _infer_record(rollout: str, history: Sequence[tuple[str, str]], unrecorded: str) -> Installation | None:
+    """Return the record that Beehive 0.2.0 did not write, if the Node's last upgrade was to the rollout's version."""
+    if not (unrecorded and history and same(history[-1][1], unrecorded)):
+        return None
+    return Installation(
+        rollout=rollout, version=unrecorded, from_version=history[-1][0], result=SUCCEEDED, runs=unrecorded
+    )
+
+
+def _find_version(
+    node: Node,
+    record: Installation,
+    target: TargetInfo | None,
+    shown: str,
+    history: Sequence[tuple[str, str]],
+    is_reported: bool,
+    is_settled: bool,
+) -> str:
+    """Return the version that the last attempt left on a node, unless a later source differs.
+
+    The Node and the inventory follow an attempt with a delay, and a Node may show the version of another program.
+    """
+    agent, left = target.version if target else "", record.runs
+    if not left:
+        return agent if agent and is_settled else shown
+    if record.shown and shown and not same(shown, left):
+        return shown
+    if agent and (is_reported or (is_settled and not same(shown, left))):
+        return agent
+    if record.result != SUCCEEDED:
+        return shown if same(shown, record.version) else left
+    upgrades = [new for _, new in history]
+    is_written = CORDON not in (node.metadata.annotations or {}) and any(same(one, left) for one in upgrades)
+    return upgrades[-1] if is_written and not (record.shown or same(agent, left)) else left
+
+
+def _was_reinstalled(target: TargetInfo | None, record: Installation) -> bool:
+    """Return whether the host has lost the version together with its backups and its own record."""
+    is_blank = target is not None and target.backups == () and target.installation is None
+    return is_blank and target is not None and bool(target.version) and not same(target.version, record.runs)
+
+
+def _find_withdrawn(
+    record: Installation | None, target: TargetInfo | None, history: Sequence[tuple[str, str]], version: str
+) -> str:
+    """Return the version from which the node was last rolled back, unless a rollout did that."""
+    if target and target.backups is not None:
+        return target.withdrawn
+    if not history or (record and record.result == SUCCEEDED and same(record.runs, version)):
+        return ""
+    old, new = history[-1]
+    return old if same(new, version) and is_newer(old, new) else ""

@@ -1,0 +1,236 @@
+"""Bring a status up to date with the spec and the annotations: the release, the revision, the hold and the requests."""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from msgspec.structs import replace
+
+from beehive.api import noderollout as api
+from beehive.api.copies import ORIGINAL_UID, is_copy
+from beehive.api.installation import SUCCEEDED, Installation
+from beehive.api.noderollout import Failure, NodeRollout, Revision, RolloutStatus, StageStatus
+from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.rollout_records import release_of
+from beehive.api.version import canonical, same
+from modules.rollout.plan import model
+from modules.rollout.plan.jobs import OwnedJob
+from modules.rollout.plan.observe import ObservedNode
+
+Nodes = Mapping[str, ObservedNode]
+_MAX_ABANDONED = 20
+_MAX_REINSTALL_BYTES = 256 * 1024
+
+
+def find_unrecorded_version(rollout: NodeRollout, owned: Sequence[OwnedJob]) -> str:
+    """Return the version that Beehive 0.2.0 has installed for this rollout, or an empty string."""
+    status = rollout.status
+    if status.uid or not status.revision:
+        return status.unrecorded_version
+    spec = _find_former_spec(rollout, owned)
+    return canonical(spec.version) if spec else ""
+
+
+def update_status(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes) -> RolloutStatus:
+    """Return the status for the current spec and annotations, with a row for each stage."""
+    status = _take_over(rollout, owned, nodes)
+    if status.release != api.release_id(rollout.spec.template):
+        status = _begin_revision(rollout, status, owned, nodes)
+    status = _apply_requests(rollout, _follow_template(rollout, status), owned, nodes)
+    rows = {row.name: row for row in status.stages or ()}
+    annotations = rollout.metadata.annotations or {}
+    waiting = (name for name in status.reinstall or () if not _has_version(nodes.get(name), status))
+    return replace(
+        _learn_from_jobs(status, owned),
+        stages=tuple(rows.get(one.name) or StageStatus(name=one.name) for one in rollout.spec.all_stages()),
+        held=status.held and annotations.get(api.RESUMED) != rollout.metadata.uid,
+        reinstall=tuple(waiting) or None,
+    )
+
+
+def as_revision(status: RolloutStatus) -> Revision:
+    """Return the status's current revision."""
+    return Revision(revision=status.revision, release=status.release, version=status.version, adopted=status.adopted)
+
+
+def is_part_of(record: Installation, revision: Revision, uid: str) -> bool:
+    """Return whether a record of the rollout with this UID, or of an earlier one of its name, is from the revision."""
+    if (record.uid, record.revision) == (uid, revision.revision):
+        return record.release in ("", revision.release)
+    is_same_release = record.release == revision.release if record.release else same(record.version, revision.version)
+    return revision.adopted and is_same_release
+
+
+def was_changed_by_hand(seen: ObservedNode, version: str) -> bool:
+    """Return whether the node had this version until something other than a rollout took it off."""
+    record = seen.record
+    if not (record or seen.withdrawn) or not seen.version or same(seen.version, version):
+        return False
+    return same(seen.withdrawn, version) or (
+        record is not None and record.result == SUCCEEDED and same(record.runs, version)
+    )
+
+
+# ---- a status that this release did not write for this object ------------------------------------------------------
+
+
+def _take_over(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes) -> RolloutStatus:
+    """Return this object's own status, if it is new, was restored from a backup, or was written by Beehive 0.2.0."""
+    status, meta = rollout.status, rollout.metadata
+    if status.uid == meta.uid:
+        return status
+    former = _find_former_spec(rollout, owned) if status.revision and not status.uid else None
+    if former is not None:
+        release = api.release_id(rollout.spec.template if _is_same_release(former, rollout) else former)
+        version = canonical(former.version)
+        status = replace(status, release=release, version=version, unrecorded_version=version)
+    elif status.uid:
+        status = replace(status, attempt=1, revision_hash="", earlier_hashes=None, last_job=0, held=True)
+    else:
+        status = replace(_recover_status(rollout, owned, nodes), held=_is_restored(rollout))
+    status = replace(status, uid=meta.uid, adopted=True)
+    revision = as_revision(status)
+    others = {
+        name: one for name, one in nodes.items() if not (one.record and _installed(one.record, revision, meta.uid))
+    }
+    return replace(status, reinstall=_list_changed(others, status.version))
+
+
+def _installed(record: Installation, revision: Revision, uid: str) -> bool:
+    return record.result == SUCCEEDED and not record.rollback and is_part_of(record, revision, uid)
+
+
+def _find_former_spec(rollout: NodeRollout, owned: Sequence[OwnedJob]) -> NodeUpgradeJobSpec | None:
+    """Return a spec with the release of the revision that Beehive 0.2.0 left, or None if nothing shows it."""
+    if not api.is_revised(rollout):
+        return rollout.spec.template
+    specs = (one.job.spec for one in owned if one.revision == rollout.status.revision)
+    return next((spec for spec in specs if spec.rollback is None), None)
+
+
+def _is_same_release(spec: NodeUpgradeJobSpec, rollout: NodeRollout) -> bool:
+    """Return whether a job has the template's release. It may carry digests that the template only looks up."""
+    pins = rollout.spec.template.image_digest_gatter
+    comparable = replace(spec, image_digest_gatter=pins) if pins and not pins.by_architecture() else spec
+    return api.release_id(comparable) == api.release_id(rollout.spec.template)
+
+
+def _recover_status(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes) -> RolloutStatus:
+    """Return the first status. If an earlier one was lost, continue the revision that the jobs and the nodes name."""
+    template = rollout.spec.template
+    release = api.release_id(template)
+    revision, attempt, last = max(_list_attempts(rollout, owned, nodes), default=(0, 0, ""))
+    if last != release:
+        revision, attempt = max(revision, rollout.status.revision) + 1, 1
+    return RolloutStatus(revision=revision, attempt=attempt, release=release, version=canonical(template.version))
+
+
+def _is_restored(rollout: NodeRollout) -> bool:
+    """Return whether a new rollout is a copy. One that 0.2.0 ran shows that only by the requests that it carries."""
+    annotations = rollout.metadata.annotations or {}
+    has_requests = any(key in (api.UNDO, api.RETRY) or key.startswith(api.APPROVAL_PREFIX) for key in annotations)
+    return is_copy(rollout.metadata) or (has_requests and ORIGINAL_UID not in annotations)
+
+
+def _list_attempts(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes) -> Iterator[tuple[int, int, str]]:
+    """Yield the revision, attempt and release of each job and record. After a restore of etcd, they are ahead."""
+    yield from ((one.revision, one.attempt, release_of(one.job).id) for one in owned)
+    records = (one.record for one in nodes.values() if one.record and one.record.uid == rollout.metadata.uid)
+    yield from ((one.revision, one.attempt, one.release) for one in records)
+
+
+# ---- edits and requests ---------------------------------------------------------------------------------------------
+
+
+def _begin_revision(
+    rollout: NodeRollout, status: RolloutStatus, owned: Sequence[OwnedJob], nodes: Nodes
+) -> RolloutStatus:
+    template, failure = rollout.spec.template, status.failure
+    is_undone = failure is not None and (failure.roll_back or failure.reason == model.UNDONE)
+    has_completed = bool(status.stages) and not status.stage and not is_undone
+    abandoned = (*(status.abandoned or ()), *(() if has_completed else (as_revision(status),)))
+    return RolloutStatus(
+        uid=status.uid,
+        revision=max((status.revision, *(one[0] for one in _list_attempts(rollout, owned, nodes)))) + 1,
+        attempt=1,
+        release=api.release_id(template),
+        version=canonical(template.version),
+        held=status.held,
+        abandoned=abandoned[-_MAX_ABANDONED:] or None,
+        reinstall=_list_changed(nodes, template.version),
+        unrecorded_version=status.unrecorded_version,
+    )
+
+
+def _follow_template(rollout: NodeRollout, status: RolloutStatus) -> RolloutStatus:
+    """Update the hash, and keep the former ones that annotations name. A request for the last may be on its way."""
+    current = api.revision_hash(rollout, status.revision)
+    if status.revision_hash == current:
+        return status
+    named = {value.partition("/")[0] for value in (rollout.metadata.annotations or {}).values()}
+    earlier = (*(one for one in status.earlier_hashes or () if one in named), status.revision_hash)
+    return replace(status, revision_hash=current, earlier_hashes=tuple(filter(None, dict.fromkeys(earlier))) or None)
+
+
+def _apply_requests(
+    rollout: NodeRollout, status: RolloutStatus, owned: Sequence[OwnedJob], nodes: Nodes
+) -> RolloutStatus:
+    """Apply a retry or an undo. A retry waits for a rollback that is running."""
+    failure = status.failure
+    rolls_back = failure is not None and failure.roll_back
+    is_busy = rolls_back and (status.phase == api.ROLLING_BACK or any(one.is_open for one in owned))
+    if api.is_requested(rollout, status, api.RETRY) and not is_busy:
+        return _retry(_next_attempt(rollout, status, owned, nodes), nodes, from_start=rolls_back)
+    if api.is_requested(rollout, status, api.UNDO, api.AGAIN):
+        status = _next_attempt(rollout, status, owned, nodes)
+    elif rolls_back or not api.is_requested(rollout, status, api.UNDO):
+        return status
+    undone = Failure(stage=status.stage or api.CATCH_UP_STAGE, reason=model.UNDONE, message="an undo was requested")
+    return replace(status, failure=replace(failure or undone, roll_back=True, undone=True))
+
+
+def _next_attempt(
+    rollout: NodeRollout, status: RolloutStatus, owned: Sequence[OwnedJob], nodes: Nodes
+) -> RolloutStatus:
+    seen = (attempt for revision, attempt, _ in _list_attempts(rollout, owned, nodes) if revision == status.revision)
+    return replace(status, attempt=max((status.attempt, *seen)) + 1)
+
+
+def _retry(status: RolloutStatus, nodes: Nodes, *, from_start: bool) -> RolloutStatus:
+    """Forget the failure. If no node runs the version, begin again, with whichever build its tag has by now."""
+    if not any(same(one.version, status.version) for one in nodes.values()):
+        status, from_start = replace(status, digests=None, builds=None), True
+    kept = tuple(replace(row, reached=0) for row in status.stages or () if row.phase != api.FAILED and not from_start)
+    return replace(status, failure=None, stages=kept, reinstall=_list_changed(nodes, status.version))
+
+
+def _list_changed(nodes: Nodes, version: str) -> tuple[str, ...] | None:
+    """List the nodes that were changed by hand, as far as a status has room. The others need a further retry."""
+    names, room = [], _MAX_REINSTALL_BYTES
+    for name in sorted(name for name, seen in nodes.items() if was_changed_by_hand(seen, version)):
+        if (room := room - len(name) - 3) < 0:
+            break
+        names.append(name)
+    return tuple(names) or None
+
+
+def _has_version(seen: ObservedNode | None, status: RolloutStatus) -> bool:
+    """Return whether a node has got the version again, so that a later loss of it is a new decision."""
+    if seen is None or seen.is_in_progress:
+        return False
+    record, current = seen.record, (status.uid, status.revision, status.attempt, SUCCEEDED)
+    is_installed = record is not None and (record.uid, record.revision, record.attempt, record.result) == current
+    return is_installed or same(seen.version, status.version)
+
+
+def _learn_from_jobs(status: RolloutStatus, owned: Sequence[OwnedJob]) -> RolloutStatus:
+    """Keep what only the revision's jobs know, because they may be deleted."""
+    jobs = [one for one in owned if one.revision == status.revision]
+    results = [one.job.status for one in jobs if one.attempt == status.attempt]
+    builds = {one.architecture: one for one in status.builds or ()}
+    for build in (build for one in results for build in one.builds or ()):
+        builds.setdefault(build.architecture, build)
+    return replace(
+        status,
+        last_job=max((status.last_job, *(one.sequence for one in jobs))),
+        digests=status.digests or next(filter(None, (one.digests for one in results)), None),
+        builds=tuple(builds.values()) or None,
+    )

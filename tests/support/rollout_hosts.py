@@ -1,0 +1,80 @@
+"""The hosts of the rollout simulation: what each runs, which backups it keeps, and what its agent reports.
+
+The inventory comes from the agent's own functions. This file also runs on release 0.2.0, which has none.
+"""
+
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+from beehive.api.inventory import Inventory, TargetInfo
+from beehive.messages.tasks import FEATURES
+from modules.upgrader.tool.prune import outdated
+from modules.upgrader.tool.record import Plan
+
+try:
+    from modules.upgrader.tool import provenance
+except ImportError:
+    provenance = None
+
+CURRENT, SECOND, FIRST = "current", "0.2.0", "0.1.0"
+"""The agents. That of 0.2.0 reports only versions, and that of 0.1.0 nothing."""
+BY_ROLLOUT, BY_UNDO, BY_HAND = "rollout", "undo", "hand"
+BROKER = "broker"
+"""A second target, whose version the Node does not show."""
+
+
+class Change(NamedTuple):
+    """What happened to a host's program, for an oracle."""
+
+    old: str
+    new: str
+    by: str
+
+
+@dataclass
+class Program:
+    """One target of a host."""
+
+    version: str
+    backups: list[str] = field(default_factory=list)
+    """Newest first."""
+    plans: list[Plan] = field(default_factory=list)
+    changes: list[Change] = field(default_factory=list)
+
+    def install(self, version: str, by: str, *, rollback: bool = False, origin: Any = None) -> None:
+        """Run keadm with success."""
+        old, self.version = self.version, version
+        self.changes.append(Change(old, version, by))
+        about = {"event": "Rollback" if rollback else "Upgrade"} | ({"origin": origin} if origin else {})
+        self.plans.append(
+            Plan(uid="", from_version=old, to_version=version, old_digest="", new_digest="", backup=old, **about)
+        )
+        self.backups = [old, *(one for one in self.backups if one != old)]
+        last = provenance.find_installation(self.plans) if provenance else None
+        pruned = outdated(self.backups, {old, version, *([last.way_back] if last else [])})
+        self.backups = [one for one in self.backups if one not in pruned]
+
+
+@dataclass
+class Host:
+    agent: str
+    programs: dict[str, Program]
+
+    def program(self, target: str | None = None) -> Program:
+        return self.programs[target or "edgecore"]
+
+    def inventory(self) -> Inventory | None:
+        if self.agent == FIRST:
+            return None
+        targets = tuple(self._target(name, program) for name, program in self.programs.items())
+        return Inventory(capabilities=FEATURES, targets=targets, default_target="edgecore")
+
+    def _target(self, name: str, program: Program) -> TargetInfo:
+        more = {}
+        if self.agent == CURRENT and provenance:
+            more = {
+                "backups": tuple(program.backups),
+                "installation": provenance.find_installation(program.plans),
+                "withdrawn": provenance.find_withdrawn(program.plans, program.version),
+            }
+        return TargetInfo(name=name, version=program.version, shown_by_node=name == "edgecore", **more)
