@@ -129,8 +129,9 @@ spec:
                     x-kubernetes-list-type: atomic
               template:
                 description: The spec of the jobs, without nodes. concurrency and
-                  failureTolerate apply to each stage as a whole. An edit starts a
-                  new revision from the first stage.
+                  failureTolerate apply to each stage as a whole. A change of target,
+                  version, image or digests starts a new revision from the first stage.
+                  Other changes apply at once.
                 type: object
                 properties:
                   version:
@@ -475,7 +476,7 @@ spec:
                       maxUnavailable:
                         description: How many nodes of a group may be unavailable.
                           Nodes in progress for any job count, and so do Nodes that
-                          are not Ready for any reason. Default 1.
+                          are not Ready or are cordoned for any reason. Default 1.
                         type: integer
                         default: 1
                         format: int32
@@ -659,7 +660,7 @@ spec:
                     wave-2
               onFailure:
                 description: What happens when a stage fails. Halt starts no further
-                  node. RollBack also returns the nodes that this revision upgraded
+                  node. RollBack also returns the nodes that this rollout upgraded
                   to their local backups, last first. Default Halt.
                 type: string
                 default: Halt
@@ -694,12 +695,12 @@ spec:
                 format: int64
               revision:
                 description: The number of the current revision. It starts at 1 and
-                  increases with each edit of the template.
+                  increases with each new release.
                 type: integer
                 default: 0
               revisionHash:
-                description: Identifies this revision of this object. An approval
-                  must name it.
+                description: Identifies this revision of this object with its current
+                  template. An approval must name it.
                 type: string
               attempt:
                 description: The attempt within the revision. The first is 1, and
@@ -745,8 +746,18 @@ spec:
                 type: integer
                 default: 0
               skipped:
-                description: 'The number of nodes that are left alone: they are newer
-                  or lack the target, or their administrator refused.'
+                description: 'The number of nodes that are left alone: they are held,
+                  were changed by hand, are newer or lack the target, or their administrator
+                  refused.'
+                type: integer
+                default: 0
+              changedByHand:
+                description: The number of skipped nodes that had the version until
+                  somebody rolled them back or changed them.
+                type: integer
+                default: 0
+              heldNodes:
+                description: The number of skipped nodes that are held.
                 type: integer
                 default: 0
               conflicts:
@@ -777,6 +788,11 @@ spec:
                       to their backups.
                     type: boolean
                     default: false
+                  undone:
+                    description: Whether an undo asked for that. It also returns the
+                      nodes of the abandoned revisions.
+                    type: boolean
+                    default: false
                 required:
                 - stage
                 - reason
@@ -801,7 +817,8 @@ spec:
                       type: integer
                       default: 0
                     upgraded:
-                      description: The number of its nodes that were upgraded.
+                      description: The number of its nodes that it upgraded, and that
+                        still run the version.
                       type: integer
                       default: 0
                     failed:
@@ -811,6 +828,11 @@ spec:
                     skipped:
                       description: The number of its nodes that were left unchanged,
                         for example because they were offline.
+                      type: integer
+                      default: 0
+                    rolledBack:
+                      description: The number of its nodes that it upgraded, and that
+                        were rolled back or changed by hand since.
                       type: integer
                       default: 0
                     prefetched:
@@ -836,6 +858,19 @@ spec:
                       type: string
                     completionTime:
                       description: When it passed or failed, in RFC 3339, UTC.
+                      type: string
+                    reached:
+                      description: The most nodes that it is known to have given the
+                        version. No others replace those whose Nodes are deleted.
+                      type: integer
+                      default: 0
+                    scope:
+                      description: A hash of the size and the selector with which
+                        its soak began. If an edit adds nodes, the soak begins again.
+                      type: string
+                    approvedBy:
+                      description: The user who approved it, if the admission webhook
+                        saw the approval.
                       type: string
                   required:
                   - name
@@ -882,6 +917,103 @@ spec:
                 x-kubernetes-list-type: map
                 x-kubernetes-list-map-keys:
                 - type
+              uid:
+                description: The UID of the object for which this status was written.
+                  It differs in a status that a backup tool restored.
+                type: string
+              release:
+                description: 'The ID of the revision''s release: a hash of the template''s
+                  target, version, image and digests.'
+                type: string
+              version:
+                description: The version of the revision's release.
+                type: string
+              earlierHashes:
+                description: Former values of revisionHash in this revision. The approvals
+                  and requests that name them still apply.
+                type: array
+                items:
+                  type: string
+              adopted:
+                description: Whether the revision includes the nodes to which an earlier
+                  rollout of this name gave the release.
+                type: boolean
+                default: false
+              held:
+                description: Whether the rollout starts no node because it is a restored
+                  copy. `beehive rollout resume` releases it.
+                type: boolean
+                default: false
+              abandoned:
+                description: The last 20 revisions that were undone, or replaced before
+                  they completed. An undo returns their nodes too.
+                type: array
+                items:
+                  type: object
+                  properties:
+                    revision:
+                      description: The number of the revision.
+                      type: integer
+                    release:
+                      description: The ID of its release.
+                      type: string
+                    version:
+                      description: The version of its release.
+                      type: string
+                    adopted:
+                      description: Whether it includes the nodes to which an earlier
+                        rollout of this name gave the release.
+                      type: boolean
+                      default: false
+                  required:
+                  - revision
+                  - release
+                  - version
+              reinstall:
+                description: The nodes that had been changed by hand when the revision
+                  or the attempt began, until they have the version.
+                type: array
+                items:
+                  type: string
+              unrecordedVersion:
+                description: A version that Beehive 0.2.0 installed for this rollout.
+                  It kept no record, so the Nodes' history is used.
+                type: string
+              lastJob:
+                description: The number of the revision's newest job, so that the
+                  name of a deleted job is not used again.
+                type: integer
+                default: 0
+              digests:
+                description: The digests that the revision's first job looked up,
+                  by architecture. They apply to all of its jobs.
+                type: object
+                additionalProperties:
+                  type: string
+              builds:
+                description: The builds that the revision's first nodes resolved.
+                  Its other nodes install the same.
+                type: array
+                items:
+                  type: object
+                  properties:
+                    architecture:
+                      description: The architecture as images name it, such as amd64.
+                      type: string
+                    program:
+                      description: The digest of the program in the image.
+                      type: string
+                    manifest:
+                      description: The digest of the image's manifest, if the node's
+                        source has one.
+                      type: string
+                    index:
+                      description: The digest of the image index, if the node's source
+                        has one.
+                      type: string
+                  required:
+                  - architecture
+                  - program
             default:
               observedGeneration: -1
         x-kubernetes-validations:
@@ -1434,7 +1566,7 @@ spec:
                   maxUnavailable:
                     description: How many nodes of a group may be unavailable. Nodes
                       in progress for any job count, and so do Nodes that are not
-                      Ready for any reason. Default 1.
+                      Ready or are cordoned for any reason. Default 1.
                     type: integer
                     default: 1
                     format: int32
@@ -1637,6 +1769,32 @@ spec:
                     messageExpression: '''"'' + self + ''" is not a digest; write
                       sha256: and 64 digits of 0-9 and a-f'''
                 maxProperties: 16
+              builds:
+                description: If the job has no digests, the build that its first node
+                  of each architecture resolved. It binds the others.
+                type: array
+                items:
+                  type: object
+                  properties:
+                    architecture:
+                      description: The architecture as images name it, such as amd64.
+                      type: string
+                    program:
+                      description: The digest of the program in the image.
+                      type: string
+                    manifest:
+                      description: The digest of the image's manifest, if the node's
+                        source has one.
+                      type: string
+                    index:
+                      description: The digest of the image index, if the node's source
+                        has one.
+                      type: string
+                  required:
+                  - architecture
+                  - program
+                maxItems: 16
+                x-kubernetes-list-type: atomic
               total:
                 description: The number of nodes.
                 type: integer
@@ -2481,7 +2639,7 @@ rules:
     verbs: [get, patch]
   - apiGroups: [beehive.kubeedge.io]
     resources: [noderollouts]
-    verbs: [get, list, watch]
+    verbs: [get, list, watch, patch] # patch adds the annotation that tells a restored copy from its original
   - apiGroups: [beehive.kubeedge.io]
     resources: [noderollouts/status]
     verbs: [patch]
@@ -2737,6 +2895,15 @@ webhooks:
     - CREATE
     resources:
     - nodeupgradejobs
+    scope: Cluster
+  - apiGroups:
+    - beehive.kubeedge.io
+    apiVersions:
+    - v1alpha1
+    operations:
+    - UPDATE
+    resources:
+    - noderollouts
     scope: Cluster
   failurePolicy: Ignore
   matchPolicy: Equivalent

@@ -78,6 +78,15 @@ webhooks:
     resources:
     - nodeupgradejobs
     scope: Cluster
+  - apiGroups:
+    - beehive.kubeedge.io
+    apiVersions:
+    - v1alpha1
+    operations:
+    - UPDATE
+    resources:
+    - noderollouts
+    scope: Cluster
   failurePolicy: Ignore
   matchPolicy: Equivalent
   sideEffects: None

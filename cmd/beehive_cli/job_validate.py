@@ -13,7 +13,7 @@ from modules.console.manifests import Problem, Validation, validate_text
 @click.command()
 @click.argument("files", nargs=-1, required=True, metavar="FILE…")
 def validate(files: tuple[str, ...]) -> None:
-    """Validate manifests without a cluster, by the rules of the API server and the webhook.
+    """Validate jobs and rollouts without a cluster, by the rules of the API server and the webhook.
 
     A file is YAML or JSON and may hold several documents; - reads stdin. Exits with 1 if any is invalid.
     """
@@ -27,7 +27,9 @@ def validate(files: tuple[str, ...]) -> None:
         for warning in found.warnings:
             click.echo(f"{file}:{warning.line}: {warning.message}", err=True)
         if not found.problems:
-            click.echo(f"{file}: {found.jobs} {'job is' if found.jobs == 1 else 'jobs are'} valid")
+            counts = ((found.jobs, "job"), (found.rollouts, "rollout"))
+            what = " and ".join(f"{count} {noun}{'s' * (count > 1)}" for count, noun in counts if count)
+            click.echo(f"{file}: {what} {'is' if found.jobs + found.rollouts == 1 else 'are'} valid")
     if not good:
         sys.exit(EXIT_FAILED)
 

@@ -1,18 +1,21 @@
-"""`beehive node list|describe`: which nodes are connected, and what they run."""
+"""`beehive node …`: which nodes are connected, what they run, and which are held."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
 import click
 import msgspec
 
+from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive_cli.job_options import Cluster, now, output, show, where
+from beehive_cli.job_options import Cluster, dry_run, now, output, show, where
 from beehive_cli.job_spec_options import joined
+from modules.console.node import hold as holds
 from modules.console.node import render
-from modules.console.node.client import get_node, list_jobs, list_nodes
+from modules.console.node.client import change_node, get_node, list_jobs, list_nodes
 from modules.console.node.summary import entries_by_node, summary
 from modules.console.output import columns
+from modules.console.resource import Patch
 from modules.informer.client import Client
 
 T = TypeVar("T")
@@ -27,7 +30,7 @@ def _with_jobs(where: Cluster, read: Callable[[Client], Awaitable[T]]) -> tuple[
 
 @click.group()
 def node() -> None:
-    """Show which nodes are connected, and what they run."""
+    """Show which nodes are connected and what they run, and keep upgrades off a node."""
 
 
 @node.command("list")
@@ -66,3 +69,35 @@ def describe(name: str, output: str | None, where: Cluster) -> None:
         )
     else:
         click.echo("\n".join(render.described(found, one, own, now(), columns())))
+
+
+@node.command()
+@click.argument("names", nargs=-1, required=True, metavar="NODE…")
+@click.option("--reason", default="", metavar="TEXT", help="Why; beehive node list shows it.")
+@where
+@dry_run
+def hold(names: tuple[str, ...], reason: str, dry: bool, where: Cluster) -> None:
+    """Keep every job and rollout off these nodes, including rollbacks. It needs the permission to patch Nodes."""
+    text = holds.check_reason(reason)
+    for one in _change(where, names, lambda found: holds.hold(found, text), dry):
+        click.echo(f"Would hold node {one.metadata.name}." if dry else holds.describe_hold(one))
+
+
+@node.command()
+@click.argument("names", nargs=-1, required=True, metavar="NODE…")
+@where
+@dry_run
+def release(names: tuple[str, ...], dry: bool, where: Cluster) -> None:
+    """End the hold of these nodes. A rollout then upgrades them, and a job that skipped them needs a retry."""
+    for one in _change(where, names, holds.release, dry):
+        click.echo(f"Would release node {one.metadata.name}." if dry else f"Node {one.metadata.name} is not held.")
+
+
+def _change(where: Cluster, names: Sequence[str], patch: Callable[[Node], Patch], dry: bool) -> list[Node]:
+    """Patch the Nodes, unless one of them does not exist."""
+
+    async def change_all(client: Client) -> list[Node]:
+        found = [await get_node(client, name.removeprefix("node/")) for name in dict.fromkeys(names)]
+        return [await change_node(client, one.metadata.name, patch, dry=dry) for one in found]
+
+    return where.connect(change_all)

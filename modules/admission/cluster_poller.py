@@ -10,8 +10,9 @@ import anyio
 
 from beehive.errors import PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Request
+from beehive.messages.drain import CheckDrainAccess
 from beehive.messages.kubernetes import ListJobs, ListNodes, ListPods, Rejected
-from modules.admission.cluster_view import EMPTY_VIEW, ClusterView, build_view
+from modules.admission.cluster_view import EMPTY_VIEW, ClusterView, Permission, build_view
 
 Ask = Callable[[Request[Any], float], Awaitable[Any]]
 _CACHE_TTL = 3.0
@@ -36,10 +37,10 @@ class ClusterPoller:
                 self._until = anyio.current_time() + _CACHE_TTL
             return self._last
 
-    async def pod_access_error(self) -> str:
-        """Return why Beehive may not list Pods. If that is not known in time, the controller checks it again."""
+    async def access_error(self, permission: Permission) -> str:
+        """Return why Beehive lacks the permission. If that is not known in time, the controller checks it again."""
         try:
-            response = await self._ask(ListPods(), _POD_ACCESS_TIMEOUT)
+            response = await self._ask(ListPods() if permission == "pods" else CheckDrainAccess(), _POD_ACCESS_TIMEOUT)
         except (RequestTimeoutError, PeerFailedError, UndeliverableError):
             return ""
         return response.reason if isinstance(response, Rejected) else ""

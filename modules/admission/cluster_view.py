@@ -1,12 +1,16 @@
 """The input for admission warnings: the Nodes, and which of them are part of an unfinished job."""
 
 from collections.abc import Mapping
+from typing import Literal
 
 from msgspec import Struct
 
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, NodeUpgradeJob
 from beehive.api.selection import selected
+
+Permission = Literal["pods", "drain"]
+"""A permission that the chart grants only on request: to list Pods, or to evict them."""
 
 
 class ClusterView(Struct, frozen=True):

@@ -15,6 +15,7 @@ from anyio.abc import TaskGroup
 from beehive.backoff import doubling
 from beehive.environment import Environment
 from beehive.errors import RejectedError, UnavailableError
+from beehive.messages.drain import CheckDrainAccess
 from beehive.messages.kubernetes import (
     GetSecret,
     ListJobs,
@@ -45,7 +46,7 @@ class Admission:
 
     accepts = (Draining,)
     sends = ()
-    asks = (GetSecret, PutSecret, PatchObject, ListNodes, ListJobs, ListPods)
+    asks = (GetSecret, PutSecret, PatchObject, ListNodes, ListJobs, ListPods, CheckDrainAccess)
 
     def __init__(self, config: Config, environment: Environment) -> None:
         self._config = config

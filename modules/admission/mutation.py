@@ -1,6 +1,6 @@
-"""The mutating webhook, which adds the schema's defaults to a new job as a JSON Patch.
+"""The mutating webhook, which adds the schema's defaults to a new job, and the user's name to a rollout's approval.
 
-With Beehive's CRD installed, there is never anything to add. The webhook exists for jobs created under KubeEdge's CRD,
+With Beehive's CRD installed, there is never a default to add. They exist for jobs created under KubeEdge's CRD,
 which has no defaults. No node is upgraded under that CRD, and the job keeps its meaning once Beehive's CRD replaces it.
 The webhook never rewrites or normalizes a value, because GitOps tools would revert the change. Rejecting a job is left
 to the validating webhook.
@@ -15,6 +15,7 @@ import msgspec
 from beehive.api import v1alpha1
 from beehive.api.nodeupgradejob import GROUP, PLURAL, VERSION, NodeUpgradeJobSpec
 from beehive.api.openapi import defaults
+from modules.admission import rollout_review
 from modules.admission.review_types import Request, Response
 
 _DEFAULTS: Mapping[str, Mapping[str, object]] = {
@@ -24,8 +25,10 @@ _DEFAULTS: Mapping[str, Mapping[str, object]] = {
 
 
 def mutated(request: Request) -> Response:
-    """Allow the request, with a patch if defaults are missing."""
+    """Allow the request, with a patch if defaults are missing or a stage is being approved."""
     operations = list(_operations(request)) if _is_new_job(request) else []
+    if rollout_review.is_rollout(request) and request.operation == "UPDATE" and not request.sub_resource:
+        operations = list(rollout_review.record_approvers(request))
     if not operations:
         return Response(request.uid, True)
     patch = base64.b64encode(msgspec.json.encode(operations)).decode()

@@ -69,7 +69,8 @@ def webhooks(kind: str, client: Client) -> list[dict[str, Any]]:
     """Return the `webhooks` list of a configuration, which has one entry.
 
     The failure policy is `Ignore`, so jobs are still accepted during an outage and are validated by the schema and the
-    controller. The match policy `Equivalent` also sends v1alpha1 requests, converted. Defaults apply only on creation.
+    controller. The match policy `Equivalent` also sends v1alpha1 requests, converted. A job gets its defaults only
+    on creation, and a rollout its approvers only on an update.
     """
     validating = kind == VALIDATING
     more = {} if validating else {"reinvocationPolicy": "Never"}
@@ -81,11 +82,11 @@ def webhooks(kind: str, client: Client) -> list[dict[str, Any]]:
                 {
                     "apiGroups": [group],
                     "apiVersions": [version],
-                    "operations": ["CREATE", "UPDATE"] if validating else ["CREATE"],
+                    "operations": ["CREATE", "UPDATE"] if validating else ["CREATE" if plural == PLURAL else "UPDATE"],
                     "resources": [plural],
                     "scope": "Cluster",
                 }
-                for group, version, plural in (_RESOURCES if validating else _RESOURCES[:1])
+                for group, version, plural in _RESOURCES
             ],
             "failurePolicy": "Ignore",
             "matchPolicy": "Equivalent",

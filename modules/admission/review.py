@@ -14,12 +14,13 @@ from beehive.api import limits, v1alpha1
 from beehive.api.convert import ONLY_V1ALPHA2, V1ALPHA2, converted
 from beehive.api.immutability import change_problems, creation_problems
 from beehive.api.meta import ObjectMeta
+from beehive.api.noderollout import refuse_retry
 from beehive.api.nodeupgradejob import GROUP, KIND, PLURAL, NodeUpgradeJobSpec
 from beehive.api.validate import printable, size_problems
 from beehive.api.warnings import retry_warnings
 from beehive.errors import RejectedError
 from modules.admission import rollout_review
-from modules.admission.cluster_view import EMPTY_VIEW, ClusterView
+from modules.admission.cluster_view import EMPTY_VIEW, ClusterView, Permission
 from modules.admission.review_types import Request, Response, Status
 from modules.admission.warnings import warnings_for
 
@@ -57,19 +58,33 @@ def evaluate(request: Request, view: ClusterView = EMPTY_VIEW) -> Response:
     return _denied(request, [problem])
 
 
-def verifies_pods(request: Request) -> bool:
-    """Return whether a request that `evaluate` has allowed creates a job with `spec.verify.pods`."""
+def find_permissions(request: Request) -> dict[str, Permission]:
+    """Return, by field, the optional permissions that a new job or a rollout's new template needs."""
+    if rollout_review.is_rollout(request):
+        old, new = rollout_review.read_templates(request)
+        known = _list_permissions(old, "spec.template")
+        return {field: one for field, one in _list_permissions(new, "spec.template").items() if field not in known}
     if request.operation != "CREATE" or request.sub_resource or request.resource.resource != PLURAL:
-        return False
+        return {}
     try:
-        return _spec(_OBJECT.decode(_in_v1alpha2(request, request.object)) or _Object()).verification().pods
+        spec = _spec(_OBJECT.decode(_in_v1alpha2(request, request.object)) or _Object())
     except msgspec.MsgspecError:  # another group's resource of the same name
-        return False
+        return {}
+    return {field: one for field, one in _list_permissions(spec, "spec").items() if one != "drain"}
 
 
-def deny_pod_verification(request: Request, error: str) -> Response:
-    """Deny a job that verifies Pods, because Beehive may not list them."""
-    return _denied(request, [f"spec.verify.pods: {error}"])
+def _list_permissions(spec: NodeUpgradeJobSpec | None, path: str) -> dict[str, Permission]:
+    needed: dict[str, Permission] = {}
+    if spec and spec.verification().pods:
+        needed[f"{path}.verify.pods"] = "pods"
+    if spec and spec.drain is not None:
+        needed[f"{path}.drain"] = "drain"
+    return needed
+
+
+def deny_field(request: Request, field: str, error: str) -> Response:
+    """Deny the request, because Beehive lacks the permission that this field needs."""
+    return _denied(request, [f"{field}: {error}"])
 
 
 def _created(request: Request, view: ClusterView) -> Response:
@@ -131,6 +146,8 @@ def _updated(request: Request) -> Response:
         problems, retried = creation_problems(after), 0
     else:
         problems, retried = change_problems(before, after), before.retry
+        if after.retry != retried and old and old.metadata and (refusal := refuse_retry(old.metadata)):
+            problems.append(f"spec.retry: this job cannot be retried: {refusal}")
     if problems:
         return _denied(request, problems)
     warnings = tuple(retry_warnings(retried, after.retry))

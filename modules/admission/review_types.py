@@ -27,6 +27,10 @@ class Kind(Struct, frozen=True):
     kind: str = ""
 
 
+class UserInfo(Struct, frozen=True):
+    username: str = ""
+
+
 class Request(Struct, frozen=True, rename="camel"):
     """The request of an AdmissionReview."""
 
@@ -39,6 +43,7 @@ class Request(Struct, frozen=True, rename="camel"):
     operation: str = ""
     object: Raw = Raw(b"null")
     old_object: Raw = Raw(b"null")
+    user_info: UserInfo = UserInfo()
 
 
 class Review(Struct, frozen=True, rename="camel"):

@@ -1,11 +1,13 @@
-"""Validate the AdmissionReview of a NodeRollout. No I/O is performed."""
+"""Validate the AdmissionReview of a NodeRollout, and record who approves a stage. No I/O is performed."""
 
+from collections.abc import Iterator
 from typing import Any
 
 import msgspec
 
-from beehive.api.noderollout import GROUP, PLURAL, NodeRollout
+from beehive.api.noderollout import APPROVAL_PREFIX, APPROVER_PREFIX, GROUP, PLURAL, NodeRollout
 from beehive.api.noderollout_validate import rollout_problems, rollout_warnings
+from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.api.validate import printable
 from modules.admission.review_types import Request, Response, Status
 
@@ -34,6 +36,39 @@ def evaluate(request: Request) -> Response:
     if problems := [*rollout_problems(rollout.metadata.name, rollout.spec), *_dropped_labels(rollout)]:
         return _denied(request, problems)
     return Response(request.uid, True, warnings=tuple(rollout_warnings(rollout.spec)))
+
+
+def read_templates(request: Request) -> tuple[NodeUpgradeJobSpec | None, NodeUpgradeJobSpec | None]:
+    """Return the old and the new template, or None for one that is missing or invalid."""
+
+    def read(raw: msgspec.Raw) -> NodeUpgradeJobSpec | None:
+        try:
+            return msgspec.convert(_at(msgspec.json.decode(raw), "spec", "template"), NodeUpgradeJobSpec)
+        except (msgspec.MsgspecError, RecursionError):
+            return None
+
+    return read(request.old_object), None if request.sub_resource else read(request.object)
+
+
+def record_approvers(request: Request) -> Iterator[dict[str, Any]]:
+    """Yield the JSON Patch that names the user of each new approval, and takes back any other change to such a name."""
+    try:
+        old, new = (
+            _at(msgspec.json.decode(one), "metadata", "annotations") for one in (request.old_object, request.object)
+        )
+    except RecursionError:
+        return
+    old, new = (one if isinstance(one, dict) else {} for one in (old, new))
+    stages = {key.partition("/")[2] for key in new if key.startswith((APPROVAL_PREFIX, APPROVER_PREFIX))}
+    for stage in sorted(stages):
+        key, approval = APPROVER_PREFIX + stage, new.get(APPROVAL_PREFIX + stage)
+        is_new = approval != old.get(APPROVAL_PREFIX + stage)
+        wanted = approval and (f"{approval} {request.user_info.username}" if is_new else old.get(key))
+        path = "/metadata/annotations/" + key.replace("~", "~0").replace("/", "~1")
+        if wanted and wanted != new.get(key):
+            yield {"op": "add", "path": path, "value": wanted}
+        elif not wanted and key in new:
+            yield {"op": "remove", "path": path}
 
 
 def _dropped_labels(rollout: NodeRollout) -> list[str]:

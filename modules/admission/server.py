@@ -181,8 +181,9 @@ class Webhook:
             return request
         view = await self._poller.view() if request.operation == "CREATE" else EMPTY_VIEW
         response = review.evaluate(request, view)
-        if response.allowed and review.verifies_pods(request) and (error := await self._poller.pod_access_error()):
-            response = review.deny_pod_verification(request, error)
+        for field, permission in review.find_permissions(request).items() if response.allowed else ():
+            if error := await self._poller.access_error(permission):
+                response = review.deny_field(request, field, error)
         return review_types.encode_response(response)
 
     def _counted(self, response: Response) -> Response:

@@ -12,9 +12,11 @@ from msgspec import Struct
 from msgspec import inspect as shapes
 
 from beehive import documents
-from beehive.api import limits, v1alpha1, window_spelling
+from beehive.api import limits, noderollout, v1alpha1, window_spelling
 from beehive.api.convert import V1ALPHA1, V1ALPHA2, converted
 from beehive.api.immutability import creation_problems
+from beehive.api.noderollout import NodeRolloutSpec
+from beehive.api.noderollout_validate import rollout_problems, rollout_warnings
 from beehive.api.nodeupgradejob import KIND, NodeUpgradeJobSpec
 from beehive.api.validate import is_text, printable
 from beehive.api.warnings import selector_warnings, spec_warnings
@@ -29,6 +31,7 @@ _PATHS = {
 }
 """Field paths for the messages that match KubeEdge's, which do not name a field."""
 _SELECTORS = frozenset({"nodeNames", "labelSelector"})
+_TOP_FIELDS = ("apiVersion", "kind", "metadata", "spec", "status")
 _MAX_DIGITS = 18
 
 
@@ -74,11 +77,27 @@ class Validation(NamedTuple):
     """A note for each object of another kind."""
     warnings: tuple[Problem, ...] = ()
     """What is valid but may not do what its author expects."""
+    rollouts: int = 0
 
 
 def validate_text(text: str) -> Validation:
-    """Validate a YAML or JSON text, which may contain several documents and Lists."""
-    return read(text)[0]
+    """Validate a YAML or JSON text, which may contain jobs and rollouts in several documents and Lists."""
+    found = read(text)[0]
+    try:
+        items = [item for document in documents.parse(text) for item in _items(document)]
+    except documents.DocumentError:
+        return found
+    rollouts = [item for item in items if _other_kind(item) == noderollout.KIND]
+    if not rollouts:
+        return found
+    results = [_validate_rollout(item) for item in rollouts]
+    return Validation(
+        found.jobs,
+        (*(found.problems if found.jobs else ()), *(one for problems, _ in results for one in problems)),
+        _list_skipped([item for item in items if item not in rollouts]),
+        (*found.warnings, *(one for _, warnings in results for one in warnings)),
+        len(rollouts),
+    )
 
 
 def read(text: str) -> tuple[Validation, list[dict[str, Any]]]:
@@ -88,11 +107,7 @@ def read(text: str) -> tuple[Validation, list[dict[str, Any]]]:
     except documents.DocumentError as error:
         return Validation(0, (Problem(error.line, "", str(error)),)), []
     jobs = [item for item in items if not _other_kind(item)]
-    skipped = tuple(
-        Problem(_line(item), "", f"skipped a {printable(kind)}; apply it with kubectl")
-        for item in items
-        if (kind := _other_kind(item))
-    )
+    skipped = _list_skipped(items)
     problems = tuple(problem for job in jobs for problem in sorted(_validate_item(job), key=attrgetter("line")))
     if problems or not jobs:
         return Validation(len(jobs), problems or (Problem(0, "", f"it contains no {KIND}"),), skipped), []
@@ -105,6 +120,40 @@ def read(text: str) -> tuple[Validation, list[dict[str, Any]]]:
         for text in (*spec_warnings(spec), *selector_warnings(spec, None))
     )
     return Validation(len(jobs), (), skipped, warnings), manifests
+
+
+def _list_skipped(items: list[Node]) -> tuple[Problem, ...]:
+    kinds = ((item, _other_kind(item)) for item in items)
+    return tuple(
+        Problem(_line(item), "", f"skipped a {printable(kind)}; apply it with kubectl") for item, kind in kinds if kind
+    )
+
+
+def _validate_rollout(node: Node) -> tuple[list[Problem], list[Problem]]:
+    """Return a rollout's problems and its warnings."""
+    children = dict(_children(node))
+    found = [*_unknown(node, _TOP_FIELDS, ""), *_duplicates(node, "")]
+    if _text(children["apiVersion"]) != noderollout.API_VERSION:
+        found.append(Problem(_line(children["apiVersion"]), "apiVersion", f"write {noderollout.API_VERSION}"))
+    for field, kind in (("metadata", _Metadata), ("spec", NodeRolloutSpec)):
+        missing = [Problem(_line(node), field, "it is missing")]
+        found += _shape(children[field], shapes.type_info(kind), field) if field in children else missing
+    name = _text(dict(_children(children.get("metadata"))).get("name"))
+    if not name and "metadata" in children:
+        found.append(Problem(_line(children["metadata"]), "metadata.name", "it is missing"))
+    if found:
+        return sorted(found), []
+    spec = msgspec.convert(_without_nulls(_plain(children["spec"])), NodeRolloutSpec)
+    parts = (message.partition(": ") for message in rollout_problems(name, spec))
+    found = sorted(Problem(_line_of(node, path), path, detail) for path, _, detail in parts)
+    return found, [] if found else [Problem(_line(node), "", f"warning: {text}") for text in rollout_warnings(spec)]
+
+
+def _without_nulls(value: Any) -> Any:
+    """Return the value without its empty fields, which the API server drops."""
+    if isinstance(value, dict):
+        return {name: _without_nulls(one) for name, one in value.items() if one is not None}
+    return [_without_nulls(one) for one in value] if isinstance(value, list) else value
 
 
 def _other_kind(node: Node) -> str:
@@ -135,7 +184,7 @@ def _validate_item(node: Node) -> Iterator[Problem]:
     if kind is None:
         yield Problem(_line(children.get("apiVersion", node)), "apiVersion", f"write {V1ALPHA2} or {V1ALPHA1}")
         return
-    yield from _unknown(node, ("apiVersion", "kind", "metadata", "spec", "status"), "")
+    yield from _unknown(node, _TOP_FIELDS, "")
     yield from _duplicates(node, "")
     if "metadata" in children:
         yield from _shape(children["metadata"], shapes.type_info(_Metadata), "metadata")
@@ -176,7 +225,8 @@ def _shape(node: Node, kind: shapes.Type, path: str) -> Iterator[Problem]:
     if isinstance(kind, shapes.UnionType):
         if _is_null(node):
             return
-        kind = next(one for one in kind.types if not isinstance(one, shapes.NoneType))
+        members = [one for one in kind.types if not isinstance(one, shapes.NoneType)]
+        kind = next((one for one in members if _TYPE_NAMES[type(one)][0] == documents.type_of(node)), members[0])
     if isinstance(kind, shapes.StructType) and isinstance(node, yaml.MappingNode):
         fields = {one.encode_name: one for one in kind.fields}
         yield from _unknown(node, tuple(fields), path)
@@ -226,7 +276,7 @@ def _leaf(node: Node, kind: shapes.Type, path: str) -> Iterator[Problem]:
 def _hint(node: Node, tag: str, path: str, written: str) -> str:
     if not isinstance(node, yaml.ScalarNode):
         return ""
-    if path == "spec.version":
+    if path in ("spec.version", "spec.template.version"):
         return _version_hint(written)
     if tag == "str":
         return f'; write it in quotes: "{written}"'
@@ -295,8 +345,9 @@ def _with_path(message: str) -> tuple[str, str]:
 
 def _line_of(node: Node, path: str) -> int:
     """Return the line of the field, or of its nearest parent that exists."""
-    for name in path.split("."):
-        children = dict(_children(node))
+    for name in re.split(r"[.\[\]]+", path):
+        items = node.value if isinstance(node, yaml.SequenceNode) else ()
+        children = dict(_children(node)) | {str(index): item for index, item in enumerate(items)}
         if name not in children:
             break
         node = children[name]

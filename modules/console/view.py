@@ -102,8 +102,9 @@ def summary(job: NodeUpgradeJob, seconds: float) -> str:
     """Return the final sentence, which counts the nodes by outcome."""
     status = job.status
     rolled_back = sum(one.reason_code == "RolledBack" for one in status.node_status or ())
+    rolled_back = rolled_back if job.spec.rollback is None else 0  # A rollback that was reverted has failed.
     counts = (
-        (status.successful, "upgraded"), (rolled_back, "rolled back"), (status.failed - rolled_back, "failed"),
+        (status.successful, outcome_of(job)), (rolled_back, "rolled back"), (status.failed - rolled_back, "failed"),
         (status.unknown, "unknown"), (status.skipped, "skipped"),
     )  # fmt: skip
     parts = ", ".join(f"{count} {what}" for count, what in counts if count)

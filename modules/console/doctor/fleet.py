@@ -132,7 +132,9 @@ async def work(cluster: Cluster, check: Check) -> list[Finding]:
             text = f"rollout {name} is {status.phase}: {status.waiting or status.reason}"
             found.append(check.warning(text, f"beehive rollout describe {name}"))
         elif status.phase == noderollout.AWAITING_APPROVAL:
-            found.append(check.warning(f"rollout {name} awaits approval", f"beehive rollout approve {name}"))
+            found.append(
+                check.warning(f"rollout {name} awaits approval", f"beehive rollout approve {name} {status.stage}")
+            )
         elif status.phase == noderollout.SUSPENDED:
             found.append(check.warning(f"rollout {name} is suspended", f"beehive rollout resume {name}"))
     return check.or_ok(found, "no job or rollout is held or stalled")

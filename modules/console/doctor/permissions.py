@@ -28,7 +28,7 @@ class Need(NamedTuple):
 _ALWAYS = (
     Need("get list watch create patch delete", "nodeupgradejobs.operations.kubeedge.io"),
     Need("patch", "nodeupgradejobs.operations.kubeedge.io/status"),
-    Need("list watch", "noderollouts.beehive.kubeedge.io"),
+    Need("list watch patch", "noderollouts.beehive.kubeedge.io"),
     Need("patch", "noderollouts.beehive.kubeedge.io/status"),
     Need("get list watch patch", "nodes"),
     Need("patch", "nodes/status"),

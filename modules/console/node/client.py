@@ -1,11 +1,13 @@
-"""Read the Nodes and jobs that `beehive node` and `beehive ca retire` show."""
+"""Read the Nodes and jobs that `beehive node` and `beehive ca retire` show, and patch a Node."""
+
+from collections.abc import Callable
 
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.errors import RejectedError
 from modules.console.job.client import JOB_KIND, NODE_KIND
 from modules.console.job.errors import error_for
-from modules.console.resource import decoded, list_items, path_of
+from modules.console.resource import Patch, Resource, decoded, list_items, path_of
 from modules.informer.client import Client
 from modules.informer.responses import is_missing, succeeded
 
@@ -25,6 +27,11 @@ async def get_node(client: Client, name: str) -> Node:
     if not succeeded(reply):
         raise error_for(reply, "get", name, client.where)
     return decoded(reply.body, Node, NODE_KIND)
+
+
+async def change_node(client: Client, name: str, patch: Callable[[Node], Patch], *, dry: bool) -> Node:
+    """Apply the merge patch that `patch` returns for the current Node."""
+    return (await Resource(client, NODE_KIND, Node).change(name, patch, dry=dry)).object
 
 
 async def list_jobs(client: Client) -> tuple[NodeUpgradeJob, ...]:

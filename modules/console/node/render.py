@@ -2,8 +2,9 @@
 
 from collections.abc import Iterator, Sequence
 
-from beehive.api.inventory import AGENT_TARGET, TARGET_HISTORY, inventory_of
+from beehive.api.inventory import AGENT_TARGET, TARGET_HISTORY, TargetInfo, inventory_of
 from beehive.api.node import HISTORY, Node
+from beehive.api.version import same
 from modules.console.node.summary import JobEntry, NodeSummary
 from modules.console.output import parse_time, relative, since, table, until
 from modules.taskmanager.codes import one_line
@@ -12,16 +13,18 @@ _NONE = "-"
 
 
 def listing(nodes: Sequence[NodeSummary], now: float, *, wide: bool = False) -> list[str]:
-    """Format one row per node."""
+    """Format one row per node. If any node is held, a last column says why."""
     header = ["NAME", "CONNECTED", "READY", "AGENT", "TARGETS", "JOB", "LAST RESULT"]
-    rows = [header + (["ARCH", "CERTIFICATE ENDS", "OS"] if wide else [])]
+    has_holds = any(one.hold is not None for one in nodes)
+    rows = [header + (["ARCH", "CERTIFICATE ENDS", "OS"] if wide else []) + (["HELD"] if has_holds else [])]
     for one in nodes:
         targets = ",".join(f"{name}={version or '?'}" for name, version in one.targets.items() if name != AGENT_TARGET)
         row = [
             one.name, _connection(one, now), _readiness(one), one.agent_version or _NONE, targets or _NONE,
             _brief(one.current_job), _brief(one.last_result),
         ]  # fmt: skip
-        rows.append(row + ([one.architecture or _NONE, _expiry(one, now), one.os or _NONE] if wide else []))
+        row += [one.architecture or _NONE, _expiry(one, now), one.os or _NONE] if wide else []
+        rows.append(row + ([_hold(one)] if has_holds else []))
     return table(rows)
 
 
@@ -33,6 +36,7 @@ def described(node: Node, one: NodeSummary, entries: Sequence[JobEntry], now: fl
         ["Name:", one.name],
         ["Connected:", _connection(one, now)],
         ["Ready:", _readiness(one)],
+        *([] if one.hold is None else [["Held:", _hold(one)]]),
         ["Agent:", one.agent_version or unknown],
         ["Platform:", ", ".join(filter(None, (one.os, one.architecture))) or _NONE],
         ["Certificate ends:", f"{one.certificate_ends} ({_expiry(one, now)})" if one.certificate_ends else _NONE],
@@ -41,6 +45,8 @@ def described(node: Node, one: NodeSummary, entries: Sequence[JobEntry], now: fl
     lines = table(facts, gap=2)
     if targets := list(_target_rows(node, one)):
         lines += ["", *table([["TARGET", "VERSION", "HISTORY"], *targets], screen=screen)]
+    if ways := [row for target in (inventory.targets if inventory else ()) if (row := _way_back_row(target))]:
+        lines += ["", *table([["TARGET", "INSTALLED BY", "BACKUPS"], *ways], screen=screen)]
     if entries:
         rows = [
             [each.job, each.target or one.default_target or _NONE, each.version, each.phase, since(each.since, now),
@@ -67,6 +73,20 @@ def _target_rows(node: Node, one: NodeSummary) -> Iterator[list[str]]:
     for name in {**one.targets, **upgrades}:
         title = f"{name} (default)".strip() if name == one.default_target else name
         yield [title, one.targets.get(name) or _NONE, ", ".join(upgrades.get(name, ())) or _NONE]
+
+
+def _way_back_row(target: TargetInfo) -> list[str]:
+    """Return the rollout that installed the running version and the backups, or nothing if the host has neither."""
+    record = target.installation
+    is_current = record is not None and same(record.runs, target.version)
+    origin = f"rollout {record.rollout}, revision {record.revision}" if record and is_current else _NONE
+    origin += " (rollback)" if record and is_current and record.rollback else ""
+    cells = (target.name, origin, ", ".join(target.backups or ()) or _NONE)
+    return list(map(one_line, cells)) if is_current or target.backups else []
+
+
+def _hold(one: NodeSummary) -> str:
+    return _NONE if one.hold is None else one.hold or "yes"
 
 
 def _connection(one: NodeSummary, now: float) -> str:

@@ -6,7 +6,7 @@ from collections.abc import Container, Iterable, Mapping
 from msgspec import Struct
 
 from beehive.api.inventory import Inventory, connection_of, inventory_of, running_version
-from beehive.api.node import Node, is_ready
+from beehive.api.node import Node, hold_of, is_ready
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, NodeUpgradeJob
 from modules.console.view import message_of
 from modules.taskmanager.codes import clean_version, one_line
@@ -48,6 +48,8 @@ class NodeSummary(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
     current_job: JobEntry | None
     """The job that has the node in progress, or else the oldest one in which it is pending."""
     last_result: JobEntry | None
+    hold: str | None = None
+    """Why the node is held, which may be empty, or None if it is not."""
 
 
 def entries_by_node(jobs: Iterable[NodeUpgradeJob], names: Container[str] | None = None) -> dict[str, list[JobEntry]]:
@@ -87,4 +89,5 @@ def summary(node: Node, entries: Mapping[str, list[JobEntry]]) -> NodeSummary:
         certificate_ends=one_line(inventory.certificate_ends) or None,
         current_job=next(current, None),
         last_result=max(finished, key=lambda one: one.since, default=None),
+        hold=None if (reason := hold_of(node)) is None else one_line(reason),
     )

@@ -4,6 +4,7 @@ import json
 
 import pytest
 
+from beehive.api.noderollout import APPROVAL_PREFIX, APPROVER_PREFIX
 from tests.support.admission.webhook import MERGE, call, installed, kubectl, webhook
 from tests.support.noderollouts import CANARY, INVALID, REST, ROLLOUTS, install, manifest
 from tests.support.servers.apiserver import ApiServer
@@ -59,3 +60,27 @@ def test_oldest_tested_api_server_accepts_the_rules(tmp_path):
         assert server.request("POST", ROLLOUTS, INVALID["size zero"][0]).status == 422
     finally:
         server.remove()
+
+
+async def test_webhook_records_who_approves_and_refuses_a_drain_that_is_not_allowed(own_apiserver):
+    server = own_apiserver
+    token = installed(server)
+    install(server)
+    approval, approver = f"{APPROVAL_PREFIX}canary", f"{APPROVER_PREFIX}canary"
+
+    async def annotated(annotations):
+        patch = {"metadata": {"annotations": annotations}}
+        answer = await call(server, "PATCH", f"{ROLLOUTS}/north", patch, kind=MERGE)
+        return answer.json()["metadata"].get("annotations", {}).get(approver)
+
+    async with webhook(server, token):
+        refused = await call(server, "POST", ROLLOUTS, manifest(template={"drain": {}}))
+        assert "spec.template.drain: set the chart value allowDrain" in refused.json()["message"]
+        assert (await call(server, "POST", ROLLOUTS, manifest())).status == 201
+        patch = {"spec": {"template": {"drain": {}}}}
+        assert (await call(server, "PATCH", f"{ROLLOUTS}/north", patch, kind=MERGE)).status == 422
+
+        user = (await kubectl(server, "auth", "whoami", "-o", "jsonpath={.status.userInfo.username}")).stdout
+        assert await annotated({approval: "abc", approver: "abc somebody-else"}) == f"abc {user}"
+        assert await annotated({approver: "abc somebody-else"}) == f"abc {user}"
+        assert await annotated({approval: None}) is None

@@ -8,6 +8,7 @@ from typing import Any
 from beehive.api.crd import SERVICE
 from beehive.config import Duration
 from beehive.environment import Environment
+from beehive.messages.drain import CheckDrainAccess
 from beehive.messages.kubernetes import Jobs, Nodes, NotFound, Patched, PatchObject, Rejected, WriteResult
 from modules.admission.config import Config, Register
 from modules.admission.module import Admission
@@ -83,6 +84,7 @@ async def webhook(
     async with alone(module, name="admission") as peers:
         answering(peers, secrets or Secrets(), nodes or Nodes(()), Jobs(()))
         peers.answer(PatchObject, patched)
+        peers.answer(CheckDrainAccess, lambda _: Rejected("set the chart value allowDrain"))
         await until(lambda: module.ca and listens(port) and len(done) >= 3)
         assert done[:3] == [Patched()] * 3, done
         await until_called(server, module)

@@ -1,12 +1,14 @@
 """What `beehive node` and `beehive ca retire` say about a fleet."""
 
+import pytest
 from msgspec.structs import replace
 
 from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, TargetInfo, encoded
-from beehive.api.node import HISTORY, NodeCondition
+from beehive.api.node import HISTORY, HOLD, NodeCondition
 from beehive.api.nodeupgradejob import JobStatus
 from beehive.environment import rfc3339
-from modules.console.node import render
+from beehive.errors import RejectedError
+from modules.console.node import hold, render
 from modules.console.node.lockout import lockout_lines
 from modules.console.node.summary import entries_by_node, summary
 from tests.support.fakes.jobs import START, a_job, a_node, an_entry, with_status
@@ -65,3 +67,13 @@ def test_retiring_a_ca_names_the_hosts_that_lack_the_new_one():
     lines = lockout_lines(nodes, "2")
     assert lines[:2] == ["1 node reported the current CA.", "1 node would be locked out and must join again: old"]
     assert lines[-1] == "1 node reported no CA and may be locked out: mute"
+
+
+def test_hold_is_shown_with_its_reason_as_text():
+    nodes = [host("a", annotations={HOLD: "on \x1b[31mtour"}), host("b", annotations={HOLD: ""}), host("c")]
+    rows = render.listing([summary(node, {}) for node in nodes], START)
+    assert [row[rows[0].index("HELD") :] for row in rows] == ["HELD", "on  [31mtour", "yes", "-"]
+    assert [hold.hold(node, "") for node in nodes] == [{}, {}, {"metadata": {"annotations": {HOLD: ""}}}]
+    assert [bool(hold.release(node)) for node in nodes] == [True, True, False]
+    with pytest.raises(RejectedError, match="must be one line"):
+        hold.check_reason("two\nlines")

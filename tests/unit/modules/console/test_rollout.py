@@ -10,12 +10,12 @@ from rich.console import Console
 
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE, RejectedError
 from beehive_cli.root import run
+from modules.console.manifests import validate_text
 from modules.console.rollout import actions, build, plan, render, watch
 from modules.rollout.plan.model import CheckResult
-from modules.rollout.plan.rollback import changed_nodes
 from tests import TOP
 from tests.support.fakes.jobs import NEW, OLD
-from tests.support.noderollouts import CANARY, REST, decoded, manifest
+from tests.support.noderollouts import CANARY, INVALID, REST, decoded, manifest
 from tests.support.rollout_simulation import Simulation
 
 CREATE = ("rollout", "create", "--dry-run=client")
@@ -108,7 +108,7 @@ def test_plan_shows_each_stage_and_what_would_hold_it():
     text = "\n".join(plan.lines(plan.preview(wanted, cluster(sim), sim.now)))
     assert "revision 1: 6 nodes selected, 1 at the version, 0 left alone." in text
     assert re.search(r"canary +1 +0 +soak 1h, 1 check, approval +edge-00\nrest +4 +1 +- ", text)
-    assert "Warning: left to the older rollout south: taken" in text
+    assert "Warning: left to the older rollout south, which has the same target: taken" in text
     assert "Warning: stage canary has no Ready node" in text
 
 
@@ -143,8 +143,7 @@ def test_requests_that_cannot_apply_are_refused():
     refused(actions.approve, "is at revision 1, not 2", "canary", 2)
     refused(actions.retry, "nothing to retry")
     assert "spec" not in actions.approve(sim.rollout, "canary") | actions.undo(sim.rollout)
-    ledger, _ = plan.ledger_of(sim.rollout, cluster(sim), sim.now)
-    assert actions.would_undo(sim.rollout, changed_nodes(ledger))[1] == f"  To {OLD}: edge-00"
+    assert actions.would_undo(plan.snapshot_of(sim.rollout, cluster(sim), sim.now))[1] == f"  To {OLD}: edge-00"
     sim.slow = {"edge-00"}
     sim.annotate(actions.undo(sim.rollout))
     sim.run()
@@ -202,3 +201,33 @@ def test_description_gives_the_cause_as_plain_text_and_what_to_do():
     ]
     assert lines[2].endswith("beehive rollout retry north")
     assert lines[-1].startswith("north-r1-1-canary-")
+
+
+@pytest.mark.parametrize("case", INVALID)
+def test_job_validate_finds_each_problem_of_a_rollout_with_its_line(case):
+    item, field, advice, _ = INVALID[case]
+    (problem, *_) = validate_text(yaml.safe_dump(item)).problems
+    assert (problem.line > 0, field in problem.path, advice in problem.message) == (True, True, True), problem
+
+
+def test_job_validate_reads_jobs_and_rollouts_in_one_file():
+    stages = [{"name": "one", "size": 1}, {"name": "more", "size": "5%", "soakSeconds": None}, REST]
+    rollout = yaml.safe_dump(manifest(stages=stages))
+    job = (TOP / "configs/examples/minimal.yaml").read_text()
+    found = validate_text(f"{job}\n---\n{rollout}")
+    assert (found.jobs, found.rollouts, found.problems, found.skipped) == (1, 1, (), ())
+    (problem,) = validate_text(rollout.replace("soakSeconds", "soakSecond")).problems
+    assert (problem.path, problem.message) == ("spec.stages[1].soakSecond", "no such field; did you mean soakSeconds?")
+    assert "soakSeconds" in rollout.splitlines()[problem.line - 1]
+
+
+def test_set_changes_only_the_release_and_keeps_pinned_digests_with_their_version():
+    rollout = decoded(manifest(template={"concurrency": 5}))
+    patch = actions.set_release(rollout, "1.24.0", None, allow_downgrade=False)
+    assert patch == {"spec": {"template": {"version": "v1.24.0"}}}
+    assert actions.set_release(rollout, NEW, None, allow_downgrade=False) == {}
+    with pytest.raises(RejectedError, match=r"spec\.template\.version"):
+        actions.with_release(rollout, actions.set_release(rollout, "latest", None, allow_downgrade=False))
+    pinned = decoded(manifest(template={"imageDigestGatter": {"amd64": "sha256:" + "a" * 64}}))
+    with pytest.raises(RejectedError, match="pins the digests"):
+        actions.set_release(pinned, "v1.24.0", None, allow_downgrade=False)
