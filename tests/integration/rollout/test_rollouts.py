@@ -1,19 +1,18 @@
 """Rollouts on a real kube-apiserver with the shipped RBAC rules, operated with `beehive rollout` and kubectl."""
 
 import json
-import subprocess
 
 import pytest
 
 from beehive.errors import UnavailableError
-from modules.demo.children import COMMAND
 from modules.rollout import prometheus as prometheus_client
 from modules.rollout.config import Prometheus as PrometheusSettings
 from tests.support.fakes.edges import edge_node, issue, names
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.fleet import REPOSITORY, Fleet, assert_runs
-from tests.support.noderollouts import REST, ROLLOUTS, decoded, install, manifest
-from tests.support.rollout import JOBS, RolloutEnvironment
+from tests.support.noderollouts import REST, install, manifest
+from tests.support.rollout import RolloutEnvironment
+from tests.support.rollout_operator import Operator
 from tests.support.servers.processes import wait_until
 from tests.support.servers.prometheus import scraping
 
@@ -21,51 +20,6 @@ pytestmark = pytest.mark.timeout(600)
 NEWEST = "v1.24.0"
 MERGE = "application/merge-patch+json"
 PATIENCE = 120
-
-
-class Operator:
-    """The user of the rollout named north."""
-
-    def __init__(self, server):
-        self.server = server
-
-    def run(self, *arguments, stdin=None, code=0):
-        command = (*COMMAND, "rollout", *arguments, "--kubeconfig", str(self.server.kubeconfig))
-        done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=200, check=False)
-        assert done.returncode == code, (done.stdout, done.stderr)
-        return done.stdout + done.stderr
-
-    def status(self):
-        return decoded(self.server.request("GET", f"{ROLLOUTS}/north").json()).status
-
-    def wait(self, **expected):
-        """Wait until the status has these values, and return it."""
-        last = []
-
-        def matches():
-            last[:] = [self.status()]
-            return all(getattr(last[0], name) == value for name, value in expected.items())
-
-        try:
-            wait_until(matches, PATIENCE, f"the status {expected}", pause=0.1)
-        except Exception as error:
-            raise AssertionError(f"{error}: {last}") from None
-        return last[0]
-
-    def edit(self, **spec):
-        assert self.server.request("PATCH", f"{ROLLOUTS}/north", {"spec": spec}, kind=MERGE).status == 200
-
-    def jobs(self):
-        """Return the jobs by name, without the rollout's name and the suffix."""
-        items = self.server.request("GET", JOBS).json()["items"]
-        return {one["metadata"]["name"].removeprefix("north-").rpartition("-")[0]: one for one in items}
-
-    def wait_for_events(self, *reasons):
-        path = "/api/v1/namespaces/default/events?fieldSelector=involvedObject.kind%3DNodeRollout"
-        wait_until(
-            lambda: set(reasons) <= {one["reason"] for one in self.server.request("GET", path).json()["items"]},
-            PATIENCE, f"the Events {reasons}", pause=0.1,
-        )  # fmt: skip
 
 
 def test_release_that_breaks_during_the_soak_stops_at_the_canary_and_is_rolled_back(

@@ -1,0 +1,27 @@
+"""A rollout stays right while operators interfere. The invariants are in `tests/support/rollout_machine.py`."""
+
+import json
+import os
+
+import pytest
+from hypothesis import settings
+from hypothesis.stateful import run_state_machine_as_test
+
+from tests.compat.released import RELEASES, Released
+from tests.support.rollout_machine import FAULTS, Operator
+
+pytestmark = pytest.mark.long
+EXAMPLES = 500 if os.environ.get("TESTS_RANDOM_EXAMPLES") == "1" else 40
+
+
+@pytest.mark.timeout(3600)
+def test_invariants_hold_whatever_operators_do():
+    run_state_machine_as_test(Operator, settings=settings(max_examples=EXAMPLES, stateful_step_count=30))
+
+
+@pytest.mark.exhaustive
+@pytest.mark.timeout(3600)
+def test_machine_finds_each_fault_of_the_release_that_relied_on_its_jobs(tmp_path):
+    (release,) = (one for one in RELEASES if one.version == "0.2.0")
+    found = json.loads(Released(release, tmp_path).run("tests.support.rollout_machine"))
+    assert found == {fault: invariant for fault, (invariant, _) in FAULTS.items()}
