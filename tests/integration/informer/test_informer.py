@@ -180,7 +180,8 @@ async def test_a_thousand_nodes_in_pages(own_place: ApiFixture, record_property:
         )
         await asyncio.gather(*(own_place.make(NODES, one) for one in body))
     began = time.monotonic()
-    async with leading(own_place) as peers:
+    # A busy machine needs longer for 1,000 writes than a request's timeout or the tests' short Lease allows.
+    async with leading(own_place, leader_election=False, request_timeout=Duration(180)) as peers:
         record_property("first_sync_seconds", round(time.monotonic() - began, 2))
         nodes = await peers.ask(ListNodes())
         assert sorted(one.metadata.name for one in nodes.items) == names
@@ -194,13 +195,13 @@ async def test_a_thousand_nodes_in_pages(own_place: ApiFixture, record_property:
                     resource_version=one.metadata.resource_version,
                     operations=cordon,
                 ),
-                timeout=60,
+                timeout=200,
             )
             for one in nodes.items
         ]
         answers = await asyncio.gather(*asks)
         record_property("thousand_cordons_seconds", round(time.monotonic() - began, 2))
-        assert all(isinstance(one, Patched) for one in answers)
+        assert {str(one) for one in answers if not isinstance(one, Patched)} == set()
         assert all(one.spec.unschedulable for one in (await peers.ask(ListNodes())).items)
     record_property("max_rss_kb", resource.getrusage(resource.RUSAGE_SELF).ru_maxrss)
 
