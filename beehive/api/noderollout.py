@@ -187,6 +187,8 @@ class Revision(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=
     """The version of its release."""
     adopted: bool = False
     """Whether it includes the nodes to which an earlier rollout of this name gave the release."""
+    completed: bool = False
+    """Whether it passed all stages. It is then listed only while the template has the same version."""
 
 
 class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -248,7 +250,8 @@ class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defa
     held: bool = False
     """Whether the rollout starts no node because it is a restored copy. `beehive rollout resume` releases it."""
     abandoned: tuple[Revision, ...] | None = None
-    """The last 20 revisions that were undone, or replaced before they completed. An undo returns their nodes too."""
+    """The last 20 revisions that were undone, did not complete, or had the same version. An undo returns their
+    nodes too."""
     reinstall: tuple[str, ...] | None = None
     """The nodes that had been changed by hand when the revision or the attempt began, until they have the version."""
     unrecorded_version: str = ""

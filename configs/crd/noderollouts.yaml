@@ -938,8 +938,8 @@ spec:
                 type: boolean
                 default: false
               abandoned:
-                description: The last 20 revisions that were undone, or replaced before
-                  they completed. An undo returns their nodes too.
+                description: The last 20 revisions that were undone, did not complete,
+                  or had the same version. An undo returns their nodes too.
                 type: array
                 items:
                   type: object
@@ -956,6 +956,11 @@ spec:
                     adopted:
                       description: Whether it includes the nodes to which an earlier
                         rollout of this name gave the release.
+                      type: boolean
+                      default: false
+                    completed:
+                      description: Whether it passed all stages. It is then listed
+                        only while the template has the same version.
                       type: boolean
                       default: false
                   required:

@@ -143,10 +143,7 @@ def _list_attempts(rollout: NodeRollout, owned: Sequence[OwnedJob], nodes: Nodes
 def _begin_revision(
     rollout: NodeRollout, status: RolloutStatus, owned: Sequence[OwnedJob], nodes: Nodes
 ) -> RolloutStatus:
-    template, failure = rollout.spec.template, status.failure
-    is_undone = failure is not None and (failure.roll_back or failure.reason == model.UNDONE)
-    has_completed = bool(status.stages) and not status.stage and not is_undone
-    abandoned = (*(status.abandoned or ()), *(() if has_completed else (as_revision(status),)))
+    template = rollout.spec.template
     return RolloutStatus(
         uid=status.uid,
         revision=max((status.revision, *(one[0] for one in _list_attempts(rollout, owned, nodes)))) + 1,
@@ -154,10 +151,22 @@ def _begin_revision(
         release=api.release_id(template),
         version=canonical(template.version),
         held=status.held,
-        abandoned=abandoned[-_MAX_ABANDONED:] or None,
+        abandoned=_list_abandoned(status, template.version)[-_MAX_ABANDONED:] or None,
         reinstall=_list_changed(nodes, template.version),
         unrecorded_version=status.unrecorded_version,
     )
+
+
+def _list_abandoned(status: RolloutStatus, coming: str) -> tuple[Revision, ...]:
+    """Return the revisions whose nodes an undo of the coming version also returns.
+
+    Once a version has completed with any image, it is the way back for later versions.
+    """
+    is_undone = status.failure is not None and (status.failure.roll_back or status.failure.reason == model.UNDONE)
+    earlier = [replace(one, completed=one.completed and not is_undone) for one in status.abandoned or ()]
+    last = replace(as_revision(status), completed=bool(status.stages) and not status.stage and not is_undone)
+    proven = {one.version for one in (*earlier, last) if one.completed and not same(one.version, coming)}
+    return tuple(one for one in (*earlier, last) if one.version not in proven)
 
 
 def _follow_template(rollout: NodeRollout, status: RolloutStatus) -> RolloutStatus:

@@ -376,6 +376,27 @@ def test_undo_returns_to_the_last_completed_version_after_abandoned_releases():
     assert (sim.status.phase, sim.running()) == ("RolledBack", [NEW] * 3)
 
 
+def test_undo_returns_the_nodes_that_got_the_version_from_another_image(sim):
+    sim.start()
+    sim.change(image="registry.example/moved")
+    sim.do(actions.undo)
+    assert (sim.status.phase, sim.status.revision, sim.running()) == ("RolledBack", 2, [OLD] * 3)
+
+
+@pytest.mark.parametrize("first_completes", [False, True])
+def test_version_that_completed_with_any_image_is_the_way_back(sim, first_completes):
+    sim.start(APPROVED)
+    if first_completes:
+        sim.do(actions.approve, "canary")
+        sim.add_node("joiner", canary="true")
+    sim.change(image="registry.example/moved")
+    if not first_completes:
+        sim.do(actions.approve, "canary")
+    sim.change(version=NEWER)
+    sim.do(actions.undo)
+    assert (sim.status.phase, sim.running()[:3]) == ("RolledBack", [NEW] * 3)
+
+
 def test_automatic_rollback_leaves_an_earlier_release_to_an_undo():
     sim, checked = Fleet(), {**APPROVED, "checks": [{"name": "errors", "query": "errors"}]}
     sim.start(checked, onFailure="RollBack")
