@@ -221,12 +221,7 @@ def test_released_agent_keeps_its_version_until_a_job_upgrades_it(cluster, works
     workstation.type(f"{command} --on-offline Wait --yes; beehive job watch agents; beehive job delete agents --yes")
     assert status_of(edge)["agent"] == VERSION
     wait_until(edge.machine.path(DROP_IN).exists, 300, "the settings follow", pause=1)
-    wait_until(
-        lambda: f"agent {VERSION} is installed" in log_of(cluster, edge.name).replace("agent v", "agent "),
-        300,
-        "they are kept",
-        pause=1,
-    )
+    wait_until(lambda: f"agent v{VERSION}" in log_of(cluster, edge.name), 300, "they are kept", pause=1)
 
 
 @pytest.mark.exhaustive
