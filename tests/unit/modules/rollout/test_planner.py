@@ -472,7 +472,7 @@ def test_history_is_pruned_and_an_undo_needs_none_of_it(shows_versions):
         sim.run()
         sim.add_node(f"joiner-{number}", agent=FIRST)
     sim.run()
-    assert (len(sim.created), len(sim.jobs), sim.status.done) == (7, 3, "7/7")
+    assert (len(sim.created), len(sim.jobs), sim.status.done) == (7, 4, "7/7")
     assert sim.created[0].metadata.name in sim.jobs, "the stage's job is kept in addition"
     sim.annotate(actions.undo(sim.rollout))
     sim.run()
@@ -486,7 +486,7 @@ def test_jobs_for_nodes_that_were_offline_in_their_stage_are_pruned_too():
     for name in sim.nodes:
         sim.online.add(name)
         sim.run()
-    assert (len(sim.created), len(sim.jobs), sim.status.done) == (6, 1, "6/6")
+    assert (len(sim.created), len(sim.jobs), sim.status.done) == (6, 2, "6/6")
 
 
 def test_older_rollout_has_a_node_unless_the_targets_differ():
