@@ -14,17 +14,22 @@ pytestmark = pytest.mark.virtual_time
 MINE: dict[str, Any] = {"uid": "uid-of-north"}
 
 
-async def test_only_the_final_status_stays_in_memory(environment: Environment) -> None:
+def phases_in_memory() -> list[str]:
+    gc.collect()
+    statuses = [one for one in gc.get_objects() if isinstance(one, JobStatus)]
+    return [one.phase for one in statuses if any(it.node_name == "only-here" for it in one.node_status or ())]
+
+
+async def test_only_the_latest_status_stays_in_memory(environment: Environment) -> None:
     """The previous status is just as large: 3 MB for 5,000 nodes."""
     cluster = Cluster(environment, "only-here")
     cluster.connect("only-here")
     async with cluster.planner():
         cluster.apply("only-here")
         await cluster.until(cluster.started, "it is told")
+        await cluster.rest()
+        assert phases_in_memory() == ["InProgress"]
         await cluster.say("only-here", success(**MINE))
         await cluster.until(lambda: cluster.status().phase == "Completed", "it ends")
         await cluster.rest()
-        gc.collect()
-        statuses = [one for one in gc.get_objects() if isinstance(one, JobStatus)]
-        of_this_job = [one for one in statuses if any(it.node_name == "only-here" for it in one.node_status or ())]
-        assert [one.phase for one in of_this_job] == ["Completed"]
+        assert phases_in_memory() == ["Completed"]
