@@ -1,5 +1,6 @@
 """Processes of each release together with those of the current source, on a real API server."""
 
+import contextlib
 import json
 import os
 import shlex
@@ -119,6 +120,13 @@ def test_a_rollout_continues_when_its_cloud_is_upgraded_and_rolled_back(fleet, r
     assert [host.starts() for host in hosts] == [[OLD, NEW]] * 3
 
 
+def command_line(pid):
+    """Return a process's arguments, or nothing if it has ended."""
+    with contextlib.suppress(OSError):
+        return Path(f"/proc/{pid}/cmdline").read_bytes()
+    return b""
+
+
 def agent_program(version, beehive):
     """Return an upgrade target that wraps the agent itself, and exits when the agent does."""
     return f"""#!/bin/sh
@@ -147,7 +155,7 @@ def test_the_released_agent_takes_over_after_a_rolled_back_self_upgrade(fleet, r
     journal = host.directory / "var/lib/beehive/journal/taskmanager/attempt.json"
     by_released = journal.read_bytes()
     # keadm is paused so that the current agent has time to write the journal, even on a busy machine.
-    (keadm,) = (pid for pid in host.processes() if b"--request" in Path(f"/proc/{pid}/cmdline").read_bytes())
+    (keadm,) = (pid for pid in host.processes() if b"--request" in command_line(pid))
     os.kill(keadm, signal.SIGSTOP)
     wait_until(lambda: journal.read_bytes() != by_released, 60, "A write of today's agent to the journal")
     os.kill(int((host.directory / "var/lib/kubeedge/starts.log").read_text().split()[-1]), signal.SIGKILL)
