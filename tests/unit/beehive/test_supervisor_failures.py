@@ -273,7 +273,8 @@ async def test_fatal_error_is_noticed_while_later_module_starts() -> None:
                 endpoint.waiting_for("the API server")
                 await asyncio.sleep(20)
 
-    harness = Harness(("gone", lambda: Gone("gone"), (Do,)), ("patient", lambda: Patient("patient"), ()))
+    first = ("first", lambda: Plain("first"), ())  # The supervisor starts the first module in another way.
+    harness = Harness(first, ("gone", lambda: Gone("gone"), (Do,)), ("patient", lambda: Patient("patient"), ()))
     running = harness.start()
     await settle()
     await harness.caller.send(Do(n=1))

@@ -5,7 +5,9 @@ from typing import Any
 import pytest
 
 from beehive.api.node import Node, NodeCondition, NodeStatus
+from beehive.api.nodeupgradejob import NodeEntry
 from beehive.environment import rfc3339
+from modules.taskmanager.cloud.plan import summary
 from modules.taskmanager.cloud.plan.gates import BUSY_RETRY_SECONDS
 from tests.support.fakes.jobs import (
     NEW,
@@ -325,3 +327,9 @@ def test_waiting_shows_since_when_a_node_is_not_ready() -> None:
     node = Node(metadata=a_node("a").metadata, status=NodeStatus(conditions=(unready,)))
     job = begun(a_job("a", on_offline="Wait"), {"a": node})
     assert job.status.waiting == "a: the Node is not Ready since 2026-01-02T03:04:05Z"
+
+
+def test_note_about_a_node_that_has_since_finished_is_left_out() -> None:
+    entries = [NodeEntry(node_name="a", phase="Skipped"), NodeEntry(node_name="b", phase="Pending")]
+    notes = [summary.Note("a", "not connected"), summary.Note("b", "not Ready")]
+    assert summary.waiting(a_job("a", "b"), entries, notes) == "b: not Ready"
