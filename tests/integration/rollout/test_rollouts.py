@@ -19,7 +19,7 @@ from tests.support.servers.prometheus import scraping
 pytestmark = pytest.mark.timeout(600)
 NEWEST = "v1.24.0"
 MERGE = "application/merge-patch+json"
-PATIENCE = 120
+TIMEOUT = 120
 
 
 def test_release_that_breaks_during_the_soak_stops_at_the_canary_and_is_rolled_back(
@@ -42,7 +42,7 @@ def test_release_that_breaks_during_the_soak_stops_at_the_canary_and_is_rolled_b
         install(own_apiserver)
         try:
             fleet.cloud.start()
-            fleet.cloud.wait_until_ready(PATIENCE)
+            fleet.cloud.wait_until_ready(TIMEOUT)
             fleet.push(NEW)
             canary, other = fleet.add_host("edge-1", schema=1), fleet.add_host("edge-2", schema=1)
             own_apiserver.kubectl("label", "node", "edge-1", "canary=true")
@@ -56,7 +56,7 @@ def test_release_that_breaks_during_the_soak_stops_at_the_canary_and_is_rolled_b
             prometheus.start()
             operator.wait(reason="Soaking")
             assert_runs(canary, NEW, [OLD, NEW])
-            wait_until(lambda: operator.status().stages[1].prefetched == 1, PATIENCE, "the next stage's prefetch")
+            wait_until(lambda: operator.status().stages[1].prefetched == 1, TIMEOUT, "the next stage's prefetch")
             assert "(1 prefetched)" in operator.run("describe", "north")
 
             broken.add(NEW)
@@ -66,12 +66,12 @@ def test_release_that_breaks_during_the_soak_stops_at_the_canary_and_is_rolled_b
             assert_runs(canary, OLD, [OLD, NEW, OLD])
             assert_runs(other, OLD, [OLD])
             kept = {"r1-1-canary", "r1-2-rollback"}
-            wait_until(lambda: set(operator.jobs()) == kept, PATIENCE, "the prefetch job is deleted")
+            wait_until(lambda: set(operator.jobs()) == kept, TIMEOUT, "the prefetch job is deleted")
             own_apiserver.kubectl("wait", "--for=condition=Stalled", "noderollout/north", "--timeout=60s")
             operator.wait_for_events("CheckUnavailable", "RollingBack", "RolledBack")
 
             broken.clear()
-            wait_until(lambda: not prometheus.query("program_errors > 0"), PATIENCE, "the errors have ended")
+            wait_until(lambda: not prometheus.query("program_errors > 0"), TIMEOUT, "the errors have ended")
             operator.edit(stages=[{**first, "soakSeconds": 1}, {**REST, "approval": "Manual"}])
             operator.run("retry", "north", "--yes")
             operator.wait(phase="AwaitingApproval", stage="rest", done="2/2")
@@ -110,7 +110,7 @@ def test_version_edit_in_mid_rollout_a_crash_and_a_late_joiner(own_apiserver, tm
             entries = operator.jobs().get(job, {}).get("status", {}).get("nodeStatus", [])
             return [one["nodeName"] for one in entries if one.get("reasonCode") == "Verifying"]
 
-        (name,) = wait_until(verifying, PATIENCE, f"a node of job {job}", pause=0.1)
+        (name,) = wait_until(verifying, TIMEOUT, f"a node of job {job}", pause=0.1)
         return name
 
     def finish(job, version):
@@ -120,16 +120,16 @@ def test_version_edit_in_mid_rollout_a_crash_and_a_late_joiner(own_apiserver, tm
         wait_until(
             lambda: {"nodeName": name, "phase": "Successful"}.items()
             <= next(one for one in operator.jobs()[job]["status"]["nodeStatus"] if one["nodeName"] == name).items(),
-            PATIENCE, f"the success of {name}", pause=0.1,
+            TIMEOUT, f"the success of {name}", pause=0.1,
         )  # fmt: skip
 
     cloud = field.add_cloud(lease={})
     try:
         cloud.start()
-        cloud.wait_until_ready(PATIENCE)
+        cloud.wait_until_ready(TIMEOUT)
         assert "beehive crd noderollouts | kubectl apply -f -" in operator.run("list", code=1)
         install(server)
-        with field.edges(PATIENCE) as edges:
+        with field.edges(TIMEOUT) as edges:
             stage = f"canary selector=kubernetes.io/hostname={canary} approval=Manual"
             server.kubectl("label", "node", canary, f"kubernetes.io/hostname={canary}")
             options = ("--version", NEW, "-l", "!retired", "--verify", "Required", "--on-offline", "Wait")
@@ -143,7 +143,7 @@ def test_version_edit_in_mid_rollout_a_crash_and_a_late_joiner(own_apiserver, tm
                 template={"version": NEWEST, "verify": {"node": "Required", "timeoutSeconds": 3600}}, historyLimit=1
             )
             operator.wait(revision=2, reason="FinishingEarlierJobs")
-            wait_until(lambda: operator.jobs()["r1-2-rest"]["spec"]["suspend"], PATIENCE, "the suspension")
+            wait_until(lambda: operator.jobs()["r1-2-rest"]["spec"]["suspend"], TIMEOUT, "the suspension")
             cloud.process.kill()
             cloud.start()
             finish("r1-2-rest", NEW)
@@ -153,7 +153,7 @@ def test_version_edit_in_mid_rollout_a_crash_and_a_late_joiner(own_apiserver, tm
             operator.run("approve", "north", "canary", "--revision", "2")
             for _ in others[1:]:
                 finish("r2-2-rest", NEWEST)
-            server.kubectl("wait", "--for=condition=Ready", "noderollout/north", f"--timeout={PATIENCE}s")
+            server.kubectl("wait", "--for=condition=Ready", "noderollout/north", f"--timeout={TIMEOUT}s")
 
             assert server.request("POST", "/api/v1/nodes", edge_node(late)).status == 201
             finish("r2-3-catch-up", NEWEST)
@@ -161,7 +161,7 @@ def test_version_edit_in_mid_rollout_a_crash_and_a_late_joiner(own_apiserver, tm
             runs = edges.saw().ran()
         assert (runs[canary], sorted(runs[name] for name in others), runs[late]) == (2, [1, 1, 2], 1)
         kept = {"r1-2-rest", "r2-1-canary", "r2-2-rest", "r2-3-catch-up"}
-        wait_until(lambda: set(operator.jobs()) == kept, PATIENCE, "the oldest job is pruned")
+        wait_until(lambda: set(operator.jobs()) == kept, TIMEOUT, "the oldest job is pruned")
         (owner,) = operator.jobs()["r2-2-rest"]["metadata"]["ownerReferences"]
         assert (owner["kind"], owner["name"], owner["controller"]) == ("NodeRollout", "north", True)
         header, row = server.kubectl("get", "nro").splitlines()
