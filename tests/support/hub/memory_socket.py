@@ -23,6 +23,7 @@ class Wire:
         self.ca = ""
         self.up: list[tuple[float, bytes]] = []
         self.answers_pings = True
+        self.closes_before_pong = False
         self.takes = 0.0
         self.opens_after = 0.0
         self.spread: float | None = None
@@ -48,7 +49,7 @@ class Wire:
         if not self.answers_pings:
             await asyncio.get_running_loop().create_future()
         await asyncio.sleep(self.takes)
-        return True
+        return not self.closes_before_pong
 
     async def close(self) -> None:
         self.say(None)

@@ -261,9 +261,12 @@ async def test_backpressure_pauses_reading_without_disconnecting(tmp_path: Path,
         await asyncio.sleep(120)
         assert host.all_of(CloudLost) == []
         assert (await host.ask(LinkState())).latency == pytest.approx(0.012), "that of the last answer, not of silence"
+        link.answers_pings, link.closes_before_pong, link.takes = True, True, 3.0
+        await asyncio.sleep(60)
+        assert (await host.ask(LinkState())).latency == pytest.approx(0.012), "a close is not an answer"
+        link.closes_before_pong = False
         inbox.capacity = capacity
         inbox._admit_waiters()
-        link.answers_pings = True
         assert [(await host.heard(StartTask)).attempt for _ in range(3)] == [0, 1, 2]
 
 

@@ -223,6 +223,16 @@ class Laws(RuleBasedStateMachine):
         for entry in list(self.job_states[uid].in_flight())[:1]:
             self.node_speaks(uid, entry.node_name, 0, 6, "success" if well else "rolled back")
 
+    @rule(uid=st.sampled_from(UIDS))
+    def next_node_fails_its_check_when_a_slot_is_free(self, uid: str) -> None:
+        """Delete the next Node just before its turn, so that the budget changes between two assignments."""
+        self.comes_to_rest()
+        pending = [one.node_name for one in self.jobs[uid].status.node_status or () if one.phase == PENDING]
+        for name, entry in zip(pending[:1], self.job_states[uid].in_flight(), strict=False):
+            self.node_changes(name, "gone")
+            self.node_speaks(uid, entry.node_name, 0, 6, "success")
+        self.comes_to_rest()
+
     def _entry(self, uid: str, name: str) -> int | None:
         entries = self.jobs[uid].status.node_status or ()
         return next((one.attempt for one in entries if one.node_name == name), None)
