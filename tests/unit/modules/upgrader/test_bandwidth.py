@@ -56,7 +56,7 @@ async def test_limited_download_outlasts_the_timeout_and_says_why_it_is_slow(
 ) -> None:
     reports: list[tuple[float, str]] = []
 
-    async def stage(_host, _request, access):
+    async def stage(_host, _request, access, _builds):
         done = 0
         async for data in access.pace.body(response(3_000_000)):
             done += len(data)

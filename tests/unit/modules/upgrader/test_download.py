@@ -47,7 +47,7 @@ async def test_host_uses_the_configured_auth_file(edge: Callable[..., EdgeHost],
 async def test_download_keeps_trying_reports_and_gives_up_after_the_timeout_without_progress(edge, monkeypatch):
     started, tries, reports = anyio.current_time(), [], []
 
-    async def unavailable(_host, _request, access):
+    async def unavailable(_host, _request, access, _builds):
         tries.append(anyio.current_time() - started)
         if len(tries) == 7:
             access.on_progress(2_500_000, 63_000_000)
