@@ -12,7 +12,7 @@ import pytest
 from tests import TOP, VERSION
 from tests.compat.released import RELEASES
 from tests.support.cluster.fixtures import cluster, workstation
-from tests.support.cluster.quickstart import PAGE, build_and_load
+from tests.support.cluster.quickstart import PAGE, build_and_publish
 from tests.support.docs import blocks
 from tests.support.servers.build import build, kubernetes
 from tests.support.servers.processes import wait_until
@@ -94,7 +94,11 @@ def test_release_is_upgraded_and_rolled_back_during_a_rollout(cluster, workstati
     (upgrade_cloud, roll_back), (look,) = blocks(UPGRADING, "The cloud side"), blocks(UPGRADING, "See what runs where")
     wait_for_cloud(cluster, reported)
     released_path = workstation.type("echo $PATH").strip()
-    build_and_load(workstation, cluster.nodes["cloud-1"])
+    build_and_publish(workstation)
+    export, containerd = blocks("install.md", "Without a registry")[:2]  # as the release's image was loaded
+    workstation.type(export)
+    cluster.nodes["cloud-1"].receive(workstation.clone / "beehive.tar")
+    cluster.nodes["cloud-1"].type(containerd)
     workstation.type(f"PATH={released_path} {ROLLOUT}")
     wait_until(lambda: rollout(cluster).get("inProgress"), 300, "the canary has started", pause=1)
     revision = rollout(cluster)["revisionHash"]
