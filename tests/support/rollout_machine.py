@@ -190,7 +190,8 @@ class Operator(RuleBasedStateMachine):
             return
         known = [name for name in NAMES if self.is_known(name)]
         if status.phase == api.ROLLED_BACK:
-            self.require(not list(filter(self.has_release, known)), "RolledBack is true of the hosts")
+            # The undo of a revert does not install an abandoned release again.
+            self.require(all(map(self.has_returned, filter(self.has_release, known))), _TRUE)
         for name in set(self.selected()) & set(known) if "Ready" in sim.conditions() else ():
             program = self.program(name)
             if program.version == version or self.is_held(name):

@@ -296,6 +296,17 @@ def test_revert_of_a_completed_release_takes_the_stages_and_only_the_upgraded_no
     assert (sim.running(), sim.status.skipped) == ([OLD, OLD, OLD, NEW], 1)
 
 
+@pytest.mark.parametrize(("has_completed", "expected"), [(True, NEW), (False, OLD)])
+def test_undo_of_a_revert_brings_back_only_a_release_that_had_completed(sim, has_completed, expected):
+    sim.start(APPROVED)
+    if has_completed:
+        sim.do(actions.approve, "canary")
+    sim.change(version=OLD)
+    assert sim.running()[0] == OLD
+    sim.do(actions.undo)
+    assert (sim.running(), sim.status.phase) == ([expected] * 3, "RolledBack")
+
+
 @pytest.mark.parametrize("obstacle", ["online", "failing"])
 def test_revert_is_not_ready_while_the_canary_has_not_returned(sim, obstacle):
     sim.start(APPROVED, template={"failureTolerate": "100%"})
