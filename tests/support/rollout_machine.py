@@ -103,6 +103,8 @@ class Operator(RuleBasedStateMachine):
     def begin_release(self):
         self.is_approved = self.is_undone = False
         self.since_release = {name: len(self.program(name).changes) for name in NAMES}
+        self.after_approval = set()
+        """The nodes that were last started behind a passed stage. A rollout that is created anew has not passed it."""
         self.begin_attempt()
 
     def begin_attempt(self):
@@ -156,10 +158,14 @@ class Operator(RuleBasedStateMachine):
         self.tried.add(name)
         if self.had_version(name) and job.metadata.labels[api.STAGE_LABEL] == api.CATCH_UP_STAGE:
             return  # It returns from an abandoned release.
-        if sim.stage_phases()[0] != api.PASSED:
+        if sim.stage_phases()[0] == api.PASSED:
+            self.after_approval.add(name)
+        else:
+            self.after_approval.discard(name)
             running = {entry.node_name for one, entry in sim.in_flight() if one.spec.version == self.version}
             upgraded = {one for one in NAMES if self.has_release(one)} | (running & self.tried)
-            counted = {one for one in upgraded - self.replaceable if one == name or not self.has_returned(one)}
+            upgraded -= self.replaceable | self.after_approval
+            counted = {one for one in upgraded if one == name or not self.has_returned(one)}
             self.require(
                 len(counted) <= sim.rollout.spec.stages[0].size, "no node beyond an unapproved stage gets the release"
             )
@@ -253,9 +259,10 @@ class Operator(RuleBasedStateMachine):
     def retry(self):
         self.pass_time(None)
         if not self.sim.in_flight() and not self.changed_unseen and self.request(actions.retry):
+            left_by_rollback = set(filter(self.has_release, NAMES)) if self.is_undone else set()
             self.is_undone = False
             self.begin_attempt()
-            self.replaceable = {name for name in NAMES if not self.is_known(name)}
+            self.replaceable = left_by_rollback | {name for name in NAMES if not self.is_known(name)}
 
     @operation()
     def suspend(self):
