@@ -90,7 +90,7 @@ def hold(names: tuple[str, ...], reason: str, dry: bool, where: Cluster) -> None
 def release(names: tuple[str, ...], dry: bool, where: Cluster) -> None:
     """End the hold of these nodes. A rollout then upgrades them, and a job that skipped them needs a retry."""
     for one in _change(where, names, holds.release, dry):
-        click.echo(f"Would release node {one.metadata.name}." if dry else f"Node {one.metadata.name} is not held.")
+        click.echo(f"Would release node {one.metadata.name}." if dry else f"Released node {one.metadata.name}.")
 
 
 def _change(where: Cluster, names: Sequence[str], patch: Callable[[Node], Patch], dry: bool) -> list[Node]:

@@ -116,12 +116,12 @@ def test_beehive_upgrades_as_documented(shell: Shell, own_apiserver: ApiServer) 
 
 
 def asked() -> dict[str, str]:
-    """Map each inline kubectl command in the docs to its page, except for commands with a placeholder."""
+    """Map each inline kubectl command in the docs to its page, except for mere names and those with a placeholder."""
     found = {}
     for path in sorted((TOP / "docs").glob("*.md")):
         for span in re.findall(r"(?<!`)`(kubectl [^`]+)`(?!`)", path.read_text(encoding="utf-8")):
             line = " ".join(span.split())
-            if not re.search(r"\b[A-Z]{3,}\b|…|nuj|kubectl beehive|delete -f", line):
+            if not re.search(r"\b[A-Z]{3,}\b|…|nuj|kubectl beehive|delete -f|^kubectl \S+$", line):
                 found[line] = path.name
     return found
 
@@ -137,7 +137,7 @@ def test_inline_kubectl_commands_in_docs_work(shell: Shell, own_apiserver: ApiSe
     deploy = {
         "apiVersion": "apps/v1",
         "kind": "Deployment",
-        "metadata": {"name": "controller-manager", "namespace": "kubeedge"},
+        "metadata": {"name": "kubeedge-controller-manager", "namespace": "kubeedge"},
     }
     template = {"metadata": {"labels": {"a": "b"}}, "spec": {"containers": [{"name": "a", "image": "a"}]}}
     own_apiserver.apply({**deploy, "spec": {"selector": {"matchLabels": {"a": "b"}}, "template": template}})
