@@ -78,6 +78,7 @@ def code(directory: Path) -> Path:
         shutil.copytree(
             REPOSITORY / name, directory / name, ignore=shutil.ignore_patterns("__pycache__", "programs", "test_*")
         )
+    shutil.copy(REPOSITORY / "pyproject.toml", directory)  # The tests read the version from it.
     compileall.compile_dir(str(directory), quiet=2, stripdir=str(directory), prependdir="/opt/beehive", workers=1)
     return directory
 
