@@ -10,7 +10,7 @@ import functools
 import math
 
 from beehive.api.noderollout import UID_LABEL
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.nodeupgradejob import COMPLETED, FAILURE, NodeUpgradeJob
 from beehive.backoff import doubling
 from beehive.environment import Environment
 from beehive.message import Lagged, Message
@@ -43,6 +43,8 @@ _ROUTINE_DELAY, _ROUTINE_DELAY_PER_NODE = 0.25, 0.0005
 _MAX_SLEEP = 60.0
 """The longest wait for a time on the wall clock, which may be changed."""
 _FIRST_BACKOFF, _MAX_BACKOFF = 0.5, 30.0
+_NEW_JOB = (False, 1, 0, False, False)
+"""The milestones of a job that the last pass has just created, which needs no further action."""
 
 
 class RolloutModule:
@@ -92,7 +94,11 @@ class RolloutModule:
             endpoint.ready()
             worker = group.create_task(self._work(reconciler))
             async for envelope in endpoint.messages():
-                self._handle(envelope.body, reconciler)
+                may_be_own = isinstance(envelope.body, RolloutsChanged) and self._leads()
+                if may_be_own and await reconciler.shows_only_own_progress():
+                    self._schedule(_routine_delay(reconciler))
+                else:
+                    self._handle(envelope.body, reconciler)
             worker.cancel()
             reconciler.stand_by()
 
@@ -119,9 +125,11 @@ class RolloutModule:
     def _reached_milestone(self, job: NodeUpgradeJob) -> bool:
         """Return whether the job changed in a way that may need an action, and not only new counts."""
         status = job.status
-        is_idle, runs_out = job.spec.suspend and not status.in_progress, status.pending < job.spec.concurrency
-        state = (status.phase, status.observed_generation, status.failed + status.unknown, is_idle, runs_out)
-        before, self._milestones[job.metadata.uid] = self._milestones.get(job.metadata.uid), state
+        is_idle = job.spec.suspend and not status.in_progress
+        runs_out = bool(status.phase) and status.pending < job.spec.concurrency
+        has_ended, generation = status.phase in (COMPLETED, FAILURE), max(1, status.observed_generation)
+        state = (has_ended, generation, status.failed + status.unknown, is_idle, runs_out)
+        before, self._milestones[job.metadata.uid] = self._milestones.get(job.metadata.uid, _NEW_JOB), state
         return state != before
 
     def _leads(self) -> bool:

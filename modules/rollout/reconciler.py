@@ -4,9 +4,11 @@ import logging
 from collections.abc import Sequence
 from typing import Any
 
+from msgspec.structs import replace
+
 from beehive.api import noderollout as api
 from beehive.api.copies import ORIGINAL_UID
-from beehive.api.noderollout import NodeRollout
+from beehive.api.noderollout import NodeRollout, RolloutStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
@@ -35,6 +37,7 @@ from modules.rollout.plan.planner import decide
 
 _TIMEOUT = 70.0
 """Seconds to wait for the informer, whose own timeouts are shorter."""
+_CACHE_TIMEOUT = 1.0
 _PEER_ERRORS = (RequestTimeoutError, PeerFailedError, UndeliverableError, InboxFullError)
 _STOPPED = "/metadata/labels/" + api.STOPPED_LABEL.replace("/", "~1")
 _log = logging.getLogger("beehive.rollout")
@@ -50,6 +53,8 @@ class Reconciler:
         """By UID of a rollout, why the API server rejected its last new job."""
         self._caches: dict[str, dict[str, Any]] = {}
         """By UID of a rollout, its `Observed.cache`."""
+        self._expected: dict[str, NodeRollout] = {}
+        """By UID, each rollout of the last pass, with the progress that the pass has written to it."""
         self.fresh = True
         """Whether the next pass must list from the API server, because the caches may lack a write."""
         self.rollouts: Sequence[NodeRollout] = ()
@@ -64,8 +69,18 @@ class Reconciler:
     def stand_by(self) -> None:
         """Forget everything, because another process may lead now."""
         self.fresh, self.rollouts, self.error, self.wake_at, self._rejections = True, (), "", None, {}
-        self._caches = {}
+        self._caches, self._expected = {}, {}
         self._checks.keep(())
+
+    async def shows_only_own_progress(self) -> bool:
+        """Return whether the rollouts differ from those of the last pass only by the progress that it has written."""
+        if not self._expected or self.fresh or self.error:
+            return False
+        try:
+            listed = await self._endpoint.ask(ListRollouts(), _CACHE_TIMEOUT)
+        except _PEER_ERRORS:
+            return False
+        return not listed.problem and _by_uid(listed.items) == self._expected
 
     async def reconcile(self) -> None:
         """Run one pass, and set `error` if anything failed."""
@@ -84,6 +99,7 @@ class Reconciler:
         rollouts = self.rollouts = [one for one in listed.items if not one.metadata.deletion_timestamp]
         uids, self.problem = {one.metadata.uid for one in rollouts}, listed.problem
         self._checks.keep(uids)
+        self._expected = _by_uid(listed.items)
         self._rejections = {uid: why for uid, why in self._rejections.items() if uid in uids}
         self._caches = {uid: self._caches.get(uid, {}) for uid in uids}
         if not rollouts or listed.problem:  # a cached rollout may have been suspended or deleted since
@@ -138,6 +154,8 @@ class Reconciler:
         if decision.status == rollout.status:
             return Patched()
         meta = rollout.metadata
+        if _milestones(decision.status) == _milestones(rollout.status):
+            self._expected |= _by_uid([replace(rollout, status=decision.status)])
         request = PutRolloutStatus(
             name=meta.name, uid=meta.uid, resource_version=meta.resource_version, status=decision.status
         )
@@ -195,6 +213,16 @@ class Reconciler:
     def _failed(self, what: str, result: WriteResult) -> str:
         self.fresh = self.fresh or isinstance(result, Unreachable)
         return f"{what}: {result.reason}" if isinstance(result, Rejected | Unreachable) else ""
+
+
+def _by_uid(rollouts: Sequence[NodeRollout]) -> dict[str, NodeRollout]:
+    return {one.metadata.uid: replace(one, metadata=replace(one.metadata, resource_version="")) for one in rollouts}
+
+
+def _milestones(status: RolloutStatus) -> tuple[object, ...]:
+    """Return the parts of a status whose change the next decision may have to follow at once."""
+    stages = [row.phase for row in status.stages or ()]
+    return status.phase, status.reason, status.revision, status.attempt, status.failure, stages
 
 
 def _operations(action: str) -> tuple[PatchOperation, ...]:

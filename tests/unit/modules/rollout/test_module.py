@@ -153,9 +153,26 @@ async def test_rejected_job_is_shown_in_the_status_and_tried_again_with_a_backof
         assert (len(harness.sim.jobs), harness.sim.status.reason) == (1, "Upgrading")
 
 
+async def test_own_progress_causes_no_urgent_pass_but_an_edit_does():
+    async with running() as harness:
+        await harness.lead()
+        await asyncio.sleep(5)
+        peers, sim = harness.peers, harness.sim
+        peers.said.clear()
+        sim.add_node("late")
+        peers.publish(NodeChanged(node=sim.nodes["late"]))
+        await asyncio.sleep(0.4)
+        assert (sim.status.total, len(peers.all_of(ListNodes))) == (3, 1)
+        sim.edit(history_limit=3)
+        peers.publish(RolloutsChanged())
+        await asyncio.sleep(0.06)
+        assert len(peers.all_of(ListNodes)) == 2
+
+
 async def test_many_node_events_cause_one_pass_and_none_without_rollouts():
     async with running() as harness:
         await harness.lead()
+        await asyncio.sleep(5)
         for expected in (1, 0):
             harness.peers.said.clear()
             for _ in range(100):
