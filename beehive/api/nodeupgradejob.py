@@ -282,6 +282,17 @@ class ActionResult(Struct, frozen=True, kw_only=True, rename="camel", omit_defau
     """When the action ended, in RFC 3339, UTC, whole seconds."""
 
 
+class ImageResult(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """The result for one image of an ImagePrePullJob on one node."""
+
+    image: str
+    """The image as the job names it."""
+    status: str = ""
+    """True if the node has the image, False if its pull failed, and Unknown while it is being pulled."""
+    reason: str = ""
+    """The container runtime's reason for a failure, or why the image is not pinned."""
+
+
 class NodeEntry(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """The state of one node in a job."""
 
@@ -311,6 +322,11 @@ class NodeEntry(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
     prefetch: str | None = None
     """With spec.prefetch: Done once the node has the image, or Failed if its last try failed. Such a node is tried
     again later, and does not wait for that when its turn comes."""
+    image_status: tuple[ImageResult, ...] | None = None
+    """The result for each image. Large jobs keep it only for the images that failed."""
+    changes: tuple[str, ...] | None = None
+    """The settings that change on this node, each with its old and its new value. Secrets are masked. Large jobs omit
+    them."""
 
 
 class NodeLog(Struct, frozen=True, kw_only=True, rename="camel"):

@@ -24,6 +24,14 @@ _RETRY = "run `beehive job retry {job}`."
 
 REASONS: dict[str, Reason] = {
     "AlreadyAtVersion": Reason(SKIPPED, "The node already runs the job's version.", "No action is needed."),
+    "Unchanged": Reason(
+        SKIPPED, "The node already has the settings of the ConfigUpdateJob, so nothing was restarted.",
+        "No action is needed.",
+    ),
+    "PullFailed": Reason(
+        FAILURE, "The container runtime could not pull an image of the ImagePrePullJob. imageStatus has its reason.",
+        f"Make sure that the image exists and that the host may pull it, then {_RETRY}",
+    ),
     "Newer": Reason(
         SKIPPED, "The node runs a newer version, and allowDowngrade is false.",
         "To downgrade it, create a job with `allowDowngrade: true`.",

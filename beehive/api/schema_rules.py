@@ -113,6 +113,7 @@ OF_OBJECTS: Mapping[type[Struct], Schema] = {
             ),
         ]
     },
+    NodeEntry: {"properties": {"imageStatus": None, "changes": None}},  # only other kinds have these
     Verification: {
         "x-kubernetes-validations": [
             _rule("self.node != 'None' || !self.pods", "pods cannot be verified if node is None; use Auto or Required")

@@ -3,7 +3,8 @@
 from msgspec import Struct
 
 from beehive.api.inventory import TargetInfo
-from beehive.api.nodeupgradejob import Build
+from beehive.api.nodeupgradejob import Build, ImageResult
+from beehive.api.work import Work
 from beehive.message import Command, Event, Request
 from beehive.messages.tasks import PrefetchTask, TaskSpec
 
@@ -18,7 +19,8 @@ class RunStep(Command, frozen=True, kw_only=True, gc=False, tag="host.run-step")
     uid: str
     attempt: int
     step: str
-    """One of `Check`, `WaitingConfirmation`, `BackUp`, `Upgrade` and `RollBack`."""
+    """One of `Check`, `WaitingConfirmation`, `BackUp`, `Upgrade`, `RollBack` and `Pull`. `Upgrade` stands for the
+    change of any kind of task that disrupts the node."""
     spec: TaskSpec
     revert: bool = False
     """With `RollBack`: roll back even though the upgrade has succeeded, because the cloud found the Node unhealthy."""
@@ -40,7 +42,7 @@ class WatchStep(Command, frozen=True, kw_only=True, gc=False, tag="host.watch-st
 
 
 class StopStep(Command, frozen=True, kw_only=True, gc=False, tag="host.stop-step"):
-    """Sent by the edge task manager after a cancel, to stop Check, WaitingConfirmation or BackUp.
+    """Sent by the edge task manager after a cancel, to stop Check, WaitingConfirmation, BackUp or Pull.
 
     It has no effect on Upgrade. If it is lost, the step runs to its end, and the journal still records the cancel.
     """
@@ -73,6 +75,10 @@ class StepDone(Event, frozen=True, kw_only=True, gc=False, tag="host.step-done")
     """The redacted last log lines of a program that failed."""
     build: Build | None = None
     """What a successful `Check` has staged, if the task needs an image."""
+    images: tuple[ImageResult, ...] = ()
+    """The result of `Pull` for each image."""
+    changes: tuple[str, ...] = ()
+    """The settings that a ConfigUpdateJob changes on this host, with their secrets masked."""
 
 
 class StepProgress(Event, frozen=True, kw_only=True, gc=False, tag="host.step-progress"):
@@ -82,6 +88,8 @@ class StepProgress(Event, frozen=True, kw_only=True, gc=False, tag="host.step-pr
     attempt: int
     step: str
     text: str
+    images: tuple[ImageResult, ...] = ()
+    """During `Pull`, the result for each image that has been begun."""
 
 
 class ConfirmationGiven(Event, frozen=True, kw_only=True, gc=False, tag="host.owner-said"):
@@ -136,6 +144,8 @@ class Inspect(Request[ObservedState], frozen=True, kw_only=True, gc=False, tag="
     """The version that the attempt installs."""
     target: str = ""
     """The name of the attempt's target, or empty for the default one."""
+    work: Work | None = None
+    """What the attempt does, if it is not an upgrade."""
 
 
 class HostDescribed(Event, frozen=True, kw_only=True, gc=False, tag="host.host-described"):

@@ -6,7 +6,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.api.node import Node, NodeCondition
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.nodeupgradejob import KIND, NodeUpgradeJob
 from beehive.message import Command, Event, Request
 
 
@@ -16,8 +16,17 @@ class JobChanged(Event, frozen=True, kw_only=True, gc=False, tag="objects.job-ch
     job: NodeUpgradeJob
 
 
+class OtherJobChanged(Event, frozen=True, kw_only=True, gc=False, tag="objects.other-job-changed"):
+    """Published instead of JobChanged for a job of another kind than NodeUpgradeJob, in its internal form.
+
+    If it is lost, request ListJobs with `all_kinds`.
+    """
+
+    job: NodeUpgradeJob
+
+
 class JobGone(Event, frozen=True, kw_only=True, gc=False, tag="objects.job-gone"):
-    """Published by the informer when a job was deleted. If it is lost, request ListJobs."""
+    """Published by the informer when a job of any kind was deleted. If it is lost, request ListJobs."""
 
     name: str
     uid: str
@@ -76,7 +85,7 @@ class RecordEvent(Command, frozen=True, kw_only=True, gc=False, tag="objects.rec
     """Sent by any module to record a Kubernetes Event on an object. If it is lost, only that Event is missing."""
 
     kind: str
-    """Either `Node` or `NodeUpgradeJob`."""
+    """`Node`, `NodeRollout` or a kind of job."""
     name: str
     uid: str
     warning: bool = False
@@ -154,6 +163,8 @@ class ListJobs(Request[Jobs], frozen=True, kw_only=True, gc=False, tag="objects.
     """
 
     fresh: bool = False
+    all_kinds: bool = False
+    """Whether the jobs of the other kinds are included, in their internal form (see `beehive.api.kinds`)."""
 
 
 class ListNodes(Request[Nodes], frozen=True, kw_only=True, gc=False, tag="objects.list-nodes"):
@@ -167,6 +178,7 @@ class PatchJobStatus(Request[WriteResult], frozen=True, kw_only=True, gc=False, 
     uid: str
     resource_version: str
     operations: tuple[PatchOperation, ...]
+    kind: str = KIND
 
 
 class PatchJob(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="objects.patch-job"):
@@ -176,6 +188,7 @@ class PatchJob(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="o
     uid: str
     resource_version: str
     operations: tuple[PatchOperation, ...]
+    kind: str = KIND
 
 
 class DeleteJob(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="objects.delete-job"):
@@ -187,6 +200,7 @@ class DeleteJob(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="
     name: str
     uid: str
     resource_version: str
+    kind: str = KIND
 
 
 class PatchNode(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag="objects.patch-node"):

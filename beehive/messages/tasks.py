@@ -8,7 +8,9 @@ from typing import TypeAlias
 from msgspec import UNSET, Struct, UnsetType
 
 from beehive.api.installation import Installation
-from beehive.api.nodeupgradejob import ActionResult, Build
+from beehive.api.kinds import CONFIG_UPDATES, PULLS, kind_of_work
+from beehive.api.nodeupgradejob import ActionResult, Build, ImageResult
+from beehive.api.work import Work
 from beehive.message import Command
 
 ROLLBACK_FEATURE = "rollback"
@@ -17,7 +19,9 @@ TARGETS_FEATURE = "targets"
 """The feature of an agent that understands `TaskSpec.target` and reports an inventory."""
 PREFETCH_FEATURE = "prefetch"
 """The feature of an agent that understands `PrefetchTask`."""
-FEATURES = (ROLLBACK_FEATURE, TARGETS_FEATURE, PREFETCH_FEATURE)
+PULL_FEATURE, CONFIG_FEATURE = PULLS.feature, CONFIG_UPDATES.feature
+"""The features of an agent that runs the tasks of an ImagePrePullJob and of a ConfigUpdateJob."""
+FEATURES = (ROLLBACK_FEATURE, TARGETS_FEATURE, PREFETCH_FEATURE, PULL_FEATURE, CONFIG_FEATURE)
 """The features that this release's agent and hub announce to each other when they connect."""
 MIRROR_FEATURE = "mirror"
 """The feature that a hub also announces while it serves images on its HTTPS port."""
@@ -45,6 +49,8 @@ class TaskSpec(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
     """Whether a host that has staged an image reports its build, and begins `Upgrade` only once `builds` has it."""
     builds: tuple[Build, ...] = ()
     """The builds to which the job is bound. A host installs no other program than that of its architecture's."""
+    work: Work | None = None
+    """What a task that is not an upgrade does. `version` and `image` are then empty."""
 
     def build_for(self, architecture: str) -> Build | None:
         return next((one for one in self.builds if one.architecture == architecture), None)
@@ -55,7 +61,11 @@ def required_features(spec: TaskSpec) -> tuple[str, ...]:
 
     Every new field of `TaskSpec` needs a feature here, unless ignoring it is harmless.
     """
-    needs = ((ROLLBACK_FEATURE, spec.rollback), (TARGETS_FEATURE, spec.target))
+    needs = (
+        (ROLLBACK_FEATURE, spec.rollback),
+        (TARGETS_FEATURE, spec.target),
+        (kind_of_work(spec.work).feature, spec.work),
+    )
     return tuple(feature for feature, used in needs if used)
 
 
@@ -172,6 +182,10 @@ class TaskReport(Command, frozen=True, kw_only=True, gc=False, tag="tasks.task-r
     """In a final report, the target that the task named. The cloud needs it if the job has been deleted."""
     build: Build | UnsetType = UNSET
     """What the host has staged, while it waits for the job to be bound to a build."""
+    images: tuple[ImageResult, ...] | UnsetType = UNSET
+    """For an ImagePrePullJob, the result for each image that has been begun."""
+    changes: tuple[str, ...] | UnsetType = UNSET
+    """For a ConfigUpdateJob, the settings that change, with their secrets masked."""
 
 
 class LeaseRequest(Command, frozen=True, kw_only=True, gc=False, tag="tasks.hello"):

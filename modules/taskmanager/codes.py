@@ -18,6 +18,7 @@ DUPLICATE_IDENTITY, NO_LONGER_SELECTED = "DuplicateIdentity", "NoLongerSelected"
 DRAIN_FAILED, VERSION_SKEW = "DrainFailed", "VersionSkew"
 NO_SUCH_TARGET, AGENT_TOO_OLD = "NoSuchTarget", "AgentTooOld"
 NODE_HELD, CHANGED_BY_HAND = "NodeHeld", "ChangedByHand"
+UNCHANGED = "Unchanged"
 BUSY = "Busy"
 """The code of a Pending entry whose node is busy with another attempt. The entry's `reason` names that attempt."""
 CANCELLING = "Cancelling"
@@ -44,11 +45,11 @@ RETRIED = frozenset(
 )
 """The codes of the Skipped entries that `spec.retry` runs again. Failure and Unknown entries are always retried."""
 
-_SKIPS = frozenset({ABORTED, ALREADY_AT_VERSION, NEWER, REJECTED, NO_SUCH_TARGET})
+_SKIPS = frozenset({ABORTED, ALREADY_AT_VERSION, NEWER, REJECTED, NO_SUCH_TARGET, UNCHANGED})
 _FAILURES = frozenset(
     {
         "CheckFailed", "WaitingConfirmationFailed", "BackUpFailed", "UpgradeFailed", "ConfirmationExpired",
-        "Interrupted", "RolledBack", "RollbackFailed", UNEXPLAINED,
+        "Interrupted", "RolledBack", "RollbackFailed", "PullFailed", UNEXPLAINED,
     }
 )  # fmt: skip
 _CONTROLLERS = frozenset(
@@ -129,6 +130,7 @@ def explain(phase: str, code: str, version: str) -> str:
 _MESSAGES = {
     ABORTED: "the job was aborted before the upgrade began",
     ALREADY_AT_VERSION: "already at {version}",
+    UNCHANGED: "it already has these settings",
     NEWER: "runs a newer version, and allowDowngrade is false",
     REJECTED: "the host administrator rejected the upgrade",
     NOT_FOUND: "the Node does not exist",

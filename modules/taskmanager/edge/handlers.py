@@ -205,7 +205,9 @@ def _progressed(record: Record, progress: StepProgress, now: Moment, policy: Pol
     attempt = record.attempt
     if attempt is None or not attempt.is_of(progress.uid, progress.attempt) or attempt.step != progress.step:
         return Decision(record)
-    attempt = _replace(attempt, progress=progress.text, revision=attempt.revision + 1)
+    attempt = _replace(
+        attempt, progress=progress.text, images=progress.images or attempt.images, revision=attempt.revision + 1
+    )
     return Decision(_replace(record, attempt=attempt), (snapshot(attempt, policy),))
 
 

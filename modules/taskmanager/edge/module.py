@@ -112,7 +112,9 @@ class EdgeTaskManager:
         observed: ObservedState | None = None
         if attempt := self._record.attempt:
             spec = attempt.spec
-            request = Inspect(uid=attempt.uid, attempt=attempt.attempt, version=spec.version, target=spec.target)
+            request = Inspect(
+                uid=attempt.uid, attempt=attempt.attempt, version=spec.version, target=spec.target, work=spec.work
+            )
             observed = await endpoint.ask(request, timeout=self._config.inspect_timeout)
         await self._apply(endpoint, resume(self._record, observed, self._now(), self._policy, restarted))
 

@@ -89,7 +89,7 @@ def _recorded_result(attempt: Attempt, observed: ObservedState) -> StepDone | No
             log=verdict.log,
         )
     runs_target = observed.healthy and observed.complete and same(observed.installed, attempt.spec.version)
-    if upgrading and runs_target and not observed.unit_runs and not observed.undecided:
+    if upgrading and not attempt.spec.work and runs_target and not observed.unit_runs and not observed.undecided:
         return StepDone(uid=attempt.uid, attempt=attempt.attempt, step=UPGRADE, ok=True, to_version=observed.installed)
     return None
 

@@ -42,6 +42,8 @@ def snapshot(attempt: Attempt, policy: Policy) -> SendToCloud:
             to_version=attempt.to_version,
             wait_seconds=policy.confirmation_limit if waits else 0.0,
             build=attempt.build if attempt.build and attempt.awaits_build else msgspec.UNSET,
+            images=attempt.images or msgspec.UNSET,
+            changes=attempt.changes or msgspec.UNSET,
         )
     )
 
@@ -83,6 +85,8 @@ def final(attempt: Attempt, code: str, reason: str, log: tuple[str, ...] = ()) -
         to_version=attempt.to_version,
         log=log or msgspec.UNSET,
         target=attempt.spec.target or msgspec.UNSET,
+        images=attempt.images or msgspec.UNSET,
+        changes=attempt.changes or msgspec.UNSET,
     )
 
 

@@ -7,13 +7,15 @@ older agent must be able to read the record after a rollback.
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import CHECK, ROLL_BACK, UPGRADE, ActionResult, Build
+from beehive.api.nodeupgradejob import CHECK, ROLL_BACK, UPGRADE, ActionResult, Build, ImageResult
 from beehive.message import Command
 from beehive.messages.tasks import TaskReport, TaskSpec
 
 SCHEMA = 1
 TARGET_SCHEMA = 2
 """The schema of a record that the first release must not resume, because it would upgrade its default target."""
+WORK_SCHEMA = 3
+"""The schema of a record whose attempt is not an upgrade. Releases up to 0.2.0 would resume it as one."""
 MAX_KEPT = 20
 """The number of finished attempts whose report is kept. The same limit applies to refused attempts."""
 
@@ -78,6 +80,8 @@ class Attempt(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The version that is running now, as far as it is known."""
     build: Build | None = None
     """What `Check` has staged, if the task needs a build."""
+    images: tuple[ImageResult, ...] = ()
+    changes: tuple[str, ...] = ()
 
     @property
     def awaits_build(self) -> bool:
@@ -124,6 +128,8 @@ def stamped(record: Record) -> Record:
     Once keadm has the attempt, its request names the target, and any release can wait for the result and report it.
     """
     attempt = record.attempt
+    if attempt and attempt.spec.work:
+        return replace(record, schema=WORK_SCHEMA)
     is_preparing = attempt and attempt.spec.target and not (attempt.step in (UPGRADE, ROLL_BACK) and attempt.begun)
     return replace(record, schema=TARGET_SCHEMA if is_preparing else SCHEMA)
 

@@ -8,8 +8,10 @@ from collections.abc import Mapping
 
 import msgspec
 
+from beehive.api.kinds import kind_of_work
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION, ActionResult
 from beehive.api.version import same
+from beehive.api.work import PULL
 from beehive.environment import rfc3339
 from beehive.message import Command
 from beehive.messages.host import StepDone
@@ -28,6 +30,8 @@ FLOW: Mapping[str, tuple[str | None, str | None]] = {
     ROLL_BACK: (None, None),
 }
 """The action that follows each action after success and after failure. None ends the attempt."""
+PULL_FLOW: Mapping[str, tuple[str | None, str | None]] = {CHECK: (PULL, None), PULL: (None, None)}
+"""The same for a task that does not disrupt the node. Both of its actions can be cancelled and repeated."""
 
 REPLACING_STEPS = (UPGRADE, ROLL_BACK)
 """The actions that replace the running binary. They cannot be cancelled."""
@@ -35,8 +39,13 @@ LEGACY_ATTEMPT = -1
 """The attempt number of a task from an upstream CloudCore, which has no attempts or leases."""
 
 ROLLED_BACK, ROLLBACK_FAILED = "RolledBack", "RollbackFailed"
-_NOT_FAILURES = (codes.ALREADY_AT_VERSION, codes.NEWER)
-_FAILED: Mapping[str, str] = {CHECK: "CheckFailed", WAITING_CONFIRMATION: codes.REJECTED, BACK_UP: "BackUpFailed"}
+_NOT_FAILURES = (codes.ALREADY_AT_VERSION, codes.NEWER, codes.UNCHANGED)
+_FAILED: Mapping[str, str] = {
+    CHECK: "CheckFailed",
+    WAITING_CONFIRMATION: codes.REJECTED,
+    BACK_UP: "BackUpFailed",
+    PULL: "PullFailed",
+}
 _MAX_LEASE = 366 * 86400.0
 _MAX_FAULT_LENGTH = 120
 """Short enough that a long path does not push the cause out of the status, which cuts long messages."""
@@ -77,6 +86,7 @@ def revert(record: Record, task: RollBackTask, now: Moment, policy: Policy) -> D
         revert=task.reason or "the cloud found the Node unhealthy",
         from_version=report.from_version if report else task.from_version,
         to_version=task.spec.version,
+        changes=(report.changes or ()) if report else (),
     )
     if record.attempt is None:
         finished = tuple(one for one in record.finished if one is not former)
@@ -148,7 +158,10 @@ def _with_versions(attempt: Attempt, done: StepDone) -> Attempt:
     """Update the attempt's versions from a step's result. A rollback must not change the known `from_version`.
 
     Before the upgrade, the upgrader reports the requested version as `to_version`, while the source version still runs.
+    A task of another kind has no versions, but its images or its changes.
     """
+    if attempt.spec.work:
+        return _replace(attempt, images=done.images or attempt.images, changes=done.changes or attempt.changes)
     if attempt.step in REPLACING_STEPS:
         return _replace(attempt, to_version=done.to_version or attempt.to_version)
     source = attempt.from_version or done.from_version
@@ -162,9 +175,11 @@ def _prepared(record: Record, attempt: Attempt, done: StepDone, now: Moment, pol
         return _host_busy(record, attempt, done.reason)
     good = done.ok or done.code in _NOT_FAILURES
     attempt = with_result(attempt, done.step, good, "" if good else done.reason, now)
-    following = FLOW[done.step][0] if good else None
-    if done.code in _NOT_FAILURES or following is None:
+    following = (FLOW if kind_of_work(attempt.spec.work).disrupts else PULL_FLOW)[done.step][0]
+    if done.code in _NOT_FAILURES or not good:
         return end(record, attempt, done.code or _FAILED[done.step], done.reason)
+    if following is None:
+        return end(record, attempt, "", done.reason)
     staged = done.build if attempt.spec.needs_build else None
     return enter(record, _replace(attempt, build=staged or attempt.build), following, now, policy)
 
@@ -181,10 +196,12 @@ def _replaced(record: Record, attempt: Attempt, done: StepDone, now: Moment, pol
     if attempt.revert:
         return _reverted(record, attempt, done, now) if done.step == ROLL_BACK else Decision(record)
     target = attempt.spec.version
-    succeeded = done.ok and not done.code and same(done.to_version, target)  # keadm succeeded before the rollback
+    is_upgrade = attempt.spec.work is None
+    # keadm succeeded before the rollback
+    succeeded = done.ok and not done.code and (not is_upgrade or same(done.to_version, target))
     if done.code in (ROLLED_BACK, ROLLBACK_FAILED) or (done.step == ROLL_BACK and not succeeded):
         return _rolled_back(record, attempt, done, now)
-    if done.ok and same(done.to_version or target, target):
+    if done.ok and (not is_upgrade or same(done.to_version or target, target)):
         attempt = _replace(attempt, results=tuple(one for one in attempt.results if one.action != UPGRADE))
         attempt = with_result(attempt, UPGRADE, True, done.reason, now)
         return end(record, _replace(attempt, to_version=target), "", "")
@@ -196,7 +213,7 @@ def _replaced(record: Record, attempt: Attempt, done: StepDone, now: Moment, pol
 
 def _reverted(record: Record, attempt: Attempt, done: StepDone, now: Moment) -> Decision:
     """End a rollback that the cloud requested. The reason always begins with the cloud's cause."""
-    if done.ok and done.code != ROLLED_BACK and same(done.to_version, attempt.spec.version):
+    if done.ok and done.code != ROLLED_BACK and not attempt.spec.work and same(done.to_version, attempt.spec.version):
         done = _replace(done, ok=False, reason=f"{done.to_version} is still installed")
     detail = done.reason if attempt.revert not in done.reason else ""
     return _rolled_back(record, attempt, _replace(done, reason="; ".join(filter(None, (attempt.revert, detail)))), now)
@@ -214,7 +231,8 @@ def _rolled_back(record: Record, attempt: Attempt, done: StepDone, now: Moment) 
     why = done.reason or attempt.results[-1].reason
     attempt = with_result(attempt, ROLL_BACK, code == ROLLED_BACK, "" if code == ROLLED_BACK else why, now)
     runs = done.to_version or (attempt.from_version if code == ROLLED_BACK else "")
-    attempt = _replace(attempt, from_version=attempt.from_version or runs, to_version=runs)
+    if attempt.spec.work is None:
+        attempt = _replace(attempt, from_version=attempt.from_version or runs, to_version=runs)
     return end(record, attempt, code, why, log=done.log)
 
 

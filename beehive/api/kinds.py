@@ -1,0 +1,204 @@
+"""The kinds of job, and the conversion of each to the one internal form that the controller and the commands use.
+
+That form is the Struct `NodeUpgradeJob`, whose `kind` names the real kind and whose spec is then a `TaskJobSpec`. All
+kinds have the same status, and the same paths for the fields that can change, so a patch needs no conversion.
+"""
+
+from typing import Any
+
+import msgspec
+from msgspec import Raw, Struct
+
+from beehive.api import nodeupgradejob
+from beehive.api.meta import ObjectMeta
+from beehive.api.nodeupgradejob import (
+    API_VERSION,
+    BACK_UP,
+    CHECK,
+    NEW,
+    ROLL_BACK,
+    UPGRADE,
+    WAITING_CONFIRMATION,
+    JobStatus,
+    NodeUpgradeJob,
+    NodeUpgradeJobSpec,
+)
+from beehive.api.pull_v1alpha1 import with_phase
+from beehive.api.work import PULL, ConfigUpdate, Pull, TaskJobSpec, Work, work_of
+
+Json = dict[str, Any]
+
+SELECTION = ("nodeNames", "labelSelector", "timeoutSeconds", "concurrency", "failureTolerate")
+"""The spec fields that all of KubeEdge's kinds have."""
+CONTROL = ("onOffline", "allowNotReady", "windows", "suspend", "abort", "retry", "ttlSecondsAfterFinished")
+"""The spec fields that Beehive adds to every kind."""
+DISRUPTION = ("requireConfirmation", "verify", "allowQuorumLoss", "disruptionBudget", "drain")
+"""The spec fields of every kind that disrupts a node."""
+
+
+class JobKind(Struct, frozen=True, kw_only=True):
+    """The definition of a kind of job."""
+
+    name: str
+    short_name: str
+    description: str = ""
+    api_version: str = API_VERSION
+    work: type[Work] | None = None
+    """The Struct with the spec fields that only this kind has. It is None for NodeUpgradeJob."""
+    shared: tuple[str, ...] = ()
+    """The fields of NodeUpgradeJob's spec that this kind has too."""
+    template: str = ""
+    """The field of the spec that holds all others except `CONTROL`, if KubeEdge nests them."""
+    defaults: Json = {}
+    """The defaults that differ from NodeUpgradeJob's."""
+    entry_fields: tuple[str, ...] = ()
+    """The fields of a node's entry that only this kind has."""
+    change: str
+    """The name of the action that does the work. A host reports every disruptive one as `Upgrade`."""
+    disrupts: bool = True
+    """Whether a node is cordoned, counts as unavailable, is verified afterwards and can be rolled back."""
+    feature: str = ""
+    """The protocol feature that an agent needs."""
+    done: str
+    """The participle for a node that has succeeded."""
+
+    @property
+    def plural(self) -> str:
+        return f"{self.name.lower()}s"
+
+    @property
+    def group(self) -> str:
+        return self.api_version.partition("/")[0]
+
+    @property
+    def path(self) -> str:
+        """The API path of the collection."""
+        return f"/apis/{self.api_version}/{self.plural}"
+
+    @property
+    def crd_name(self) -> str:
+        return f"{self.plural}.{self.group}"
+
+    @property
+    def crd_command(self) -> str:
+        """The command that prints the CRD."""
+        return f"beehive crd {self.plural}" if self.work else "beehive crd"
+
+    @property
+    def finalizer(self) -> str:
+        return f"kubeedge.io/{self.name.lower()}-controller"
+
+    @property
+    def actions(self) -> tuple[str, ...]:
+        """The actions in the order in which they run."""
+        if self.disrupts:
+            return CHECK, WAITING_CONFIRMATION, BACK_UP, self.change, ROLL_BACK
+        return CHECK, self.change
+
+    def path_of(self, field: str) -> str:
+        """Return the path of a spec field, for messages."""
+        return f"spec.{self.template}.{field}" if self.template and field not in CONTROL else f"spec.{field}"
+
+
+UPGRADES = JobKind(name=nodeupgradejob.KIND, short_name="nuj", change=UPGRADE, done="upgraded")
+PULLS = JobKind(
+    name="ImagePrePullJob",
+    short_name="ippj",
+    description="ImagePrePullJob has the container runtimes of edge nodes pull images before any Pod needs them.",
+    work=Pull,
+    shared=(*SELECTION, "checkItems", *CONTROL),
+    template="imagePrePullTemplate",
+    defaults={"checkItems": ["disk"]},
+    entry_fields=("imageStatus",),
+    change=PULL,
+    disrupts=False,
+    feature="pull",
+    done="pulled",
+)
+CONFIG_UPDATES = JobKind(
+    name="ConfigUpdateJob",
+    short_name="cuj",
+    description="ConfigUpdateJob changes settings on edge nodes, a few at a time, and undoes a change that fails.",
+    work=ConfigUpdate,
+    shared=(*SELECTION, "target", "rollback", *DISRUPTION, *CONTROL),
+    entry_fields=("changes",),
+    change="Update",
+    feature="config",
+    done="updated",
+)
+OPTIONAL_KINDS = (PULLS, CONFIG_UPDATES)
+"""The kinds whose CRDs need not be installed."""
+KINDS = {kind.name: kind for kind in (UPGRADES, *OPTIONAL_KINDS)}
+_BY_WORK = {kind.work: kind for kind in KINDS.values()}
+
+
+def kind_of(job: NodeUpgradeJob | NodeUpgradeJobSpec) -> JobKind:
+    """Return the kind of a job or of a spec."""
+    return kind_of_work(work_of(job.spec if isinstance(job, NodeUpgradeJob) else job))
+
+
+def kind_of_work(work: Work | None) -> JobKind:
+    return UPGRADES if work is None else _BY_WORK[type(work)]
+
+
+def find_kind(name: str) -> JobKind | None:
+    """Return the kind that kubectl would understand by this name: singular, plural or short, with or without group."""
+    wanted = name.lower().partition(".")[0]
+    return next((one for one in KINDS.values() if wanted in (one.name.lower(), one.plural, one.short_name)), None)
+
+
+class _Object(Struct, frozen=True):
+    metadata: ObjectMeta
+    spec: Json | None = None
+    status: Raw = Raw(b"null")
+
+
+_UPGRADE = msgspec.json.Decoder(NodeUpgradeJob)
+_OBJECT = msgspec.json.Decoder(_Object)
+_STATUS = msgspec.json.Decoder(JobStatus | None)
+
+
+def decode_job(kind: JobKind, raw: bytes | Raw) -> NodeUpgradeJob:
+    """Decode an object of this kind into the internal form. Raise msgspec.MsgspecError if it is invalid."""
+    if kind.work is None:
+        return _UPGRADE.decode(raw)
+    item = _OBJECT.decode(raw)
+    try:
+        status = _STATUS.decode(item.status)
+    except msgspec.ValidationError:
+        status = msgspec.convert(with_phase(msgspec.json.decode(item.status, type=Json)), JobStatus)
+    spec = decode_spec(kind, item.spec or {})
+    return NodeUpgradeJob(
+        metadata=item.metadata,
+        spec=spec,
+        status=status or JobStatus(phase=NEW),
+        api_version=kind.api_version,
+        kind=kind.name,
+    )
+
+
+def decode_spec(kind: JobKind, spec: Json) -> NodeUpgradeJobSpec:
+    """Convert a spec of this kind to the internal form. Raise msgspec.ValidationError if it is invalid."""
+    if kind.work is None:
+        return msgspec.convert(spec, NodeUpgradeJobSpec)
+    if kind.template:
+        nested = msgspec.convert(spec.get(kind.template) or {}, Json)
+        spec = {key: (spec if key in CONTROL else nested).get(key) for key in (*spec, *nested)}
+    given = {**kind.defaults, **{key: value for key, value in spec.items() if value is not None}}
+    shared = {key: value for key, value in given.items() if key in kind.shared}
+    work = msgspec.convert({key: value for key, value in given.items() if key in own_fields(kind)}, kind.work)
+    return msgspec.convert({**shared, "work": work}, TaskJobSpec)
+
+
+def nest_spec(kind: JobKind, fields: Json) -> Json:
+    """Arrange the fields of a spec as the kind's manifest has them."""
+    if not kind.template:
+        return fields
+    nested = {key: value for key, value in fields.items() if key not in CONTROL}
+    return {kind.template: nested, **{key: value for key, value in fields.items() if key in CONTROL}}
+
+
+def own_fields(kind: JobKind) -> tuple[str, ...]:
+    """Return the names of the spec fields that only this kind has."""
+    fields = msgspec.structs.fields(kind.work) if kind.work else ()
+    return tuple(one.encode_name for one in fields if one.name != "restores")

@@ -1,0 +1,79 @@
+"""Convert an ImagePrePullJob between v1alpha1 and v1alpha2.
+
+Both versions have the same spec, and both schemas have the status fields of both. v1alpha1's are derived from those of
+v1alpha2 for each read, and are not stored. A status that has only v1alpha1's fields is converted the other way.
+"""
+
+from typing import Any
+
+from beehive.api.nodeupgradejob import CHECK, COMPLETED, FAILURE, IN_PROGRESS, INIT, NEW, PENDING, SUCCESSFUL
+
+Json = dict[str, Any]
+FIELDS = ("state", "event", "action", "time", "status")
+"""The status fields that only v1alpha1 uses."""
+_FAILED, _CHECKING, _PULLING = "Failed", "Checking", "Pulling"
+_JOB_STATES = {INIT: INIT, IN_PROGRESS: _PULLING, COMPLETED: SUCCESSFUL, FAILURE: _FAILED}
+_ACTIONS = {SUCCESSFUL: "Success", _FAILED: "Failure"}
+
+
+def with_phase(status: Json) -> Json:
+    """Return the status with v1alpha2's fields alone. An unfinished job without a phase begins again."""
+    kept = {key: value for key, value in status.items() if key not in FIELDS}
+    if status.get("phase"):
+        return kept
+    phase = {SUCCESSFUL: COMPLETED, _FAILED: FAILURE}.get(status.get("state", ""), NEW)
+    entries = [_entry(one) for one in status.get("status") or ()] if phase else []
+    return {**kept, "phase": phase, **({"nodeStatus": entries} if entries else {})}
+
+
+def _entry(item: Json) -> Json:
+    node = item.get("nodeStatus") or {}
+    images = [
+        {
+            "image": one.get("image", ""),
+            "status": str(one.get("state") == SUCCESSFUL),
+            "reason": one.get("reason", ""),
+        }
+        for one in item.get("imageStatus") or ()
+    ]
+    phase = SUCCESSFUL if node.get("state") == SUCCESSFUL else FAILURE
+    return {
+        "nodeName": node.get("nodeName", ""),
+        "phase": phase,
+        "reason": node.get("reason", ""),
+        "imageStatus": images,
+    }
+
+
+def with_state(status: Json) -> Json:
+    """Return the status with v1alpha1's fields too."""
+    if not status.get("phase"):
+        return status
+    state = _JOB_STATES.get(status["phase"], INIT)
+    time = status.get("completionTime") or status.get("startTime") or ""
+    items = [_item(one) for one in status.get("nodeStatus") or ()]
+    return {**status, **_progress(state, time), "status": items}
+
+
+def _item(entry: Json) -> Json:
+    phase = entry.get("phase")
+    running = _PULLING if entry.get("actionFlow") else _CHECKING
+    state = {PENDING: INIT, IN_PROGRESS: running, SUCCESSFUL: SUCCESSFUL}.get(phase or "", _FAILED)
+    node = {"nodeName": entry.get("nodeName", ""), "reason": entry.get("reason", "")}
+    progress = _progress(state, entry.get("since", ""))
+    if entry.get("reasonCode") in ("CheckFailed", "TimedOut"):
+        progress["event"] = CHECK if entry["reasonCode"] == "CheckFailed" else "TimeOut"
+    images = [
+        {
+            "image": one.get("image", ""),
+            "state": {"True": SUCCESSFUL, "False": _FAILED}.get(one.get("status"), _PULLING),
+            "reason": one.get("reason", ""),
+        }
+        for one in entry.get("imageStatus") or ()
+    ]
+    return {"nodeStatus": {**node, **progress}, "imageStatus": images}
+
+
+def _progress(state: str, time: str) -> Json:
+    event = {INIT: INIT, _CHECKING: INIT, _PULLING: CHECK}.get(state, "Pull")
+    return {"state": state, "event": event, "action": _ACTIONS.get(state, "Success"), "time": time}

@@ -1,0 +1,63 @@
+"""What a job of another kind than NodeUpgradeJob does on a host.
+
+Each Struct holds the spec fields that only its kind has. The CRD is generated from it, and the host receives and
+journals it as `TaskSpec.work`. `beehive.api.kinds` lists the fields that a kind shares with NodeUpgradeJob.
+"""
+
+from typing import TypeAlias
+
+from msgspec import Struct
+
+from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+
+PULL = "Pull"
+"""The action of an ImagePrePullJob that follows `Check`."""
+IF_NOT_PRESENT, ALWAYS = "IfNotPresent", "Always"
+
+
+class Pull(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, tag="Pull"):
+    """The images that a node's container runtime pulls."""
+
+    images: tuple[str, ...] = ()
+    """The images, named as in a Pod, at most 64. They are pulled in this order, and a failure does not stop the
+    others."""
+    image_secrets: str = ""
+    """The pull Secrets, each as NAMESPACE/NAME, separated by commas. Each must be of the type
+    kubernetes.io/dockerconfigjson, in a namespace that the chart lists, and labelled for this use."""
+    retry_times: int = 0
+    """How often the images that failed are tried again. Default 0."""
+    pull_policy: str = IF_NOT_PRESENT
+    """IfNotPresent, or Always to fetch a tag again that may have moved. Default IfNotPresent."""
+    pin: bool = False
+    """Whether the images are protected from the kubelet's garbage collection, where the runtime can do that. Default
+    false."""
+
+    def secrets(self) -> tuple[str, ...]:
+        """Return each of `image_secrets` once."""
+        return tuple(dict.fromkeys(filter(None, map(str.strip, self.image_secrets.split(",")))))
+
+
+class ConfigUpdate(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, tag="ConfigUpdate"):
+    """The settings to change in a target's configuration."""
+
+    update_fields: dict[str, str]
+    """By path, such as modules.edgeHub.heartbeat, the new value. A host sets only the fields that its own settings
+    allow."""
+    restores: str = ""
+    """In the task of a rollback job, the name of the job that is undone. It is not a field of the API."""
+
+
+Work: TypeAlias = Pull | ConfigUpdate
+
+
+class TaskJobSpec(NodeUpgradeJobSpec, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """The internal form of the spec of such a job. The fields that its kind does not have keep their defaults."""
+
+    version: str = ""
+    image: str = ""
+    work: Work
+
+
+def work_of(spec: NodeUpgradeJobSpec) -> Work | None:
+    """Return what the job does on a host, or None if it is an upgrade."""
+    return spec.work if isinstance(spec, TaskJobSpec) else None
