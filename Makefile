@@ -27,7 +27,7 @@ help:
 	@echo 'make image [IMAGE=name:tag]     build the container image of the cloud side with buildah'
 	@echo 'make images [REGISTRY=host]     build all three images for both architectures, ready to be pushed'
 	@echo 'make docs                       regenerate the reference pages in docs/'
-	@echo 'make manifests HELM=helm        regenerate the NodeRollout CRD, and configs/install.yaml from the Helm chart'
+	@echo 'make manifests HELM=helm        regenerate the CRDs, and configs/install.yaml from the Helm chart'
 	@echo 'make version                    copy the version from pyproject.toml to the chart, the Dockerfile and the docs'
 	@echo 'make screenshot                 take the picture in the README again (needs Chromium)'
 	@echo 'make lock [UPGRADE=1]           regenerate the lock files from pyproject.toml'
@@ -134,7 +134,7 @@ images: dist
 
 HELM = helm
 manifests: .venv/.runtime
-	@$(BIN)/beehive crd noderollouts > configs/crd/noderollouts.yaml
+	@for file in configs/crd/*.yaml; do $(BIN)/beehive crd $$(basename $$file .yaml) > $$file || exit; done
 	@$(BIN)/python shipping/manifests.py --helm $(HELM)
 
 version: .venv/.runtime

@@ -20,7 +20,10 @@ rules:
     resources: [nodeupgradejobs]
     verbs: [get, list, watch, create, patch, delete]  # create: for rollouts; delete: also for ttlSecondsAfterFinished
   - apiGroups: [operations.kubeedge.io]
-    resources: [nodeupgradejobs/status]
+    resources: [imageprepulljobs, configupdatejobs]
+    verbs: [get, list, watch, patch, delete]
+  - apiGroups: [operations.kubeedge.io]
+    resources: [nodeupgradejobs/status, imageprepulljobs/status, configupdatejobs/status]
     verbs: [get, patch]
   - apiGroups: [beehive.kubeedge.io]
     resources: [noderollouts]
@@ -34,7 +37,7 @@ rules:
   - apiGroups: [""] # the condition EtcdIsVoter
     resources: [nodes/status]
     verbs: [patch]
-  - apiGroups: [coordination.k8s.io] # whether a kubelet maintains a Node that does not show its new version
+  - apiGroups: [coordination.k8s.io] # whether a kubelet maintains a Node that shows no new version
     resources: [leases]
     verbs: [get]
   - apiGroups: [""] # Events about Nodes and jobs, which have no namespace, are in `default`
@@ -44,9 +47,12 @@ rules:
     resources: [validatingwebhookconfigurations, mutatingwebhookconfigurations]
     resourceNames: [beehive]
     verbs: [get, patch]
-  - apiGroups: [apiextensions.k8s.io] # updates the caBundle of the CRD's conversion webhook
+  - apiGroups: [apiextensions.k8s.io] # updates the caBundle of the conversion webhooks, and notices a deleted CRD
     resources: [customresourcedefinitions]
-    resourceNames: [nodeupgradejobs.operations.kubeedge.io]
+    resourceNames:
+      - nodeupgradejobs.operations.kubeedge.io
+      - imageprepulljobs.operations.kubeedge.io
+      - configupdatejobs.operations.kubeedge.io
     verbs: [get, patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -49,6 +49,26 @@ webhooks:
     resources:
     - noderollouts
     scope: Cluster
+  - apiGroups:
+    - operations.kubeedge.io
+    apiVersions:
+    - v1alpha2
+    operations:
+    - CREATE
+    - UPDATE
+    resources:
+    - imageprepulljobs
+    scope: Cluster
+  - apiGroups:
+    - operations.kubeedge.io
+    apiVersions:
+    - v1alpha2
+    operations:
+    - CREATE
+    - UPDATE
+    resources:
+    - configupdatejobs
+    scope: Cluster
   failurePolicy: Ignore
   matchPolicy: Equivalent
   sideEffects: None

@@ -10,9 +10,10 @@ from typing import Any
 import msgspec
 from msgspec import UNSET, Struct, UnsetType
 
-from beehive.api import v1alpha1
+from beehive.api import pull_v1alpha1, v1alpha1
 from beehive.api.convert_entry import Job
 from beehive.api.convert_status import to_v1alpha1, to_v1alpha2
+from beehive.api.kinds import PULLS
 from beehive.api.nodeupgradejob import (
     API_VERSION,
     GROUP,
@@ -79,6 +80,10 @@ def converted(item: Json, wanted: str) -> Json:
     Raise RejectedError for an unknown kind or version, or for an invalid conversion annotation.
     """
     found = item.get("apiVersion")
+    if item.get("kind") == PULLS.name and {found, wanted} <= {V1ALPHA1, V1ALPHA2}:
+        convert = pull_v1alpha1.with_state if wanted == V1ALPHA1 else pull_v1alpha1.with_phase
+        status = {"status": convert(item["status"])} if isinstance(item.get("status"), dict) else {}
+        return {**item, "apiVersion": wanted, **status}
     if item.get("kind") != KIND:
         raise RejectedError(f"only {KIND} can be converted, not {str(item.get('kind'))[:80]}")
     if found == wanted:

@@ -11,7 +11,8 @@ import msgspec
 from msgspec import Struct
 
 from beehive.api import schema_rules, schema_rules_v1alpha1, v1alpha1
-from beehive.api.nodeupgradejob import GROUP, KIND, PLURAL, VERSION, JobStatus, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.kinds import UPGRADES, JobKind
+from beehive.api.nodeupgradejob import GROUP, PLURAL, VERSION, JobStatus, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.openapi import Converter, Schema, docstrings
 
 NAME = f"{PLURAL}.{GROUP}"
@@ -22,27 +23,34 @@ SERVICE = {"name": "beehive-admission", "namespace": "kubeedge", "port": 443}
 
 def crd() -> dict[str, object]:
     """Return the CRD as a JSON object."""
+    versions = [
+        served_version(VERSION, schema(), COLUMNS, stored=True),
+        served_version(v1alpha1.VERSION, schema_v1alpha1(), _COLUMNS_V1ALPHA1, stored=False),
+    ]
+    return definition(UPGRADES, versions)
+
+
+def definition(kind: JobKind, versions: list[dict[str, Any]]) -> dict[str, Any]:
+    """Return the CRD of a kind of job. With several versions, it needs the conversion webhook."""
+    # The null removes a URL that a cloud has registered; the API server rejects a URL beside a Service.
+    webhook = conversion({"service": {**SERVICE, "path": CONVERT_PATH}, "url": None})
     return {
         "apiVersion": "apiextensions.k8s.io/v1",
         "kind": "CustomResourceDefinition",
-        "metadata": {"name": NAME},
+        "metadata": {"name": kind.crd_name},
         "spec": {
-            "group": GROUP,
+            "group": kind.group,
             "scope": "Cluster",
             "names": {
-                "kind": KIND,
-                "listKind": f"{KIND}List",
-                "plural": PLURAL,
-                "singular": KIND.lower(),
-                "shortNames": ["nuj"],
+                "kind": kind.name,
+                "listKind": f"{kind.name}List",
+                "plural": kind.plural,
+                "singular": kind.name.lower(),
+                "shortNames": [kind.short_name],
                 "categories": ["beehive"],
             },
-            # The null removes a URL that a cloud has registered; the API server rejects a URL beside a Service.
-            "conversion": conversion({"service": {**SERVICE, "path": CONVERT_PATH}, "url": None}),
-            "versions": [
-                served_version(VERSION, schema(), _COLUMNS, stored=True),
-                served_version(v1alpha1.VERSION, schema_v1alpha1(), _COLUMNS_V1ALPHA1, stored=False),
-            ],
+            **({"conversion": webhook} if len(versions) > 1 else {}),
+            "versions": versions,
         },
     }
 
@@ -100,7 +108,7 @@ def object_schema(kind: type[Struct], spec: Schema, status: Schema) -> Schema:
 
 
 Column = tuple[str, str, str, int]
-_COLUMNS: tuple[Column, ...] = (
+COLUMNS: tuple[Column, ...] = (
     ("Version", ".spec.version", "string", 0),
     ("Phase", ".status.phase", "string", 0),
     ("Done", ".status.done", "string", 0),

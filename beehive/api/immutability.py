@@ -7,6 +7,7 @@ import msgspec
 from beehive.api import limits
 from beehive.api.nodeupgradejob import ImageDigests, NodeUpgradeJobSpec
 from beehive.api.validate import problems, range_problem, ttl_problems
+from beehive.api.work import work_of
 
 MUTABLE = frozenset({"suspend", "abort", "retry", "ttl_seconds_after_finished"})
 """The spec fields that may change after creation."""
@@ -38,10 +39,13 @@ def _change_problems(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> Iterat
 
 def changed_fields(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> list[str]:
     """Return the names of the immutable fields that differ. Null and missing count as equal to empty and false."""
+    parts = ((old, new), (work_of(old), work_of(new)))
     return [
         field.encode_name
-        for field in msgspec.structs.fields(NodeUpgradeJobSpec)
-        if field.name not in MUTABLE and _plain(getattr(old, field.name)) != _plain(getattr(new, field.name))
+        for before, after in parts
+        for field in (msgspec.structs.fields(before) if before else ())
+        if field.name not in (*MUTABLE, "work")
+        and _plain(getattr(before, field.name)) != _plain(getattr(after, field.name))
     ]
 
 

@@ -4,13 +4,16 @@ That form is the Struct `NodeUpgradeJob`, whose `kind` names the real kind and w
 kinds have the same status, and the same paths for the fields that can change, so a patch needs no conversion.
 """
 
+import re
 from typing import Any
 
 import msgspec
 from msgspec import Raw, Struct
 
 from beehive.api import nodeupgradejob
+from beehive.api.inventory import is_disruptive
 from beehive.api.meta import ObjectMeta
+from beehive.api.node import Node
 from beehive.api.nodeupgradejob import (
     API_VERSION,
     BACK_UP,
@@ -95,9 +98,11 @@ class JobKind(Struct, frozen=True, kw_only=True):
             return CHECK, WAITING_CONFIRMATION, BACK_UP, self.change, ROLL_BACK
         return CHECK, self.change
 
-    def path_of(self, field: str) -> str:
-        """Return the path of a spec field, for messages."""
-        return f"spec.{self.template}.{field}" if self.template and field not in CONTROL else f"spec.{field}"
+    def located(self, message: str) -> str:
+        """Correct the path with which a message about a spec field begins, if this kind nests that field."""
+        found = re.match(r"spec\.(\w+)", message)
+        is_nested = self.template and found and found[1] not in CONTROL
+        return message.replace("spec.", f"spec.{self.template}.", 1) if is_nested else message
 
 
 UPGRADES = JobKind(name=nodeupgradejob.KIND, short_name="nuj", change=UPGRADE, done="upgraded")
@@ -139,6 +144,27 @@ def kind_of(job: NodeUpgradeJob | NodeUpgradeJobSpec) -> JobKind:
 
 def kind_of_work(work: Work | None) -> JobKind:
     return UPGRADES if work is None else _BY_WORK[type(work)]
+
+
+def disrupts(spec: NodeUpgradeJobSpec, node: Node | None) -> bool:
+    """Return whether the job may affect this node's Pods or its etcd member."""
+    return kind_of(spec).disrupts and (node is None or is_disruptive(node, spec.target))
+
+
+def verifies(spec: NodeUpgradeJobSpec) -> bool:
+    """Return whether a node's success counts only once the cloud has found its Node healthy."""
+    return kind_of(spec).disrupts and spec.verification().node != "None"
+
+
+def can_understand(spec: NodeUpgradeJobSpec, features: tuple[str, ...]) -> bool:
+    """Return whether an agent with these features knows the job's kind."""
+    return kind_of(spec).feature in ("", *features)
+
+
+def reference(job: NodeUpgradeJob) -> str:
+    """Return how a command names the job: by its name, with the short name of any other kind before it."""
+    kind = kind_of(job)
+    return f"{kind.short_name}/{job.metadata.name}" if kind.work else job.metadata.name
 
 
 def find_kind(name: str) -> JobKind | None:

@@ -29,6 +29,8 @@ MAX_LOGS, MAX_LOG_LINES, MAX_LOG_LINE_LENGTH = 32, 20, 240
 MAX_WINDOWS = 16
 MAX_WINDOW_EXCEPTIONS = 128
 MAX_GROUP_KEYS = 8
+MAX_IMAGES, MAX_PULL_SECRETS, MAX_PULL_RETRIES = 64, 16, 100
+MAX_UPDATE_FIELDS, MAX_FIELD_PATH_LENGTH, MAX_FIELD_VALUE_LENGTH = 64, 512, 8192
 
 _SUFFIX = r"(-[a-zA-Z0-9_.]+(-[a-zA-Z0-9_.]+)*)?(\+[a-zA-Z0-9_.]+([.-][a-zA-Z0-9_]+)*)?"
 VERSION = rf"v?[0-9]+\.[0-9]+\.[0-9]+{_SUFFIX}"
@@ -40,6 +42,8 @@ IMAGE = rf"{_FIRST}/{_PART}(/{_PART})*(@sha256:[A-Fa-f0-9]{{64}}|:[A-Za-z0-9_][A
 """KubeEdge's image pattern, except that the repository must be in lower case, as every registry requires, and the host
 may be an IPv6 address in brackets.
 """
+POD_IMAGE = rf"({_FIRST}/)?{_PART}(/{_PART})*(:[A-Za-z0-9_][A-Za-z0-9._-]{{0,127}})?(@sha256:[a-f0-9]{{64}})?"
+"""An image as a Pod names it."""
 
 DIGEST = r"sha256:[a-f0-9]{64}"
 SUBDOMAIN = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?(\.[a-z0-9]([-a-z0-9]*[a-z0-9])?)*"

@@ -207,7 +207,7 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
     """The resources that each node checks before it begins: cpu, mem, disk. The limits are in the host's own
     configuration, by default 80 % used. Default none."""
     require_confirmation: bool = False
-    """Whether the administrator of each host must confirm the upgrade on that host. A rejection is final. Default
+    """Whether the administrator of each host must confirm the task on that host. A rejection is final. Default
     false."""
     on_offline: str = "Skip"
     """What to do with a node that is not connected or not Ready when it is due to start: Skip, Wait or Fail. With Wait,
@@ -218,7 +218,7 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
     """While true, no further node is started, and nodes in progress finish. It can change at any time. Default
     false."""
     abort: bool = False
-    """Once true, no further node is started, nodes that have not begun to replace their program stop, and the job ends.
+    """Once true, no further node is started, nodes that have not begun to change their host stop, and the job ends.
     It cannot be undone. Default false."""
     retry: int = 0
     """Increase it to retry the nodes that failed, timed out, or were skipped because they were offline or the failure
@@ -249,7 +249,7 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
     disruption_budget: DisruptionBudget | None = None
     """Limits how many nodes of a group, such as a site, are unavailable at once. By default there is no limit."""
     drain: Drain | None = None
-    """If set, each node's Pods are evicted before its upgrade, as by kubectl drain --ignore-daemonsets. It needs the
+    """If set, each node's Pods are evicted before it starts, as by kubectl drain --ignore-daemonsets. It needs the
     chart value allowDrain. By default a node is only cordoned."""
     prefetch: Prefetch | None = None
     """If set, each node downloads and checks the image before it starts: without a cordon or a slot, also outside the
@@ -383,7 +383,7 @@ class JobStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
     in_progress: int = 0
     """The number of nodes in progress."""
     successful: int = 0
-    """The number of nodes that were upgraded."""
+    """The number of nodes that succeeded."""
     failed: int = 0
     """The number of nodes that failed, including those that were rolled back."""
     skipped: int = 0

@@ -12,7 +12,7 @@ from beehive.api.installation import DECLINED, FAILED, SUCCEEDED, Installation
 from beehive.api.inventory import history_key
 from beehive.api.limits import MAX_LABEL_LENGTH, MAX_VERSION_LENGTH
 from beehive.api.node import HISTORY, Node
-from beehive.api.nodeupgradejob import Build, NodeEntry, NodeUpgradeJob
+from beehive.api.nodeupgradejob import KIND, Build, NodeEntry, NodeUpgradeJob
 from beehive.api.version import canonical
 from beehive.text import shortened
 
@@ -57,7 +57,7 @@ def origin_of(job: NodeUpgradeJob, node: str) -> Installation | None:
     """Return what is known of the node's attempt before it begins, or None if no rollout created the job."""
     labels = job.metadata.labels or {}
     numbers = [labels.get(key, "") for key in (api.REVISION_LABEL, api.ATTEMPT_LABEL, api.SEQUENCE_LABEL)]
-    if api.UID_LABEL not in labels or not all(map(str.isdecimal, numbers)):
+    if job.kind != KIND or api.UID_LABEL not in labels or not all(map(str.isdecimal, numbers)):
         return None
     release, is_rollback = release_of(job), job.spec.rollback is not None
     inherited = next((version for version, names in release.previous.items() if node in names), "")

@@ -101,16 +101,17 @@ ONE_SELECTOR = (
     _rule(f"({_NAMED}) || has(self.labelSelector)", _ONE_OF),
     _rule(f"!({_NAMED}) || !has(self.labelSelector)", _ONE_OF),
 )
+ABORT_IS_FINAL = _rule(
+    "!self.abort || self.retry == oldSelf.retry", "retry cannot change in an aborted job; create a new job"
+)
+MUTABLE = ("suspend", "abort", "retry", "ttlSecondsAfterFinished")
 
 OF_OBJECTS: Mapping[type[Struct], Schema] = {
     NodeUpgradeJobSpec: {
         "x-kubernetes-validations": [
             *ONE_SELECTOR,
             *(immutable(field) for field in _FIELDS),
-            _rule(
-                "!self.abort || self.retry == oldSelf.retry",
-                "retry cannot change in an aborted job; create a new job",
-            ),
+            ABORT_IS_FINAL,
         ]
     },
     NodeEntry: {"properties": {"imageStatus": None, "changes": None}},  # only other kinds have these

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from datetime import date
 
 from beehive.api import limits
+from beehive.api.kinds import kind_of
 from beehive.api.meta import ObjectMeta
 from beehive.api.nodeupgradejob import (
     DisruptionBudget,
@@ -20,16 +21,22 @@ from beehive.api.nodeupgradejob import (
     Window,
 )
 from beehive.api.size import base_size, fits
+from beehive.api.text_rules import is_text, printable, quoted, range_problem
 from beehive.api.tolerance import tolerance
 from beehive.api.version import is_version
 from beehive.api.window_spelling import zone_names
+from beehive.api.work import TaskJobSpec
+from beehive.api.work_validate import work_problems
 
-_MAX_PRINTED_LENGTH = 80
+__all__ = ["is_text", "printable", "problems", "range_problem", "size_problems", "ttl_problems"]
 
 
 def problems(spec: NodeUpgradeJobSpec) -> list[str]:
     """Return all validation errors, in the order of the checks. The list is empty for a valid spec."""
-    return [*_kubeedge_rules(spec), *_beehive_rules(spec)]
+    if not isinstance(spec, TaskJobSpec):
+        return [*_kubeedge_rules(spec), *_one_selector(spec), *_beehive_rules(spec)]
+    found = (*work_problems(spec), *_one_selector(spec), *_beehive_rules(spec))
+    return [kind_of(spec).located(problem) for problem in found]
 
 
 # ---- KubeEdge's rules --------------------------------------------------------------------------------------------
@@ -40,6 +47,9 @@ def _kubeedge_rules(spec: NodeUpgradeJobSpec) -> Iterator[str]:
         yield f"invalid version {printable(spec.version)}"
     if spec.image and not is_text(spec.image, limits.IMAGE, limits.MAX_IMAGE_LENGTH):
         yield f"invalid image repo {printable(spec.image)}"
+
+
+def _one_selector(spec: NodeUpgradeJobSpec) -> Iterator[str]:
     if not spec.node_names and spec.label_selector is None:
         yield "both NodeNames and LabelSelector are NOT specified"
     elif spec.node_names and spec.label_selector is not None:
@@ -56,7 +66,7 @@ def _beehive_rules(spec: NodeUpgradeJobSpec) -> Iterator[str]:
     if spec.image_digest_gatter is not None:
         yield from _digests(spec.image_digest_gatter)
     if not is_text(spec.upgrade_tool, limits.TOOL, limits.MAX_LABEL_LENGTH):
-        yield f"spec.upgradeTool: {_quoted(spec.upgrade_tool)} is not a valid provider name; write one like keadm"
+        yield f"spec.upgradeTool: {quoted(spec.upgrade_tool)} is not a valid provider name; write one like keadm"
     if not 0 <= spec.timeout_seconds <= limits.MAX_SECONDS:
         yield range_problem("timeoutSeconds", spec.timeout_seconds, 0, limits.MAX_SECONDS)
     if not 1 <= spec.concurrency <= limits.MAX_CONCURRENCY:
@@ -69,7 +79,7 @@ def _beehive_rules(spec: NodeUpgradeJobSpec) -> Iterator[str]:
     if spec.rollback is not None:
         yield from _rollback(spec, spec.rollback)
     if spec.target is not None and not is_text(spec.target, limits.TARGET, limits.MAX_LABEL_LENGTH):
-        yield f"spec.target: {_quoted(spec.target)} is not the name of a target; write one like kubelet"
+        yield f"spec.target: {quoted(spec.target)} is not the name of a target; write one like kubelet"
     yield from _disruption(spec)
     if spec.prefetch is not None and not 1 <= spec.prefetch.concurrency <= limits.MAX_CONCURRENCY:
         yield range_problem("prefetch.concurrency", spec.prefetch.concurrency, 1, limits.MAX_CONCURRENCY)
@@ -89,26 +99,26 @@ def _disruption(spec: NodeUpgradeJobSpec) -> Iterator[str]:
 
 def _times(window: Window) -> Iterator[str]:
     if not re.fullmatch(limits.CLOCK, window.start):
-        yield f'start: {_quoted(window.start)} is not a time of day; write one like "22:00"'
+        yield f'start: {quoted(window.start)} is not a time of day; write one like "22:00"'
     if not re.fullmatch(limits.END_CLOCK, window.end):
-        yield f'end: {_quoted(window.end)} is not a time of day; write one like "04:00"'
+        yield f'end: {quoted(window.end)} is not a time of day; write one like "04:00"'
     elif window.start == window.end:
         yield 'end: it must differ from start; for a whole day write "00:00" and "24:00"'
     if window.time_zone and window.time_zone not in zone_names():
-        yield f"timeZone: {_quoted(window.time_zone)} is not an IANA time zone; write one like Europe/Berlin"
+        yield f"timeZone: {quoted(window.time_zone)} is not an IANA time zone; write one like Europe/Berlin"
     if window.time_zone_label and not _is_label_key(window.time_zone_label):
-        yield f"timeZoneLabel: {_quoted(window.time_zone_label)} is not a label key; write one like example.com/zone"
+        yield f"timeZoneLabel: {quoted(window.time_zone_label)} is not a label key; write one like example.com/zone"
 
 
 def _calendar(window: Window) -> Iterator[str]:
     if invalid := [day for day in window.days or () if day not in limits.DAYS]:
-        yield f"days: {_quoted(invalid[0])} is not a day or a range of days; write one like Sat or Mon-Fri"
+        yield f"days: {quoted(invalid[0])} is not a day or a range of days; write one like Sat or Mon-Fri"
     elif len(window.days or ()) > len(limits.DAYS):
         yield "days: list each day once"
     if len(window.except_ or ()) > limits.MAX_WINDOW_EXCEPTIONS:
         yield f"except: a window has at most {limits.MAX_WINDOW_EXCEPTIONS} dates; remove those that have passed"
     if invalid := [text for text in window.except_ or () if not _is_date(text)]:
-        yield f'except: {_quoted(invalid[0])} is not a date; write one like "2027-12-24"'
+        yield f'except: {quoted(invalid[0])} is not a date; write one like "2027-12-24"'
 
 
 def _is_date(text: str) -> bool:
@@ -122,7 +132,7 @@ def _budget(budget: DisruptionBudget) -> Iterator[str]:
     if len(budget.group_by or ()) > limits.MAX_GROUP_KEYS:
         yield f"spec.disruptionBudget.groupBy: at most {limits.MAX_GROUP_KEYS} label keys"
     if invalid := [key for key in budget.group_by or () if not _is_label_key(key)]:
-        yield f"spec.disruptionBudget.groupBy: {_quoted(invalid[0])} is not a label key; write one like site"
+        yield f"spec.disruptionBudget.groupBy: {quoted(invalid[0])} is not a label key; write one like site"
     if not 1 <= budget.max_unavailable <= limits.MAX_CONCURRENCY:
         yield range_problem("disruptionBudget.maxUnavailable", budget.max_unavailable, 1, limits.MAX_CONCURRENCY)
 
@@ -136,7 +146,7 @@ def ttl_problems(spec: NodeUpgradeJobSpec) -> Iterator[str]:
 
 def _verification(verify: Verification) -> Iterator[str]:
     if verify.node not in limits.VERIFY_MODES:
-        yield f"spec.verify.node: {_quoted(verify.node)} is not a valid value; write Auto, Required or None"
+        yield f"spec.verify.node: {quoted(verify.node)} is not a valid value; write Auto, Required or None"
     if not 1 <= verify.timeout_seconds <= limits.MAX_SECONDS:
         yield range_problem("verify.timeoutSeconds", verify.timeout_seconds, 1, limits.MAX_SECONDS)
     if not 0 <= verify.min_ready_seconds <= limits.MAX_SECONDS:
@@ -147,28 +157,28 @@ def _verification(verify: Verification) -> Iterator[str]:
 
 def _rollback(spec: NodeUpgradeJobSpec, rollback: Rollback) -> Iterator[str]:
     if rollback.job and not is_text(rollback.job, limits.SUBDOMAIN, limits.MAX_NAME_LENGTH):
-        yield f"spec.rollback.job: {_quoted(rollback.job)} is not a valid job name"
+        yield f"spec.rollback.job: {quoted(rollback.job)} is not a valid job name"
     if spec.image_digest_gatter is not None and spec.image_digest_gatter != ImageDigests():
         yield "spec.imageDigestGatter: a rollback uses no image, so its digest cannot be checked; remove this field"
     names, versions = set(spec.node_names or ()), rollback.node_versions or {}
     if unlisted := [name for name in versions if name not in names]:
-        yield f"spec.rollback.nodeVersions: {_quoted(unlisted[0])} is not listed in spec.nodeNames"
+        yield f"spec.rollback.nodeVersions: {quoted(unlisted[0])} is not listed in spec.nodeNames"
     if invalid := [version for version in versions.values() if not is_version(version)]:
-        yield f"spec.rollback.nodeVersions: {_quoted(invalid[0])} is not a version; write one like v1.23.0"
+        yield f"spec.rollback.nodeVersions: {quoted(invalid[0])} is not a version; write one like v1.23.0"
 
 
 def _enumerations(spec: NodeUpgradeJobSpec) -> Iterator[str]:
     try:
         tolerance(spec.failure_tolerate)
     except ValueError as error:
-        yield f"spec.failureTolerate: {_quoted(spec.failure_tolerate)}: {error}"
+        yield f"spec.failureTolerate: {quoted(spec.failure_tolerate)}: {error}"
     if len(spec.check_items or ()) > limits.MAX_CHECK_ITEMS:
         yield f"spec.checkItems: at most {limits.MAX_CHECK_ITEMS} items, each cpu, mem or disk"
     for item in spec.check_items or ():
         if item not in limits.CHECK_ITEMS:
-            yield f"spec.checkItems: {_quoted(item)} is not a valid item; use cpu, mem or disk"
+            yield f"spec.checkItems: {quoted(item)} is not a valid item; use cpu, mem or disk"
     if spec.on_offline not in limits.ON_OFFLINE:
-        yield f"spec.onOffline: {_quoted(spec.on_offline)} is not a valid value; write Skip, Wait or Fail"
+        yield f"spec.onOffline: {quoted(spec.on_offline)} is not a valid value; write Skip, Wait or Fail"
 
 
 def _nodes(names: tuple[str, ...]) -> Iterator[str]:
@@ -176,7 +186,7 @@ def _nodes(names: tuple[str, ...]) -> Iterator[str]:
         yield f"spec.nodeNames: {len(names)} nodes; a job has at most {limits.MAX_NODES}; split it into several jobs"
     invalid = [name for name in names if not is_text(name, limits.SUBDOMAIN, limits.MAX_NAME_LENGTH)]
     for name in invalid[:3]:
-        yield f"spec.nodeNames: {_quoted(name)} is not a valid node name"
+        yield f"spec.nodeNames: {quoted(name)} is not a valid node name"
     if len(invalid) > 3:
         yield f"spec.nodeNames: {len(invalid) - 3} more are not valid node names"
 
@@ -193,7 +203,7 @@ def _selector(selector: LabelSelector) -> Iterator[str]:
         wants = one.operator in {"In", "NotIn"}
         if one.operator not in limits.OPERATORS:
             yield (
-                f"spec.labelSelector.matchExpressions: {_quoted(one.operator)} is not an "
+                f"spec.labelSelector.matchExpressions: {quoted(one.operator)} is not an "
                 f"operator; the operators are {_OPERATORS}"
             )
         elif wants != bool(one.values):
@@ -213,26 +223,26 @@ def _is_label_key(key: str) -> bool:
 
 def _key(where: str, key: str) -> Iterator[str]:
     if not _is_label_key(key):
-        yield f"spec.labelSelector.{where}: {_quoted(key)} is not a valid label key"
+        yield f"spec.labelSelector.{where}: {quoted(key)} is not a valid label key"
 
 
 def _value(where: str, value: str) -> Iterator[str]:
     if value and not is_text(value, limits.LABEL_NAME, limits.MAX_LABEL_LENGTH):
-        yield f"spec.labelSelector.{where}: {_quoted(value)} is not a valid label value"
+        yield f"spec.labelSelector.{where}: {quoted(value)} is not a valid label value"
 
 
 def _digests(pins: ImageDigests) -> Iterator[str]:
     for architecture, digest in pins.by_architecture().items():
         if not is_text(architecture, limits.ARCHITECTURE, limits.MAX_LABEL_LENGTH):
-            yield f"spec.imageDigestGatter.digests: {_quoted(architecture)} is not a valid architecture name"
+            yield f"spec.imageDigestGatter.digests: {quoted(architecture)} is not a valid architecture name"
         elif not is_text(digest, limits.DIGEST, limits.MAX_DIGEST_LENGTH):
             yield (
-                f"spec.imageDigestGatter: {_quoted(digest)} for {architecture} is not a digest; "
+                f"spec.imageDigestGatter: {quoted(digest)} for {architecture} is not a digest; "
                 "write sha256: and 64 digits of 0-9 and a-f"
             )
     api = pins.registry_api
     if api is not None and not is_text(api.host, limits.REGISTRY_HOST, limits.MAX_NAME_LENGTH):
-        yield f"spec.imageDigestGatter.registryAPI.host: {_quoted(api.host)} is not a host; write registry.io:5000"
+        yield f"spec.imageDigestGatter.registryAPI.host: {quoted(api.host)} is not a host; write registry.io:5000"
     if api is not None and (len(api.token) > limits.MAX_TOKEN_LENGTH or not api.token.isprintable()):
         yield "spec.imageDigestGatter.registryAPI.token: it is too long or contains control characters"
 
@@ -246,25 +256,3 @@ def size_problems(spec: NodeUpgradeJobSpec, meta: ObjectMeta) -> list[str]:
         f"spec.nodeNames: the status of {len(names)} nodes with names of up to {max(map(len, names))} characters "
         "would not fit into one object; split it into several jobs"
     ]
-
-
-# ---- helpers --------------------------------------------------------------------------------------------------------
-
-
-def is_text(text: str, pattern: str, longest: int) -> bool:
-    """Return whether the whole text matches and has at most `longest` characters. (`$` would allow a newline.)"""
-    return len(text) <= longest and re.fullmatch(pattern, text) is not None
-
-
-def printable(text: str) -> str:
-    """Shorten untrusted text for an error message, and escape it if it is not printable."""
-    cut = text if len(text) <= _MAX_PRINTED_LENGTH else f"{text[:_MAX_PRINTED_LENGTH]}…"
-    return cut if cut.isprintable() else cut.encode("unicode_escape").decode()
-
-
-def _quoted(text: str) -> str:
-    return f'"{printable(text)}"'
-
-
-def range_problem(field: str, value: int, least: int, most: int) -> str:
-    return f"spec.{field}: {value} is out of range; give {least} to {most}"

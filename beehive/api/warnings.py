@@ -3,10 +3,12 @@
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
+from beehive.api.kinds import kind_of
 from beehive.api.node import EDGE_LABEL, Node
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.api.selection import is_candidate, matched
 from beehive.api.version import normalised
+from beehive.api.work import Pull, work_of
 from beehive.text import some
 
 _MAX_NAMES = 3
@@ -15,7 +17,11 @@ _MAX_PLAUSIBLE_RETRIES = 100
 
 def spec_warnings(spec: NodeUpgradeJobSpec) -> Iterator[str]:
     """Yield the warnings that follow from the spec alone."""
-    if normalised(spec.version) != spec.version:
+    return map(kind_of(spec).located, _spec_warnings(spec))
+
+
+def _spec_warnings(spec: NodeUpgradeJobSpec) -> Iterator[str]:
+    if spec.version and normalised(spec.version) != spec.version:
         yield f"spec.version: {spec.version} is read as {normalised(spec.version)}; use that form"
     if "@" in spec.image or ":" in spec.image.rpartition("/")[2]:
         yield "spec.image: its tag or digest is ignored, because the tag comes from spec.version; omit it"
@@ -48,6 +54,7 @@ def selector_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node] | None
     others = [name for name in names if nodes and not is_candidate(spec, nodes[name])]
     edge_nodes = sum(is_candidate(spec, node) for node in (nodes or {}).values())
     every = f"every edge node and every node with target {spec.target}" if spec.target else "every edge node"
+    every = "every edge node and every node with an agent" if isinstance(work_of(spec), Pull) else every
     lacking = f"target {spec.target} or the label" if spec.target else "the label"
     if not selector.match_labels and not selector.match_expressions:
         count = "" if nodes is None else f" ({edge_nodes:,} now)"

@@ -9,6 +9,7 @@ from typing import TypeAlias
 from msgspec import Struct
 
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.text import some
 
 PULL = "Pull"
 """The action of an ImagePrePullJob that follows `Check`."""
@@ -36,6 +37,9 @@ class Pull(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True
         """Return each of `image_secrets` once."""
         return tuple(dict.fromkeys(filter(None, map(str.strip, self.image_secrets.split(",")))))
 
+    def summary(self) -> str:
+        return _first(self.images, "no images")
+
 
 class ConfigUpdate(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, tag="ConfigUpdate"):
     """The settings to change in a target's configuration."""
@@ -45,6 +49,10 @@ class ConfigUpdate(Struct, frozen=True, kw_only=True, rename="camel", omit_defau
     allow."""
     restores: str = ""
     """In the task of a rollback job, the name of the job that is undone. It is not a field of the API."""
+
+    def summary(self) -> str:
+        """Name the fields but not their values, which may be secret."""
+        return _first(tuple(self.update_fields), "no fields")
 
 
 Work: TypeAlias = Pull | ConfigUpdate
@@ -61,3 +69,12 @@ class TaskJobSpec(NodeUpgradeJobSpec, frozen=True, kw_only=True, rename="camel",
 def work_of(spec: NodeUpgradeJobSpec) -> Work | None:
     """Return what the job does on a host, or None if it is an upgrade."""
     return spec.work if isinstance(spec, TaskJobSpec) else None
+
+
+def summary_of(spec: NodeUpgradeJobSpec) -> str:
+    """Return in a few words what the job brings to a node: its version, its images or its fields."""
+    return spec.work.summary() if isinstance(spec, TaskJobSpec) else spec.version
+
+
+def _first(names: tuple[str, ...], none: str) -> str:
+    return some(names, str, 1) if names else none

@@ -249,6 +249,14 @@ class GetNodeLease(
     node: str
 
 
+class GetLeaseRenewal(
+    Request[str | Rejected | Unreachable], frozen=True, kw_only=True, gc=False, tag="objects.get-lease-renewal"
+):
+    """A request for a text that changes with each renewal of a node's Lease. It is empty if there is none."""
+
+    node: str
+
+
 class Pods(Struct, frozen=True, gc=False):
     """The Pods of one node as `namespace/name`, without those that have completed or are being deleted."""
 

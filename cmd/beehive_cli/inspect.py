@@ -9,6 +9,7 @@ from typing import Any
 import click
 import msgspec
 
+from beehive.api.kinds import OPTIONAL_KINDS, find_kind
 from beehive.config import Duration, former_paths, load
 from beehive.runtime import sections
 from beehive_cli import edition
@@ -32,15 +33,21 @@ def routes(diagram: bool, mode: str | None) -> None:
 
 
 @click.command()
-@click.argument("resource", type=click.Choice(["nodeupgradejobs", "noderollouts"]), default="nodeupgradejobs")
+@click.argument(
+    "resource",
+    type=click.Choice(["nodeupgradejobs", "noderollouts", *(kind.plural for kind in OPTIONAL_KINDS)]),
+    default="nodeupgradejobs",
+)
 def crd(resource: str) -> None:
-    """Print a CustomResourceDefinition, by default that of jobs: beehive crd | kubectl apply -f -"""
+    """Print a CustomResourceDefinition, by default that of upgrade jobs: beehive crd | kubectl apply -f -"""
     if not edition.has_cloud():
         raise edition.not_included("the command crd")
-    from beehive.api.crd import crd_yaml  # noqa: PLC0415
+    from beehive.api.crd import as_yaml, crd_yaml  # noqa: PLC0415
+    from beehive.api.kind_crd import kind_crd  # noqa: PLC0415
     from beehive.api.noderollout_crd import rollout_crd_yaml  # noqa: PLC0415
 
-    click.echo(rollout_crd_yaml() if resource == "noderollouts" else crd_yaml(), nl=False)
+    kind = find_kind(resource)
+    click.echo(rollout_crd_yaml() if kind is None else as_yaml(kind_crd(kind)) if kind.work else crd_yaml(), nl=False)
 
 
 @click.group()

@@ -276,7 +276,7 @@ spec:
                     x-kubernetes-list-type: atomic
                   requireConfirmation:
                     description: Whether the administrator of each host must confirm
-                      the upgrade on that host. A rejection is final. Default false.
+                      the task on that host. A rejection is final. Default false.
                     type: boolean
                     default: false
                   onOffline:
@@ -476,7 +476,7 @@ spec:
                         minimum: 1
                         maximum: 2147483647
                   drain:
-                    description: If set, each node's Pods are evicted before its upgrade,
+                    description: If set, each node's Pods are evicted before it starts,
                       as by kubectl drain --ignore-daemonsets. It needs the chart
                       value allowDrain. By default a node is only cordoned.
                     type: object

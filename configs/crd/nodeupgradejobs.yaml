@@ -293,7 +293,7 @@ spec:
                 x-kubernetes-list-type: atomic
               requireConfirmation:
                 description: Whether the administrator of each host must confirm the
-                  upgrade on that host. A rejection is final. Default false.
+                  task on that host. A rejection is final. Default false.
                 type: boolean
                 default: false
               onOffline:
@@ -318,7 +318,7 @@ spec:
                 default: false
               abort:
                 description: Once true, no further node is started, nodes that have
-                  not begun to replace their program stop, and the job ends. It cannot
+                  not begun to change their host stop, and the job ends. It cannot
                   be undone. Default false.
                 type: boolean
                 default: false
@@ -548,7 +548,7 @@ spec:
                     minimum: 1
                     maximum: 2147483647
               drain:
-                description: If set, each node's Pods are evicted before its upgrade,
+                description: If set, each node's Pods are evicted before it starts,
                   as by kubectl drain --ignore-daemonsets. It needs the chart value
                   allowDrain. By default a node is only cordoned.
                 type: object
@@ -792,7 +792,7 @@ spec:
                 minimum: 0
                 maximum: 2147483647
               successful:
-                description: The number of nodes that were upgraded.
+                description: The number of nodes that succeeded.
                 type: integer
                 default: 0
                 format: int32

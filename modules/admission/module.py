@@ -35,7 +35,7 @@ from modules.admission.cert_source import Keys, ask_informer, context, keys
 from modules.admission.certificates import expiry
 from modules.admission.cluster_poller import ClusterPoller
 from modules.admission.config import Config
-from modules.admission.registration import patches, unreachable
+from modules.admission.registration import OPTIONAL_CRD, patches, unreachable
 from modules.admission.server import Webhook, bind_port
 
 log = logging.getLogger(__name__)
@@ -192,6 +192,8 @@ class Admission:
     def _log_registration_result(self, path: str, result: object) -> None:
         """Log a warning if a registration is missing or its patch was rejected. Do not repeat the same warning."""
         warning = ""
+        if path == OPTIONAL_CRD:
+            return
         if isinstance(result, NotFound):
             warning = (
                 f"{path} does not exist, so the API server does not call this webhook; apply configs/webhooks.yaml"

@@ -14,6 +14,7 @@ import msgspec
 from beehive.api import noderollout
 from beehive.api.crd import CONVERT_PATH, SERVICE
 from beehive.api.crd import NAME as CRD
+from beehive.api.kinds import OPTIONAL_KINDS, PULLS
 from beehive.api.nodeupgradejob import GROUP, PLURAL, VERSION
 from beehive.messages.kubernetes import PatchObject
 from modules.admission.config import Register
@@ -24,6 +25,9 @@ _REGISTRATIONS = "/apis/admissionregistration.k8s.io/v1"
 _DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 _TIMEOUT_SECONDS = 5
 _RESOURCES = ((GROUP, VERSION, PLURAL), (noderollout.GROUP, noderollout.VERSION, noderollout.PLURAL))
+_VALIDATED = (*_RESOURCES, *((one.group, one.api_version.partition("/")[2], one.plural) for one in OPTIONAL_KINDS))
+OPTIONAL_CRD = f"{_DEFINITIONS}/{PULLS.crd_name}"
+"""The CRD of pulls, which may be missing. KubeEdge's has no conversion webhook, and so rejects the patch."""
 NAME = "beehive"
 
 Client = Mapping[str, Any]
@@ -86,7 +90,7 @@ def webhooks(kind: str, client: Client) -> list[dict[str, Any]]:
                     "resources": [plural],
                     "scope": "Cluster",
                 }
-                for group, version, plural in _RESOURCES
+                for group, version, plural in (_VALIDATED if validating else _RESOURCES)
             ],
             "failurePolicy": "Ignore",
             "matchPolicy": "Equivalent",
@@ -109,7 +113,7 @@ def configuration(kind: str, name: str, client: Client) -> dict[str, Any]:
 
 
 def patches(register: Register, cas: Sequence[bytes]) -> tuple[PatchObject, ...]:
-    """Return the patches for both webhook configurations and the CRD, or none if registration is disabled."""
+    """Return the patches for both webhook configurations and the CRDs, or none if registration is disabled."""
     built = []
     for kind, path in ((VALIDATING, VALIDATE_PATH), (MUTATING, MUTATE_PATH)):
         client = client_of(register, path)
@@ -121,6 +125,7 @@ def patches(register: Register, cas: Sequence[bytes]) -> tuple[PatchObject, ...]
         whole = {"service": None, "url": None, **trusting(client, cas)}
         stanza = {"spec": {"conversion": {"webhook": {"clientConfig": whole}}}}
         built.append(PatchObject(path=f"{_DEFINITIONS}/{CRD}", patch=stanza))
+        built.append(PatchObject(path=OPTIONAL_CRD, patch=stanza))
     return tuple(built)
 
 

@@ -13,9 +13,10 @@ from msgspec import Raw, Struct
 from beehive.api import limits, v1alpha1
 from beehive.api.convert import ONLY_V1ALPHA2, V1ALPHA2, converted
 from beehive.api.immutability import change_problems, creation_problems
+from beehive.api.kinds import KINDS, UPGRADES, JobKind, decode_spec, kind_of
 from beehive.api.meta import ObjectMeta
 from beehive.api.noderollout import refuse_retry
-from beehive.api.nodeupgradejob import GROUP, KIND, PLURAL, NodeUpgradeJobSpec
+from beehive.api.nodeupgradejob import KIND, NodeUpgradeJobSpec
 from beehive.api.validate import printable, size_problems
 from beehive.api.warnings import retry_warnings
 from beehive.errors import RejectedError
@@ -40,8 +41,8 @@ def evaluate(request: Request, view: ClusterView = EMPTY_VIEW) -> Response:
     """Allow or deny the request. `view` is the cluster view from which warnings about a new job are derived."""
     if rollout_review.is_rollout(request):
         return rollout_review.evaluate(request)
-    if (request.resource.group, request.resource.resource) != (GROUP, PLURAL):
-        warning = f"this webhook validates only {PLURAL}.{GROUP}; remove {request.resource.resource} from its rules"
+    if _kind_of(request) is None:
+        warning = f"this webhook validates only Beehive's kinds; remove {request.resource.resource} from its rules"
         return Response(request.uid, True, warnings=(warning,))
     if request.sub_resource or request.operation == "DELETE":
         return Response(request.uid, True)
@@ -58,17 +59,22 @@ def evaluate(request: Request, view: ClusterView = EMPTY_VIEW) -> Response:
     return _denied(request, [problem])
 
 
+def _kind_of(request: Request) -> JobKind | None:
+    resource = request.resource.group, request.resource.resource
+    return next((kind for kind in KINDS.values() if (kind.group, kind.plural) == resource), None)
+
+
 def find_permissions(request: Request) -> dict[str, Permission]:
     """Return, by field, the optional permissions that a new job or a rollout's new template needs."""
     if rollout_review.is_rollout(request):
         old, new = rollout_review.read_templates(request)
         known = _list_permissions(old, "spec.template")
         return {field: one for field, one in _list_permissions(new, "spec.template").items() if field not in known}
-    if request.operation != "CREATE" or request.sub_resource or request.resource.resource != PLURAL:
+    if request.operation != "CREATE" or request.sub_resource or _kind_of(request) is None:
         return {}
     try:
-        spec = _spec(_OBJECT.decode(_in_v1alpha2(request, request.object)) or _Object())
-    except msgspec.MsgspecError:  # another group's resource of the same name
+        spec = _spec(request, _OBJECT.decode(_in_v1alpha2(request, request.object)) or _Object())
+    except msgspec.MsgspecError:
         return {}
     return {field: one for field, one in _list_permissions(spec, "spec").items() if one != "drain"}
 
@@ -91,8 +97,8 @@ def _created(request: Request, view: ClusterView) -> Response:
     new = _OBJECT.decode(_in_v1alpha2(request, request.object))
     if new is None:
         return _denied(request, ["validation failed with error: the request has no object"])
-    spec = _spec(new)
-    problems = [*creation_problems(spec), *_name_problems(request, new), *_dropped_labels(new)]
+    spec = _spec(request, new)
+    problems = [*creation_problems(spec), *_name_problems(request, new), *_dropped_labels(new, spec)]
     problems = problems or size_problems(spec, new.metadata or ObjectMeta())
     if problems:
         return _denied(request, problems)
@@ -110,7 +116,7 @@ def _name_problems(request: Request, new: _Object) -> list[str]:
     ]
 
 
-def _dropped_labels(new: _Object) -> list[str]:
+def _dropped_labels(new: _Object, spec: NodeUpgradeJobSpec) -> list[str]:
     """Reject a selector from which `kubectl apply` has removed a label without a value, and so selects more nodes.
 
     The manifest as it was written is in the annotation that kubectl adds.
@@ -120,11 +126,12 @@ def _dropped_labels(new: _Object) -> list[str]:
         written = msgspec.json.decode(annotations.get(_LAST_APPLIED, "{}"), type=dict[str, Any])
     except (msgspec.MsgspecError, RecursionError):
         return []
-    labels = _part(_part(_part(written, "spec"), "labelSelector"), "matchLabels")
-    selector = _spec(new).label_selector
+    kind, fields = kind_of(spec), _part(written, "spec")
+    labels = _part(_part(_part(fields, kind.template) if kind.template else fields, "labelSelector"), "matchLabels")
+    selector = spec.label_selector
     kept = (selector.match_labels if selector else None) or {}
     return [
-        f'spec.labelSelector.matchLabels: {printable(key)} has no value; write "" for an empty one'
+        kind.located(f'spec.labelSelector.matchLabels: {printable(key)} has no value; write "" for an empty one')
         for key, value in labels.items()
         if value is None and key not in kept
     ]
@@ -139,9 +146,9 @@ def _updated(request: Request) -> Response:
         return Response(request.uid, True)
     new = _OBJECT.decode(_in_v1alpha2(request, request.object))
     old = _OBJECT.decode(_in_v1alpha2(request, request.old_object))
-    after = _spec(new or _Object())
+    after = _spec(request, new or _Object())
     try:
-        before = _spec(old or _Object())
+        before = _spec(request, old or _Object())
     except msgspec.MsgspecError:
         problems, retried = creation_problems(after), 0
     else:
@@ -167,7 +174,7 @@ def _part(item: dict[str, Any], name: str) -> dict[str, Any]:
 
 
 def _in_v1alpha2(request: Request, raw: Raw) -> Raw | bytes:
-    if request.resource.version != v1alpha1.VERSION:
+    if request.resource.version != v1alpha1.VERSION or _kind_of(request) is not UPGRADES:
         return raw
     item = msgspec.json.decode(raw)
     if not isinstance(item, dict):
@@ -181,9 +188,10 @@ def _client_version(request: Request) -> str:
     return request.request_kind.version if request.request_kind else request.resource.version
 
 
-def _spec(of: _Object) -> NodeUpgradeJobSpec:
+def _spec(request: Request, of: _Object) -> NodeUpgradeJobSpec:
     """Decode the spec, treating a missing one as empty. Raise msgspec.MsgspecError if it is invalid."""
-    return _SPEC.decode(b"{}" if bytes(of.spec) == b"null" else of.spec)
+    kind, raw = _kind_of(request), b"{}" if bytes(of.spec) == b"null" else of.spec
+    return decode_spec(kind, msgspec.json.decode(raw, type=dict[str, Any])) if kind and kind.work else _SPEC.decode(raw)
 
 
 def _denied(request: Request, problems: list[str]) -> Response:

@@ -9,6 +9,7 @@ from beehive.api.nodeupgradejob import GROUP, NodeUpgradeJobSpec
 from beehive.api.selection import selected
 from beehive.api.version import is_newer, normalised, numbers
 from beehive.api.warnings import listed, selector_warnings, spec_warnings
+from beehive.api.work import work_of
 from modules.admission.cluster_view import ClusterView
 
 MAX_WARNING_LENGTH = 250
@@ -19,7 +20,7 @@ _OLD_VERSION = f"{GROUP}/v1alpha1 is for older clients and has fewer fields; use
 def warnings_for(spec: NodeUpgradeJobSpec, view: ClusterView, client_version: str = "") -> tuple[str, ...]:
     """Return the warnings for a job. `client_version` is the API version that the client used."""
     found = [
-        *([_OLD_VERSION] if client_version == v1alpha1.VERSION else []),
+        *([_OLD_VERSION] if client_version == v1alpha1.VERSION and not work_of(spec) else []),
         *spec_warnings(spec),
         *selector_warnings(spec, view.nodes),
         *(_nodes(spec, view.nodes, view.held) if view.nodes is not None else ()),
@@ -34,6 +35,8 @@ def _nodes(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node], held: Mapping[st
         yield f"spec.labelSelector: no {kind} has these labels now, and nodes that get them later are not added"
     if unknown := [name for name in names if name not in nodes]:
         yield f"spec.nodeNames: there is no Node {listed(unknown)}; the job will count them as failed"
+    if work_of(spec):
+        return
     if shared := [name for name in names if name in held]:
         job = held[shared[0]]
         yield f"unfinished job {job} also selects {listed(shared)}; this job will wait for it"

@@ -6,21 +6,30 @@ a field that only Beehive's CRD has, in the part of the job that the write canno
 another CRD rejects the whole write. With Beehive's CRD, the extra operation has no effect.
 """
 
-from beehive.api.crd import NAME
+from beehive.api.kinds import UPGRADES, JobKind
 from beehive.messages.kubernetes import PatchJob, PatchJobStatus, PatchNode, PatchOperation, Rejected
 
-PATH = f"/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{NAME}"
 STRICT = {"fieldValidation": "Strict"}
 STRICT_ERROR = "strict decoding error"
 """Appears in the response to a write that sets a field which the CRD lacks."""
 _FOR_STATUS_WRITE = PatchOperation("add", "/spec/onOffline", "Skip")
 _FOR_OTHER_WRITE = PatchOperation("add", "/status", {"observedGeneration": 0})
 
-FOREIGN_CRD = Rejected(
-    "the installed CustomResourceDefinition is not Beehive's and would drop fields of the job; "
-    "replace it: beehive crd | kubectl apply --server-side --force-conflicts -f -",
-    may_pass=True,
-)
+
+def crd_path(kind: JobKind) -> str:
+    return f"/apis/apiextensions.k8s.io/v1/customresourcedefinitions/{kind.crd_name}"
+
+
+def foreign_crd(kind: JobKind) -> Rejected:
+    """Return the result of a write that another CRD has rejected."""
+    return Rejected(
+        "the installed CustomResourceDefinition is not Beehive's and would drop fields of the job; "
+        f"replace it: {kind.crd_command} | kubectl apply --server-side --force-conflicts -f -",
+        may_pass=True,
+    )
+
+
+FOREIGN_CRD = foreign_crd(UPGRADES)
 
 
 def check_operations(request: PatchJobStatus | PatchJob | PatchNode, deleting: bool) -> tuple[PatchOperation, ...]:

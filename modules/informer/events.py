@@ -11,7 +11,7 @@ from typing import Any
 from msgspec import Struct
 
 from beehive.api import noderollout
-from beehive.api.nodeupgradejob import API_VERSION
+from beehive.api.kinds import KINDS
 from beehive.environment import rfc3339
 from beehive.messages.kubernetes import RecordEvent
 from beehive.text import shortened, utf8_size
@@ -23,7 +23,11 @@ _WINDOW = 600.0
 _MAX_DISTINCT_NOTES = 10
 _MAX_TRACKED = 5000
 _MAX_NOTE_BYTES = 1024
-_API_VERSIONS = {"Node": "v1", "NodeUpgradeJob": API_VERSION, noderollout.KIND: noderollout.API_VERSION}
+_API_VERSIONS = {
+    "Node": "v1",
+    noderollout.KIND: noderollout.API_VERSION,
+    **{name: kind.api_version for name, kind in KINDS.items()},
+}
 
 Key = tuple[str, str, str, bool, str]
 _Group = tuple[str, str, str, bool]

@@ -9,10 +9,11 @@ from msgspec import Struct
 from msgspec.structs import force_setattr
 
 from beehive.api import noderollout
+from beehive.api.kinds import UPGRADES, JobKind, decode_job
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import Node, NodeCondition
 from beehive.api.noderollout import NodeRollout
-from beehive.api.nodeupgradejob import API_VERSION, COMPLETED, FAILURE, PLURAL, NodeUpgradeJob
+from beehive.api.nodeupgradejob import COMPLETED, FAILURE, NodeUpgradeJob
 from modules.informer.cache import HasMetadata
 
 T = TypeVar("T", bound=HasMetadata)
@@ -121,7 +122,6 @@ def _same_meta(one: ObjectMeta, other: ObjectMeta) -> bool:
     )
 
 
-_job = msgspec.json.Decoder(NodeUpgradeJob).decode
 _node = msgspec.json.Decoder(Node).decode
 _rollout = msgspec.json.Decoder(NodeRollout).decode
 _secret = msgspec.json.Decoder(_SecretBody).decode
@@ -154,14 +154,20 @@ def _read_secret(raw: bytes | msgspec.Raw) -> SecretDigest:
     return _numbered(SecretDigest(body.metadata, hashlib.sha256(body.data).digest()))
 
 
-JOBS: Kind[NodeUpgradeJob] = Kind(
-    title="NodeUpgradeJobs",
-    path=f"/apis/{API_VERSION}/{PLURAL}",
-    read=lambda raw: _compacted(_numbered(_job(raw))),
-    equivalent=same_job,
-    page=20,  # a job can be as large as 1 MiB
-    absent="the CRD is not installed; run kubectl apply -f configs/crd, or beehive crd | kubectl apply -f -",
-)
+def jobs_of(kind: JobKind) -> Kind[NodeUpgradeJob]:
+    """Return the Kind for the jobs of one kind, which are cached in their internal form."""
+    return Kind(
+        title=f"{kind.name}s",
+        path=kind.path,
+        read=lambda raw: _compacted(_numbered(decode_job(kind, raw))),
+        equivalent=same_job,
+        page=20,  # a job can be as large as 1 MiB
+        absent="the CRD is not installed; run kubectl apply -f configs/crd, "
+        f"or {kind.crd_command} | kubectl apply -f -",
+    )
+
+
+JOBS = jobs_of(UPGRADES)
 NODES: Kind[Node] = Kind(
     title="Nodes",
     path="/api/v1/nodes",

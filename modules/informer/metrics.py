@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 
+from beehive.api.kinds import OPTIONAL_KINDS
 from beehive.api.nodeupgradejob import (
     COMPLETED,
     FAILURE,
@@ -46,6 +47,10 @@ SPENT = Metric(
 PROGRESS = Metric(
     "beehive_job_nodes", GAUGE, "Nodes of each of the 20 oldest unfinished jobs, by phase", ("nodeupgradejob", "phase")
 )
+TASK_JOBS = Metric(
+    "beehive_task_jobs", GAUGE, "Jobs of the kinds other than NodeUpgradeJob, by phase", ("kind", "phase")
+)
+TASK_NODES = Metric("beehive_task_nodes", GAUGE, "Node entries of those jobs, by phase", ("kind", "phase"))
 VERSIONS = Metric(
     "beehive_target_nodes", GAUGE,
     "Nodes by target and running version. Beyond the 100 most common pairs, both are `other`. An edge node without an "
@@ -79,6 +84,8 @@ ALL = (
     BUDGET,
     SPENT,
     PROGRESS,
+    TASK_JOBS,
+    TASK_NODES,
     VERSIONS,
     UNANSWERED,
     CALLS,
@@ -101,6 +108,30 @@ def by_phase(jobs: Iterable[NodeUpgradeJob]) -> dict[Labels, float]:
     """Count jobs by phase, including phases that have no jobs."""
     counted = Counter(_JOB_PHASES.get(job.status.phase, "New") for job in jobs)
     return {(phase,): counted[phase] for phase in _JOB_PHASES.values()}
+
+
+def by_kind_and_phase(jobs: Sequence[NodeUpgradeJob]) -> dict[Labels, float]:
+    """Count the jobs of each optional kind by phase."""
+    return {
+        (kind.name, *phase): count
+        for kind in OPTIONAL_KINDS
+        for phase, count in by_phase(job for job in jobs if job.kind == kind.name).items()
+    }
+
+
+def nodes_by_kind(jobs: Iterable[NodeUpgradeJob]) -> dict[Labels, float]:
+    """Count the node entries of each optional kind by phase."""
+    counts: dict[Labels, float] = {(kind.name, phase): 0 for kind in OPTIONAL_KINDS for phase in _NODE_PHASES}
+    for job in jobs:
+        for phase, number in _count_phases(job):
+            counts[job.kind, phase] += number
+    return counts
+
+
+def _count_phases(job: NodeUpgradeJob) -> Iterable[tuple[str, int]]:
+    status = job.status
+    numbers = status.pending, status.in_progress, status.successful, status.failed, status.unknown, status.skipped
+    return zip(_NODE_PHASES, numbers, strict=True)
 
 
 def suspended(jobs: Iterable[NodeUpgradeJob]) -> float:
@@ -152,12 +183,7 @@ def budgets(jobs: Iterable[NodeUpgradeJob]) -> dict[Labels, float]:
 
 def progress(jobs: Iterable[NodeUpgradeJob]) -> dict[Labels, float]:
     """Return the nodes of each of the oldest open jobs by phase."""
-    counts: dict[Labels, float] = {}
-    for job in _oldest_open(jobs):
-        status = job.status
-        numbers = status.pending, status.in_progress, status.successful, status.failed, status.unknown, status.skipped
-        counts |= {(job.metadata.name, phase): number for phase, number in zip(_NODE_PHASES, numbers, strict=True)}
-    return counts
+    return {(job.metadata.name, phase): number for job in _oldest_open(jobs) for phase, number in _count_phases(job)}
 
 
 def spent(jobs: Iterable[NodeUpgradeJob]) -> dict[Labels, float]:

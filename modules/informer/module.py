@@ -5,10 +5,9 @@ from typing import Any
 
 import anyio
 from anyio.abc import TaskGroup
-from msgspec.structs import replace
 
 from beehive.api.node import Node
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.nodeupgradejob import KIND, NodeUpgradeJob
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from beehive.inbox import fail
@@ -20,6 +19,7 @@ from beehive.messages.kubernetes import (
     ApiReachabilityChanged,
     DeleteJob,
     GetConfigMap,
+    GetLeaseRenewal,
     GetNodeLease,
     GetSecret,
     JobChanged,
@@ -32,6 +32,7 @@ from beehive.messages.kubernetes import (
     NodeChanged,
     NodeGone,
     Nodes,
+    OtherJobChanged,
     PatchJob,
     PatchJobStatus,
     PatchNode,
@@ -54,11 +55,12 @@ from modules.informer.config import Config, checked
 from modules.informer.connection import Connection
 from modules.informer.evictions import check_drain_access, evict_pod, list_node_pods
 from modules.informer.foreign_writers import ForeignWriters, warning
-from modules.informer.kinds import JOBS, NODES, SecretDigest, secrets_in
+from modules.informer.jobs import JobStore
+from modules.informer.kinds import NODES, SecretDigest, secrets_in
 from modules.informer.leader_election import LeaderElector
 from modules.informer.leader_label import LeaderLabel
 from modules.informer.monitor import JobMonitor
-from modules.informer.node_lookups import get_node_lease, list_pods
+from modules.informer.node_lookups import get_lease_renewal, get_node_lease, list_pods
 from modules.informer.node_metrics import by_version
 from modules.informer.patcher import Patcher
 from modules.informer.recorder import Recorder
@@ -89,6 +91,7 @@ class Informer:
         GetSecret,
         PutSecret,
         GetNodeLease,
+        GetLeaseRenewal,
         ListPods,
         GetServerVersion,
         ReviewPodToken,
@@ -104,6 +107,7 @@ class Informer:
     )
     sends = (
         JobChanged,
+        OtherJobChanged,
         JobGone,
         NodeChanged,
         NodeGone,
@@ -166,17 +170,18 @@ class _Run:
         self._endpoint = endpoint
         self._metrics = metrics
         self._client = client
-        recording = replace(JOBS, read=foreign_writers.reading(JOBS.read))
-        self._jobs = Reflector(recording, client, config, environment, self._publish_jobs, self._on_restored)
+        self._elector = LeaderElector(client, config, environment, self._publish_leadership)
+        leader_until = self._elector.leader_until
+        self._all_jobs = JobStore(
+            client, config, environment, leader_until, foreign_writers, self._publish_jobs, self._on_restored
+        )
+        self._jobs = self._all_jobs.upgrades
         self._nodes = Reflector(NODES, client, config, environment, self._publish_nodes, self._on_restored)
         self._secrets = Reflector(secrets_in(config.namespace), client, config, environment, self._publish_secrets)
         self._required: tuple[Reflector[Any], ...] = (self._nodes,) if config.nodes_only else (self._nodes, self._jobs)
         """The reflectors whose first lists the module needs to be ready."""
         self._reflectors = self._required if config.nodes_only else (self._jobs, self._nodes, self._secrets)
-        self._elector = LeaderElector(client, config, environment, self._publish_leadership)
-        leader_until = self._elector.leader_until
         self._leader_label = LeaderLabel(client, config.namespace, config.pod, leader_until) if config.pod else None
-        jobs = Patcher(self._jobs, client, leader_until, self._publish_jobs)
         nodes = Patcher(self._nodes, client, leader_until, self._publish_nodes, config.max_concurrent_writes)
         self._recorder = Recorder(client, environment, leader_until, nodes.is_busy)
         self._monitor = JobMonitor(
@@ -185,20 +190,20 @@ class _Run:
         self._monitor.derive(client)
         metrics.derived(declared.VERSIONS, lambda: by_version(self._nodes.cache.objects()))
         self._rollouts = RolloutStore(client, config, environment, leader_until, self._publish_rollouts)
-        self._handlers = self._request_handlers(jobs, nodes, UncachedObjects(client, config.namespace))
+        self._handlers = self._request_handlers(nodes, UncachedObjects(client, config.namespace))
         self._cloudcore = CloudCoreDetector(client, lambda found: endpoint.publish(CloudCoreDetected(present=found)))
         self._reachable = True
 
     def _request_handlers(
-        self, jobs: Patcher[NodeUpgradeJob], nodes: Patcher[Node], others: UncachedObjects
+        self, nodes: Patcher[Node], others: UncachedObjects
     ) -> dict[type, Callable[[Any, Callable[[], bool]], Awaitable[object]]]:
-        client, leader_until = self._client, self._elector.leader_until
+        client, leader_until, jobs = self._client, self._elector.leader_until, self._all_jobs.patchers
         return {
             ListJobs: lambda request, _: self._list_jobs(request),
             ListNodes: lambda request, _: self._list_nodes(),
-            PatchJobStatus: lambda request, wanted: jobs.patch(request, "/status", wanted),
-            PatchJob: lambda request, wanted: jobs.patch(request, "", wanted),
-            DeleteJob: jobs.delete,
+            PatchJobStatus: lambda request, wanted: jobs[request.kind].patch(request, "/status", wanted),
+            PatchJob: lambda request, wanted: jobs[request.kind].patch(request, "", wanted),
+            DeleteJob: lambda request, wanted: jobs[request.kind].delete(request, wanted),
             PatchNode: lambda request, wanted: nodes.patch(request, "", wanted),
             PatchNodeCondition: nodes.condition,
             PatchObject: lambda request, _: others.patch_object(request),
@@ -206,6 +211,7 @@ class _Run:
             GetSecret: lambda request, _: others.get_secret(request),
             PutSecret: lambda request, _: others.put_secret(request),
             GetNodeLease: lambda request, _: get_node_lease(client, request),
+            GetLeaseRenewal: lambda request, _: get_lease_renewal(client, request.node),
             ListPods: lambda request, _: list_pods(client, request),
             GetServerVersion: lambda request, _: get_server_version(client),
             ReviewPodToken: lambda request, _: review_pod_token(client, request),
@@ -241,6 +247,7 @@ class _Run:
         """Join the election after the first lists. A process that cannot read the objects must not hold the Lease."""
         await self._synced()
         if self._jobs in self._required:
+            self._all_jobs.watch_optional(background)
             background.start_soon(self._cloudcore.run)
             await self._cloudcore.checked.wait()
         await self._elector.run(self._report_status)
@@ -302,7 +309,10 @@ class _Run:
         await self._synced()
         if request.fresh:
             await self._jobs.fresh()
-        return Jobs(self._jobs.cache.objects())
+        if not request.all_kinds:
+            return Jobs(self._jobs.cache.objects())
+        await self._all_jobs.refresh_optional(fresh=request.fresh)
+        return Jobs(self._all_jobs.objects())
 
     async def _list_nodes(self) -> Nodes:
         await self._synced()
@@ -311,8 +321,8 @@ class _Run:
     # ---- published events -------------------------------------------------------------------------------------------
 
     def _publish_jobs(self, changes: list[Change[NodeUpgradeJob]]) -> None:
-        self._monitor.jobs_changed(self._jobs.cache.objects(), changes)
-        self._publish(changes, lambda job: JobChanged(job=job), JobGone)
+        self._monitor.jobs_changed(self._all_jobs.objects(), changes)
+        self._publish(changes, _job_changed, JobGone)
 
     def _add_job(self, job: NodeUpgradeJob) -> None:
         self._publish_jobs(self._jobs.cache.add(job))
@@ -328,6 +338,7 @@ class _Run:
         for reflector in self._reflectors:
             reflector.relist()
         self._rollouts.relist()
+        self._all_jobs.relist_optional()
 
     def _publish_secrets(self, changes: list[Change[SecretDigest]]) -> None:
         self._publish(changes, _secret_changed, lambda name, uid: SecretChanged(name=name))
@@ -346,6 +357,10 @@ class _Run:
         self._recorder.wake()
         if self._leader_label:
             self._leader_label.set_leader(until > 0)
+
+
+def _job_changed(job: NodeUpgradeJob) -> Event:
+    return JobChanged(job=job) if job.kind == KIND else OtherJobChanged(job=job)
 
 
 def _secret_changed(secret: SecretDigest) -> SecretChanged:

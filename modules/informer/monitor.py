@@ -34,6 +34,8 @@ class JobMonitor:
         """None before the first list. A value exported earlier would be wrong, and its correction look like a
         change.
         """
+        self._others: tuple[NodeUpgradeJob, ...] = ()
+        """The jobs of the other kinds."""
         self._warned: set[str] = set()
         """The UIDs of jobs for which another writer has already been reported."""
 
@@ -52,6 +54,8 @@ class JobMonitor:
         }
         for metric, read in of_jobs.items():
             derived(metric, functools.partial(self._once_listed, read))
+        derived(declared.TASK_JOBS, lambda: declared.by_kind_and_phase(self._others))
+        derived(declared.TASK_NODES, lambda: declared.nodes_by_kind(self._others))
         derived(declared.CALLS, lambda: {labels: float(number) for labels, number in tuple(client.calls.items())})
         client.on_response = lambda verb, seconds: self._metrics.observe(declared.LATENCY, seconds, verb)
         derived(declared.CONTESTED, lambda: float(len(self._foreign_writers.recent(self._environment.now()))))
@@ -63,7 +67,8 @@ class JobMonitor:
 
     def jobs_changed(self, jobs: tuple[NodeUpgradeJob, ...], changes: Iterable[Change[NodeUpgradeJob]]) -> None:
         """Store the current jobs and, on the leader, check the changed ones for other writers."""
-        self._jobs = jobs
+        self._jobs = tuple(job for job in jobs if job.kind == KIND)
+        self._others = tuple(job for job in jobs if job.kind != KIND)
         for change in changes:
             if isinstance(change, Gone):
                 self._foreign_writers.forget(change.name)
@@ -80,5 +85,5 @@ class JobMonitor:
         note = warning({meta.name: others[meta.name]})
         log.warning("%s", note)
         self._recorder.record(
-            RecordEvent(kind=KIND, name=meta.name, uid=meta.uid, warning=True, reason=ANOTHER_CONTROLLER, note=note)
+            RecordEvent(kind=job.kind, name=meta.name, uid=meta.uid, warning=True, reason=ANOTHER_CONTROLLER, note=note)
         )

@@ -9,6 +9,7 @@ from beehive.api.meta import ObjectMeta
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import GetNodeLease, ListPods, Pods, Rejected, Unreachable
 from modules.informer.client import Client
+from modules.informer.kinds import header
 from modules.informer.responses import error_message, is_missing, succeeded
 
 _LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
@@ -41,12 +42,18 @@ _decode_pods = msgspec.json.Decoder(_PodList).decode
 
 async def get_node_lease(client: Client, request: GetNodeLease) -> bool | Rejected | Unreachable:
     """Return whether the node has a Lease."""
+    renewal = await get_lease_renewal(client, request.node)
+    return bool(renewal) if isinstance(renewal, str) else renewal
+
+
+async def get_lease_renewal(client: Client, node: str) -> str | Rejected | Unreachable:
+    """Return a text that changes whenever the node's Lease is renewed, or an empty string if it has none."""
     try:
-        reply = await client.get(f"{_LEASES}/{quote(request.node, safe='')}")
+        reply = await client.get(f"{_LEASES}/{quote(node, safe='')}")
     except UnavailableError as error:
         return Unreachable(error.reason)
     if succeeded(reply) or is_missing(reply):
-        return succeeded(reply)
+        return f"version {header(reply.body).resource_version}" if succeeded(reply) else ""
     return Rejected(_NO_LEASE_ACCESS, may_pass=True) if reply.status == 403 else Unreachable(error_message(reply))
 
 

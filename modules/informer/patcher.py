@@ -12,6 +12,7 @@ from urllib.parse import quote
 
 import msgspec
 
+from beehive.api.kinds import KINDS
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.errors import UnavailableError
@@ -30,7 +31,7 @@ from beehive.messages.kubernetes import (
 )
 from modules.informer.cache import Cache, Change
 from modules.informer.client import JSON_PATCH, STRATEGIC_PATCH, Client
-from modules.informer.crd_check import PATH, STRICT, check_operations
+from modules.informer.crd_check import FOREIGN_CRD, STRICT, check_operations, crd_path, foreign_crd
 from modules.informer.deadline import LeaderUntil
 from modules.informer.kinds import Kind
 from modules.informer.reflector import Reflector
@@ -144,8 +145,10 @@ class Patcher(Generic[T]):
             timeout_factor = self._timeout_factors.get(name, 1.0)
             reply = await self._client.patch(address, body, JSON_PATCH, self._leader_until, timeout_factor, query)
             if reply.status == 404 and not isinstance(request, PatchNode):
-                return NotFound() if await self._is_job_gone(name, uid) else Unreachable(error_message(reply))
+                return NotFound() if await self._is_job_gone(request) else Unreachable(error_message(reply))
             rejection = write_failure(reply)
+            if rejection is FOREIGN_CRD and not isinstance(request, PatchNode):
+                return foreign_crd(KINDS[request.kind])
             if not isinstance(rejection, Conflict):
                 return rejection or self._patched(reply)
             result = await self._read_current(name, uid)
@@ -155,13 +158,15 @@ class Patcher(Generic[T]):
             version = newer  # only a heartbeat changed the object, so the decision is still valid
         return result
 
-    async def _is_job_gone(self, name: str, uid: str) -> bool:
+    async def _is_job_gone(self, request: PatchJobStatus | PatchJob) -> bool:
         """Return whether the job has been deleted, which the 404 response to a patch does not prove.
 
         A 404 also names the job when only the status subresource is missing, and names no object after CRD deletion.
         """
-        now = await self._read_current(name, uid)
-        return is_missing(await self._client.get(PATH)) if isinstance(now, Unreachable) else isinstance(now, NotFound)
+        now = await self._read_current(request.name, request.uid)
+        if isinstance(now, Unreachable):
+            return is_missing(await self._client.get(crd_path(KINDS[request.kind])))
+        return isinstance(now, NotFound)
 
     async def _read_current(self, name: str, uid: str) -> WriteResult:
         """Read the object from the API server and return it as a Conflict, or NotFound if it is gone or recreated."""

@@ -4,11 +4,9 @@ Their CRD is optional. Nothing here affects the informer's readiness, and a CRD 
 """
 
 import asyncio
-import logging
 from collections.abc import Callable
 from urllib.parse import quote
 
-import anyio
 import msgspec
 
 from beehive.api import noderollout
@@ -24,17 +22,15 @@ from modules.informer.config import Config
 from modules.informer.crd_check import STRICT_ERROR
 from modules.informer.deadline import LeaderUntil
 from modules.informer.kinds import JOBS, ROLLOUTS
+from modules.informer.optional import OptionalKind
 from modules.informer.patcher import guarded
 from modules.informer.reflector import Reflector
-from modules.informer.responses import error_message, succeeded, write_failure
+from modules.informer.responses import succeeded, write_failure
 
-_PROBE_INTERVAL = 10.0
-"""Seconds between attempts to list the rollouts while their CRD or the permission is missing."""
 _OUTDATED_CRD = Rejected(
     "the installed CRD is that of an earlier Beehive; "
     "replace it: beehive crd noderollouts | kubectl apply --server-side --force-conflicts -f -"
 )
-_log = logging.getLogger("beehive.informer")
 
 
 class RolloutStore:
@@ -51,14 +47,12 @@ class RolloutStore:
         self._client, self._leader_until, self._on_change = client, leader_until, on_change
         self._reflector = Reflector(ROLLOUTS, client, config, environment, self._changed)
         self._wanted = asyncio.Event()
-        self._forbidden = ""
+        self._optional = OptionalKind(self._reflector, client)
 
     async def run(self) -> None:
         """Watch from the first request on, whenever the API server serves rollouts."""
         await self._wanted.wait()
-        while not await self._is_served():  # noqa: ASYNC110 - watching CRDs would need another permission
-            await anyio.sleep(_PROBE_INTERVAL)
-        await self._reflector.run(self._on_change)
+        await self._optional.run(self._on_change)
 
     def relist(self) -> None:
         """List again, because etcd was restored."""
@@ -70,7 +64,9 @@ class RolloutStore:
         reflector = self._reflector
         if request.fresh and len(reflector.cache):
             await reflector.fresh()
-        return Rollouts(reflector.cache.objects(), self._forbidden or (reflector.last_error if reflector.cache else ""))
+        return Rollouts(
+            reflector.cache.objects(), self._optional.forbidden or (reflector.last_error if reflector.cache else "")
+        )
 
     async def put_status(self, request: PutRolloutStatus) -> WriteResult:
         """Replace the status. Strict validation keeps an outdated CRD from dropping what the next decision needs."""
@@ -98,21 +94,6 @@ class RolloutStore:
         except (UnavailableError, msgspec.MsgspecError, ValueError) as error:
             return Unreachable(str(error))
         return failure or Patched()
-
-    async def _is_served(self) -> bool:
-        """Return whether the rollouts can be listed, and record a missing permission."""
-        try:
-            reply = await self._client.list(ROLLOUTS.path, 1)
-        except UnavailableError:
-            return False
-        before = self._forbidden
-        advice = f"NodeRollouts are ignored: {error_message(reply)}; apply configs/rbac.yaml"
-        self._forbidden = advice if reply.status == 403 else ""
-        if self._forbidden != before:
-            if self._forbidden:
-                _log.warning("%s", self._forbidden)
-            self._on_change()
-        return succeeded(reply)
 
     def _changed(self, changes: list[Change[NodeRollout]]) -> None:
         if changes:

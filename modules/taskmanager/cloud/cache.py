@@ -7,7 +7,7 @@ API server.
 from collections.abc import Container, Iterable, Iterator, Mapping
 
 from beehive.api.node import Node
-from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
+from beehive.api.nodeupgradejob import KIND, NodeEntry, NodeUpgradeJob
 from beehive.messages.fleet import NodeOffline, NodeOnline, Online, Session
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager.cloud.job_state import JobState, is_older
@@ -48,8 +48,8 @@ class ClusterCache:
         return state
 
     def named(self, name: str) -> JobState | None:
-        """Return the most recently created job with this name."""
-        found = [state for state in self.states.values() if state.job.metadata.name == name]
+        """Return the most recently created NodeUpgradeJob with this name."""
+        found = [one for one in self.states.values() if (one.job.metadata.name, one.job.kind) == (name, KIND)]
         return max(found, key=lambda state: state.job.metadata.creation_timestamp or "") if found else None
 
     def jobs(self) -> dict[str, NodeUpgradeJob]:

@@ -10,6 +10,7 @@ import msgspec
 from beehive.api.inventory import history_key, running_version
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import SUCCESSFUL, NodeEntry, NodeUpgradeJob
+from beehive.api.work import work_of
 from beehive.backoff import doubling
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
@@ -199,7 +200,9 @@ class CordonReconciler:
 
     def succeeded_late(self, state: JobState, entry: NodeEntry) -> None:
         """Queue a history line for a late success. It gets its own patch unless a pending uncordon includes it."""
-        self.late[entry.node_name] = Change(entry.historic_version, _new_version(entry, state), state.job.spec.target)
+        spec = state.job.spec
+        if work_of(spec) is None:
+            self.late[entry.node_name] = Change(entry.historic_version, _new_version(entry, state), spec.target)
 
     def is_in_history(self, entry: NodeEntry, state: JobState) -> bool:
         """Return whether the node's history annotation needs no line for this success.
@@ -217,7 +220,7 @@ class CordonReconciler:
         cordon = cordon_of(node)
         state = self._cache.states.get(cordon.uid) if cordon else None
         entry = state.entry(node.metadata.name) if state else None
-        if cordon is None or state is None or entry is None:
+        if cordon is None or state is None or entry is None or work_of(state.job.spec):
             return None
         unverified = state.deleting and entry.reason_code == codes.VERIFYING
         if not (entry.phase == SUCCESSFUL or unverified) or entry.attempt != cordon.attempt:

@@ -3,7 +3,8 @@
 import logging
 from collections.abc import Collection, Iterable
 
-from beehive.api.nodeupgradejob import IN_PROGRESS, NodeEntry
+from beehive.api.kinds import can_understand
+from beehive.api.nodeupgradejob import IN_PROGRESS, KIND, NodeEntry
 from beehive.environment import Environment
 from beehive.errors import InboxFullError, UndeliverableError
 from beehive.messages.fleet import NodeMessage, PostResult, SendToNode
@@ -60,10 +61,11 @@ class Dispatcher:
         """By node and session epoch, when to repeat its rollback request, on the event loop's clock."""
 
     async def observe_steps(self, reports: Iterable[PendingReport]) -> None:
-        """Record the step durations of each attempt that has ended."""
+        """Record the step durations of each upgrade that has ended."""
         async for pending in self._yielder.between(reports):
             node, attempt = pending.message.node, (pending.report.uid, pending.report.attempt)
-            if not pending.report.final:
+            state = self._cache.states.get(pending.report.uid)
+            if not pending.report.final or (state and state.job.kind != KIND):
                 continue
             key, at = self._started_at.get(node, (("", 0), 0.0))
             sent = at if key == attempt else None
@@ -120,6 +122,8 @@ class Dispatcher:
             return
         if command.spec.rollback and ROLLBACK_FEATURE not in session.features:
             return  # this agent would download the version instead
+        if not can_understand(state.job.spec, session.features):
+            return  # this agent would take the task for an upgrade
         if await self._once(entry.node_name, command, "start"):
             begun = (state.uid, entry.attempt)
             if self._started_at.get(entry.node_name, (("", 0), 0.0))[0] != begun:
@@ -137,6 +141,8 @@ class Dispatcher:
         async for state, entry in self._yielder.between(stored):
             session = self._cache.sessions.get(entry.node_name)
             if entry.reason_code != ROLLBACK_REQUESTED or session is None or ROLLBACK_FEATURE not in session.features:
+                continue
+            if not can_understand(state.job.spec, session.features):
                 continue
             key = entry.node_name, session.epoch
             self._rollbacks[key] = former.get(key, now)

@@ -8,11 +8,11 @@ from contextlib import contextmanager
 from msgspec import Struct
 from msgspec.structs import replace
 
+from beehive.api.kinds import kind_of
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import (
     COMPLETED,
     FAILURE,
-    FINALIZER,
     IN_PROGRESS,
     NEW,
     JobStatus,
@@ -99,7 +99,7 @@ class JobState:
     @property
     def has_finalizer(self) -> bool:
         """Whether the job carries Beehive's finalizer."""
-        return FINALIZER in (self.job.metadata.finalizers or ())
+        return kind_of(self.job).finalizer in (self.job.metadata.finalizers or ())
 
     @property
     def is_quarantined(self) -> bool:

@@ -6,8 +6,9 @@ from collections.abc import Callable
 
 import msgspec
 
+from beehive.api.kinds import kind_of
 from beehive.api.meta import Condition, set_condition
-from beehive.api.nodeupgradejob import FINALIZER, JobStatus, NodeEntry, NodeUpgradeJob
+from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.environment import rfc3339
 from beehive.messages.kubernetes import (
     Conflict,
@@ -80,7 +81,11 @@ class JobWriter:
     def _patch_status(self, state: JobState, operations: tuple[PatchOperation, ...]) -> None:
         meta, term = state.job.metadata, self._requests.term
         request = PatchJobStatus(
-            name=meta.name, uid=meta.uid, resource_version=meta.resource_version, operations=operations
+            name=meta.name,
+            uid=meta.uid,
+            resource_version=meta.resource_version,
+            operations=operations,
+            kind=state.job.kind,
         )
         self._requests.ask(
             request, lambda answer, took: StatusWritten(term=term, uid=meta.uid, answer=answer, took=took)
@@ -107,12 +112,12 @@ class JobWriter:
 
     def finalizer(self, state: JobState, present: bool) -> None:
         """Add Beehive's finalizer to the job and annotate it with its UID, or remove the finalizer."""
-        finalizers = state.job.metadata.finalizers or ()
+        finalizers, own = state.job.metadata.finalizers or (), kind_of(state.job).finalizer
         if present:
             where = "/metadata/finalizers/-" if finalizers else "/metadata/finalizers"
-            operation = PatchOperation(op="add", path=where, value=FINALIZER if finalizers else [FINALIZER])
+            operation = PatchOperation(op="add", path=where, value=own if finalizers else [own])
         else:
-            operation = PatchOperation(op="remove", path=f"/metadata/finalizers/{finalizers.index(FINALIZER)}")
+            operation = PatchOperation(op="remove", path=f"/metadata/finalizers/{finalizers.index(own)}")
         self._patch_job(state, (operation, *(uid_patch(state.job) if present else ())))
 
     def hold(self, state: JobState, now: float) -> None:
@@ -123,13 +128,19 @@ class JobWriter:
         """Delete the job, unless it has changed since it was cached."""
         meta, term = state.job.metadata, self._requests.term
         state.begin()
-        request = DeleteJob(name=meta.name, uid=meta.uid, resource_version=meta.resource_version)
+        request = DeleteJob(name=meta.name, uid=meta.uid, resource_version=meta.resource_version, kind=state.job.kind)
         self._requests.ask(request, lambda answer, _: JobWritten(term=term, uid=meta.uid, answer=answer))
 
     def _patch_job(self, state: JobState, operations: tuple[PatchOperation, ...]) -> None:
         meta, term = state.job.metadata, self._requests.term
         state.begin()
-        request = PatchJob(name=meta.name, uid=meta.uid, resource_version=meta.resource_version, operations=operations)
+        request = PatchJob(
+            name=meta.name,
+            uid=meta.uid,
+            resource_version=meta.resource_version,
+            operations=operations,
+            kind=state.job.kind,
+        )
         self._requests.ask(request, lambda answer, _: JobWritten(term=term, uid=meta.uid, answer=answer))
 
     def handle_response(self, state: JobState, answer: WriteResult, gone: Callable[[JobState], None]) -> Written | None:
@@ -167,7 +178,7 @@ class JobWriter:
         if state.rejected(self.now(), why, permanent):
             log.error("the API server rejected a write to job %s: %s", name, why)
             event = RecordEvent(
-                kind="NodeUpgradeJob",
+                kind=state.job.kind,
                 name=name,
                 uid=state.uid,
                 warning=True,

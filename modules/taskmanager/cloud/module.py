@@ -21,6 +21,7 @@ from beehive.messages.images import LookUpDigests
 from beehive.messages.kubernetes import (
     ApiReachabilityChanged,
     DeleteJob,
+    GetLeaseRenewal,
     GetNodeLease,
     JobChanged,
     JobGone,
@@ -30,6 +31,7 @@ from beehive.messages.kubernetes import (
     ListPods,
     NodeChanged,
     NodeGone,
+    OtherJobChanged,
     PatchJob,
     PatchJobStatus,
     PatchNode,
@@ -50,16 +52,16 @@ _RESULTS = get_args(Response)
 
 
 class CloudTaskManager:
-    """The NodeUpgradeJob controller. It assigns nodes in a job's status, then cordons them, then starts them."""
+    """The controller of all kinds of job. It assigns nodes in a job's status, then cordons them, then starts them."""
 
     accepts: Kinds = (
-        JobChanged, JobGone, NodeChanged, NodeGone, LeadershipChanged, NodeOnline, NodeOffline, NodeMessage,
-        QuorumEvaluated, StoreRestored, ApiReachabilityChanged, CloudCoreDetected, Lagged, *_RESULTS,
+        JobChanged, OtherJobChanged, JobGone, NodeChanged, NodeGone, LeadershipChanged, NodeOnline, NodeOffline,
+        NodeMessage, QuorumEvaluated, StoreRestored, ApiReachabilityChanged, CloudCoreDetected, Lagged, *_RESULTS,
     )  # fmt: skip
     sends: Kinds = (SendToNode, PostResult, RecordEvent, *_RESULTS)
     asks: Kinds = (
         ListJobs, ListNodes, ListOnline, PatchJobStatus, PatchJob, PatchNode, LookUpDigests, GetNodeLease, ListPods,
-        DeleteJob, GetServerVersion, CheckDrainAccess, ListNodePods, EvictPod,
+        DeleteJob, GetServerVersion, CheckDrainAccess, ListNodePods, EvictPod, GetLeaseRenewal,
     )  # fmt: skip
 
     def __init__(self, config: CloudConfig, environment: Environment) -> None:
@@ -166,7 +168,7 @@ class CloudTaskManager:
                 await self._handle_node_message(body)
             case NodeChanged(node=node):
                 self._reconciler.node_changed(node)
-            case JobChanged(job=job):
+            case JobChanged(job=job) | OtherJobChanged(job=job):
                 self._reconciler.job_changed(job)
             case Lagged():
                 self._list_at = self._loop.time()
@@ -221,7 +223,7 @@ class CloudTaskManager:
             self._reconciler.timer.soon(self._list_at)
             return False
         try:
-            jobs = await self._endpoint.ask(ListJobs(fresh=self._fresh), self._config.request_timeout)
+            jobs = await self._endpoint.ask(ListJobs(fresh=self._fresh, all_kinds=True), self._config.request_timeout)
             nodes = await self._endpoint.ask(ListNodes(), self._config.request_timeout)
             online = await self._endpoint.ask(ListOnline(), self._config.request_timeout)
         except (RequestTimeoutError, PeerFailedError, UndeliverableError) as error:

@@ -82,7 +82,8 @@ class OrphanRecorder:
         _, attempt, code = result
         job, reason, phase = codes.one_line(job), codes.one_line(reason), codes.phase_of(code)
         if phase == SUCCESSFUL:
-            message = f"upgraded to {change.new or 'the new version'}; the Node was not verified"
+            what = f"upgraded to {change.new}" if change.new else "the task succeeded"
+            message = f"{what}; the Node was not verified"
         else:
             message = f"{code}: {reason}" if reason else code
         fields = {"job": job, "node": name, "attempt": attempt, "phase": phase, "reason": message}

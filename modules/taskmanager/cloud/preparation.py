@@ -7,7 +7,7 @@ import math
 from collections.abc import Container, Mapping, Sequence
 from typing import Protocol
 
-from beehive.api.inventory import is_disruptive
+from beehive.api.kinds import disrupts
 from beehive.environment import Environment
 from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.plan.cordon import Owner, cordon_of
@@ -59,7 +59,7 @@ class Preparations:
                 state.uid,
                 attempt_of(entry, state.job.status),
                 entry.historic_version,
-                self._is_disruptive(entry.node_name, state.job.spec.target),
+                disrupts(state.job.spec, self._cache.nodes.get(entry.node_name)),
             )
             for state, entry in self._cache.in_flight()
             if not state.deleting
@@ -69,10 +69,6 @@ class Preparations:
         for name, owner in self.owners.items():
             if former.get(name) != owner and not self.is_ready(name):
                 self.prepared_at[name] = math.inf
-
-    def _is_disruptive(self, name: str, target: str | None) -> bool:
-        node = self._cache.nodes.get(name)
-        return node is None or is_disruptive(node, target)
 
     def _is_cordoned_for(self, name: str, uid: str) -> bool:
         """Return whether the node is cordoned for this job.

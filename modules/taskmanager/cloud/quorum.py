@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable
 
+from beehive.api.kinds import kind_of
 from beehive.messages.etcd import QuorumEvaluated
 from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.plan import Start
@@ -35,7 +36,11 @@ class QuorumTracker:
 
     def idle_since(self, now: float) -> float:
         """Return since when no etcd Node has been InProgress, as far as this leader has seen. Call it for each plan."""
-        nodes = (self._cache.nodes.get(entry.node_name) for _, entry in self._cache.in_flight())
+        nodes = (
+            self._cache.nodes.get(entry.node_name)
+            for state, entry in self._cache.in_flight()
+            if kind_of(state.job).disrupts
+        )
         if any(node and runs_etcd(node, self.verdict) for node in nodes):
             self._idle_since = None
             return now

@@ -161,7 +161,7 @@ class ReportHandler:
         def then(answer: Jobs | Unreachable, _: float) -> JobsListed:
             return JobsListed(term=term, jobs=None if isinstance(answer, Unreachable) else answer.items)
 
-        self._requests.ask(ListJobs(fresh=True), then)
+        self._requests.ask(ListJobs(fresh=True, all_kinds=True), then)
 
     async def handle_list(self, result: JobsListed) -> None:
         """Handle the result of a list, and process the messages that waited for it."""

@@ -119,12 +119,12 @@ class JobsListed(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.
 
 
 class NodeInspected(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.node-inspected"):
-    """The response to a GetNodeLease or ListPods during verification. If it is lost, a restart repeats the lookup."""
+    """The response to a lookup of a Lease or Pods during verification. If it is lost, a restart repeats the lookup."""
 
     term: int
     uid: str
     node: str
-    answer: bool | Pods | Rejected | Unreachable
+    answer: bool | str | Pods | Rejected | Unreachable
 
 
 class PodsListed(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.pods-listed"):

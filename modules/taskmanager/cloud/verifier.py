@@ -9,11 +9,13 @@ from typing import cast
 
 from msgspec.structs import replace
 
+from beehive.api.kinds import verifies
 from beehive.api.node import Node, is_ready, ready_changed_at, version_of
 from beehive.api.nodeupgradejob import NodeEntry
+from beehive.api.work import work_of
 from beehive.environment import Environment
 from beehive.message import Request
-from beehive.messages.kubernetes import GetNodeLease, ListPods, Pods, Rejected, Unreachable
+from beehive.messages.kubernetes import GetLeaseRenewal, GetNodeLease, ListPods, Pods, Rejected, Unreachable
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.cache import ClusterCache
@@ -23,8 +25,9 @@ from modules.taskmanager.cloud.plan.verification import checked_pods, node_probl
 from modules.taskmanager.cloud.requests import AsyncRequests, NodeInspected
 from modules.taskmanager.cloud.requeue import RequeueTimer
 
+Lookup = GetNodeLease | GetLeaseRenewal | ListPods
 POLL_SECONDS = 5.0
-"""Seconds between two lists of a node's Pods, and before a failed lookup is repeated."""
+"""Seconds between two lookups of a node's Pods or of its Lease's renewal, and before a failed lookup is repeated."""
 MAX_CONCURRENT_LOOKUPS = 16
 _MAX_OUTAGES = 256
 """The number of outages that are remembered. Beyond that, the two oldest are merged into one."""
@@ -38,6 +41,8 @@ class _Subject:
         self.observation = Observation()
         self.node_state: tuple[bool, str, str] | None = None
         """The Node's readiness, the time of its last transition, and its version, when they were last compared."""
+        self.renewal = ""
+        """The state of the Node's Lease at the first lookup."""
         self.busy = False
         """Whether a lookup is queued or running."""
         self.not_before = 0.0
@@ -66,7 +71,7 @@ class Verifier:
         self._environment = environment
         self._subjects: dict[tuple[str, str], _Subject] = {}
         """The attempts by job UID and node."""
-        self._queue: deque[tuple[str, GetNodeLease | ListPods]] = deque()
+        self._queue: deque[tuple[str, Lookup]] = deque()
         self._running = 0
 
     def set_reachable(self, reachable: bool) -> None:
@@ -82,7 +87,7 @@ class Verifier:
     def expect(self, state: JobState, node: str, report: TaskReport) -> None:
         """Start observing a node whose success is not stored yet, so that one status write can hold the result."""
         entry = state.entry(node)
-        if entry is not None and report.final and not report.code and state.job.spec.verification().node != "None":
+        if entry is not None and report.final and not report.code and verifies(state.job.spec):
             with self._boundary.job(state):
                 self._observe(state, replace(entry, historic_version=report.from_version or entry.historic_version))
 
@@ -112,15 +117,17 @@ class Verifier:
             subject = self._subjects[state.uid, name] = _Subject(entry)
         if (node_state := _state_of(node)) != subject.node_state:
             subject.node_state, subject.not_before = node_state, 0.0
-            subject.observation = Observation(self._environment.now(), subject.observation.has_lease)
-        problem = node_problem(state.job, entry, node, subject.observation.has_lease)
-        if subject.busy or (problem.certain if problem else not checked_pods(state.job, node)):
+            seen = subject.observation
+            subject.observation = Observation(self._environment.now(), seen.has_lease, is_renewed=seen.is_renewed)
+        problem = node_problem(state.job, entry, node, subject.observation.has_lease, subject.observation.is_renewed)
+        if subject.busy or (problem.certain and not problem.polled if problem else not checked_pods(state.job, node)):
             return
         if subject.not_before > self._timer.now:
             self._timer.soon(subject.not_before)
             return
         subject.busy = True
-        self._queue.append((state.uid, GetNodeLease(node=name) if problem else ListPods(node=name)))
+        lease = GetLeaseRenewal(node=name) if work_of(state.job.spec) else GetNodeLease(node=name)
+        self._queue.append((state.uid, lease if problem else ListPods(node=name)))
         self._start_lookups()
 
     def _start_lookups(self) -> None:
@@ -128,11 +135,11 @@ class Verifier:
             self._running += 1
             self._start(*self._queue.popleft())
 
-    def _start(self, uid: str, request: GetNodeLease | ListPods) -> None:
-        def then(answer: bool | Pods | Rejected | Unreachable, _: float) -> NodeInspected:
+    def _start(self, uid: str, request: Lookup) -> None:
+        def then(answer: bool | str | Pods | Rejected | Unreachable, _: float) -> NodeInspected:
             return NodeInspected(term=self._requests.term, uid=uid, node=request.node, answer=answer)
 
-        self._requests.ask(cast(Request[bool | Pods | Rejected | Unreachable], request), then)
+        self._requests.ask(cast(Request[bool | str | Pods | Rejected | Unreachable], request), then)
 
     def handle_response(self, result: NodeInspected) -> None:
         """Record the result of a lookup."""
@@ -151,6 +158,9 @@ class Verifier:
                 seen = replace(seen, unready_pods=unready, pods_listed_at=now, stable_since=stable_since)
             case Rejected(reason=why) | Unreachable(reason=why):
                 seen = replace(seen, unready_pods=None, error=why, forbidden=isinstance(result.answer, Rejected))
+            case str(renewal):
+                subject.renewal = subject.renewal or renewal
+                seen = replace(seen, has_lease=bool(renewal), is_renewed=renewal != subject.renewal)
             case has_lease:
                 seen, subject.not_before = replace(seen, has_lease=has_lease), 0.0
         subject.observation = seen

@@ -1,5 +1,6 @@
 # Roles for users. Read access is aggregated into the cluster's `view` role, and so into `edit` and `admin`. None of them
 # may change jobs or rollouts: bind `beehive-operator` to the users or groups that should.
+# A configuration can give away a host, and its values may be secret, so only `beehive-configurer` has ConfigUpdateJobs.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
@@ -9,7 +10,7 @@ metadata:
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [operations.kubeedge.io]
-    resources: [nodeupgradejobs]
+    resources: [nodeupgradejobs, imageprepulljobs]
     verbs: [get, list, watch]
   - apiGroups: [beehive.kubeedge.io]
     resources: [noderollouts]
@@ -22,7 +23,7 @@ metadata:
   labels: {{- include "beehive.labels" . | nindent 4 }}
 rules:
   - apiGroups: [operations.kubeedge.io]
-    resources: [nodeupgradejobs]
+    resources: [nodeupgradejobs, imageprepulljobs]
     verbs: [get, list, watch, create, update, patch, delete]
   - apiGroups: [beehive.kubeedge.io]
     resources: [noderollouts]
@@ -34,6 +35,26 @@ rules:
     resources: [events]
     verbs: [get, list, watch]
   - apiGroups: [""] # beehive etcd status
+    resources: [configmaps]
+    resourceNames: [beehive-etcd]
+    verbs: [get]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: beehive-configurer
+  labels: {{- include "beehive.labels" . | nindent 4 }}
+rules:
+  - apiGroups: [operations.kubeedge.io]
+    resources: [configupdatejobs]
+    verbs: [get, list, watch, create, update, patch, delete]
+  - apiGroups: [operations.kubeedge.io] # beehive job plan reads the other jobs, the Nodes and the Events
+    resources: [nodeupgradejobs, imageprepulljobs]
+    verbs: [get, list, watch]
+  - apiGroups: [""]
+    resources: [nodes, events]
+    verbs: [get, list, watch]
+  - apiGroups: [""] # whether etcd can spare a node
     resources: [configmaps]
     resourceNames: [beehive-etcd]
     verbs: [get]

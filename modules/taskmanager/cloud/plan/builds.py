@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 
 from beehive.api import limits
 from beehive.api.noderollout import ATTEMPT_LABEL, REVISION_LABEL, UID_LABEL
-from beehive.api.nodeupgradejob import IN_PROGRESS, SUCCESSFUL, Build, NodeEntry, NodeUpgradeJob
+from beehive.api.nodeupgradejob import IN_PROGRESS, KIND, SUCCESSFUL, Build, NodeEntry, NodeUpgradeJob
 from beehive.api.rollout_records import release_of
 from modules.taskmanager.cloud.plan.entries import entries_of
 from modules.taskmanager.cloud.plan.model import PlanContext
@@ -23,7 +23,8 @@ def needs_binding(job: NodeUpgradeJob) -> bool:
     """Return whether several nodes may download the job's image, and no digest says which one that is."""
     pins = job.spec.image_digest_gatter
     is_pinned = bool(job.status.digests or (pins and pins.by_architecture()))
-    return not is_pinned and job.spec.rollback is None and (job.status.total > 1 or bool(rollout_of(job)))
+    has_image = job.kind == KIND and job.spec.rollback is None
+    return has_image and not is_pinned and (job.status.total > 1 or bool(rollout_of(job)))
 
 
 def bind_builds(job: NodeUpgradeJob, context: PlanContext) -> tuple[Build, ...] | None:

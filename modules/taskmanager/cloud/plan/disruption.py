@@ -30,7 +30,7 @@ class _Unavailable:
     def in_group(self, group: Group, context: PlanContext) -> dict[str, str]:
         """Return why each unavailable node of the group is unavailable, by name."""
         for name in islice(reversed(context.taken), len(context.taken) - self._taken):
-            if name in context.nodes:
+            if name in context.nodes and context.taken[name].disrupts:
                 self._groups[group_of(context.nodes[name], self._keys)][name] = "in progress"
         self._taken = len(context.taken)
         return self._groups[group]

@@ -8,6 +8,7 @@ If etcd comes to need a Node that has been assigned, its host is cancelled. Unle
 reports that it is free, which requeues it.
 """
 
+from beehive.api.kinds import kind_of
 from beehive.api.node import CONTROL_PLANE_LABEL, Node, is_etcd
 from beehive.api.nodeupgradejob import PENDING, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.environment import rfc3339
@@ -58,7 +59,8 @@ def one_etcd_node_at_a_time(_job: NodeUpgradeJob, entry: NodeEntry, context: Pla
     name, nodes, verdict = entry.node_name, context.nodes, context.updates.quorum
     if not runs_etcd(nodes[name], verdict):
         return ALLOW
-    other = next((one for one in context.taken if one != name and one in nodes and runs_etcd(nodes[one], verdict)), "")
+    down = (one for one, holder in context.taken.items() if holder.disrupts)
+    other = next((one for one in down if one != name and one in nodes and runs_etcd(nodes[one], verdict)), "")
     return Wait(f"etcd nodes are upgraded one at a time, and {other} is in progress") if other else ALLOW
 
 
@@ -84,7 +86,7 @@ def _due_at(entry: NodeEntry, context: PlanContext) -> float:
 
 def endangers_quorum(job: NodeUpgradeJob, name: str, verdict: QuorumEvaluated) -> bool:
     """Return whether the latest verdict says that etcd needs this assigned node, so that it must not go on."""
-    return name in verdict.critical_nodes and not job.spec.allow_quorum_loss
+    return name in verdict.critical_nodes and kind_of(job).disrupts and not job.spec.allow_quorum_loss
 
 
 def clear_quorum_risk(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) -> None:

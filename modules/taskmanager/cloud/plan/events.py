@@ -8,6 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
+from beehive.api.kinds import UPGRADES, JobKind, kind_of
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import (
     COMPLETED,
@@ -21,6 +22,7 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
+from beehive.api.work import summary_of
 from beehive.messages.kubernetes import RecordEvent
 from beehive.text import shortened, some
 from modules.taskmanager import codes
@@ -82,7 +84,8 @@ def _summary(before: JobStatus, job: NodeUpgradeJob) -> Iterator[RecordEvent]:
         yield _on_job(job, "Started", text)
     elif status.phase != before.phase and status.phase in _ENDED:
         warning = status.phase == FAILURE or not status.successful
-        text = f"{status.successful} upgraded, {status.failed + status.unknown} failed, {status.skipped} skipped"
+        failed = status.failed + status.unknown
+        text = f"{status.successful} {kind_of(job).done}, {failed} failed, {status.skipped} skipped"
         yield _on_job(job, status.reason or status.phase, text, warning=warning)
     elif before.phase in _ENDED and status.phase == IN_PROGRESS:
         yield _on_job(job, "Retried", f"{codes.nodes(status.pending + status.in_progress)} to retry")
@@ -94,8 +97,8 @@ def _progress(
     status = job.status
     upgraded = [entry.node_name for _, entry in changed if entry.phase == SUCCESSFUL]
     if upgraded and _passed_tenth(before.successful, status.successful, status.total):
-        what = f"upgraded to {job.spec.version}" if job.spec.rollback is None else "restored from backup"
-        yield _on_job(job, "NodesUpgraded", f"{some(upgraded)} {what}; {status.done} done")
+        what = _success(job, job.spec.version) if job.spec.rollback is None else "restored from backup"
+        yield _on_job(job, f"Nodes{kind_of(job).done.title()}", f"{some(upgraded)} {what}; {status.done} done")
     failures = [entry for former, entry in changed if former and entry.phase in (FAILURE, UNKNOWN)]
     failed, was = status.failed + status.unknown, before.failed + before.unknown
     if failures and failed <= _MAX_SINGLE_FAILURE_EVENTS:
@@ -140,7 +143,7 @@ def _of_entry(job: NodeUpgradeJob, entry: NodeEntry) -> Line:
     if entry.phase == IN_PROGRESS:
         return Line("node dispatched", {**fields, "version": version})
     if entry.phase == SUCCESSFUL:
-        return Line("node upgraded", {**fields, "version": version})
+        return Line(f"node {kind_of(job).done}", {**fields, "version": version})
     text = "node skipped" if entry.phase == SKIPPED else "node failed"
     fields = {**fields, "code": entry.reason_code, "reason": _message(entry, job)}
     return Line(text, fields, entry.phase != SKIPPED)
@@ -153,6 +156,7 @@ def _passed_tenth(was: int, now: int, total: int) -> bool:
 def _of_nodes(
     job: NodeUpgradeJob, changed: Sequence[tuple[NodeEntry | None, NodeEntry]], nodes: Mapping[str, Node]
 ) -> Iterator[RecordEvent]:
+    kind = kind_of(job)
     for former, entry in changed:
         node = nodes.get(entry.node_name)
         if node is None or former is None:
@@ -161,25 +165,34 @@ def _of_nodes(
         if entry.reason_code == codes.ROLLBACK_REQUESTED:
             yield _on_node(node, codes.ROLLBACK_REQUESTED, f"{prefix}{entry.reason}", warning=True)
         elif entry.phase == IN_PROGRESS:
-            yield _on_node(node, "UpgradeStarted", f"{prefix}to {job.spec.version_for(entry.node_name)}")
+            what = summary_of(job.spec) if kind.work else f"to {job.spec.version_for(entry.node_name)}"
+            yield _on_node(node, f"{kind.change}Started", f"{prefix}{what}")
         elif entry.phase in _CLOSED:
-            yield result_event(node, entry.phase, f"{prefix}{_message(entry, job)}")
+            yield result_event(node, entry.phase, f"{prefix}{_message(entry, job)}", kind)
 
 
-def result_event(node: Node, phase: str, note: str) -> RecordEvent:
+def result_event(node: Node, phase: str, note: str, kind: JobKind = UPGRADES) -> RecordEvent:
     """Return the Node's Event for an attempt that ended in this phase."""
-    reason = {SUCCESSFUL: "Upgraded", SKIPPED: "UpgradeSkipped"}.get(phase, "UpgradeFailed")
+    reason = {SUCCESSFUL: kind.done.title(), SKIPPED: f"{kind.change}Skipped"}.get(phase, f"{kind.change}Failed")
     return _on_node(node, reason, note, warning=phase in (FAILURE, UNKNOWN))
 
 
 def _message(entry: NodeEntry, job: NodeUpgradeJob) -> str:
-    return entry.reason or codes.explain(entry.phase, entry.reason_code, job.spec.version_for(entry.node_name))
+    version = job.spec.version_for(entry.node_name)
+    if entry.phase == SUCCESSFUL:
+        return entry.reason or _success(job, version)
+    return entry.reason or codes.explain(entry.phase, entry.reason_code, version)
+
+
+def _success(job: NodeUpgradeJob, version: str) -> str:
+    kind = kind_of(job)
+    return f"{kind.done} {summary_of(job.spec)}" if kind.work else f"upgraded to {version}"
 
 
 def _on_job(job: NodeUpgradeJob, reason: str, note: str, warning: bool = False) -> RecordEvent:
     meta = job.metadata
     return RecordEvent(
-        kind="NodeUpgradeJob", name=meta.name, uid=meta.uid, warning=warning, reason=reason, note=shortened(note, 1000)
+        kind=job.kind, name=meta.name, uid=meta.uid, warning=warning, reason=reason, note=shortened(note, 1000)
     )
 
 

@@ -7,9 +7,10 @@ and the first one that does not allow the node decides. To add a rule, write its
 from collections.abc import Iterable
 from functools import lru_cache
 
-from beehive.api.inventory import INVENTORY, is_connected, is_disruptive, running_version, target_of
+from beehive.api.inventory import INVENTORY, is_connected, running_version, target_of
+from beehive.api.kinds import disrupts, kind_of
 from beehive.api.limits import MAX_VERSION_LENGTH
-from beehive.api.node import Node, hold_of, is_edge, is_ready, ready_changed_at, version_of
+from beehive.api.node import Node, hold_of, is_ready, ready_changed_at, version_of
 from beehive.api.nodeupgradejob import (
     DEFAULT_TIMEOUT,
     FAILURE,
@@ -21,6 +22,7 @@ from beehive.api.nodeupgradejob import (
 )
 from beehive.api.selection import is_candidate, matches
 from beehive.api.version import is_newer, same
+from beehive.api.work import work_of
 from beehive.environment import rfc3339
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.cordon import is_cordoned_by_others
@@ -78,11 +80,13 @@ def eligible(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Dec
     It also decides if the version comes from the inventory of an agent that is not connected.
     """
     node = context.nodes.get(entry.node_name)
-    if node is None or not (job.spec.target or is_edge(node)):
+    if node is None or not (job.spec.target or is_candidate(job.spec, node)):
         code = codes.NOT_FOUND if node is None else codes.NOT_AN_EDGE_NODE
         return End(FAILURE, code, codes.explain(FAILURE, code, ""))
     if skip := lacks_target(job, node):
         return skip
+    if work_of(job.spec):
+        return ALLOW
     target = target_of(node, job.spec.target)
     is_current = is_ready(node) if target is None or target.shown_by_node else is_connected(node)
     if job.spec.rollback is not None or not is_current:
@@ -159,15 +163,19 @@ GATES: tuple[Gate, ...] = (
 """The gates in the order in which they run. Those after `eligible` may assume that the Node exists."""
 _FOR_RESTARTS = (one_etcd_node_at_a_time, keeps_etcd_quorum)
 """The gates that do not apply to an upgrade of the agent, which leaves the node's etcd member running."""
+_FOR_UPGRADES = (not_withdrawn, keeps_version_skew, prefetched)
+_FOR_DISRUPTIONS = (not_wanted_by_older_job, within_disruption_budget, *_FOR_RESTARTS)
 
 
 def evaluate(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
-    """Return the decision of the first gate that does not allow the node, or `Allow` if all do."""
+    """Return the decision of the first gate of the job's kind that does not allow the node, or `Allow` if all do."""
+    kind = kind_of(job)
+    omitted = () if kind.work is None else _FOR_UPGRADES if kind.disrupts else (*_FOR_UPGRADES, *_FOR_DISRUPTIONS)
     for gate in GATES:
-        decision = gate(job, entry, context)
+        decision = ALLOW if gate in omitted else gate(job, entry, context)
         if not isinstance(decision, Wait | End):
             continue
-        if gate not in _FOR_RESTARTS or is_disruptive(context.nodes[entry.node_name], job.spec.target):
+        if gate not in _FOR_RESTARTS or disrupts(job.spec, context.nodes[entry.node_name]):
             return decision
     return ALLOW
 

@@ -53,6 +53,8 @@ class Observation(Struct, frozen=True):
     """Why the last lookup failed."""
     forbidden: bool = False
     """Whether the API server rejected that lookup, as opposed to not responding."""
+    is_renewed: bool = False
+    """Whether this leader has seen the Node's Lease renewed. It is looked up only if the job changes no version."""
 
 
 class PendingUpdates(Struct, frozen=True):
@@ -126,6 +128,8 @@ class Holder(Struct, frozen=True):
 
     uid: str
     name: str
+    disrupts: bool = True
+    """Whether the job's kind makes the node unavailable."""
 
 
 class PlanContext:

@@ -4,8 +4,9 @@ import math
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from itertools import product
 
+from beehive.api.kinds import kind_of
 from beehive.api.node import Node
-from beehive.api.nodeupgradejob import COMPLETED, FAILURE, FINALIZER, IN_PROGRESS, PENDING, JobStatus, NodeUpgradeJob
+from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, JobStatus, NodeUpgradeJob
 from beehive.api.selection import selected
 from modules.taskmanager.cloud.plan.entries import entries_of
 from modules.taskmanager.cloud.plan.model import Fleet, Holder, PendingUpdates, Plan, PlanContext, Start
@@ -84,15 +85,16 @@ class Planner:
 
         A deleted job claims nothing once Beehive's finalizer is removed, however long other finalizers keep it.
         """
-        if not job.metadata.deletion_timestamp or FINALIZER in (job.metadata.finalizers or ()):
+        if not job.metadata.deletion_timestamp or kind_of(job).finalizer in (job.metadata.finalizers or ()):
             _claim(self._context.taken, self._nodes_in(IN_PROGRESS, job), job)
 
     def _claim_pending(self, job: NodeUpgradeJob) -> None:
         """Register the job's interest in its Pending nodes or, before Init, in the nodes that it would select.
 
-        A job that waits for a window claims nothing, so that an urgent job need not wait for that window too.
+        A job that waits for a window claims nothing, so that an urgent job need not wait for that window too. Nor does
+        a job that does not disrupt its nodes.
         """
-        if job.spec.suspend or job.spec.abort or job.metadata.deletion_timestamp:
+        if job.spec.suspend or job.spec.abort or job.metadata.deletion_timestamp or not kind_of(job).disrupts:
             return
         names = selected(job.spec, self._context.nodes) if begins(job) else self._nodes_in(PENDING, job)
         if job.spec.windows and not begins(job):
@@ -136,7 +138,7 @@ class Planner:
 
 def _claim(holders: dict[str, Holder], names: Iterable[str], job: NodeUpgradeJob) -> None:
     """Claim for the job each of these nodes that no earlier job has claimed."""
-    holder = Holder(job.metadata.uid, job.metadata.name)
+    holder = Holder(job.metadata.uid, job.metadata.name, kind_of(job).disrupts)
     for name in names:
         holders.setdefault(name, holder)
 

@@ -19,8 +19,8 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
+from beehive.api.kinds import UPGRADES, JobKind, kind_of, verifies
 from beehive.api.nodeupgradejob import (
-    BACK_UP,
     CHECK,
     DEFAULT_TIMEOUT,
     FAILURE,
@@ -30,20 +30,20 @@ from beehive.api.nodeupgradejob import (
     SUCCESSFUL,
     UNKNOWN,
     UPGRADE,
-    WAITING_CONFIRMATION,
     ActionResult,
     NodeEntry,
     NodeUpgradeJob,
 )
 from beehive.api.version import agent_version, image_tag
+from beehive.api.work import work_of
 from beehive.environment import from_rfc3339, rfc3339
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager import codes
+from modules.taskmanager.cloud.plan.details import with_details
 from modules.taskmanager.cloud.plan.entries import entries_of
 
 LEGACY_ATTEMPT = -1
 """The attempt in reports from an upstream EdgeCore, which has no attempts. They apply to the InProgress entry."""
-_ACTIONS = (CHECK, WAITING_CONFIRMATION, BACK_UP, UPGRADE, ROLL_BACK)
 _AFTER_SUCCESS = codes.AFTER_SUCCESS | {codes.NODE_UNHEALTHY}
 _MAX_RESULTS = 16
 _MAX_TIME_LENGTH = 40
@@ -101,8 +101,8 @@ def merge(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> NodeEntr
     if entry.reason_code in _AFTER_SUCCESS:
         return _merge_after_success(entry, report, job)
     if report.final:
-        return _closed(entry, report, flow_of(report.results), job)
-    return _in_flight(entry, report)
+        return _closed(entry, report, flow_of(report.results, kind_of(job)), job)
+    return with_details(_in_flight(entry, report, kind_of(job)), report, job)
 
 
 def _applies_after_success(entry: NodeEntry, report: TaskReport) -> bool:
@@ -120,7 +120,7 @@ def _applies_after_success(entry: NodeEntry, report: TaskReport) -> bool:
 
 
 def _merge_after_success(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> NodeEntry:
-    flow = flow_of(report.results)
+    flow = flow_of(report.results, kind_of(job))
     if report.final:
         return replace(_closed(entry, report, flow, job), revision=max(entry.revision, report.revision))
     return replace(entry, reason_code=codes.ROLLING_BACK, action_flow=flow or None, revision=report.revision)
@@ -131,15 +131,17 @@ def is_free(report: TaskReport) -> bool:
     return not (report.final or report.code or report.action or report.results)
 
 
-def flow_of(results: tuple[ActionResult, ...]) -> tuple[ActionResult, ...]:
-    """Sanitise results for storage: known actions only, a True or False status, a one-line reason and a valid time."""
-    return tuple(_clean(one) for one in results[:_MAX_RESULTS] if one.action in _ACTIONS)
+def flow_of(results: tuple[ActionResult, ...], kind: JobKind = UPGRADES) -> tuple[ActionResult, ...]:
+    """Sanitise results for storage: the kind's actions only, True or False, a one-line reason and a valid time."""
+    named = ((kind.change if one.action == UPGRADE else one.action, one) for one in results[:_MAX_RESULTS])
+    actions = kind.actions
+    return tuple(_clean(action, one) for action, one in named if action in actions)
 
 
-def _clean(one: ActionResult) -> ActionResult:
+def _clean(action: str, one: ActionResult) -> ActionResult:
     status = "True" if one.status == "True" else "False"
     time = _time(one.time) if len(one.time) <= _MAX_TIME_LENGTH else ""  # limits the size of the cache keys
-    return ActionResult(action=one.action, status=status, reason=codes.one_line(one.reason), time=time)
+    return ActionResult(action=action, status=status, reason=codes.one_line(one.reason), time=time)
 
 
 @lru_cache(maxsize=4096)
@@ -156,12 +158,12 @@ def _closed_by_node(entry: NodeEntry) -> bool:
 
 
 def _closed(entry: NodeEntry, report: TaskReport, flow: tuple[ActionResult, ...], job: NodeUpgradeJob) -> NodeEntry:
-    code, reason = _validated(report, job.spec.version_for(entry.node_name))
+    code, reason = _validated(report, "" if work_of(job.spec) else job.spec.version_for(entry.node_name))
     phase = codes.phase_of(code)
-    if phase == SUCCESSFUL != entry.phase and job.spec.verification().node != "None":
+    if phase == SUCCESSFUL != entry.phase and verifies(job.spec):
         phase, code = entry.phase, codes.VERIFYING
     return replace(
-        entry,
+        with_details(entry, report, job),
         phase=phase,
         reason_code=code,
         reason=codes.one_line(reason),
@@ -174,14 +176,14 @@ def _closed(entry: NodeEntry, report: TaskReport, flow: tuple[ActionResult, ...]
 
 
 def _validated(report: TaskReport, wanted: str) -> tuple[str, str]:
-    """Validate a final report, and return the reason code and message to store."""
+    """Validate a final report, and return the reason code and message to store. `wanted` is an upgrade's version."""
     code, own = report.code, f"; its message: {report.reason}" if report.reason else ""
     if not codes.is_final(code):
         return (
             codes.UNEXPLAINED,
             f"ended with {codes.quoted(code)}, which is not a reason code that a node may report{own}",
         )
-    if code in ("", codes.ALREADY_AT_VERSION) and not _has_version(report, wanted):
+    if wanted and code in ("", codes.ALREADY_AT_VERSION) and not _has_version(report, wanted):
         runs = f"names {codes.quoted(report.to_version)}" if report.to_version else "names no version"
         what = "a successful upgrade" if not code else codes.ALREADY_AT_VERSION
         return codes.UNEXPLAINED, f"reports {what} but {runs}; expected {wanted}{own}"
@@ -199,14 +201,14 @@ def _has_version(report: TaskReport, wanted: str) -> bool:
     return image_tag(agent_version(report.to_version)) == image_tag(wanted)
 
 
-def _in_flight(entry: NodeEntry, report: TaskReport) -> NodeEntry:
+def _in_flight(entry: NodeEntry, report: TaskReport, kind: JobKind) -> NodeEntry:
     busy, waiting = report.code == codes.BUSY, report.code == codes.WAITING
     return replace(
         entry,
         phase=PENDING if busy or is_free(report) else IN_PROGRESS,
         reason_code=report.code if busy or waiting else "",
         reason=codes.one_line(report.reason),
-        action_flow=flow_of(report.results) or None,
+        action_flow=flow_of(report.results, kind) or None,
         historic_version=codes.clean_version(report.from_version) or entry.historic_version,
         current_version=codes.clean_version(report.to_version),
         revision=report.revision,
@@ -238,7 +240,7 @@ def _merge_legacy(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> 
     """Merge a report from an upstream EdgeCore. Each covers one action, so the results are collected in flow order."""
     added = _new_results(entry, report)
     results = {one.action: one for one in entry.action_flow or ()} | added
-    flow = tuple(results[action] for action in _ACTIONS if action in results)
+    flow = tuple(results[action] for action in UPGRADES.actions if action in results)
     if report.final:
         return _closed(entry, replace(report, revision=entry.revision + 1), flow, job)
     return replace(entry, action_flow=flow, reason_code="", reason="", revision=entry.revision + len(added))

@@ -3,6 +3,7 @@
 import msgspec
 
 from beehive.api.inventory import running_version
+from beehive.api.kinds import kind_of
 from beehive.api.nodeupgradejob import (
     IN_PROGRESS,
     INIT,
@@ -12,6 +13,7 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJob,
     NodeUpgradeJobSpec,
 )
+from beehive.api.work import work_of
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan import gates
 from modules.taskmanager.cloud.plan.entries import Budget, in_flight, moved
@@ -59,7 +61,7 @@ def assign(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
             notes.append(Note(entry.node_name, decision.reason))
         else:
             entries[index] = _assigned(job, entry, context)
-            context.taken[entry.node_name] = Holder(job.metadata.uid, job.metadata.name)
+            context.taken[entry.node_name] = Holder(job.metadata.uid, job.metadata.name, kind_of(job).disrupts)
             slots -= 1
     return notes
 
@@ -73,7 +75,7 @@ def _waiting(entry: NodeEntry, decision: Wait, context: PlanContext) -> NodeEntr
 
 
 def _assigned(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> NodeEntry:
-    version = running_version(context.nodes[entry.node_name], job.spec.target)
+    version = "" if work_of(job.spec) else running_version(context.nodes[entry.node_name], job.spec.target)
     begun = msgspec.structs.replace(
         entry, historic_version=codes.clean_version(version), current_version="", action_flow=None
     )

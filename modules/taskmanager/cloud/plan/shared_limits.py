@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import NamedTuple
 
 from beehive.api.noderollout import ATTEMPT_LABEL, MAX_FAILURES_LABEL, REVISION_LABEL, STAGE_LABEL, UID_LABEL
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.nodeupgradejob import KIND, NodeUpgradeJob
 from modules.taskmanager.cloud.plan.model import PlanContext
 
 
@@ -23,7 +23,7 @@ class Limits(NamedTuple):
 
 def rollout_of(job: NodeUpgradeJob) -> str:
     """Return the UID of the job's rollout, or an empty string."""
-    return (job.metadata.labels or {}).get(UID_LABEL, "")
+    return (job.metadata.labels or {}).get(UID_LABEL, "") if job.kind == KIND else ""
 
 
 def limits_of(job: NodeUpgradeJob, context: PlanContext) -> Limits:

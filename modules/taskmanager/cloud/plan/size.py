@@ -30,12 +30,21 @@ def all_fitted(entries: Sequence[NodeEntry], old: Sequence[NodeEntry], job: Node
 
 
 def fitted(entry: NodeEntry, job: NodeUpgradeJob, total: int, share: int) -> NodeEntry:
-    """Cut an entry to its share. Drop the action flow first, then a version equal to the job's, then the message."""
+    """Cut an entry to its share.
+
+    Drop the changes and the pulled images first, then the action flow, the failed images, a version equal to the
+    job's, and the message.
+    """
     if total > _LARGE and entry.phase not in (FAILURE, UNKNOWN) and (entry.action_flow or entry.reason):
         entry = _replace(entry, action_flow=None, reason="" if entry.phase == SUCCESSFUL else entry.reason)
+    if (entry.image_status or entry.changes) and (total > _LARGE or size(entry) > share):
+        failed = tuple(one for one in entry.image_status or () if one.status == "False")
+        entry = _replace(entry, image_status=failed or None, changes=None)
     if size(entry) <= share:
         return entry
     entry = _replace(entry, action_flow=None)
+    while entry.image_status and size(entry) > share:
+        entry = _replace(entry, image_status=entry.image_status[:-1] or None)
     if size(entry) > share and same(entry.current_version, job.spec.version_for(entry.node_name)):
         entry = _replace(entry, current_version="")
     over = size(entry) - share

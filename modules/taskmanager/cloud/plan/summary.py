@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sequence
 import msgspec
 from msgspec import Struct
 
+from beehive.api.kinds import UPGRADES, JobKind, kind_of
 from beehive.api.meta import Condition, condition, set_condition
 from beehive.api.nodeupgradejob import (
     BACK_UP,
@@ -19,7 +20,6 @@ from beehive.api.nodeupgradejob import (
     SKIPPED,
     SUCCESSFUL,
     UNKNOWN,
-    UPGRADE,
     WAITING_CONFIRMATION,
     JobStatus,
     NodeEntry,
@@ -74,7 +74,7 @@ def waiting(job: NodeUpgradeJob, entries: Sequence[NodeEntry], notes: Sequence[N
     noted = {note.node for note in notes}
     still_open = {entry.node_name for entry in entries if entry.node_name in noted and entry.phase in OPEN}
     if running := [entry for entry in entries if entry.phase == IN_PROGRESS and entry.node_name not in noted]:
-        parts.append(some(running, lambda entry: f"{entry.node_name} ({step_of(entry)})"))
+        parts.append(some(running, lambda entry: f"{entry.node_name} ({step_of(entry, kind_of(job))})"))
     if job.spec.suspend and pending:
         parts.append("suspended: no further node is started")
     grouped: dict[str, list[str]] = {}
@@ -88,7 +88,7 @@ def waiting(job: NodeUpgradeJob, entries: Sequence[NodeEntry], notes: Sequence[N
     return codes.one_line("; ".join(parts), _MAX_WAITING_LENGTH)
 
 
-def step_of(entry: NodeEntry) -> str:
+def step_of(entry: NodeEntry, kind: JobKind = UPGRADES) -> str:
     """Infer an InProgress node's current action from its results."""
     if entry.reason_code == codes.WAITING:
         return WAITING_CONFIRMATION
@@ -99,10 +99,7 @@ def step_of(entry: NodeEntry) -> str:
         return "reported" if entry.revision else "started"
     if last.status != "True":
         return ROLL_BACK
-    return _NEXT.get(last.action, UPGRADE)
-
-
-_NEXT = {CHECK: BACK_UP, WAITING_CONFIRMATION: BACK_UP, BACK_UP: UPGRADE}
+    return BACK_UP if kind.disrupts and last.action in (CHECK, WAITING_CONFIRMATION) else kind.change
 
 
 # ---- conditions --------------------------------------------------------------------------------------------------

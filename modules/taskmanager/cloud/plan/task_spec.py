@@ -2,8 +2,11 @@
 
 from collections.abc import Mapping
 
+from msgspec.structs import replace
+
 from beehive.api.nodeupgradejob import DEFAULT_IMAGE, DEFAULT_TIMEOUT, NodeUpgradeJobSpec
 from beehive.api.version import canonical
+from beehive.api.work import ConfigUpdate, work_of
 from beehive.messages.tasks import TaskSpec
 
 
@@ -14,9 +17,13 @@ def task_spec(spec: NodeUpgradeJobSpec, digests: Mapping[str, str] | None = None
     """
     pins = spec.image_digest_gatter.by_architecture() if spec.image_digest_gatter else {}
     pins = pins or dict(digests or {})
+    work = work_of(spec)
+    if isinstance(work, ConfigUpdate) and spec.rollback is not None:
+        work = replace(work, restores=spec.rollback.job)
     return TaskSpec(
-        version=canonical(spec.version_for(node)),
-        image=spec.image or DEFAULT_IMAGE,
+        version="" if work else canonical(spec.version_for(node)),
+        image="" if work else spec.image or DEFAULT_IMAGE,
+        work=work,
         digests=pins or None,
         check_items=spec.check_items or (),
         require_confirmation=spec.require_confirmation,

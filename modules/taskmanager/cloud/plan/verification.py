@@ -18,6 +18,7 @@ from beehive.api.inventory import target_of
 from beehive.api.node import READY_PODS, Node, is_ready, ready_changed_at, version_of
 from beehive.api.nodeupgradejob import DEFAULT_TIMEOUT, FAILURE, IN_PROGRESS, SUCCESSFUL, NodeEntry, NodeUpgradeJob
 from beehive.api.version import image_tag
+from beehive.api.work import work_of
 from beehive.text import some
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.entries import moved, since
@@ -33,6 +34,8 @@ class Problem(NamedTuple):
     message: str
     certain: bool = True
     """False if the Node may be healthy, because a lookup has no result yet."""
+    polled: bool = False
+    """Whether only another lookup can show that the problem has ended."""
 
 
 def verify(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) -> list[Note]:
@@ -54,7 +57,7 @@ def verify(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
 def _verified(job: NodeUpgradeJob, entry: NodeEntry, seen: Observation, context: PlanContext) -> tuple[NodeEntry, str]:
     """Return the updated entry and, if the verification continues, what it is waiting for."""
     settings, node = job.spec.verification(), context.nodes.get(entry.node_name)
-    problem = node_problem(job, entry, node, seen.has_lease)
+    problem = node_problem(job, entry, node, seen.has_lease, seen.is_renewed)
     if problem is None and checked_pods(job, node):
         problem = _pod_problem(seen)
     if problem is None:
@@ -79,11 +82,15 @@ def _healthy(job: NodeUpgradeJob, entry: NodeEntry, seen: Observation, context: 
     return moved(entry, context.now, SUCCESSFUL, "", entry.reason), ""
 
 
-def node_problem(job: NodeUpgradeJob, entry: NodeEntry, node: Node | None, has_lease: bool | None) -> Problem | None:
+def node_problem(
+    job: NodeUpgradeJob, entry: NodeEntry, node: Node | None, has_lease: bool | None, is_renewed: bool = False
+) -> Problem | None:
     """Return what is wrong with the Node itself. The problem is uncertain exactly if the Node's Lease would decide."""
     auto = job.spec.verification().node == "Auto"
     if node is None:
         return None if auto else Problem("the Node does not exist")
+    if work_of(job.spec):
+        return _liveness_problem(job, node, has_lease, is_renewed)
     shown, wanted = _shown_version(job, node), job.spec.version_for(entry.node_name)
     has_version, ready = image_tag(shown) == image_tag(wanted), is_ready(node)
     if ready and (has_version or not _reports_target(entry, shown)):
@@ -96,6 +103,18 @@ def node_problem(job: NodeUpgradeJob, entry: NodeEntry, node: Node | None, has_l
     if not ready:
         return Problem("the Node is not Ready")
     return Problem(f"the Node shows {codes.clean_version(shown)} instead of {wanted}")
+
+
+def _liveness_problem(job: NodeUpgradeJob, node: Node, has_lease: bool | None, is_renewed: bool) -> Problem | None:
+    """Judge a Node that shows no new version by its Lease, because it stays Ready for a while without a kubelet."""
+    is_excused = job.spec.verification().node == "Auto" and not is_ready(node) and _was_not_ready(job, node)
+    if not (is_ready(node) or is_excused):
+        return Problem("the Node is not Ready")
+    if has_lease is None:
+        return Problem("looking up the Node's Lease", certain=False)
+    if has_lease and is_excused:
+        return Problem("the Node is not Ready")
+    return Problem("the Node's Lease has not been renewed", polled=True) if has_lease and not is_renewed else None
 
 
 def _shown_version(job: NodeUpgradeJob, node: Node) -> str:

@@ -1,0 +1,141 @@
+"""Generate the CustomResourceDefinitions of the kinds of job other than NodeUpgradeJob.
+
+A field that a kind shares with NodeUpgradeJob has the same schema. `configs/crd/` holds the output.
+"""
+
+from collections.abc import Mapping
+from typing import Any
+
+from msgspec import Struct
+
+from beehive.api import crd, limits, schema_rules, v1alpha1
+from beehive.api.kinds import CONTROL, PULLS, JobKind, own_fields
+from beehive.api.nodeupgradejob import (
+    ActionResult,
+    ImageResult,
+    JobStatus,
+    NodeEntry,
+    NodeUpgradeJob,
+    NodeUpgradeJobSpec,
+    Rollback,
+)
+from beehive.api.openapi import Converter, Schema, merged
+from beehive.api.schema_rules import ABORT_IS_FINAL, MUTABLE, ONE_SELECTOR, immutable
+from beehive.api.work import ALWAYS, IF_NOT_PRESENT, ConfigUpdate, Pull
+
+_RULES = "x-kubernetes-validations"
+_ATOMIC = {"x-kubernetes-list-type": "atomic"}
+_TEXT = {"type": "string"}
+_OWN: Mapping[type[Struct], Mapping[str, Schema]] = {
+    Pull: {
+        "images": {"maxItems": limits.MAX_IMAGES, "items": {"maxLength": limits.MAX_IMAGE_LENGTH}, **_ATOMIC},
+        "imageSecrets": {"maxLength": limits.MAX_PULL_SECRETS * limits.MAX_LABEL_KEY_LENGTH},
+        "retryTimes": {"format": "int32", "minimum": 0, "maximum": limits.MAX_PULL_RETRIES},
+        "pullPolicy": {"enum": [IF_NOT_PRESENT, ALWAYS]},
+    },
+    ConfigUpdate: {
+        "updateFields": {
+            "minProperties": 1,
+            "maxProperties": limits.MAX_UPDATE_FIELDS,
+            "additionalProperties": {"maxLength": limits.MAX_FIELD_VALUE_LENGTH},
+        }
+    },
+    ImageResult: {"status": {"enum": ["True", "False", "Unknown"]}},
+}
+_OF_UPGRADES = {
+    JobStatus: ("digests", "builds", "prefetched", "v1alpha1"),
+    NodeEntry: ("historicVersion", "currentVersion", "prefetch", "imageStatus", "changes"),
+    Rollback: ("nodeVersions",),
+}
+"""The fields that another kind does not have, unless it lists them."""
+_DESCRIPTIONS = {
+    "rollback": "If set, each host undoes what the job of this name changed there. It implies allowNotReady. `beehive "
+    "job rollback` creates such a job.",
+    "target": "The name of the program on each host, such as edgecore, kubelet or k3s. A node whose agent does not "
+    "report that target is skipped. By default it is each host's default target.",
+    "checkItems": "The resources that each node checks before it begins: cpu, mem, and disk for the runtime's image "
+    "file system. The limits are in the host's own configuration, by default 80 % used. Default disk.",
+}
+_COLUMNS: tuple[crd.Column, ...] = tuple(
+    ("Succeeded", *one[1:]) if one[0] == "Upgraded" else one for one in crd.COLUMNS if one[0] != "Version"
+)
+
+
+def kind_crd(kind: JobKind) -> dict[str, Any]:
+    """Return the kind's CRD as a JSON object."""
+    schema = kind_schema(kind)
+    versions = [crd.served_version(kind.api_version.partition("/")[2], schema, _COLUMNS, stored=True)]
+    if kind is PULLS:
+        versions.append(crd.served_version(v1alpha1.VERSION, schema, _COLUMNS, stored=False))
+    return crd.definition(kind, versions)
+
+
+def kind_schema(kind: JobKind) -> Schema:
+    """Return the structural schema of a whole job of this kind."""
+    removed: dict[type[Struct], Schema] = {
+        struct: {"properties": {name: None for name in names if name not in kind.entry_fields}}
+        for struct, names in _OF_UPGRADES.items()
+    }
+    actions = {**schema_rules.OF_FIELDS[ActionResult], "action": _action(kind)}
+    converter = Converter(
+        {**schema_rules.OF_FIELDS, **_OWN, ActionResult: actions}, {**schema_rules.OF_OBJECTS, **removed}
+    )
+    status = converter.struct(JobStatus)
+    if kind is PULLS:
+        status = merged(status, {"properties": _v1alpha1_status(), "required": None})
+    whole = crd.object_schema(NodeUpgradeJob, _spec(kind, converter), status) | schema_rules.OF_THE_OBJECT
+    texts = {"kind": f"Always {kind.name}.", "spec": f"What to do, and on which nodes. {_ONLY_MUTABLE}"}
+    return merged(
+        whole,
+        {"description": kind.description, "properties": {key: {"description": text} for key, text in texts.items()}},
+    )
+
+
+_ONLY_MUTABLE = "Only suspend, abort, retry and ttlSecondsAfterFinished can change."
+
+
+def _action(kind: JobKind) -> Schema:
+    return {"enum": list(kind.actions), "description": f"One of {', '.join(kind.actions)}."}
+
+
+def _spec(kind: JobKind, converter: Converter) -> Schema:
+    assert kind.work is not None
+    own, upgrade = converter.struct(kind.work), converter.struct(NodeUpgradeJobSpec)["properties"]
+    fields = {name: own["properties"][name] for name in own_fields(kind)}
+    for name in kind.shared:
+        fields[name] = merged(upgrade[name], {"description": _DESCRIPTIONS.get(name, upgrade[name]["description"])})
+    for name, default in kind.defaults.items():
+        fields[name]["default"] = default
+    if not kind.template:
+        return _object(fields, [*ONE_SELECTOR, ABORT_IS_FINAL], own.get("required", []))
+    nested = _object({name: one for name, one in fields.items() if name not in CONTROL}, [*ONE_SELECTOR], [])
+    outer = _object({name: fields[name] for name in CONTROL}, [ABORT_IS_FINAL], [kind.template])
+    outer["properties"] = {kind.template: {"description": "The images and the nodes.", **nested}, **outer["properties"]}
+    return outer
+
+
+def _object(fields: Mapping[str, Schema], rules: list[Schema], required: list[str]) -> Schema:
+    fixed = [immutable(name) for name in fields if name not in MUTABLE]
+    return {
+        "type": "object",
+        "properties": dict(fields),
+        **({"required": required} if required else {}),
+        _RULES: [*rules, *fixed],
+    }
+
+
+def _v1alpha1_status() -> Schema:
+    """Return the status fields of v1alpha1. `pull_v1alpha1` says when they are present."""
+
+    def texts(*names: str) -> Schema:
+        return {"type": "object", "properties": dict.fromkeys(names, _TEXT)}
+
+    item = {
+        "nodeStatus": texts("nodeName", "state", "event", "action", "reason", "time"),
+        "imageStatus": {"type": "array", "items": texts("image", "state", "reason")},
+    }
+    note = {"description": "Only for clients of v1alpha1."}
+    return {
+        **dict.fromkeys(("state", "event", "action", "time"), note | _TEXT),
+        "status": {**note, "type": "array", "items": {"type": "object", "properties": item}},
+    }

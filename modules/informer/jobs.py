@@ -1,0 +1,78 @@
+"""Watch and write the jobs of every kind.
+
+The CRDs of all kinds but NodeUpgradeJob are optional. They do not affect the informer's readiness, and one that is
+installed later is noticed.
+"""
+
+from collections.abc import Callable
+
+import anyio
+from anyio.abc import TaskGroup
+from msgspec.structs import replace
+
+from beehive.api.kinds import KINDS, OPTIONAL_KINDS, UPGRADES, JobKind
+from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.environment import Environment
+from beehive.errors import UnavailableError
+from modules.informer.cache import Change
+from modules.informer.client import Client
+from modules.informer.config import Config
+from modules.informer.deadline import LeaderUntil
+from modules.informer.foreign_writers import ForeignWriters
+from modules.informer.kinds import jobs_of
+from modules.informer.optional import OptionalKind
+from modules.informer.patcher import Patcher
+from modules.informer.reflector import Reflector
+
+OnChanges = Callable[[list[Change[NodeUpgradeJob]]], None]
+
+
+class JobStore:
+    """The reflectors and patchers of the jobs, by the name of their kind."""
+
+    def __init__(
+        self, client: Client, config: Config, environment: Environment, leader_until: LeaderUntil,
+        writers: ForeignWriters, on_changes: OnChanges, on_restored: Callable[[], None],
+    ) -> None:  # fmt: skip
+        def reflector(kind: JobKind) -> Reflector[NodeUpgradeJob]:
+            plain = jobs_of(kind)
+            recording = replace(plain, read=writers.reading(plain.read))
+            return Reflector(recording, client, config, environment, on_changes, on_restored)
+
+        self._reflectors = {name: reflector(kind) for name, kind in KINDS.items()}
+        self.upgrades = self._reflectors[UPGRADES.name]
+        self.patchers = {name: Patcher(one, client, leader_until, on_changes) for name, one in self._reflectors.items()}
+        self._optional = [OptionalKind(self._reflectors[kind.name], client) for kind in OPTIONAL_KINDS]
+
+    def watch_optional(self, group: TaskGroup) -> None:
+        for one in self._optional:
+            group.start_soon(one.run, lambda: None)
+
+    def relist_optional(self) -> None:
+        """List the optional kinds again, because etcd was restored."""
+        for one in self._optional:
+            one.reflector.relist()
+
+    def objects(self) -> tuple[NodeUpgradeJob, ...]:
+        """Return the cached jobs of all kinds."""
+        return tuple(job for one in self._reflectors.values() for job in one.cache.objects())
+
+    async def refresh_optional(self, *, fresh: bool) -> None:
+        """List the optional kinds that have never been listed, or all if `fresh`. Raise UnavailableError on failure.
+
+        A controller that missed the jobs of one kind would uncordon their nodes and cancel their tasks.
+        """
+        errors: list[UnavailableError] = []
+
+        async def refresh(one: OptionalKind[NodeUpgradeJob]) -> None:
+            try:
+                await one.refresh()
+            except UnavailableError as error:
+                errors.append(error)
+
+        async with anyio.create_task_group() as group:
+            for one in self._optional:
+                if fresh or not one.is_known:
+                    group.start_soon(refresh, one)
+        if errors:
+            raise errors[0]

@@ -1,0 +1,27 @@
+"""Copy the parts of a report that only some kinds have into a node's entry. A report is untrusted input."""
+
+from msgspec.structs import replace
+
+from beehive.api.limits import MAX_UPDATE_FIELDS
+from beehive.api.nodeupgradejob import ImageResult, NodeEntry, NodeUpgradeJob
+from beehive.api.work import ConfigUpdate, Pull, work_of
+from beehive.messages.tasks import TaskReport
+from modules.taskmanager import codes
+
+
+def with_details(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> NodeEntry:
+    """Return the entry with the report's results for the job's own images, or with its changes."""
+    match work_of(job.spec):
+        case Pull(images=images):
+            reported = {one.image: one for one in report.images or ()}
+            results = tuple(_clean(reported[name]) for name in dict.fromkeys(images) if name in reported)
+            return replace(entry, image_status=results or None)
+        case ConfigUpdate() if report.changes:
+            return replace(entry, changes=tuple(map(codes.one_line, report.changes[:MAX_UPDATE_FIELDS])))
+        case _:
+            return entry
+
+
+def _clean(one: ImageResult) -> ImageResult:
+    status = one.status if one.status in ("True", "False") else "Unknown"
+    return ImageResult(image=one.image, status=status, reason=codes.one_line(one.reason))
