@@ -4954,7 +4954,7 @@ metadata:
 rules:
   - apiGroups: [operations.kubeedge.io]
     resources: [configupdatejobs]
-    verbs: [get, list, watch, create, update, patch, delete]
+    verbs: [get, list, watch, create, patch, update, delete]
   - apiGroups: [operations.kubeedge.io] # beehive job plan reads the other jobs, the Nodes and the Events
     resources: [nodeupgradejobs, imageprepulljobs]
     verbs: [get, list, watch]

@@ -3,6 +3,7 @@
 from collections.abc import Iterator
 
 import msgspec
+from msgspec import Struct
 
 from beehive.api import limits
 from beehive.api.nodeupgradejob import ImageDigests, NodeUpgradeJobSpec
@@ -39,13 +40,15 @@ def _change_problems(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> Iterat
 
 def changed_fields(old: NodeUpgradeJobSpec, new: NodeUpgradeJobSpec) -> list[str]:
     """Return the names of the immutable fields that differ. Null and missing count as equal to empty and false."""
-    parts = ((old, new), (work_of(old), work_of(new)))
+    return [*_changed(old, new), *_changed(work_of(old), work_of(new))]
+
+
+def _changed(old: Struct | None, new: Struct | None) -> list[str]:
     return [
         field.encode_name
-        for before, after in parts
-        for field in (msgspec.structs.fields(before) if before else ())
-        if field.name not in (*MUTABLE, "work")
-        and _plain(getattr(before, field.name)) != _plain(getattr(after, field.name))
+        for field in (msgspec.structs.fields(old) if old else ())
+        if field.name != "work"
+        if field.name not in MUTABLE and _plain(getattr(old, field.name)) != _plain(getattr(new, field.name))
     ]
 
 

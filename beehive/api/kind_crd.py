@@ -42,7 +42,7 @@ _OWN: Mapping[type[Struct], Mapping[str, Schema]] = {
     },
     ImageResult: {"status": {"enum": ["True", "False", "Unknown"]}},
 }
-_OF_UPGRADES = {
+_OF_UPGRADES: Mapping[type[Struct], tuple[str, ...]] = {
     JobStatus: ("digests", "builds", "prefetched", "v1alpha1"),
     NodeEntry: ("historicVersion", "currentVersion", "prefetch", "imageStatus", "changes"),
     Rollback: ("nodeVersions",),

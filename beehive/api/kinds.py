@@ -62,6 +62,7 @@ class JobKind(Struct, frozen=True, kw_only=True):
     """Whether a node is cordoned, counts as unavailable, is verified afterwards and can be rolled back."""
     feature: str = ""
     """The protocol feature that an agent needs."""
+    verb: str
     done: str
     """The participle for a node that has succeeded."""
 
@@ -105,7 +106,7 @@ class JobKind(Struct, frozen=True, kw_only=True):
         return message.replace("spec.", f"spec.{self.template}.", 1) if is_nested else message
 
 
-UPGRADES = JobKind(name=nodeupgradejob.KIND, short_name="nuj", change=UPGRADE, done="upgraded")
+UPGRADES = JobKind(name=nodeupgradejob.KIND, short_name="nuj", change=UPGRADE, verb="upgrade", done="upgraded")
 PULLS = JobKind(
     name="ImagePrePullJob",
     short_name="ippj",
@@ -118,6 +119,7 @@ PULLS = JobKind(
     change=PULL,
     disrupts=False,
     feature="pull",
+    verb="pull",
     done="pulled",
 )
 CONFIG_UPDATES = JobKind(
@@ -129,6 +131,7 @@ CONFIG_UPDATES = JobKind(
     entry_fields=("changes",),
     change="Update",
     feature="config",
+    verb="update",
     done="updated",
 )
 OPTIONAL_KINDS = (PULLS, CONFIG_UPDATES)
@@ -228,3 +231,20 @@ def own_fields(kind: JobKind) -> tuple[str, ...]:
     """Return the names of the spec fields that only this kind has."""
     fields = msgspec.structs.fields(kind.work) if kind.work else ()
     return tuple(one.encode_name for one in fields if one.name != "restores")
+
+
+def spec_struct(kind: JobKind) -> type[Struct]:
+    """Return a Struct with the fields that a manifest of this kind has in its spec."""
+    if kind.work is None:
+        return NodeUpgradeJobSpec
+    known = (*msgspec.structs.fields(kind.work), *msgspec.structs.fields(NodeUpgradeJobSpec))
+    names = (*own_fields(kind), *kind.shared)
+    fields = {
+        one.encode_name: (one.type,) if one.required else (one.type, None) for one in known if one.encode_name in names
+    }
+
+    def struct(parts: Json) -> type[Struct]:
+        items = [(name, struct(one)) if isinstance(one, dict) else (name, *one) for name, one in parts.items()]
+        return msgspec.defstruct(kind.name, items, kw_only=True)
+
+    return struct(nest_spec(kind, fields))

@@ -292,13 +292,13 @@ def refuse_retry(job: ObjectMeta) -> str:
     return why if rollout else ""
 
 
-def retry_command(job: ObjectMeta) -> str:
+def retry_command(job: ObjectMeta, reference: str = "") -> str:
     """Return the command that tries the failed nodes of the job with this metadata again."""
     if rollout := owner_of(job):
         return (
             f"beehive rollout {'undo' if (job.labels or {}).get(STAGE_LABEL) == ROLLBACK_STAGE else 'retry'} {rollout}"
         )
-    return f"beehive job retry {job.name}"
+    return f"beehive job retry {reference or job.name}"
 
 
 def revision_hash(rollout: NodeRollout, revision: int) -> str:

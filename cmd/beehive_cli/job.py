@@ -1,9 +1,10 @@
-"""`beehive job …`: the operator commands for upgrade jobs, also run as `kubectl nuj …` or `kubectl beehive job …`."""
+"""`beehive job …`: the operator commands for jobs, also run as `kubectl nuj …` or `kubectl beehive job …`."""
 
 from typing import Any
 
 import click
 
+from beehive.api.kinds import KINDS, UPGRADES, find_kind, reference
 from beehive.api.limits import ON_OFFLINE
 from beehive.api.node import Node
 from beehive.api.warnings import selector_warnings, spec_warnings
@@ -39,7 +40,10 @@ from modules.console.output import columns, wrapped
 
 @click.group()
 def job() -> None:
-    """Create, watch, stop and roll back upgrade jobs."""
+    """Create, watch, stop and roll back jobs: upgrades, image pulls and configuration updates.
+
+    NAME may be KIND/NAME, such as ippj/warm or cuj/heartbeat, if jobs of several kinds have the same name.
+    """
 
 
 job.command_class = JobCommand
@@ -52,9 +56,12 @@ job.add_command(validate)
 @job.command("list")
 @where
 @output
-def list_(output: str | None, where: Cluster) -> None:
-    """List all jobs, newest first."""
-    found = where.do(lambda jobs: jobs.all())
+@click.option("--kind", type=click.Choice(["all", *(one.short_name for one in KINDS.values())]),
+              help="Default all for a table, and nuj (upgrades) with -o json, yaml or name.")  # fmt: skip
+def list_(output: str | None, kind: str | None, where: Cluster) -> None:
+    """List the jobs, newest first."""
+    only = find_kind(kind) if kind else None if output in (None, "wide") else UPGRADES
+    found = where.do(lambda jobs: jobs.all(only) if only else jobs.of_all_kinds())
     if output in ("json", "yaml"):
         show({"apiVersion": "v1", "kind": "List", "items": [one.raw for one in found]}, output)
     elif found or output == "name":
@@ -162,7 +169,7 @@ def _previews(where: Cluster, manifests: list[build.Manifest], at: float | None 
 @client_dry_run
 @output
 def create(name: str, yes: bool, dry: bool, offline: bool, output: str | None, where: Cluster, **flags: Any) -> int:
-    """Create a job, after showing which nodes it will upgrade.
+    """Create a job, after showing which nodes it will change.
 
     With --dry-run=client, it validates the job without a cluster and prints its manifest.
     """
@@ -185,7 +192,7 @@ def create(name: str, yes: bool, dry: bool, offline: bool, output: str | None, w
         results = []
         for manifest in manifests:
             results.append(found := await jobs.create(manifest, dry=dry))
-            created = found.job.metadata.name
+            created = reference(found.job)
             if as_list:
                 print_warnings(found.warnings)
             else:
@@ -203,7 +210,12 @@ def _print_manifests(manifests: list[build.Manifest], output: str | None) -> Non
         spec = build.job_of(manifest).spec
         print_warnings([*spec_warnings(spec), *selector_warnings(spec, None)])
     if output == "name":
-        lines([qualified(one["metadata"].get("name") or one["metadata"]["generateName"]) for one in manifests])
+        lines(
+            [
+                qualified(one["metadata"].get("name") or one["metadata"]["generateName"], one["kind"])
+                for one in manifests
+            ]
+        )
     else:
         whole = manifests[0] if len(manifests) == 1 else {"apiVersion": "v1", "kind": "List", "items": manifests}
         show(whole, "json" if output == "json" else "yaml")
@@ -225,7 +237,9 @@ def delete(names: list[str], yes: bool, dry: bool, output: str | None, where: Cl
         for one in found:
             await jobs.delete(one.job, dry=dry)
             name = one.job.metadata.name
-            click.echo(qualified(name) if output else f"{'Would delete' if dry else 'Deleted'} job {name}.")
+            click.echo(
+                qualified(name, one.job.kind) if output else f"{'Would delete' if dry else 'Deleted'} job {name}."
+            )
 
     found = where.do(read)
     if not yes and not dry:
@@ -307,7 +321,7 @@ def rollback(name: str, yes: bool, dry: bool, output: str | None, where: Cluster
     """Create a job that returns each node that a job upgraded to its previous version.
 
     Each host restores its local backup, including the backup's configuration and data, and downloads nothing. Nodes
-    that are NotReady but connected are included.
+    that are NotReady but connected are included. For a ConfigUpdateJob, each host restores only the configuration.
     """
     listed_names, new_name = flags.pop("nodes"), flags.pop("new_name")
     chosen = build.split_list(listed_names or "")
@@ -326,6 +340,6 @@ def rollback(name: str, yes: bool, dry: bool, output: str | None, where: Cluster
     if not yes and not dry and not confirmed("Roll back?"):
         return EXIT_USAGE
     found = where.do(lambda jobs: jobs.create(manifest, dry=dry))
-    created = found.job.metadata.name
+    created = reference(found.job)
     print_result(found, output, dry, f"Created job {created}. Follow it with: beehive job watch {created}")
     return EXIT_OK

@@ -8,7 +8,8 @@ from typing import Any, NamedTuple, TypeVar
 
 import click
 
-from beehive.api.nodeupgradejob import GROUP, KIND
+from beehive.api.kinds import KINDS, reference
+from beehive.api.nodeupgradejob import KIND
 from beehive.config import load
 from beehive.environment import Environment
 from beehive.errors import BeehiveError
@@ -25,7 +26,6 @@ from modules.taskmanager.codes import one_line
 T = TypeVar("T")
 Decorator = Callable[[Any], Any]
 _COMPLETION_TIMEOUT = 3.0
-_QUALIFIER = f"{KIND.lower()}.{GROUP}/"
 _CLIENT_DRY_RUN = "--dry-run-client"
 
 
@@ -101,7 +101,7 @@ def _complete(context: click.Context, _: click.Parameter, prefix: str) -> list[s
 
     async def names(jobs: Jobs) -> list[str]:
         async with asyncio.timeout(_COMPLETION_TIMEOUT):
-            return [found.job.metadata.name for found in await jobs.all()]
+            return [reference(found.job) for found in await jobs.of_all_kinds()]
 
     try:
         return [name for name in Cluster(*flags).do(names) if name.startswith(prefix)]
@@ -116,15 +116,8 @@ output: Decorator = click.option(
 yes: Decorator = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 dry_run: Decorator = click.option("--dry-run", "dry", is_flag=True, help="Validate on the server; change nothing.")
 client_dry_run: Decorator = click.option(_CLIENT_DRY_RUN, "offline", is_flag=True, hidden=True)
-name: Decorator = click.argument("name", shell_complete=_complete, callback=lambda _, __, given: _unqualified(given))
-names: Decorator = click.argument(
-    "names", nargs=-1, required=True, metavar="NAME…", shell_complete=_complete,
-    callback=lambda _, __, given: [_unqualified(one) for one in given],
-)  # fmt: skip
-
-
-def _unqualified(name: str | None) -> str | None:
-    return name and name.removeprefix(_QUALIFIER)
+name: Decorator = click.argument("name", shell_complete=_complete)
+names: Decorator = click.argument("names", nargs=-1, required=True, metavar="NAME…", shell_complete=_complete)
 
 
 def now() -> float:
@@ -149,9 +142,9 @@ def _without_managed_fields(value: object) -> object:
     return result
 
 
-def qualified(name: str) -> str:
+def qualified(name: str, kind: str = KIND) -> str:
     """Return a job's name as `-o name` prints it, which kubectl accepts as an argument."""
-    return f"{_QUALIFIER}{name}"
+    return f"{kind.lower()}.{KINDS[kind].group}/{name}"
 
 
 def lines(text: Sequence[str], *, err: bool = False) -> None:
@@ -163,7 +156,7 @@ def lines(text: Sequence[str], *, err: bool = False) -> None:
 def listed(found: Sequence[Found], output: str | None) -> None:
     """Print the jobs as a table, with more columns for `-o wide`, or only their names."""
     if output == "name":
-        lines([qualified(one.job.metadata.name) for one in found])
+        lines([qualified(one.job.metadata.name, one.job.kind) for one in found])
         return
     lines(render.listing([one.job for one in found], now(), wide=output == "wide", screen=columns()))
 

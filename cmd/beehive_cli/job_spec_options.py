@@ -6,6 +6,8 @@ from typing import Any, BinaryIO, cast
 import click
 
 from beehive.api import limits
+from beehive.api.kinds import CONFIG_UPDATES, PULLS, UPGRADES
+from beehive.api.work import ALWAYS, IF_NOT_PRESENT
 from beehive.config import Duration
 from beehive.documents import DocumentError, read_text
 from beehive.errors import RejectedError
@@ -54,11 +56,29 @@ def windows(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> li
         raise click.BadParameter(str(error)) from None
 
 
+def _images(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> list[str] | None:
+    return build.split_list(",".join(given)) or None
+
+
+def _settings(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> dict[str, str] | None:
+    """Split each `PATH=VALUE` at its first `=`. No error quotes a value, because it may be secret."""
+    pairs = [one.partition("=") for one in given]
+    if not all(equals for _, equals, _ in pairs):
+        raise click.BadParameter("write PATH=VALUE, such as modules.edgeHub.heartbeat=30")
+    if len({path for path, _, _ in pairs}) < len(pairs):
+        raise click.BadParameter("a path is given twice; remove one")
+    return {path: value for path, _, value in pairs} or None
+
+
 def spec_options(command: Any) -> Any:
     """Add the options that specify a new job to a command."""
     options = (
         click.option("-f", "--filename", multiple=True, metavar="FILE", help="Jobs in YAML or JSON; - is stdin."),
         click.option("--version", default="", metavar="V", help="The version to upgrade to, such as v1.23.0."),
+        click.option("--pull", multiple=True, callback=_images, metavar="IMAGE",
+                     help="Instead of an upgrade, pull this image; may be repeated."),
+        click.option("--set", multiple=True, callback=_settings, metavar="PATH=VALUE",
+                     help="Instead of an upgrade, change this setting; may be repeated."),
         click.option("--target", metavar="NAME", help="What to upgrade, such as kubelet; default each host's own."),
         click.option("--selector", "-l", multiple=True, callback=selector, metavar="LABELS",
                      help="Nodes by label. If repeated, all must match."),
@@ -92,6 +112,11 @@ def spec_options(command: Any) -> Any:
         click.option("--min-ready", default="", callback=duration, metavar="T",
                      help="Time that a Node must stay healthy; default 0s."),
         click.option("--verify-pods", is_flag=True, help="Pods that were Ready must be Ready again."),
+        click.option("--pull-secret", multiple=True, callback=joined, metavar="NAMESPACE/NAME",
+                     help="A Secret with logins for --pull; may be repeated."),
+        click.option("--pull-policy", type=click.Choice([IF_NOT_PRESENT, ALWAYS]), help="Always follows a moved tag."),
+        click.option("--pull-retries", type=int, metavar="N", help="Further tries of a failed pull; default 0."),
+        click.option("--pin", is_flag=True, help="Protect the pulled images from garbage collection."),
         click.option("--ttl", default="", callback=duration, metavar="T", help="Delete it this long after it ends."),
         click.option("--suspend", is_flag=True, help="Create the job suspended."),
     )  # fmt: skip
@@ -113,9 +138,16 @@ def manifests_of(name: str, flags: dict[str, Any], cluster: Cluster | None) -> l
         raise click.UsageError("give either -f FILE or a name and options, not both")
     if files:
         return [manifest for file in files for manifest in _manifests_in(file)]
-    if not version:
-        raise click.UsageError("a job needs --version, and --selector or --nodes; or -f FILE")
-    return [build.manifest(name, build.spec(version, given))]
+    kinds = [
+        kind for kind, flag in ((UPGRADES, version), (PULLS, flags["pull"]), (CONFIG_UPDATES, flags["set"])) if flag
+    ]
+    if not kinds:
+        raise click.UsageError("a job needs --version, --pull or --set, and --selector or --nodes; or -f FILE")
+    if len(kinds) > 1:
+        raise click.UsageError("give only one of --version, --pull and --set; each is a job of its own")
+    if kinds[0] is not PULLS and any(flag == "pin" or flag.startswith("pull_") for flag in given):
+        raise click.UsageError("--pull-secret, --pull-policy, --pull-retries and --pin need --pull")
+    return [build.manifest(name, build.spec(version, given) if version else build.fields(given), kinds[0])]
 
 
 def _manifests_in(file: str) -> list[build.Manifest]:

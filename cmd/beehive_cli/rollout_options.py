@@ -19,7 +19,20 @@ from modules.console.rollout.client import Found, Rollouts
 T = TypeVar("T")
 _COMPLETION_TIMEOUT = 3.0
 _QUALIFIER = f"{KIND.lower()}.{GROUP}/"
-_ONLY_FOR_JOBS = ("filename", "nodes", "nodes_file", "ttl", "suspend")
+_ONLY_FOR_JOBS = (
+    "filename",
+    "nodes",
+    "nodes_file",
+    *("pull", "pull_secret", "pull_policy", "pull_retries", "pin", "set"),
+    "ttl",
+    "suspend",
+    "pull",
+    "set",
+    "pull_secret",
+    "pull_policy",
+    "pull_retries",
+    "pin",
+)
 
 
 def do(where: Cluster, work: Callable[[Rollouts], Awaitable[T]]) -> T:

@@ -15,6 +15,7 @@ from beehive import documents
 from beehive.api import limits, noderollout, v1alpha1, window_spelling
 from beehive.api.convert import V1ALPHA1, V1ALPHA2, converted
 from beehive.api.immutability import creation_problems
+from beehive.api.kinds import KINDS, PULLS, JobKind, decode_spec, spec_struct
 from beehive.api.noderollout import NodeRolloutSpec
 from beehive.api.noderollout_validate import rollout_problems, rollout_warnings
 from beehive.api.nodeupgradejob import KIND, NodeUpgradeJobSpec
@@ -23,7 +24,12 @@ from beehive.api.warnings import selector_warnings, spec_warnings
 from beehive.errors import RejectedError
 
 Node = yaml.Node
-_SPECS: Mapping[str, type[Struct]] = {V1ALPHA2: NodeUpgradeJobSpec, V1ALPHA1: v1alpha1.JobSpec}
+_SPECS: Mapping[str, Mapping[str, type[Struct]]] = {
+    **{kind.name: {kind.api_version: spec_struct(kind)} for kind in KINDS.values()},
+    KIND: {V1ALPHA2: NodeUpgradeJobSpec, V1ALPHA1: v1alpha1.JobSpec},
+    PULLS.name: dict.fromkeys((V1ALPHA2, V1ALPHA1), spec_struct(PULLS)),
+}
+"""The Struct of the spec, by kind and API version."""
 _PATHS = {
     "invalid version ": "spec.version",
     "invalid image repo ": "spec.image",
@@ -111,15 +117,19 @@ def read(text: str) -> tuple[Validation, list[dict[str, Any]]]:
     problems = tuple(problem for job in jobs for problem in sorted(_validate_item(job), key=attrgetter("line")))
     if problems or not jobs:
         return Validation(len(jobs), problems or (Problem(0, "", f"it contains no {KIND}"),), skipped), []
-    manifests = [converted(_plain(job), V1ALPHA2) for job in jobs]
+    manifests = [_current(_plain(job)) for job in jobs]
     manifests = [manifest | {"spec": window_spelling.in_spec(manifest["spec"])} for manifest in manifests]
-    specs = (msgspec.convert(manifest["spec"], NodeUpgradeJobSpec) for manifest in manifests)
+    specs = (decode_spec(KINDS[manifest["kind"]], manifest["spec"]) for manifest in manifests)
     warnings = tuple(
         Problem(_line(job), "", f"warning: {text}")
         for job, spec in zip(jobs, specs, strict=True)
         for text in (*spec_warnings(spec), *selector_warnings(spec, None))
     )
     return Validation(len(jobs), (), skipped, warnings), manifests
+
+
+def _current(job: dict[str, Any]) -> dict[str, Any]:
+    return converted(job, V1ALPHA2) if job["apiVersion"] == V1ALPHA1 else job
 
 
 def _list_skipped(items: list[Node]) -> tuple[Problem, ...]:
@@ -160,7 +170,7 @@ def _other_kind(node: Node) -> str:
     """Return the kind of an object that is not a job. A kind that looks like a misspelt job does not count."""
     children = dict(_children(node))
     kind = _text(children.get("kind"))
-    misspelt = difflib.get_close_matches(kind.lower(), [KIND.lower()], cutoff=0.8)
+    misspelt = difflib.get_close_matches(kind.lower(), [name.lower() for name in KINDS], cutoff=0.8)
     return kind if "apiVersion" in children and not misspelt else ""
 
 
@@ -174,15 +184,15 @@ def _items(node: Node) -> list[Node]:
 
 def _validate_item(node: Node) -> Iterator[Problem]:
     children = dict(_children(node))
-    if not isinstance(node, yaml.MappingNode) or _text(children.get("kind")) != KIND:
-        yield Problem(
-            _line(node), "kind", f"expected a {KIND}, found {printable(_text(children.get('kind'))) or 'none'}"
-        )
+    name = _text(children.get("kind"))
+    if name not in KINDS:
+        nearest = difflib.get_close_matches(name, KINDS, n=1, cutoff=0.7) or [KIND]
+        yield Problem(_line(node), "kind", f"expected a {nearest[0]}, found {printable(name) or 'none'}")
         return
     version = _text(children.get("apiVersion"))
-    kind = _SPECS.get(version)
+    kind = _SPECS[name].get(version)
     if kind is None:
-        yield Problem(_line(children.get("apiVersion", node)), "apiVersion", f"write {V1ALPHA2} or {V1ALPHA1}")
+        yield Problem(_line(children.get("apiVersion", node)), "apiVersion", f"write {' or '.join(_SPECS[name])}")
         return
     yield from _unknown(node, _TOP_FIELDS, "")
     yield from _duplicates(node, "")
@@ -190,11 +200,12 @@ def _validate_item(node: Node) -> Iterator[Problem]:
         yield from _shape(children["metadata"], shapes.type_info(_Metadata), "metadata")
     yield from _metadata(children.get("metadata", node))
     if "spec" not in children:
-        yield Problem(_line(node), "spec", "it is missing; it must say what to upgrade")
+        yield Problem(_line(node), "spec", f"it is missing; it must say what to {KINDS[name].verb}")
         return
     shape = list(_shape(children["spec"], shapes.type_info(kind), "spec"))
     yield from shape
-    yield from _rule_problems(node, version, frozenset(_field_of(one.path) for one in shape))
+    if not (shape and KINDS[name].work):
+        yield from _rule_problems(node, KINDS[name], version, frozenset(_field_of(one.path) for one in shape))
 
 
 def _field_of(path: str) -> str:
@@ -310,25 +321,25 @@ def _duplicates(node: Node, path: str) -> Iterator[Problem]:
 # ---- validation rules -----------------------------------------------------------------------------------------------
 
 
-def _rule_problems(node: Node, version: str, without: frozenset[str]) -> Iterator[Problem]:
+def _rule_problems(node: Node, kind: JobKind, version: str, without: frozenset[str]) -> Iterator[Problem]:
     """Apply the creation rules, ignoring the spec fields in `without`, whose structure is invalid."""
     if "" in without or "version" in without:
         return
     children = dict(_children(node))
     meta = _plain(children["metadata"]) if isinstance(children.get("metadata"), yaml.MappingNode) else {}
-    plain = {"apiVersion": version, "kind": KIND, "metadata": meta, "spec": _plain(children["spec"])}
+    plain = {"apiVersion": version, "kind": kind.name, "metadata": meta, "spec": _plain(children["spec"])}
     plain["spec"] = {name: value for name, value in plain["spec"].items() if name not in without}
     try:
-        current = converted(plain, V1ALPHA2)
+        current = _current(plain)
     except RejectedError as problem:
         yield Problem(_line(node), "metadata.annotations", problem.reason)
         return
     spec = {name: value for name, value in current["spec"].items() if value is not None}
-    for message in creation_problems(msgspec.convert(spec, NodeUpgradeJobSpec)):
+    for message in creation_problems(decode_spec(kind, spec)):
         path, detail = _with_path(message)
         if path == "spec" and without & _SELECTORS:
             continue  # a malformed selector was removed, so this check would mislead
-        yield Problem(_line_of(node, path), path, with_version_hint(detail, str(spec["version"])))
+        yield Problem(_line_of(node, path), path, with_version_hint(detail, str(spec.get("version"))))
 
 
 def with_version_hint(problem: str, version: str) -> str:

@@ -64,8 +64,8 @@ class _Page(Struct, Generic[T], frozen=True):
 class Resource(Generic[Object]):
     """A client for one custom resource. Its methods raise UnavailableError or RejectedError on failure."""
 
-    def __init__(self, client: Client, kind: Kind, type_: type[Object]) -> None:
-        self._client, self._kind, self._type = client, kind, type_
+    def __init__(self, client: Client, kind: Kind, read: Callable[[bytes | msgspec.Raw], Object]) -> None:
+        self._client, self._kind, self._read = client, kind, read
 
     async def all(self) -> list[Stored[Object]]:
         """List all objects, in order of name."""
@@ -74,6 +74,14 @@ class Resource(Generic[Object]):
     async def get(self, name: str) -> Stored[Object]:
         """Read the named object."""
         return self._stored(self._checked(await self._client.get(self._path(name)), "get", name).body)
+
+    async def is_absent(self, name: str) -> bool:
+        """Return whether the object or its CRD does not exist, or the user may not read it."""
+        return (await self._client.get(self._path(name))).status in (403, 404)
+
+    async def is_served(self) -> bool:
+        """Return False if the CRD does not exist, or the user may not list its objects."""
+        return (await self._client.list(self._kind.path, 1)).status not in (403, 404)
 
     async def create(self, body: dict[str, Any], *, dry: bool) -> Stored[Object]:
         """Create an object. With `dry`, the API server validates it but does not store it."""
@@ -138,7 +146,7 @@ class Resource(Generic[Object]):
                     yield self._stored(event.object)
 
     def _stored(self, body: bytes | msgspec.Raw) -> Stored[Object]:
-        return Stored(decoded(body, self._type, self._kind), decoded(body, dict[str, Any], self._kind))
+        return Stored(_read(body, self._read, self._kind), decoded(body, dict[str, Any], self._kind))
 
     def _checked(self, reply: Reply, verb: str, name: str) -> Reply:
         if not succeeded(reply):
@@ -177,8 +185,12 @@ def path_of(kind: Kind, name: str) -> str:
 
 def decoded(body: bytes | msgspec.Raw, type_: type[T], kind: Kind) -> T:
     """Decode a response about this kind. Raise RejectedError if that fails."""
+    return _read(body, msgspec.json.Decoder(type_).decode, kind)
+
+
+def _read(body: bytes | msgspec.Raw, read: Callable[[bytes | msgspec.Raw], T], kind: Kind) -> T:
     try:
-        return msgspec.json.decode(body, type=type_)
+        return read(body)
     except (msgspec.MsgspecError, RecursionError) as error:
         advice = f" To check the installed CRD, run: {kind.crd_command} | kubectl diff -f -" if kind.crd_command else ""
         raise RejectedError(

@@ -4,6 +4,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from beehive.api import nodeupgradejob as api
+from beehive.api.kinds import UPGRADES, JobKind, kind_of
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from modules.console.output import aligned, cut, parse_time, relative
 from modules.taskmanager.cloud.plan.summary import step_of
@@ -36,7 +37,7 @@ class Row(NamedTuple):
 HEADER = Row("NODE", "PHASE", "STEP", "FROM", "RUNNING", "WHY")
 
 
-def row(entry: NodeEntry, running: str, why: str) -> Row:
+def row(entry: NodeEntry, running: str, why: str, kind: JobKind = UPGRADES) -> Row:
     """Return an entry's row, which shows its current or last step.
 
     `running` is the version that the node is known to run, and `why` is the message to show.
@@ -44,14 +45,14 @@ def row(entry: NodeEntry, running: str, why: str) -> Row:
     flow = entry.action_flow or ()
     step = flow[-1].action if flow else "-"
     if entry.phase == api.IN_PROGRESS:
-        step = step_of(entry) if flow or entry.reason_code else api.CHECK
+        step = step_of(entry, kind) if flow or entry.reason_code else api.CHECK
     return Row(entry.node_name, entry.phase, step, entry.historic_version or "-", running or "-", why)
 
 
-def lines(rows: Sequence[Row], width: int = 100) -> list[str]:
+def lines(rows: Sequence[Row], width: int = 100, *, versions: bool = True) -> list[str]:
     """Format a borderless table with one line per row, truncating the last column to fit `width`."""
     rows = [one._replace(node=_abbreviated(one.node, max(_MIN_NAME_WIDTH, width // 3))) for one in rows]
-    table = narrowed([HEADER, *rows]) if width < NARROW else [HEADER, *rows]
+    table = narrowed([HEADER, *rows]) if width < NARROW or not versions else [HEADER, *rows]
     return [cut(f"{start}{why}".rstrip(), width) for start, why in _starts(table)]
 
 
@@ -66,10 +67,10 @@ def narrowed(table: Sequence[Row]) -> list[tuple[str, ...]]:
     return [(one.node, one.phase, one.step, one.why) for one in table]
 
 
-def whole(rows: Sequence[Row], width: int) -> list[list[str]]:
+def whole(rows: Sequence[Row], width: int, *, versions: bool = True) -> list[list[str]]:
     """Format the table with wrapped instead of truncated messages. Return each row's lines, header first."""
     table: Sequence[tuple[str, ...]] = [HEADER, *rows]
-    if width - max(len(start) for start, _ in _starts(table)) < _MIN_MESSAGE_WIDTH:
+    if not versions or width - max(len(start) for start, _ in _starts(table)) < _MIN_MESSAGE_WIDTH:
         table = narrowed([HEADER, *rows])
     return aligned(table, width, gap=2, margin=" ")
 
@@ -114,6 +115,7 @@ def summary(job: NodeUpgradeJob, seconds: float) -> str:
 
 _MESSAGES = {
     "AlreadyAtVersion": "already at the version",
+    "Unchanged": "already has these settings",
     "Newer": "runs a newer version; allowDowngrade is false",
     "NotFound": "the Node does not exist",
     "NotAnEdgeNode": "the Node is not an edge node",
@@ -140,15 +142,18 @@ _PREFIXED = ("RolledBack", "Verifying", "RollbackRequested", "RollingBack")
 
 def message_of(entry: NodeEntry, job: api.NodeUpgradeJob | None = None) -> str:
     """Return what happened to the node and why. Durations are measured up to the entry's `since` time."""
-    return relative(_message(entry, outcome_of(job) if job else "upgraded"), parse_time(entry.since) or 0.0)
+    return relative(
+        _message(entry, outcome_of(job) if job else "upgraded", kind_of(job) if job else UPGRADES),
+        parse_time(entry.since) or 0.0,
+    )
 
 
 def outcome_of(job: api.NodeUpgradeJob) -> str:
     """Return the word for a Successful node of this job."""
-    return "upgraded" if job.spec.rollback is None else "rolled back"
+    return kind_of(job).done if job.spec.rollback is None else "rolled back"
 
 
-def _message(entry: NodeEntry, outcome: str) -> str:
+def _message(entry: NodeEntry, outcome: str, kind: JobKind) -> str:
     if entry.phase == api.SUCCESSFUL:
         came_from = f" from {entry.historic_version}" if entry.historic_version else ""
         return entry.reason or f"{outcome}{came_from}"
@@ -156,14 +161,24 @@ def _message(entry: NodeEntry, outcome: str) -> str:
     if entry.reason_code in _PREFIXED and entry.reason and not entry.reason.startswith(default):
         return f"{default}: {entry.reason}"
     if entry.phase == api.IN_PROGRESS and not entry.reason:
-        return default or _current_action(entry)
+        return default or _current_action(entry, kind)
     if entry.phase == api.PENDING and entry.prefetch == api.PREFETCH_DONE:
         return entry.reason or default or "has prefetched the image"
     return entry.reason or default
 
 
-def _current_action(entry: NodeEntry) -> str:
+def _current_action(entry: NodeEntry, kind: JobKind) -> str:
     """Describe the running action, which is the one after the last completed action."""
-    ended = [one.action for one in entry.action_flow or ()]
-    following = {api.CHECK: "backing up", api.WAITING_CONFIRMATION: "backing up", api.BACK_UP: "upgrading"}
-    return following.get(ended[-1], "") if ended else "checking"
+    if not entry.action_flow:
+        return "checking"
+    return {api.BACK_UP: "backing up", kind.change: f"{kind.verb.removesuffix('e')}ing"}.get(step_of(entry, kind), "")
+
+
+def details_of(entry: NodeEntry) -> list[str]:
+    """Return a line for each setting that changes on the node, and for each of its images."""
+    words = {"True": "pulled", "False": "failed"}
+    images = (
+        ": ".join(filter(None, (one.image, words.get(one.status, "pulling"), one.reason)))
+        for one in entry.image_status or ()
+    )
+    return [*(entry.changes or ()), *images]

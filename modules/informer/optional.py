@@ -20,8 +20,9 @@ _log = logging.getLogger("beehive.informer")
 class OptionalKind(Generic[T]):
     """The reflector of such a kind. It is not started before that time, because it would keep logging errors."""
 
-    def __init__(self, reflector: Reflector[T], client: Client) -> None:
+    def __init__(self, reflector: Reflector[T], client: Client, *, warns: bool = True) -> None:
         self.reflector = reflector
+        self._warns = warns
         self.forbidden = ""
         """The advice to show while the permission is missing."""
         self._client = client
@@ -34,11 +35,15 @@ class OptionalKind(Generic[T]):
 
     async def run(self, on_status: Callable[[], None]) -> None:
         """Wait until the kind is served, and then list and watch it. `on_status` is called when a problem changes."""
+        reported = ""
         while True:
-            before, is_served = self.forbidden, False
+            is_served = False
             with contextlib.suppress(UnavailableError):
                 is_served = await self._probe()
-            if self.forbidden != before:
+            if self.forbidden != reported:
+                reported = self.forbidden
+                if reported and self._warns:
+                    _log.warning("%s", reported)
                 on_status()
             if is_served:
                 break
@@ -54,9 +59,7 @@ class OptionalKind(Generic[T]):
         kind = self.reflector.kind
         reply = await self._client.list(kind.path, 1)
         advice = f"{kind.title} are ignored: {error_message(reply)}; apply configs/rbac.yaml"
-        before, self.forbidden = self.forbidden, advice if reply.status == 403 else ""
-        if self.forbidden and self.forbidden != before:
-            _log.warning("%s", self.forbidden)
+        self.forbidden = advice if reply.status == 403 else ""
         if not succeeded(reply) and reply.status not in (403, 404):
             raise UnavailableError(f"{self._client.where} failed to list {kind.title}: {error_message(reply)}")
         self._is_absent = not succeeded(reply)

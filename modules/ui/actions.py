@@ -3,12 +3,15 @@
 from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from typing import Literal, NamedTuple
+from urllib.parse import quote
 
 from msgspec import Struct
 
-from beehive.api import noderollout, nodeupgradejob
+from beehive.api import noderollout
+from beehive.api.kinds import kind_of, reference
 from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.work import summary_of
 from beehive.errors import RejectedError
 from modules.console.job import actions as job_actions
 from modules.console.job import rollback
@@ -59,8 +62,8 @@ def find(request: Request, snapshot: Snapshot, now: float) -> Action:
 
 def offered(kind: str, name: str, snapshot: Snapshot, now: float) -> list[Action]:
     """Return the actions that make sense for this job or rollout now."""
-    if kind == "job" and name in snapshot.jobs:
-        return list(_of_job(snapshot.jobs[name], snapshot))
+    if kind == "job" and (job := snapshot.job(name)):
+        return list(_of_job(job, snapshot))
     if kind == "rollout" and name in snapshot.rollouts:
         return list(_of_rollout(snapshot.rollouts[name], snapshot, now))
     return []
@@ -68,17 +71,17 @@ def offered(kind: str, name: str, snapshot: Snapshot, now: float) -> list[Action
 
 def _of_job(job: NodeUpgradeJob, snapshot: Snapshot) -> Iterator[Action]:
     """Yield a job's actions. A rollout's jobs have none, because the rollout would undo them."""
-    name, status = job.metadata.name, job.status
+    name, status, kind = job.metadata.name, job.status, kind_of(job)
     if noderollout.ROLLOUT_LABEL in (job.metadata.labels or {}) or job.metadata.deletion_timestamp:
         return
-    may_patch = Permission("patch", nodeupgradejob.GROUP, nodeupgradejob.PLURAL, name)
+    may_patch = Permission("patch", kind.group, kind.plural, name)
     suspended = [
         f"Job {name} will not start its {nodes(status.pending)} until it is resumed.",
         _finishing(status.in_progress),
     ]
-    resumed = [
-        f"Job {name} will upgrade {nodes(status.pending)} to {job.spec.version}, {job.spec.concurrency:,} at a time."
-    ]
+    what, pending = summary_of(job.spec), nodes(status.pending)
+    work = f"{kind.verb} {what} on {pending}" if kind.work else f"upgrade {pending} to {what}"
+    resumed = [f"Job {name} will {work}, {job.spec.concurrency:,} at a time."]
     for action, change, describe in (
         ("suspend", job_actions.suspend, lambda: suspended),
         ("resume", job_actions.resume, lambda: resumed),
@@ -108,10 +111,14 @@ def _patch_job(
         return change(job)
 
     async def perform(client: Rollouts) -> str:
-        await client.jobs.change(seen.metadata.name, guarded)
-        return f"/jobs/{seen.metadata.name}"
+        await client.jobs.change(f"{seen.kind}/{seen.metadata.name}", guarded)
+        return _path_of(seen)
 
     return perform
+
+
+def _path_of(job: NodeUpgradeJob) -> str:
+    return f"/jobs/{quote(reference(job), safe='')}"
 
 
 def _rollback(job: NodeUpgradeJob, selection: rollback.Selection) -> Action:
@@ -120,9 +127,9 @@ def _rollback(job: NodeUpgradeJob, selection: rollback.Selection) -> Action:
 
     async def perform(client: Rollouts) -> str:
         created = await client.jobs.create(rollback.manifest(job, selection, "", {}))
-        return f"/jobs/{created.job.metadata.name}"
+        return _path_of(created.job)
 
-    may_create = Permission("create", nodeupgradejob.GROUP, nodeupgradejob.PLURAL)
+    may_create = Permission("create", kind_of(job).group, kind_of(job).plural)
     state = f"{job.metadata.uid}/{hash(tuple(selection.versions.items()))}"
     return Action("rollback", "Roll back", may_create, state, describe, perform, is_dangerous=True)
 

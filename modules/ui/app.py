@@ -24,7 +24,7 @@ from modules.ui.views.fleet import Fleet
 from modules.ui.views.jobs import entry_view, job_list, job_view
 from modules.ui.views.rollouts import rollout_list, rollout_view
 
-_PAGES = ("/", "/rollouts", "/rollouts/{name}", "/jobs", "/jobs/{name}", "/etcd")
+_PAGES = ("/", "/rollouts", "/rollouts/{name}", "/jobs", "/jobs/{name:path}", "/etcd")
 _MEDIA_TYPES = {".html": "text/html", ".js": "text/javascript", ".css": "text/css", ".svg": "image/svg+xml"}
 _KINDS = {
     "fleet": ("Nodes", "NodeUpgradeJobs"), "jobs": ("NodeUpgradeJobs",), "job": ("NodeUpgradeJobs", "Nodes"),

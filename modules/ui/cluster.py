@@ -7,6 +7,7 @@ from typing import Any, TypeVar
 import anyio
 from msgspec import Struct
 
+from beehive.api.kinds import OPTIONAL_KINDS, reference
 from beehive.api.node import Node
 from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeUpgradeJob
@@ -16,10 +17,12 @@ from modules.console import etcd
 from modules.etcdmanager.report import Report
 from modules.informer.client import Client
 from modules.informer.config import Config
-from modules.informer.kinds import JOBS, NODES, ROLLOUTS, Kind
+from modules.informer.kinds import JOBS, NODES, ROLLOUTS, Kind, jobs_of
+from modules.informer.optional import OptionalKind
 from modules.informer.reflector import Reflector
 
 T = TypeVar("T", Node, NodeUpgradeJob, NodeRollout)
+_OTHER_JOBS = tuple(map(jobs_of, OPTIONAL_KINDS))
 _PROBE_SECONDS, _PROBE_TIMEOUT = 2.0, 10.0
 _INSTALLATION_ADVICE = "; apply configs/rbac.yaml"
 
@@ -29,6 +32,9 @@ class Snapshot(Struct, frozen=True, kw_only=True):
 
     nodes: Mapping[str, Node] = {}
     jobs: Mapping[str, NodeUpgradeJob] = {}
+    """The NodeUpgradeJobs."""
+    other_jobs: Mapping[str, NodeUpgradeJob] = {}
+    """The jobs of the other kinds, by `reference`."""
     rollouts: Mapping[str, NodeRollout] = {}
     etcd: Report | str = "The report has not been read yet."
     """The etcd report, or why there is none."""
@@ -40,6 +46,10 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     """Why the API server counts as unreachable, or an empty string."""
     stale_since: str = ""
     """During an outage, when the API server last responded, in RFC 3339."""
+
+    def job(self, name: str) -> NodeUpgradeJob | None:
+        """Return the job of any kind with this `reference`."""
+        return self.jobs.get(name) or self.other_jobs.get(name)
 
 
 class ClusterView:
@@ -66,11 +76,14 @@ class ClusterView:
                 await anyio.sleep(_PROBE_SECONDS)
                 continue
             async with anyio.create_task_group() as watches:
-                kinds: tuple[Kind[Any], ...] = (NODES, JOBS, ROLLOUTS)
+                kinds: tuple[Kind[Any], ...] = (NODES, JOBS, ROLLOUTS, *_OTHER_JOBS)
                 for kind in kinds:
                     reflector = Reflector(kind, self._client, self._config, self._environment, lambda _: self._notify())
                     self._reflectors[kind.title] = reflector
-                    watches.start_soon(reflector.run, self._notify)
+                    run = (
+                        OptionalKind(reflector, self._client, warns=False).run if kind in _OTHER_JOBS else reflector.run
+                    )
+                    watches.start_soon(run, self._notify)
                 while await self._probe():
                     await self._read_etcd_report()
                     await anyio.sleep(_PROBE_SECONDS)
@@ -86,12 +99,15 @@ class ClusterView:
             self._listed |= {title: one for title, one in self._reflectors.items() if one.synced.is_set()}
             errors = {title: one.last_error for title, one in self._reflectors.items() if one.last_error}
             relisting = any(
-                one is not self._reflectors[title] and title not in errors for title, one in self._listed.items()
+                one is not self._reflectors[title] and title not in errors
+                for title, one in self._listed.items()
+                if one.kind not in _OTHER_JOBS
             )
             outage = self._outage or ("the objects are being listed again" if relisting else "")
             self._snapshot = Snapshot(
                 nodes=self._objects(NODES),
                 jobs=self._objects(JOBS),
+                other_jobs={reference(job): job for kind in _OTHER_JOBS for job in self._objects(kind).values()},
                 rollouts=self._objects(ROLLOUTS),
                 etcd=self._etcd,
                 unreadable={title: error.removesuffix(_INSTALLATION_ADVICE) for title, error in errors.items()},

@@ -6,6 +6,8 @@ from typing import Any
 import msgspec
 
 from beehive.api import crd, noderollout_crd
+from beehive.api.kind_crd import kind_crd
+from beehive.api.kinds import OPTIONAL_KINDS, JobKind
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import GROUP, KIND, PLURAL
 from beehive.api.version import numbers
@@ -33,7 +35,7 @@ async def kubernetes(cluster: Cluster, check: Check) -> list[Finding]:
 
 
 async def crds(cluster: Cluster, check: Check) -> list[Finding]:
-    """Check that both CRDs have all the versions and fields of this program's."""
+    """Check that the CRDs have all the versions and fields of this program's."""
     found = []
     shipped: tuple[tuple[Any, str], ...] = ((crd.crd(), ""), (noderollout_crd.rollout_crd(), " noderollouts"))
     for wanted, argument in shipped:
@@ -52,7 +54,16 @@ async def crds(cluster: Cluster, check: Check) -> list[Finding]:
         else:
             served = " and ".join(one["name"] for one in installed["spec"]["versions"] if one["served"])
             found += [check.ok(f"{name} serves {served}")]
-    return found
+    return [*found, *[finding for kind in OPTIONAL_KINDS for finding in await _optional_crd(cluster, check, kind)]]
+
+
+async def _optional_crd(cluster: Cluster, check: Check, kind: JobKind) -> list[Finding]:
+    """Warn if the jobs of this kind can be created, but will not run."""
+    installed = await cluster.get(f"{DEFINITIONS}/{kind.crd_name}")
+    if installed is None or _fields(kind_crd(kind)) <= _fields(installed):
+        return []
+    fix = f"{kind.crd_command} | kubectl apply --server-side --force-conflicts -f -"
+    return [check.warning(f"{kind.name}s do not run, because their CRD is KubeEdge's or an older one", fix)]
 
 
 def _fields(definition: Object) -> set[str]:

@@ -6,6 +6,7 @@ from typing import NamedTuple
 
 import msgspec
 
+from beehive.api.kinds import OPTIONAL_KINDS
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE
 from beehive.errors import RejectedError
 from beehive.text import some
@@ -28,6 +29,8 @@ class Need(NamedTuple):
 _ALWAYS = (
     Need("get list watch create patch delete", "nodeupgradejobs.operations.kubeedge.io"),
     Need("patch", "nodeupgradejobs.operations.kubeedge.io/status"),
+    *(Need("get list watch patch delete", kind.crd_name) for kind in OPTIONAL_KINDS),
+    *(Need("patch", f"{kind.crd_name}/status") for kind in OPTIONAL_KINDS),
     Need("list watch patch", "noderollouts.beehive.kubeedge.io"),
     Need("patch", "noderollouts.beehive.kubeedge.io/status"),
     Need("get list watch patch", "nodes"),

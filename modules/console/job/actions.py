@@ -7,8 +7,10 @@ from typing import Any
 
 from rich.console import Console
 
+from beehive.api.kinds import kind_of, reference
 from beehive.api.noderollout import STOPPED_LABEL, owner_of, refuse_retry, retry_command
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, SKIPPED, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
+from beehive.api.work import summary_of
 from beehive.errors import RejectedError
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.text import some
@@ -21,6 +23,7 @@ from modules.taskmanager import codes
 from modules.taskmanager.codes import nodes
 
 Change = dict[str, Any]
+_SATISFIED = (codes.ALREADY_AT_VERSION, codes.UNCHANGED)
 
 
 def suspend(job: NodeUpgradeJob) -> Change:
@@ -38,7 +41,11 @@ def resume(job: NodeUpgradeJob) -> Change:
             f"Job {job.metadata.name} was stopped by its rollout. To see why, run: beehive rollout describe {rollout}"
         )
     if ended(job) and job.status.observed_retry >= job.spec.retry:
-        left = f" To retry the nodes that failed, run: {retry_command(job.metadata)}" if retryable(job) else ""
+        left = (
+            f" To retry the nodes that failed, run: {retry_command(job.metadata, reference(job))}"
+            if retryable(job)
+            else ""
+        )
         raise RejectedError(f"{_has_ended(job)}; there is nothing to resume.{left}")
     return {"suspend": False} if job.spec.suspend else {}
 
@@ -75,10 +82,11 @@ def would_abort(job: NodeUpgradeJob) -> list[str]:
     """Describe the effect of an abort. Raise RejectedError as `abort` does."""
     abort(job)
     status = job.status
+    what = f"{'for' if kind_of(job).work else 'to'} {summary_of(job.spec)}"
     return [
-        f"Job {job.metadata.name} to {job.spec.version}: {status.done or '0/0'} done.",
+        f"Job {job.metadata.name} {what}: {status.done or '0/0'} done.",
         f"  {nodes(status.pending)} will not be started.",
-        f"  {nodes(status.in_progress)} in progress will stop, unless they have begun to replace their program.",
+        f"  {nodes(status.in_progress)} in progress will stop{_unless(job)}.",
         "An abort cannot be undone. To pause the job instead, use beehive job suspend.",
     ]
 
@@ -91,8 +99,13 @@ def would_delete(job: NodeUpgradeJob) -> str:
         return f"{_has_ended(job)}. Once it is deleted, it cannot be retried or rolled back."
     return (
         f"Job {job.metadata.name} has not ended. {nodes(job.status.pending)} will not be started, and "
-        f"{nodes(job.status.in_progress)} in progress will stop, unless they have begun to replace their program."
+        f"{nodes(job.status.in_progress)} in progress will stop{_unless(job)}."
     )
+
+
+def _unless(job: NodeUpgradeJob) -> str:
+    kind = kind_of(job)
+    return f", unless they have begun to {kind.verb if kind.work else 'replace their program'}" if kind.disrupts else ""
 
 
 def would_retry(job: NodeUpgradeJob) -> list[str]:
@@ -124,7 +137,7 @@ def _must_not_be_aborted(job: NodeUpgradeJob) -> None:
 async def preview(jobs: Jobs, manifest: Manifest, now: float, quorum: QuorumEvaluated) -> plan.Preview:
     """Preview what the job would do. Raise RejectedError, listing all problems, if it is invalid."""
     job = job_of(manifest)
-    others, known, api_server = await asyncio.gather(jobs.all(), jobs.nodes(), jobs.server_version())
+    others, known, api_server = await asyncio.gather(jobs.of_all_kinds(), jobs.nodes(), jobs.server_version())
     return with_verdict(plan.preview(job, [one.job for one in others], known, now, api_server), known, quorum, now)
 
 
@@ -156,7 +169,7 @@ async def watch(jobs: Jobs, name: str, timeout: float | None, *, require_all: bo
         return False
     console.print(final_summary(last), soft_wrap=not console.is_terminal, markup=False)
     if last.status.phase == COMPLETED and not last.status.successful:
-        _warn("Warning: no node was upgraded.")
+        _warn(f"Warning: {'no node was changed' if kind_of(last).work else 'no node was upgraded'}.")
     if require_all and (shortfall := _shortfall(last)):
         _warn(f"{shortfall} For the reasons, run: beehive job describe {name}")
         return False
@@ -166,11 +179,13 @@ async def watch(jobs: Jobs, name: str, timeout: float | None, *, require_all: bo
 def _shortfall(job: NodeUpgradeJob) -> str:
     """Describe the selected nodes that did not end at the job's version. Return an empty string if all did."""
     entries = job.status.node_status or ()
-    behind = [
-        one.node_name for one in entries if one.phase != SUCCESSFUL and one.reason_code != codes.ALREADY_AT_VERSION
-    ]
+    behind = [one.node_name for one in entries if one.phase != SUCCESSFUL and one.reason_code not in _SATISFIED]
     if behind:
-        return f"Not at the job's version: {some(behind)}."
+        return (
+            f"Not {kind_of(job).done}: {some(behind)}."
+            if kind_of(job).work
+            else f"Not at the job's version: {some(behind)}."
+        )
     return "" if entries else "No node was selected."
 
 

@@ -8,7 +8,9 @@ import msgspec
 
 from beehive.api import window_spelling
 from beehive.api.immutability import creation_problems
-from beehive.api.nodeupgradejob import API_VERSION, KIND, LabelSelector, NodeUpgradeJob
+from beehive.api.kinds import KINDS, UPGRADES, JobKind, decode_spec, nest_spec, own_fields
+from beehive.api.meta import ObjectMeta
+from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJob
 from beehive.api.version import image_tag
 from beehive.errors import RejectedError
 from modules.console.job.errors import problems_text
@@ -22,11 +24,16 @@ _WINDOW = re.compile(r"(?P<days>[^0-9]*)(?P<start>[0-9][^\s–-]*)\s*[–-]\s*(?
 _MAX_STEM_LENGTH = 50
 
 
-def manifest(name: str, spec: dict[str, Any]) -> Manifest:
-    """Return the manifest for this spec. Without a name, the API server generates one from the version."""
-    stem = re.sub(r"[^a-z0-9.-]", "-", image_tag(str(spec["version"])).lower())[:_MAX_STEM_LENGTH]
-    named = {"name": name} if name else {"generateName": f"to-{stem}-"}
-    return {"apiVersion": API_VERSION, "kind": KIND, "metadata": named, "spec": spec}
+def manifest(name: str, spec: dict[str, Any], kind: JobKind = UPGRADES) -> Manifest:
+    """Return the manifest for these spec fields. Without a name, the API server generates one.
+
+    Raise RejectedError for a field that the kind does not have.
+    """
+    if kind.work and (unknown := [field for field in spec if field not in (*kind.shared, *own_fields(kind))]):
+        raise RejectedError(f"{kind.name} has no field {' or '.join(unknown)}; leave out the option that sets it.")
+    version = re.sub(r"[^a-z0-9.-]", "-", image_tag(str(spec.get("version", ""))).lower())[:_MAX_STEM_LENGTH]
+    named = {"name": name} if name else {"generateName": f"{kind.verb}-" if kind.work else f"to-{version}-"}
+    return {"apiVersion": kind.api_version, "kind": kind.name, "metadata": named, "spec": nest_spec(kind, spec)}
 
 
 def from_text(text: str, source: str) -> tuple[list[Manifest], list[str]]:
@@ -45,10 +52,11 @@ def job_of(result: Manifest) -> NodeUpgradeJob:
     name = str(result["metadata"].get("name", ""))
     try:
         kept = {key: result["metadata"].get(key) for key in ("labels", "annotations")}
-        job = msgspec.convert({"metadata": {"name": name, **kept}, "spec": result["spec"]}, NodeUpgradeJob)
+        kind, meta = KINDS[result["kind"]], msgspec.convert({"name": name, **kept}, ObjectMeta)
+        job = NodeUpgradeJob(metadata=meta, spec=decode_spec(kind, result["spec"]), kind=kind.name)
     except msgspec.ValidationError as error:
         text, _, place = str(error).partition(" - at `$")
-        raise RejectedError(problems_text(name, [f"{place.strip('`.') or 'spec'}: {text}"])) from None
+        raise RejectedError(problems_text(name, [f"spec{place.strip('`')}: {text}"])) from None
     problems = [with_version_hint(one, job.spec.version) for one in creation_problems(job.spec)]
     if problems:
         raise RejectedError(problems_text(name, problems))
@@ -109,7 +117,8 @@ _FIELDS = {
     "timeout": "timeoutSeconds", "on_offline": "onOffline", "confirm": "requireConfirmation", "suspend": "suspend",
     "allow_downgrade": "allowDowngrade", "allow_not_ready": "allowNotReady", "ttl": "ttlSecondsAfterFinished",
     "target": "target", "allow_version_skew": "allowVersionSkew", "allow_quorum_loss": "allowQuorumLoss",
-    "window": "windows",
+    "window": "windows", "pull": "images", "pull_secret": "imageSecrets", "pull_policy": "pullPolicy", "pin": "pin",
+    "pull_retries": "retryTimes", "set": "updateFields",
 }  # fmt: skip
 _LISTS = {"nodes": "nodeNames", "check": "checkItems"}
 _NESTED = {

@@ -1,10 +1,11 @@
 """Turn the API server's error responses into messages that tell an operator what to do."""
 
+from beehive.api.kinds import UPGRADES, JobKind
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from modules.informer.responses import Reply, error_message, status_of
 
 
-def error_for(reply: Reply, verb: str, what: str, where: str) -> BeehiveError:
+def error_for(reply: Reply, verb: str, what: str, where: str, kind: JobKind = UPGRADES) -> BeehiveError:
     """Return the error for a failed request. `what` is the job's name or the kind that was listed."""
     status = status_of(reply.body)
     if reply.status == 401:
@@ -16,8 +17,8 @@ def error_for(reply: Reply, verb: str, what: str, where: str) -> BeehiveError:
         )
     if reply.status == 404 and status.reason != "NotFound":
         return RejectedError(
-            f"{where} has no NodeUpgradeJobs: Beehive is not installed there. "
-            "To install the CRD, run: beehive crd | kubectl apply -f -"
+            f"{where} has no {kind.name}s{'' if kind.work else ': Beehive is not installed there'}. "
+            f"To install the CRD, run: {kind.crd_command} | kubectl apply -f -"
         )
     if reply.status == 404:
         return RejectedError(f"There is no job {what}. To list the jobs, run: beehive job list")

@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Iterator, Sequence
 
+from beehive.api.kinds import kind_of, reference
 from beehive.api.meta import condition
 from beehive.api.noderollout import PREFETCH_LABEL, STOPPED_LABEL, owner_of, retry_command
 from beehive.api.nodeupgradejob import (
@@ -20,6 +21,7 @@ from beehive.api.nodeupgradejob import (
 )  # fmt: skip
 from beehive.api.reasons import REASONS
 from beehive.api.tolerance import tolerance
+from beehive.api.work import summary_of, work_of
 from beehive.text import some
 from modules.console.output import format_duration, parse_time, relative
 from modules.console.view import outcome_of
@@ -42,10 +44,12 @@ def headline(job: NodeUpgradeJob, now: float) -> str:
 def title(job: NodeUpgradeJob, now: float) -> str:
     """Format `north   v1.22.0 → v1.23.0   InProgress for 4m`."""
     change = f"{job.spec.target} {_versions(job)}" if job.spec.target else _versions(job)
-    return "   ".join((job.metadata.name, change, _phase(job, now)))
+    return "   ".join((reference(job), change, _phase(job, now)))
 
 
 def _versions(job: NodeUpgradeJob) -> str:
+    if work_of(job.spec):
+        return summary_of(job.spec) + (" (rollback)" if job.spec.rollback else "")
     olds = {entry.historic_version for entry in job.status.node_status or () if entry.historic_version}
     before = olds.pop() if len(olds) == 1 else f"{len(olds)} versions" if olds else ""
     if job.spec.rollback is None:
@@ -104,7 +108,7 @@ def reasons(job: NodeUpgradeJob, now: float) -> list[str]:
     if stage := (job.metadata.labels or {}).get(PREFETCH_LABEL):
         return [f"It only prefetches the image for stage {stage} of its rollout, which deletes it when that starts."]
     if is_on_hold(job) and not (job.spec.abort or job.metadata.deletion_timestamp):
-        return [f"It is {hold_message(job)}", f"If it is no longer wanted, run: beehive job abort {job.metadata.name}"]
+        return [f"It is {hold_message(job)}", f"If it is no longer wanted, run: beehive job abort {reference(job)}"]
     return [*_waiting(job, now), budget(job), *_remedies(job)] if job.status.phase else list(_unreconciled(job, now))
 
 
@@ -116,7 +120,7 @@ def state(job: NodeUpgradeJob, now: float) -> list[str]:
 
 def _fix_advice(job: NodeUpgradeJob) -> str:
     failed = nodes(job.status.failed + job.status.unknown)
-    return f"Fix {failed} (the table gives the reasons), then run: {retry_command(job.metadata)}"
+    return f"Fix {failed} (the table gives the reasons), then run: {retry_command(job.metadata, reference(job))}"
 
 
 def _remedies(job: NodeUpgradeJob) -> Iterator[str]:
@@ -130,8 +134,8 @@ def _remedies(job: NodeUpgradeJob) -> Iterator[str]:
 
 def remedy(job: NodeUpgradeJob, code: str, node: str) -> str:
     """Return what to do about a node with this reason code, or an empty string if the code is not known."""
-    text = REASONS[code].remedy.format(job=job.metadata.name, node=node) if code in REASONS else ""
-    return text.replace(f"beehive job retry {job.metadata.name}", retry_command(job.metadata))
+    text = REASONS[code].remedy.format(job=reference(job), node=node) if code in REASONS else ""
+    return text.replace(f"beehive job retry {reference(job)}", retry_command(job.metadata, reference(job)))
 
 
 def _unreconciled(job: NodeUpgradeJob, now: float) -> Iterator[str]:
@@ -152,6 +156,9 @@ def _end(job: NodeUpgradeJob) -> Iterator[str]:
     if accepted and accepted.status == "False":
         yield f"It is invalid: {accepted.message}. Create a corrected job."
         return
+    if status.reason == "Aborted" and work_of(job.spec):
+        yield "It was aborted, which is final."
+        return
     if status.reason == "Aborted":
         yield "It was aborted, which is final: nodes that were already upgrading finished, and the rest are unchanged."
         return
@@ -163,16 +170,16 @@ def _end(job: NodeUpgradeJob) -> Iterator[str]:
     failed = status.failed + status.unknown
     found = {entry.reason_code for entry in status.node_status or () if entry.phase != SUCCESSFUL}
     if status.phase == COMPLETED and not status.successful:
-        yield f"No node was {outcome_of(job)}."
+        yield f"No node was {'changed' if work_of(job.spec) else outcome_of(job)}."
     if failed and _CHECK_FAILED not in found:  # that code's remedy says when a retry cannot help
         yield _fix_advice(job)
     elif not failed and found & codes.RETRIED:
-        command = retry_command(job.metadata)
+        command = retry_command(job.metadata, reference(job))
         yield f"Skipped: {nodes(status.skipped)}. To retry those that were unavailable, run: {command}"
 
 
 def _waiting(job: NodeUpgradeJob, now: float) -> Iterator[str]:
-    status, spec, name = job.status, job.spec, job.metadata.name
+    status, spec, name = job.status, job.spec, reference(job)
     running = [entry for entry in status.node_status or () if entry.phase == IN_PROGRESS]
     unconfirmed = [entry for entry in running if step_of(entry) == WAITING_CONFIRMATION]
     if job.metadata.deletion_timestamp:
@@ -202,7 +209,7 @@ def slowest(running: Sequence[NodeEntry], spec: NodeUpgradeJobSpec, now: float) 
     """Format `the slowest is edge-8, in Upgrade for 40s (limit 5m)`."""
     entry = min(running, key=lambda one: parse_time(one.since) or now)
     elapsed = format_duration(now - (parse_time(entry.since) or now))
-    step = step_of(entry) if entry.action_flow or entry.reason_code else CHECK
+    step = step_of(entry, kind_of(spec)) if entry.action_flow or entry.reason_code else CHECK
     limit = spec.verification().timeout_seconds if step == VERIFY else spec.timeout_seconds
     return (
         f"the slowest is {entry.node_name}, in {step} for {elapsed} (limit {format_duration(limit or DEFAULT_TIMEOUT)})"

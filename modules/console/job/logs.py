@@ -7,6 +7,7 @@ from typing import NamedTuple
 import msgspec
 from msgspec import Struct
 
+from beehive.api.kinds import kind_of
 from beehive.api.limits import MAX_LOGS
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
 from beehive.errors import BeehiveError, RejectedError
@@ -98,14 +99,14 @@ def missing_log_note(job: NodeUpgradeJob, node: str) -> str:
 
 def _of_events(job: NodeUpgradeJob, events: Iterable[Event]) -> Iterator[Line]:
     """Yield the job's Events and its nodes' start Events. The nodes' results come from the status instead."""
-    meta, prefix = job.metadata, f"job {job.metadata.name}: "
+    meta, prefix, started = job.metadata, f"job {job.metadata.name}: ", f"{kind_of(job).change}Started"
     for event in events:
         subject = event.involved_object
         level = "WARN" if event.type == "Warning" else "INFO"
         again = f" (x{event.count})" if event.count > 1 else ""
         if subject.uid == meta.uid:
             yield Line(event.last_timestamp, level, meta.name, f"{event.reason}: {event.message}{again}")
-        elif subject.kind == "Node" and event.reason == "UpgradeStarted" and event.message.startswith(prefix):
+        elif subject.kind == "Node" and event.reason == started and event.message.startswith(prefix):
             what = f"started{again}: {event.message[len(prefix) :]}"
             if not is_older(event.last_timestamp, meta.creation_timestamp):
                 yield Line(event.last_timestamp, level, subject.name, what)

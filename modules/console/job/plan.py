@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from beehive.api.copies import is_copy
 from beehive.api.inventory import inventory_of
+from beehive.api.kinds import kind_of, reference
 from beehive.api.limits import MAX_CONCURRENCY
 from beehive.api.meta import condition
 from beehive.api.node import ETCD_LABEL, Node, is_ready
@@ -26,6 +27,7 @@ from beehive.api.selection import selected
 from beehive.api.tolerance import tolerance
 from beehive.api.validate import problems
 from beehive.api.warnings import selector_warnings, spec_warnings
+from beehive.api.work import summary_of, work_of
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive.text import some
@@ -77,7 +79,7 @@ def preview(
 
     `api_server` is the API server's version, if known. Raise RejectedError if the planner would reject the job.
     """
-    other_jobs = [one for one in others if one.metadata.name != job.metadata.name]
+    other_jobs = [one for one in others if reference(one) != reference(job)]
     if errors := problems(job.spec):
         raise RejectedError(f"The job would be rejected: {'; '.join(errors)}")
     status = _all_at_once(without_rules(job), other_jobs, nodes, now)
@@ -106,7 +108,7 @@ def _all_at_once(
     """Return the status that the job would reach without a concurrency limit."""
     meta = msgspec.structs.replace(job.metadata, uid=_UID, creation_timestamp=rfc3339(now))
     spec = msgspec.structs.replace(job.spec, concurrency=MAX_CONCURRENCY, suspend=False, prefetch=None)
-    jobs = {one.metadata.uid: one for one in (*others, NodeUpgradeJob(metadata=meta, spec=spec))}
+    jobs = {one.metadata.uid: one for one in (*others, NodeUpgradeJob(metadata=meta, spec=spec, kind=job.kind))}
     fleet = fleet_of(nodes)
     updates = PendingUpdates(digests={_UID: {}}, pod_access={_UID: ""}, drain_access={_UID: ""})  # lookups succeed
     while status := plan(jobs, nodes, fleet, updates, now).statuses.get(_UID):
@@ -129,7 +131,7 @@ def _remarks(job: NodeUpgradeJob, exists: bool) -> Iterator[str]:
         yield f"Nodes download the image before their turn, {job.spec.prefetch.concurrency:,} at a time."
     if is_copy(job.metadata):
         yield "It is a saved copy of an earlier job, so it is held until you run beehive job resume."
-    if job.spec.rollback is not None:
+    if job.spec.rollback is not None and not work_of(job.spec):
         yield "It is a rollback: each host restores its local backup, including its configuration and data."
     if exists:
         yield f"Job {job.metadata.name} already exists. This is what a new job in its place would do."
@@ -138,7 +140,7 @@ def _remarks(job: NodeUpgradeJob, exists: bool) -> Iterator[str]:
 def _grouped(
     status: JobStatus, job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node]
 ) -> tuple[Group, ...]:
-    before = _owners(others, nodes)
+    before = _owners([one for one in others if kind_of(one).disrupts], nodes)
     groups: dict[tuple[str, str], list[str]] = defaultdict(list)
     for entry in status.node_status or ():
         groups[entry.phase, _ABSENT_SINCE.sub("", _why(entry, job, before, nodes))].append(entry.node_name)
@@ -175,26 +177,32 @@ def _why(entry: NodeEntry, job: NodeUpgradeJob, before: Mapping[str, str], nodes
     return entry.reason if ready else f"NotReady (onOffline: {job.spec.on_offline})"
 
 
-_OUTCOMES = {IN_PROGRESS: "will be upgraded", PENDING: "will wait", SKIPPED: "skipped", FAILURE: "will fail"}
+def _outcome(group: Group, job: NodeUpgradeJob) -> str:
+    started = f"will {kind_of(job).verb}" if work_of(job.spec) else "will be upgraded"
+    return {IN_PROGRESS: started, PENDING: "will wait", SKIPPED: "skipped", FAILURE: "will fail"}[group.phase]
+
+
+def _headline(expected: Preview) -> str:
+    spec = expected.job.spec
+    share = f"{expected.upgraded:,} of {count_of_nodes(expected.selected)} selected"
+    what = f"{spec.target} {summary_of(spec)}" if spec.target else summary_of(spec)
+    change = f"{kind_of(spec).verb} {what} on {share}" if work_of(spec) else f"upgrade {share} to {what}"
+    return f"Would {change}, {spec.concurrency:,} at a time."
 
 
 def lines(expected: Preview, *, everything: bool = False, screen: int | None = None) -> list[str]:
     """Format the preview as text. `everything` lists all nodes, and `screen` is the terminal's width, if any."""
     spec = expected.job.spec
     if not expected.selected:
-        nothing = "Would upgrade nothing: no node is selected. Check the labels: kubectl get nodes --show-labels"
+        advice = "no node is selected. Check the labels: kubectl get nodes --show-labels"
+        nothing = f"Would {kind_of(spec).verb} nothing: {advice}"
         return [nothing, *wrapped(expected.remarks, screen)]
     tolerated = tolerance(spec.failure_tolerate).max_failures(expected.selected)
-    pace = f"{spec.concurrency:,} at a time"
-    result = [
-        f"Would upgrade {expected.upgraded:,} of {count_of_nodes(expected.selected)} "
-        f"selected to {f'{spec.target} ' if spec.target else ''}{spec.version}, {pace}.",
-        f"{tolerates(tolerated)}.",
-    ]
+    result = [_headline(expected), f"{tolerates(tolerated)}."]
     for group in expected.groups:
         why = f": {group.why}" if group.why else ""
         names = ", ".join(group.nodes) if everything else some(group.nodes)
-        start = f"  {len(group.nodes):>5,}  {_OUTCOMES[group.phase]:<17}  "
+        start = f"  {len(group.nodes):>5,}  {_outcome(group, expected.job):<17}  "
         result += hanging_indent(start, f"{names}{why}", screen) if screen else [f"{start}{names}{why}"]
     if any(group.phase == PENDING for group in expected.groups):
         result.append("The job stays open until the waiting nodes become available, or until it is aborted.")
@@ -204,12 +212,13 @@ def lines(expected: Preview, *, everything: bool = False, screen: int | None = N
 def plain(expected: Preview) -> dict[str, object]:
     """Return the preview as built-in types, for JSON or YAML output."""
     return {
-        "version": expected.job.spec.version,
+        **({"kind": expected.job.kind} if work_of(expected.job.spec) else {"version": expected.job.spec.version}),
         **({"target": expected.job.spec.target} if expected.job.spec.target else {}),
         "selected": expected.selected,
         "upgraded": expected.upgraded,
         "groups": [
-            {"outcome": _OUTCOMES[one.phase], "reason": one.why, "nodes": list(one.nodes)} for one in expected.groups
+            {"outcome": _outcome(one, expected.job), "reason": one.why, "nodes": list(one.nodes)}
+            for one in expected.groups
         ],
         "remarks": list(expected.remarks),
         "window": msgspec.structs.asdict(expected.window),

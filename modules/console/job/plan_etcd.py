@@ -5,7 +5,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from beehive.api.inventory import is_disruptive
+from beehive.api.kinds import disrupts
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING
 from beehive.messages.etcd import QuorumEvaluated
@@ -21,11 +21,7 @@ def with_verdict(expected: Preview, nodes: Mapping[str, Node], verdict: QuorumEv
     for group in expected.groups:
         for name in group.nodes:
             outcome = group.phase, group.why
-            if (
-                group.phase == IN_PROGRESS
-                and runs_etcd(nodes[name], verdict)
-                and is_disruptive(nodes[name], spec.target)
-            ):
+            if group.phase == IN_PROGRESS and runs_etcd(nodes[name], verdict) and disrupts(spec, nodes[name]):
                 wait = objection(name, spec, verdict, now)
                 outcome = (PENDING, wait.reason) if wait else (IN_PROGRESS, pace)
             regrouped[outcome].append(name)

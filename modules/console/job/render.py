@@ -1,8 +1,9 @@
 """Format the output of `beehive job list` and `describe`. No I/O is performed."""
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Sequence
 
+from beehive.api.kinds import kind_of, reference
 from beehive.api.nodeupgradejob import (
     FAILURE,
     IN_PROGRESS,
@@ -13,13 +14,16 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
+from beehive.api.work import summary_of, work_of
+from beehive.text import some
 from modules.console.job.explain import headline, reasons
 from modules.console.output import relative, since, table, wrapped
-from modules.console.view import HEADER, Row, message_of, row, whole
+from modules.console.view import HEADER, Row, details_of, message_of, narrowed, outcome_of, row, whole
 
 EMPTY = "No jobs. Create one: beehive job create --version v1.23.0 --selector region=north, or kubectl apply -f FILE"
 SHOWN = 20
 """The number of nodes that are listed. The remaining nodes are only counted."""
+_MAX_DETAILS = 100
 _NARROW = 80
 """On a narrower terminal, the list of jobs omits UPGRADED and SKIPPED."""
 _ORDER = (FAILURE, UNKNOWN, IN_PROGRESS, PENDING, SKIPPED, SUCCESSFUL)
@@ -33,7 +37,7 @@ def listing(jobs: Sequence[NodeUpgradeJob], now: float, *, wide: bool = False, s
     for job in sorted(jobs, key=lambda one: (one.metadata.creation_timestamp or "", one.metadata.name), reverse=True):
         status = job.status
         line = [
-            job.metadata.name, job.spec.version, _phase(job), status.done or "-",
+            reference(job), summary_of(job.spec), _phase(job), status.done or "-",
             str(status.failed + status.unknown), _successes(job), str(status.skipped),
             since(job.metadata.creation_timestamp, now),
         ]  # fmt: skip
@@ -44,8 +48,9 @@ def listing(jobs: Sequence[NodeUpgradeJob], now: float, *, wide: bool = False, s
 
 
 def _successes(job: NodeUpgradeJob) -> str:
-    """Return the cell of the column UPGRADED. A rollback upgrades no node."""
-    return str(job.status.successful) if job.spec.rollback is None else f"0 ({job.status.successful} rolled back)"
+    """Return the cell of the column UPGRADED. A rollback or another kind of job upgrades no node."""
+    outcome = outcome_of(job)
+    return str(job.status.successful) if outcome == "upgraded" else f"0 ({job.status.successful} {outcome})"
 
 
 def _phase(job: NodeUpgradeJob) -> str:
@@ -70,13 +75,25 @@ def described(job: NodeUpgradeJob, now: float, *, everything: bool = False, scre
         return lines
     shown = ordered(entries) if everything else chosen(entries, SHOWN)
     rows = [entry_row(entry, job) for entry in shown]
+    versions = not work_of(job.spec)
     if screen:
-        lines += ["", *(line.removeprefix(" ") for row in whole(rows, screen + 1) for line in row)]
+        lines += ["", *(line.removeprefix(" ") for row in whole(rows, screen + 1, versions=versions) for line in row)]
     else:
-        lines += ["", *table([HEADER, *rows])]
+        lines += ["", *table([HEADER, *rows] if versions else narrowed([HEADER, *rows]))]
     if len(entries) > len(shown):
-        lines += wrapped([f"{others(entries, shown)}: beehive job describe {job.metadata.name} --all"], screen)
-    return lines
+        lines += wrapped([f"{others(entries, shown)}: beehive job describe {reference(job)} --all"], screen)
+    return [*lines, *wrapped(_details(entries), screen)]
+
+
+def _details(entries: Sequence[NodeEntry]) -> list[str]:
+    """List each changed setting and each image's result once, with the nodes to which it applies."""
+    nodes = defaultdict(list)
+    for entry in ordered(entries):
+        for line in details_of(entry):
+            nodes[line].append(entry.node_name)
+    lines = [f"{line} ({some(names)})" for line, names in nodes.items()]
+    more = [f"… and {len(lines) - _MAX_DETAILS:,} more; -o yaml has them all"] if len(lines) > _MAX_DETAILS else []
+    return ["", *lines[:_MAX_DETAILS], *more] if lines else []
 
 
 def ordered(entries: Sequence[NodeEntry]) -> list[NodeEntry]:
@@ -111,4 +128,4 @@ def others(entries: Sequence[NodeEntry], shown: Sequence[NodeEntry]) -> str:
 def entry_row(entry: NodeEntry, job: NodeUpgradeJob) -> Row:
     """Return the table row of one node."""
     running = entry.current_version or (job.spec.version_for(entry.node_name) if entry.phase == SUCCESSFUL else "")
-    return row(entry, running, message_of(entry, job))
+    return row(entry, running, message_of(entry, job), kind_of(job))

@@ -7,12 +7,14 @@ from typing import Any, NamedTuple
 import msgspec
 
 from beehive.api.inventory import history_of
+from beehive.api.kinds import kind_of, reference
 from beehive.api.limits import MAX_JOB_NAME_LENGTH
 from beehive.api.node import Node
 from beehive.api.noderollout import owner_of
-from beehive.api.nodeupgradejob import API_VERSION, KIND, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
+from beehive.api.nodeupgradejob import SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
 from beehive.api.validate import printable
 from beehive.api.version import is_version, same
+from beehive.api.work import ConfigUpdate, work_of
 from beehive.errors import RejectedError
 from beehive.text import some
 from modules.console.job.build import Manifest
@@ -48,7 +50,11 @@ def select(job: NodeUpgradeJob, nodes: Mapping[str, Node], names: Sequence[str] 
     A node that timed out may have been upgraded, so it can be named. Raise RejectedError if the job can still start
     nodes, if a named node cannot be rolled back, or if there is nothing to roll back.
     """
-    job_name = job.metadata.name
+    job_name, work = reference(job), work_of(job.spec)
+    if work and not isinstance(work, ConfigUpdate):
+        raise RejectedError(f"Job {job_name} cannot be rolled back: only upgrades and configuration updates can.")
+    if work and job.spec.rollback:
+        raise RejectedError(f"Job {job_name} is a rollback itself. To set its fields again, create a new job.")
     if not (ended(job) or job.spec.suspend or job.spec.abort):
         stop = f"rollout suspend {rollout}" if (rollout := owner_of(job.metadata)) else f"job abort {job_name}"
         raise RejectedError(f"Job {job_name} is still upgrading nodes. Stop it first: beehive {stop}")
@@ -76,6 +82,8 @@ def _previous_version(job: NodeUpgradeJob, entry: NodeEntry | None, node: Node |
         return "", f"job {job.metadata.name} has not upgraded it ({entry.reason_code or entry.phase})"
     if node is None:
         return "", "its Node no longer exists"
+    if work_of(job.spec):
+        return "the previous configuration", ""
     installed = job.spec.version_for(entry.node_name)
     history = history_of(node, job.spec.target)
     replaced = [old for old, new in history if same(new, installed)]
@@ -87,14 +95,21 @@ def _previous_version(job: NodeUpgradeJob, entry: NodeEntry | None, node: Node |
 
 def manifest(job: NodeUpgradeJob, selection: Selection, name: str, overrides: Mapping[str, Any]) -> Manifest:
     """Return the rollback job. Its version is the most common one, so that only the other nodes are listed twice."""
-    version = Counter(selection.versions.values()).most_common(1)[0][0]
-    others = {node: one for node, one in selection.versions.items() if one != version}
-    inherited = {key: value for key, value in msgspec.to_builtins(job.spec).items() if key in _INHERITED}
-    rollback = {"job": job.metadata.name, **({"nodeVersions": others} if others else {})}
-    spec = {"version": version, "nodeNames": list(selection.versions), **inherited, **overrides, "rollback": rollback}
+    kind, work = kind_of(job), work_of(job.spec)
+    fields = msgspec.to_builtins(job.spec)
+    inherited = {key: value for key, value in fields.items() if key in _INHERITED}
+    rollback: dict[str, Any] = {"job": job.metadata.name}
+    change: dict[str, Any]
+    if isinstance(work, ConfigUpdate):
+        change = {"updateFields": work.update_fields}
+    else:
+        change = {"version": Counter(selection.versions.values()).most_common(1)[0][0]}
+        if others := {node: one for node, one in selection.versions.items() if one != change["version"]}:
+            rollback["nodeVersions"] = others
+    spec = {**change, "nodeNames": list(selection.versions), **inherited, **overrides, "rollback": rollback}
     stem = job.metadata.name[: MAX_JOB_NAME_LENGTH - len(_SUFFIX) - _GENERATED_LENGTH].rstrip(".")
     metadata = {"name": name} if name else {"generateName": f"{stem}{_SUFFIX}"}
-    return {"apiVersion": API_VERSION, "kind": KIND, "metadata": metadata, "spec": spec}
+    return {"apiVersion": kind.api_version, "kind": kind.name, "metadata": metadata, "spec": spec}
 
 
 def describe(job: NodeUpgradeJob, selection: Selection, concurrency: int) -> list[str]:
@@ -104,7 +119,7 @@ def describe(job: NodeUpgradeJob, selection: Selection, concurrency: int) -> lis
         f"Rolling back job {job.metadata.name} restores the local backup of {count}, {concurrency:,} at a time.",
         *(f"  To {version}: {some(names)}" for version, names in _grouped(selection.versions).items()),
         *_omissions(selection),
-        DATA_WARNING,
+        "Each host keeps its program and its data." if work_of(job.spec) else DATA_WARNING,
     ]
 
 

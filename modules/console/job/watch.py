@@ -12,6 +12,7 @@ from rich.text import Text
 
 from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, NodeUpgradeJob
 from beehive.api.tolerance import tolerance
+from beehive.api.work import work_of
 from modules.console.job.explain import budget, remaining, title
 from modules.console.job.render import chosen, entry_row, others
 from modules.console.output import format_duration, parse_time
@@ -70,7 +71,7 @@ def drawn(job: NodeUpgradeJob, now: float, width: int, height: int) -> Group:
     """Render the title, as many nodes as fit, and the progress bar with the rate and the remaining time."""
     entries = job.status.node_status or ()
     shown = chosen(entries, max(1, height - _AROUND))
-    header, *body = table_lines([entry_row(entry, job) for entry in shown], width)
+    header, *body = table_lines([entry_row(entry, job) for entry in shown], width, versions=not work_of(job.spec))
     parts = [Text(f" {title(job, now)}", "bold"), Text(header)]
     parts += [Text(line, COLOURS.get(entry.phase, "")) for line, entry in zip(body, shown, strict=True)]
     if len(entries) > len(shown):

@@ -2,6 +2,8 @@
 
 from collections.abc import Callable
 
+import msgspec
+
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.errors import RejectedError
@@ -31,7 +33,7 @@ async def get_node(client: Client, name: str) -> Node:
 
 async def change_node(client: Client, name: str, patch: Callable[[Node], Patch], *, dry: bool) -> Node:
     """Apply the merge patch that `patch` returns for the current Node."""
-    return (await Resource(client, NODE_KIND, Node).change(name, patch, dry=dry)).object
+    return (await Resource(client, NODE_KIND, msgspec.json.Decoder(Node).decode).change(name, patch, dry=dry)).object
 
 
 async def list_jobs(client: Client) -> tuple[NodeUpgradeJob, ...]:

@@ -4,6 +4,7 @@ import contextlib
 from collections.abc import AsyncGenerator, Callable
 from typing import Any
 
+import msgspec
 from msgspec import Struct
 
 from beehive.api.noderollout import API_VERSION, PLURAL, NodeRollout
@@ -32,7 +33,9 @@ class Rollouts:
 
     def __init__(self, client: Client) -> None:
         self._rollouts = Resource(
-            client, Kind("rollout", ROLLOUTS, "beehive crd noderollouts", _error_for), NodeRollout
+            client,
+            Kind("rollout", ROLLOUTS, "beehive crd noderollouts", _error_for),
+            msgspec.json.Decoder(NodeRollout).decode,
         )
         self.jobs = Jobs(client)
 

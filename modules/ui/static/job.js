@@ -26,7 +26,7 @@ export function job(context) {
     title.show(one);
     actions.show(parts.get("actions"));
     summary.show(one, parts.get("explanation"));
-    chart.show(parts.get("progress"), one && sum(one.counts));
+    chart.show(parts.get("progress"), one && sum(one.counts), one?.outcome);
     details.hidden = !one;
     if (!one) return;
     causes.show(parts.get("causes"), group);
@@ -57,7 +57,7 @@ function drawSummary(one, explanation) {
   return card("Status", jobProgress(one), explanation.map((line) => h("p", {}, prose(line))));
 }
 
-function drawChart(points, total) {
+function drawChart(points, total, outcome) {
   if (!points) return null;
   const [start, end] = [points[0]?.[0], points.at(-1)?.[0]];
   if (!(end > start)) return card("Progress over time", h("p", { class: "muted" }, "The chart appears when nodes have finished."));
@@ -67,10 +67,10 @@ function drawChart(points, total) {
   });
   const clock = (at) => h("span", {}, new Date(at * 1000).toLocaleString([], { dateStyle: "short", timeStyle: "medium" }));
   const [, upgraded, failed] = points.at(-1);
-  const label = `${number(upgraded)} of ${number(total)} nodes upgraded and ${number(failed)} failed`;
+  const label = `${number(upgraded)} of ${number(total)} nodes ${outcome} and ${number(failed)} failed`;
   return card("Progress over time",
     h("small", { class: "axis" }, h("span", {}, `${number(total)} in total`),
-      h("span", {}, h("i", { class: "key good" }), "upgraded", h("i", { class: "key bad" }), "failed")),
+      h("span", {}, h("i", { class: "key good" }), outcome, h("i", { class: "key bad" }), "failed")),
     h("svg", { class: "chart", viewBox: "0 0 100 100", preserveAspectRatio: "none", role: "img", "aria-label": label },
       series(1, "good"), failed > 0 && series(2, "bad")),
     h("small", { class: "axis" }, clock(start), clock(end)));
@@ -96,6 +96,7 @@ function drawEntry(node, entry) {
     h("p", {}, badge(entry.phase), " ", h("span", { class: "muted" }, time(entry.since))),
     h("p", { id: "message" }, entry.why),
     entry.before !== "-" && h("p", { class: "muted" }, `It had ${entry.before}`, entry.running !== "-" && ` and runs ${entry.running}`, "."),
+    entry.details.length > 0 && h("ul", { id: "details" }, entry.details.map((line) => h("li", {}, h("code", {}, line)))),
     h("ol", { class: "steps" }, steps, entry.phase === "InProgress" && h("li", {}, badge("Running", words(entry.step)))),
     entry.log.length > 0 && [h("h3", {}, "Last log lines"), h("pre", { tabindex: 0 }, entry.log.join("\n"))],
     entry.note && h("small", {}, entry.note));

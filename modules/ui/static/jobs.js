@@ -14,12 +14,12 @@ export function jobs() {
 
 export const release = ({ target, version, isRollback }) => [target, isRollback && "back to", version].filter(Boolean).join(" ");
 
-export const jobProgress = (job) => progress(job.counts, job.isRollback ? { ...OUTCOMES, Successful: "rolled back" } : OUTCOMES);
+export const jobProgress = (job) => progress(job.counts, { ...OUTCOMES, Successful: job.outcome });
 
 export function jobTable(rows) {
   const newestFirst = rows.toSorted((one, other) => other.created.localeCompare(one.created) || other.name.localeCompare(one.name));
   return table(["Job", "Version", "Phase", "Nodes", "Created"], newestFirst.map((job) => [
-    [link("jobs", job.name), job.stage && h("small", {}, `stage ${job.stage}`)],
+    [link("jobs", job.name), job.stage && h("small", {}, `stage ${job.stage}`), job.kind !== "NodeUpgradeJob" && h("small", {}, job.kind)],
     release(job), badge(job.phase), jobProgress(job), time(job.created),
   ]));
 }

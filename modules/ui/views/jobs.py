@@ -4,13 +4,15 @@ import bisect
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 
+from beehive.api.kinds import reference
 from beehive.api.noderollout import ROLLOUT_LABEL, STAGE_LABEL
 from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, PENDING, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
+from beehive.api.work import summary_of
 from modules.console.job import explain, logs
 from modules.console.job.explain import remedy
 from modules.console.job.render import entry_row
 from modules.console.output import parse_time
-from modules.console.view import message_of
+from modules.console.view import details_of, message_of, outcome_of
 from modules.ui.cluster import Snapshot
 from modules.ui.views import Parts
 
@@ -23,8 +25,10 @@ def job_row(job: NodeUpgradeJob) -> dict[str, object]:
     """Return what a table of jobs shows."""
     status, labels = job.status, job.metadata.labels or {}
     return {
-        "name": job.metadata.name,
-        "version": job.spec.version,
+        "name": reference(job),
+        "kind": job.kind,
+        "outcome": outcome_of(job),
+        "version": summary_of(job.spec),
         "target": job.spec.target,
         "isRollback": job.spec.rollback is not None,
         "phase": "Suspended" if job.spec.suspend and not explain.ended(job) else status.phase or "New",
@@ -40,12 +44,12 @@ def job_row(job: NodeUpgradeJob) -> dict[str, object]:
 
 def job_list(snapshot: Snapshot, _parameters: Mapping[str, str], _now: float) -> Parts:
     """Return a row for each job."""
-    return {f"job:{name}": job_row(job) for name, job in snapshot.jobs.items()}
+    return {f"job:{name}": job_row(job) for name, job in (*snapshot.jobs.items(), *snapshot.other_jobs.items())}
 
 
 def job_view(snapshot: Snapshot, parameters: Mapping[str, str], now: float) -> Parts:
     """Return one job's summary, and each node's phase and its value of the label `group`."""
-    job = snapshot.jobs.get(parameters.get("name", ""))
+    job = snapshot.job(parameters.get("name", ""))
     if job is None:
         return {}
     entries, key = job.status.node_status or (), parameters.get("group", "")
@@ -101,7 +105,7 @@ def _causes(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> list[dict[str,
 
 def entry_view(snapshot: Snapshot, parameters: Mapping[str, str], _now: float) -> Parts:
     """Return the steps, the message and the log of the node `node` in one job."""
-    job, node = snapshot.jobs.get(parameters.get("name", "")), parameters.get("node", "")
+    job, node = snapshot.job(parameters.get("name", "")), parameters.get("node", "")
     entry = next((one for one in job.status.node_status or () if one.node_name == node), None) if job else None
     if job is None or entry is None:
         return {}
@@ -111,6 +115,7 @@ def entry_view(snapshot: Snapshot, parameters: Mapping[str, str], _now: float) -
             "code": entry.reason_code,
             "since": entry.since,
             "steps": entry.action_flow or (),
+            "details": details_of(entry),
             "log": next((log.lines for log in job.status.logs or () if log.node_name == node), ()),
             "note": logs.missing_log_note(job, node),
         }

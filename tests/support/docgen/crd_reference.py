@@ -4,6 +4,8 @@ import json
 from collections.abc import Iterator
 
 from beehive.api.crd import schema
+from beehive.api.kind_crd import kind_schema
+from beehive.api.kinds import OPTIONAL_KINDS, own_fields
 from beehive.api.noderollout import NOT_IN_TEMPLATE
 from beehive.api.noderollout_crd import rollout_schema
 from beehive.api.openapi import Schema
@@ -27,7 +29,23 @@ one runs. `template` has the fields of a [job's spec](nodeupgradejob.md), except
 
 def page() -> str:
     """Return the page for jobs."""
-    return _page(_INTRODUCTION, schema())
+    return "\n".join((_page(_INTRODUCTION, schema()), *_other_kinds()))
+
+
+def _other_kinds() -> Iterator[str]:
+    """Yield a section for each other kind of job, with the fields that the tables above do not have."""
+    for kind in OPTIONAL_KINDS:
+        whole = kind_schema(kind)["properties"]
+        spec = whole["spec"]["properties"][kind.template] if kind.template else whole["spec"]
+        own = {name: spec["properties"][name] for name in own_fields(kind)}
+        entry = whole["status"]["properties"]["nodeStatus"]["items"]["properties"]
+        shared = ", ".join(f"`{kind.located(f'spec.{name}')}`" for name in kind.shared)
+        yield f"## {kind.name}\n\n{kind.description}"
+        yield f"Its short name is `{kind.short_name}`. It has the status above, and {shared}.\n"
+        yield "| Further field | Type | Default | Description |\n|---|---|---|---|"
+        yield from _rows(spec | {"properties": own}, kind.located("spec.x").removesuffix("x"))
+        yield from _rows({"properties": {name: entry[name] for name in kind.entry_fields}}, "status.nodeStatus[].")
+        yield ""
 
 
 def rollout_page() -> str:

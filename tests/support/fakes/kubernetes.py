@@ -8,6 +8,7 @@ from typing import Any
 
 import msgspec
 
+from beehive.api.kinds import kind_of
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import EDGE_LABEL, Node, NodeCondition, NodeInfo, NodeStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob, NodeUpgradeJobSpec
@@ -78,7 +79,7 @@ class Store:
             name=name, uid=f"uid-of-{name}", generation=1, resource_version=self.next(),
             creation_timestamp=rfc3339(self.environment.now()),
         )  # fmt: skip
-        job = NodeUpgradeJob(metadata=metadata, spec=spec)
+        job = NodeUpgradeJob(metadata=metadata, spec=spec, kind=kind_of(spec).name)
         self.jobs[name] = job
         return job
 
@@ -138,11 +139,12 @@ class Store:
         steps = msgspec.json.decode(msgspec.json.encode(operations))
         result = patch_json.apply(plain, steps)
         result["metadata"]["resourceVersion"] = self.next()
-        changed = msgspec.convert(result, type(found))
-        if isinstance(found, NodeUpgradeJob) and changed.spec != found.spec:
+        if isinstance(found, Node):
+            return msgspec.convert(result, Node)
+        spec = msgspec.convert(result["spec"], type(found.spec))
+        if spec != found.spec:
             result["metadata"]["generation"] = found.metadata.generation + 1
-            changed = msgspec.convert(result, type(found))
-        return changed
+        return msgspec.structs.replace(msgspec.convert(result | {"spec": {"version": ""}}, NodeUpgradeJob), spec=spec)
 
 
 class MemoryInformer:

@@ -6,6 +6,7 @@ Suspended condition tells the hold from a later, ordinary suspension.
 
 from beehive.api.convert import MAX_ANNOTATIONS_SIZE
 from beehive.api.copies import ORIGINAL_UID, is_copy
+from beehive.api.kinds import reference
 from beehive.api.meta import condition
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, NEW, JobStatus, NodeUpgradeJob
 from beehive.environment import from_rfc3339, rfc3339
@@ -70,7 +71,7 @@ def hold_message(job: NodeUpgradeJob) -> str:
     old = f"it was more than {_MAX_AGE_HOURS} hours old when Beehive first saw it"
     return (
         f"held because {'it is a restored copy of an earlier job' if is_copy(job.metadata) else old}; "
-        f"no node is cordoned or started. To release it, run: beehive job resume {job.metadata.name}"
+        f"no node is cordoned or started. To release it, run: beehive job resume {reference(job)}"
     )
 
 

@@ -249,9 +249,7 @@ def test_other_kind_is_allowed_with_a_warning() -> None:
     pod = request(new={"spec": {}}) | {"resource": {"group": "", "version": "v1", "resource": "pods"}}
     response = review_response(pod)
     assert response.allowed
-    assert response.warnings == (
-        "this webhook validates only nodeupgradejobs.operations.kubeedge.io; remove pods from its rules",
-    )
+    assert response.warnings == ("this webhook validates only Beehive's kinds; remove pods from its rules",)
 
 
 def test_largest_job_is_allowed() -> None:

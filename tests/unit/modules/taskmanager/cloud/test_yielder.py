@@ -112,7 +112,7 @@ async def test_lease_loss_discards_the_planned_write(environment: Environment, m
         said = len(cluster.peers.said)
         await cluster.until(lambda: turns and turns[0].done(), "others had their turn in the middle")
         await cluster.rest(30)
-        assert cluster.peers.said[said] == ListJobs(fresh=True), "before anything else"
+        assert cluster.peers.said[said] == ListJobs(fresh=True, all_kinds=True), "before anything else"
 
 
 async def test_lease_loss_during_a_blocked_send_stops_the_next(environment: Environment) -> None:

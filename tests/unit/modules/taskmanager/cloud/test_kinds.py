@@ -1,0 +1,172 @@
+"""The controller with ImagePrePullJobs and ConfigUpdateJobs, alone and beside upgrades."""
+
+import pytest
+from msgspec.structs import replace
+
+from beehive.api.kinds import CONFIG_UPDATES, PULLS, decode_spec, nest_spec
+from beehive.api.node import ETCD_LABEL
+from beehive.api.nodeupgradejob import DisruptionBudget, ImageResult, NodeUpgradeJob
+from beehive.api.size import MAX_OBJECT_SIZE, json_size
+from beehive.api.work import PULL, ConfigUpdate
+from beehive.messages.kubernetes import GetLeaseRenewal, OtherJobChanged
+from beehive.messages.tasks import FEATURES, RollBackTask, StartTask
+from modules.taskmanager.cloud.plan import PendingUpdates, plan
+from tests.support.fakes.jobs import START, a_job, a_node, a_report, fleet, nodes, phases, result, success
+from tests.support.taskmanager.controller import Cluster
+
+IMAGES = ["nginx:1.27", "registry.example/app@sha256:" + "a" * 64]
+FIELDS = {"modules.edgeHub.heartbeat": "30"}
+RELEASED_FEATURES = ("rollback", "targets", "prefetch")
+
+
+def pull(*names, **fields):
+    return decode_spec(PULLS, nest_spec(PULLS, {"images": IMAGES, "nodeNames": names, **fields}))
+
+
+def update(*names, **fields):
+    return decode_spec(CONFIG_UPDATES, {"updateFields": FIELDS, "nodeNames": names, **fields})
+
+
+def apply(cluster, spec):
+    cluster.peers.publish(OtherJobChanged(job=cluster.store.add_job("north", spec)))
+
+
+def told(cluster, kind):
+    cluster.hear()
+    return [body for _, body in cluster.told if isinstance(body, kind)]
+
+
+def updated(**more):
+    return success(uid="uid-of-north", from_version="", to_version="", **more)
+
+
+@pytest.mark.virtual_time
+async def test_pull_leaves_the_node_schedulable_and_keeps_each_images_result(environment):
+    cluster = Cluster(environment, "a", "b", "old")
+    cluster.connect("a", "b", features=FEATURES)
+    cluster.connect("old", features=RELEASED_FEATURES)
+    async with cluster.planner():
+        apply(cluster, pull("a", "b", "old", concurrency=3, failureTolerate="1"))
+        await cluster.until(lambda: cluster.started() == ["a#1", "b#1"], "the starts")
+        assert not cluster.is_cordoned("a")
+        task = told(cluster, StartTask)[0].spec
+        assert (task.work.images, task.version, task.check_items) == (tuple(IMAGES), "", ("disk",))
+        good = tuple(ImageResult(image=name, status="True") for name in IMAGES)
+        bad = (good[0], ImageResult(image=IMAGES[1], status="False", reason="not\nfound"), ImageResult(image="other"))
+        flow = (result("Check"), result(PULL))
+        await cluster.say("a", a_report(3, uid="uid-of-north", final=True, results=flow, images=good))
+        await cluster.say("b", a_report(3, uid="uid-of-north", final=True, code="PullFailed", images=bad))
+        await cluster.until(lambda: cluster.status().phase == "Completed", "the end")
+        await cluster.rest()
+        assert phases(cluster.status()) == {"a": "Successful", "b": "Failure/PullFailed", "old": "Skipped/AgentTooOld"}
+        assert (cluster.entry("a").image_status, cluster.entry("a").action_flow) == (good, flow)
+        assert [(one.image, one.reason) for one in cluster.entry("b").image_status] == [
+            (IMAGES[0], ""),
+            (IMAGES[1], "not found"),
+        ]
+        assert (cluster.history("a"), cluster.holds_annotation("a")) == ("", False)
+        assert cluster.events("ImagePrePullJob") == ["Started", "NodesPulled", "NodeFailed", "Completed"]
+        assert sorted(cluster.events("Node")) == ["PullFailed", "PullSkipped", "PullStarted", "PullStarted", "Pulled"]
+        assert cluster.store.jobs["north"].metadata.finalizers == ()
+
+
+@pytest.mark.virtual_time
+async def test_update_succeeds_only_once_the_nodes_lease_is_renewed(environment):
+    cluster, renewal = Cluster(environment, "a"), ["version 1"]
+    cluster.connect("a", features=FEATURES)
+    async with cluster.planner():
+        cluster.peers.answer(GetLeaseRenewal, lambda _: renewal[0])
+        apply(cluster, update("a"))
+        await cluster.until(cluster.started, "the start")
+        assert cluster.is_cordoned("a")
+        assert cluster.store.jobs["north"].metadata.finalizers == ("kubeedge.io/configupdatejob-controller",)
+        await cluster.say("a", updated(changes=("modules.edgeHub.heartbeat: 15 -> 30",)))
+        await cluster.rest(60)
+        assert cluster.status().waiting == "a: verifying: the Node's Lease has not been renewed"
+        renewal[0] = "version 2"
+        await cluster.until(lambda: cluster.status().phase == "Completed" and not cluster.is_cordoned("a"), "the end")
+        entry = cluster.entry("a")
+        assert [one.action for one in entry.action_flow] == ["Check", "BackUp", "Update"]
+        assert (entry.phase, entry.changes) == ("Successful", ("modules.edgeHub.heartbeat: 15 -> 30",))
+        assert (cluster.history("a"), entry.historic_version) == ("", "")
+
+
+@pytest.mark.virtual_time
+async def test_update_whose_kubelet_stays_silent_is_rolled_back_although_the_node_is_ready(environment):
+    cluster = Cluster(environment, "a", "b")
+    cluster.connect("a", "b", features=FEATURES)
+    async with cluster.planner():
+        cluster.peers.answer(GetLeaseRenewal, lambda _: "version 1")
+        apply(cluster, update("a", "b", verify={"timeoutSeconds": 30}))
+        await cluster.until(cluster.started, "the start")
+        await cluster.say("a", updated())
+        await cluster.until(lambda: told(cluster, RollBackTask), "the rollback")
+        assert told(cluster, RollBackTask)[0].spec.work == ConfigUpdate(update_fields=FIELDS)
+        assert cluster.started() == ["a#1"]
+
+
+@pytest.mark.virtual_time
+async def test_agent_that_was_downgraded_in_mid_task_is_not_sent_the_task(environment):
+    cluster = Cluster(environment, "a")
+    cluster.connect("a", features=FEATURES)
+    async with cluster.planner():
+        apply(cluster, update("a", rollback={"job": "earlier"}))
+        await cluster.until(cluster.started, "the start")
+        assert told(cluster, StartTask)[0].spec.work.restores == "earlier"
+        cluster.connect("a", features=RELEASED_FEATURES)
+        await cluster.rest()
+        assert cluster.started() == ["a#1"]
+
+
+def job_with(spec, name, created):
+    job = a_job(name=name, created=created)
+    return NodeUpgradeJob(
+        metadata=job.metadata, spec=spec, kind=(PULLS if hasattr(spec.work, "pin") else CONFIG_UPDATES).name
+    )
+
+
+def settled(jobs, known, **updates):
+    """Plan until nothing changes, and return each job's phases."""
+    by_uid = {job.metadata.uid: job for job in jobs}
+    online = fleet(*known, features=dict.fromkeys(known, FEATURES))
+    while statuses := plan(by_uid, known, online, PendingUpdates(**updates), START).statuses:
+        by_uid |= {uid: replace(by_uid[uid], status=status) for uid, status in statuses.items()}
+    return [job.status for job in by_uid.values()]
+
+
+def test_one_task_runs_per_node_across_kinds():
+    jobs = a_job("a", created=START - 2), job_with(update("a"), "config", START - 1), job_with(pull("a"), "pull", START)
+    assert [phases(one)["a"] for one in settled(jobs, nodes("a"))] == ["InProgress", "Pending", "Pending"]
+
+
+def test_pull_and_upgrade_do_not_wait_for_each_others_pending_nodes():
+    known = nodes("a", "b", "c", "d")
+    older_pull = job_with(pull("a", "b"), "pull", START - 1), a_job("b")
+    older_upgrade = a_job("c", "d", created=START - 1), job_with(pull("d"), "pull", START)
+    assert phases(settled(older_pull, known)[1]) == {"b": "InProgress"}
+    assert phases(settled(older_upgrade, known)[1]) == {"d": "InProgress"}
+
+
+def test_pull_uses_no_disruption_budget_and_no_etcd_slot():
+    known = {name: a_node(name, labels={ETCD_LABEL: "true"}) for name in ("a", "b", "c")}
+    upgrade = a_job("c", disruption_budget=DisruptionBudget(), allow_quorum_loss=True)
+    pulled, upgraded = settled((job_with(pull("a", "b", concurrency=2), "pull", START - 1), upgrade), known)
+    assert (pulled.in_progress, upgraded.in_progress) == (2, 1)
+
+
+def test_update_waits_for_etcd_like_an_upgrade():
+    known = {name: a_node(name, labels={ETCD_LABEL: "true"}) for name in ("a", "b")}
+    (status,) = settled([job_with(update("a", "b", concurrency=2, allowQuorumLoss=True), "config", START)], known)
+    assert phases(status) == {"a": "InProgress", "b": "Pending"}
+
+
+def test_status_of_the_largest_pull_fits_into_the_object():
+    images = [f"registry.example/{'x' * 200}:{index}" for index in range(64)]
+    known = nodes(*(f"edge-{index}" for index in range(400)))
+    job = job_with(pull(*known, images=images, concurrency=400, failureTolerate="1"), "north", START)
+    (status,) = settled([job], known)
+    failed = tuple(ImageResult(image=name, status="False", reason="why " * 60) for name in images)
+    reports = {"uid-north": dict.fromkeys(known, (a_report(3, final=True, code="PullFailed", images=failed),))}
+    (status,) = settled([replace(job, status=status)], known, reports=reports)
+    assert json_size(replace(job, status=status)) < MAX_OBJECT_SIZE
+    assert all(one.image_status and one.reason_code == "PullFailed" for one in status.node_status)
