@@ -28,7 +28,11 @@ _CLOUD_CODE = (
     *(f"modules.console.{name}" for name in ("etcd", "image", "job", "kube_client", "node", "rollout", "tokens")),
     *(f"beehive_cli.{name}" for name in _OPERATORS),
 )  # fmt: skip
-_UNUSED_ON_HOSTS = ("_pydecimal", *(f"_codecs_{name}" for name in ("cn", "hk", "iso2022", "jp", "kr", "tw")))
+_UNUSED_ON_HOSTS = (
+    "_pydecimal", *(f"_codecs_{name}" for name in ("cn", "hk", "iso2022", "jp", "kr", "tw")),
+    # Libraries import these only if they are installed, or only for functions that a host does not call.
+    "attr", "attrs", "ftplib", "propcache", "smtplib", "webbrowser", "xmlrpc", "yarl",
+)  # fmt: skip
 
 EXCLUDED = {FULL: _UNUSED, EDGE: (*_UNUSED, *_UNUSED_ON_HOSTS, *_CLOUD_LIBRARIES, *_CLOUD_CODE)}
 """The modules and packages that each program omits."""

@@ -65,6 +65,9 @@ class Mirror(Struct, frozen=True, kw_only=True, rename="camel"):
     """A directory in the OCI image layout. An image that it has is served from there, whatever `allow` says."""
     auth_file: str = ""
     """A file with logins for private registries, in the format of Docker's `config.json`. No host receives them."""
+    shared_with_pulls: tuple[str, ...] = ()
+    """The repositories, written as in `allow`, that an ImagePrePullJob may get with a login of `authFile` or from
+    `layout`. Whoever can create such a job and a Pod can read them. For all others, the hub asks without a login."""
     ca_file: str = ""
     """A PEM file with certificate authorities to trust for registries, in addition to the system's."""
     insecure_hosts: tuple[str, ...] = ()
@@ -80,10 +83,11 @@ class Mirror(Struct, frozen=True, kw_only=True, rename="camel"):
 
     def problems(self) -> Iterator[tuple[str, str]]:
         """Yield the field name and error message for each invalid setting."""
-        for pattern in self.allow:
+        lists = {"allow": self.allow, "sharedWithPulls": self.shared_with_pulls}
+        for name, pattern in ((name, one) for name, patterns in lists.items() for one in patterns):
             if not re.fullmatch(r"[a-z0-9.*:\[\]_-]+(/[a-z0-9.*_-]+)+|\*\*", pattern):
                 advice = "write one like registry.example/kubelet or registry.example/**, without a scheme or a tag"
-                yield "allow", f"{pattern[:100]!r} is not a repository; {advice}"
+                yield name, f"{pattern[:100]!r} is not a repository; {advice}"
         for image in self.images:
             try:
                 parse_tagged(image.replace("{registry}", "registry.example").replace("{tag}", "v1"))

@@ -63,6 +63,8 @@ class Config(Settings, frozen=True, kw_only=True):
     """If false, this process leads without a Lease. Use that only where no second process can exist."""
     nodes_only: bool = False
     """If true, jobs and Secrets are not read. Use it in a process that runs only `informer` and `etcdmanager`."""
+    pull_secret_namespaces: tuple[str, ...] = ()
+    """The namespaces whose labelled pull Secrets an ImagePrePullJob may use; see docs/image-pulls.md."""
     lease: Lease = Lease()
     request_timeout: Duration = Duration(8)
     """Timeout for one request to kube-apiserver."""

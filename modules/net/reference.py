@@ -68,6 +68,33 @@ def parse_tagged(image: str) -> Tagged:
     return Tagged(repository, tag, pin.lower())
 
 
+class PodImage(msgspec.Struct, frozen=True):
+    """An image as a container runtime understands it. A digest outranks a tag, and the default tag is `latest`."""
+
+    repository: Repository
+    reference: str
+    """The digest, or else the tag."""
+
+    @property
+    def digest(self) -> str:
+        """Return the digest, or an empty string if the image has only a tag."""
+        return self.reference if ":" in self.reference else ""
+
+    @property
+    def name(self) -> str:
+        """Return the name under which containerd stores the image."""
+        return f"{self.repository.name}{'@' if self.digest else ':'}{self.reference}"
+
+
+def parse_pod_image(image: str) -> PodImage:
+    """Parse an image as it is written in a Pod. Raises RejectedError."""
+    if not image:
+        raise RejectedError("An image's name is empty; write one like registry.k8s.io/pause:3.10.")
+    repository = parse_repository(image)
+    tag, _, digest = image.removeprefix(without_tag(image)).removeprefix(":").partition("@")
+    return PodImage(repository, digest.lower() or tag or "latest")
+
+
 def address_of(host: str) -> str:
     """Return a registry's network address. Docker Hub's differs from the host in its image names."""
     return _HUB_ADDRESS if host in (DEFAULT_HOST, *_HUB_ALIASES) else host

@@ -9,6 +9,7 @@ import anyio.abc
 import anyio.to_thread
 
 from beehive.api.nodeupgradejob import ROLL_BACK
+from beehive.api.work import PULL, Pull
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.message import Envelope
@@ -28,6 +29,7 @@ from beehive.messages.host import (
     StopStep,
     WatchStep,
 )
+from beehive.messages.logins import GiveLogins
 from beehive.messages.uplink import CloudReached, HubMirror, SendToCloud
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
@@ -37,11 +39,13 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.hosts import Hosts
 from modules.upgrader.inventory import Describer
 from modules.upgrader.prefetch import Prefetcher
+from modules.upgrader.pull.logins import HeldLogins
 from modules.upgrader.steps import STOPPABLE, Steps, Task
 from modules.upgrader.targets import NoSuchTargetError
 
 _DESCRIBE_INTERVAL = 15.0
 """Seconds between two checks for a target that was changed by hand."""
+_UNTOUCHED = ObservedState(installed="", healthy=True, complete=True, unit_runs=False)
 
 
 class Upgrader:
@@ -52,6 +56,7 @@ class Upgrader:
         WatchStep,
         StopStep,
         RunPrefetch,
+        GiveLogins,
         Inspect,
         GetHostState,
         ReadLogs,
@@ -82,6 +87,7 @@ class Upgrader:
 
     async def run(self, endpoint: Endpoint) -> None:
         self._describing, watching = anyio.Lock(), anyio.CancelScope()
+        self._logins = HeldLogins()
         async with anyio.create_task_group() as group:
             self._prefetcher = Prefetcher(self._hosts, endpoint, group, self._environment.now, self._downloaded)
             group.start_soon(self._watch_targets, endpoint, watching)
@@ -94,6 +100,8 @@ class Upgrader:
                         self._stop(stop)
                     case RunPrefetch(task=prefetch, busy=busy):
                         self._prefetcher.handle(prefetch, self._task.job if self._task else busy)
+                    case GiveLogins() as given:
+                        self._logins.keep(given)
                     case Inspect() as request:
                         group.start_soon(_reply, endpoint, envelope, self._observe, request)
                     case GetHostState():
@@ -120,10 +128,12 @@ class Upgrader:
             logging.getLogger(__name__).warning("the address of the hub's mirror cannot be stored: %s", error)
 
     def _observe(self, request: Inspect) -> ObservedState:
+        if isinstance(request.work, Pull):  # The runtime stops a pull when the agent's connection closes.
+            return _UNTOUCHED
         try:
             host = self._hosts.of_attempt(request.target, request.uid, request.attempt)
         except NoSuchTargetError:  # keadm has not begun, so nothing was changed. The repeated step says why it ends.
-            return ObservedState(installed="", healthy=True, complete=True, unit_runs=False)
+            return _UNTOUCHED
         return inspection.observe(host, request.uid, request.attempt, request.version, self._environment.now())
 
     async def _watch_targets(self, endpoint: Endpoint, scope: anyio.CancelScope) -> None:
@@ -167,6 +177,9 @@ class Upgrader:
             await self._step(endpoint, self._task, self._scope)
 
     async def _step(self, endpoint: Endpoint, task: Task, scope: anyio.CancelScope) -> None:
+        if isinstance(task.spec.work, Pull):
+            await self._pull_step(endpoint, task, task.spec.work, scope)
+            return
         done = steps = None
         try:
             steps = self._running = Steps(
@@ -186,6 +199,20 @@ class Upgrader:
         if done is not None:
             endpoint.publish(done)
 
+    async def _pull_step(self, endpoint: Endpoint, task: Task, work: Pull, scope: anyio.CancelScope) -> None:
+        from modules.upgrader.pull.steps import PullStep  # noqa: PLC0415 - loads grpclib
+
+        step, done = PullStep(self._config, task, work, self._logins, endpoint.publish, self._downloaded), None
+        try:
+            with scope:
+                done = await step.run()
+            if done is None and not endpoint.inbox.closed:
+                done = await step.stopped()
+        finally:
+            self._task = None
+        if done is not None:
+            endpoint.publish(done)
+
     async def _host_of(self, task: Task) -> Host:
         if known := self._hosts.known(task.spec.target):
             return known
@@ -194,7 +221,7 @@ class Upgrader:
     def _stop(self, stop: StopStep) -> None:
         current = self._task
         same = current is not None and (current.uid, current.attempt) == (stop.uid, stop.attempt)
-        if same and self._scope and current and current.step in STOPPABLE:
+        if same and self._scope and current and current.step in (*STOPPABLE, PULL):
             self._scope.cancel()
 
     async def _decide(self, endpoint: Endpoint, envelope: Envelope, decision: GiveConfirmation) -> None:

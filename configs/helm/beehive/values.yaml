@@ -69,6 +69,8 @@ mirror:
   allow: [docker.io/kubeedge/installation-package]
   # A Secret of type kubernetes.io/dockerconfigjson in this namespace, for private registries. No host receives it.
   pullSecret: ""
+  # Repositories that an ImagePrePullJob may get with that Secret or from the layout. Its creator can then read them.
+  sharedWithPulls: []
   # Limit on the rate at which the hub sends images, for all nodes together. 0 disables the limit.
   maxBytesPerSecond: 0
   # Size limit of each replica's cache.
@@ -77,6 +79,11 @@ mirror:
   cacheVolume: {}
   # Volume with an OCI layout, whose images are served without a registry. Every replica mounts it read-only.
   layoutVolume: {}
+
+# The Secrets that an ImagePrePullJob may name; see docs/image-pulls.md.
+pullSecrets:
+  # Existing namespaces in which Beehive may get Secrets. It uses only those labelled beehive/pull-secret=true.
+  namespaces: []
 
 webhook:
   # Validates jobs and converts v1alpha1. Without it, the CRD's own rules still apply.

@@ -7,8 +7,9 @@ from msgspec import Struct
 
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, NodeUpgradeJob
 from beehive.api.rollout_records import release_of
+from beehive.api.work import Pull, work_of
 from beehive.errors import RejectedError
-from modules.net.reference import Repository, check_digest, parse_repository, parse_tagged, tag_of
+from modules.net.reference import Repository, check_digest, parse_pod_image, parse_repository, parse_tagged, tag_of
 
 
 class Grant(Struct, frozen=True):
@@ -18,9 +19,12 @@ class Grant(Struct, frozen=True):
     retry: int
     repository: Repository
     tag: str
+    """The tag, or the digest of an image that is named by one."""
     pins: tuple[str, ...] = ()
     builds: tuple[str, ...] = ()
     """The digests to which earlier jobs have bound the job's rollout. The tag may have moved since."""
+    is_pull: bool = False
+    """Whether the image is for an ImagePrePullJob, after which any Pod on the node can read it."""
 
 
 class _Entry(Struct, frozen=True):
@@ -30,9 +34,9 @@ class _Entry(Struct, frozen=True):
 
 
 class Permissions:
-    """A node may download the image of each unfinished job that lists it, until it has finished in that job.
+    """A node may download the images of each unfinished job that lists it, until it has finished in that job.
 
-    With it come the `further` images, in which `{registry}` and `{tag}` stand for those of the job's image.
+    An upgrade also gets the `further` images, in which `{registry}` and `{tag}` stand for those of its image.
     """
 
     def __init__(self, further: Sequence[str] = ()) -> None:
@@ -58,6 +62,21 @@ class Permissions:
 
 
 def _entry(job: NodeUpgradeJob, further: Sequence[str]) -> _Entry:
+    work = work_of(job.spec)
+    grants = _of_upgrade(job, further) if work is None else _of_pull(job, work) if isinstance(work, Pull) else ()
+    nodes = (entry.node_name for entry in job.status.node_status or () if entry.phase in (PENDING, IN_PROGRESS))
+    return _Entry(job, tuple(dict.fromkeys(grants)), frozenset(nodes))
+
+
+def _of_pull(job: NodeUpgradeJob, work: Pull) -> Iterator[Grant]:
+    for written in work.images:
+        with contextlib.suppress(RejectedError):
+            image = parse_pod_image(written)
+            pins = (image.digest,) if image.digest else ()
+            yield Grant(job.metadata.uid, job.spec.retry, image.repository, image.reference, pins, is_pull=True)
+
+
+def _of_upgrade(job: NodeUpgradeJob, further: Sequence[str]) -> Iterable[Grant]:
     spec, status = job.spec, job.status
     pins = (spec.image_digest_gatter.by_architecture() if spec.image_digest_gatter else {}) or status.digests or {}
     try:
@@ -67,9 +86,8 @@ def _entry(job: NodeUpgradeJob, further: Sequence[str]) -> _Entry:
         )
         grant = Grant(job.metadata.uid, spec.retry, parse_repository(spec.image), tag_of(spec.version), digests, bound)
     except RejectedError:
-        return _Entry(job, (), frozenset())
-    nodes = (entry.node_name for entry in status.node_status or () if entry.phase in (PENDING, IN_PROGRESS))
-    return _Entry(job, tuple(dict.fromkeys((grant, *_further(grant, further)))), frozenset(nodes))
+        return ()
+    return grant, *_further(grant, further)
 
 
 def _further(grant: Grant, images: Sequence[str]) -> Iterator[Grant]:

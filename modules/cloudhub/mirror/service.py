@@ -114,7 +114,7 @@ class Mirror:
 
     async def _update(self, *, fresh: bool) -> None:
         try:
-            jobs = await self._ask(ListJobs(fresh=fresh))
+            jobs = await self._ask(ListJobs(fresh=fresh, all_kinds=True))
         except (RequestTimeoutError, PeerFailedError):
             raise UnavailableError("it cannot read the jobs from the API server") from None
         if self._closed:

@@ -25,6 +25,7 @@ _ATTEMPTS = 4
 _TLS_LIFETIME = 30.0
 """Seconds for which the loaded CAs are reused. One request of a node can cause dozens to the registry."""
 _AUTH_FILE = "cloudhub.mirror.authFile, the chart's mirror.pullSecret"
+_SHARED = "the repositories in cloudhub.mirror.sharedWithPulls (the chart's mirror.sharedWithPulls)"
 
 
 class Source(Protocol):
@@ -52,17 +53,21 @@ class Sources:
         """Return the layout if it has the image, and else the registry. Raises DeniedError if that is not allowed.
 
         Signatures and deltas come from the same source, so a cluster without a registry never waits for one.
+        The creator of a pull job can read its images through a Pod, so it gets nothing that is not public or shared.
         """
         config, repository = self._config, grant.repository
         allowed = any(matches(pattern, repository.name) for pattern in config.allow)
-        if config.layout:
+        is_shared = not grant.is_pull or any(matches(pattern, repository.name) for pattern in config.shared_with_pulls)
+        if config.layout and is_shared:
             layout = Layout(Path(config.layout))
             references = grant.pins if grant.pins and allowed else (*grant.pins, grant.tag)
             if await asyncio.to_thread(lambda: any(layout.has(repository, one) for one in references)):
                 return LayoutSource(layout, repository, self._calls)
         if allowed:
-            return RegistrySource(config, repository, self._cache, self._calls)
+            return RegistrySource(config, repository, self._cache, self._calls, uses_login=is_shared)
         missing = f"its layout has no {repository.name}:{grant.tag}, and " if config.layout else ""
+        if missing and not is_shared:
+            missing = f"its layout is used only for {_SHARED}, and "
         raise DeniedError(f"{missing}{repository.name} is not in cloudhub.mirror.allow (the chart's mirror.allow)")
 
 
@@ -103,14 +108,16 @@ class LayoutSource:
 class RegistrySource:
     """A repository in a registry. The login is used only here, and no redirect is passed on to a node."""
 
-    def __init__(self, config: Mirror, repository: Repository, cache: BlobCache, calls: SharedCalls) -> None:
+    def __init__(
+        self, config: Mirror, repository: Repository, cache: BlobCache, calls: SharedCalls, *, uses_login: bool = True
+    ) -> None:
         self._config, self._repository, self._cache, self._calls = config, repository, cache, calls
         self._endpoint = registry.Endpoint(
             address=repository.address,
             plain_http=config.insecure_hosts,
             tls=registry.Tls(ca_files=(Path(config.ca_file),) if config.ca_file else ()),
-            login=self._login,
-            missing_login=f"add a login for it to {_AUTH_FILE}",
+            login=self._login if uses_login else lambda: None,
+            missing_login=f"add a login for it to {_AUTH_FILE}" if uses_login else f"it logs in only for {_SHARED}",
             denied_login=f"check its login in {_AUTH_FILE}",
             missing_tls="list it in cloudhub.mirror.insecureHosts if that is intended",
         )

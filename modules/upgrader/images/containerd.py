@@ -38,6 +38,12 @@ def stores(root: Path, data_dir: str = "") -> Iterator[StoreSource]:
             _log.debug("cannot read containerd's store %s", directory)
 
 
+def ctr_at(root: Path, socket: Path, data_dir: str = "") -> tuple[str, ...]:
+    """Return the command that runs `ctr` for the containerd at this socket. Blocks."""
+    fitting = (store.ctr for store in stores(root, data_dir) if Path(store.ctr[-1]).resolve() == socket.resolve())
+    return next(fitting, ("ctr", "--address", str(socket)))
+
+
 def has_image(store: StoreSource, image: Tagged) -> bool:
     """Return whether containerd lists an image of this name. Blocks."""
     try:

@@ -15,35 +15,31 @@ from modules.net import oci
 from modules.net.layout import NAMES
 from modules.net.reference import content_digest
 from modules.upgrader.images.decompress import CHUNK
-from modules.upgrader.images.manifest import Manifest
+from modules.upgrader.images.manifest import read_document
 from modules.upgrader.images.unpack import Layer, open_extent
 
 
 def write_archive(
     to: Path,
-    name: str,
-    manifest: Manifest,
-    documents: tuple[bytes, bytes],
+    names: Sequence[str],
+    documents: Sequence[bytes],
     layers: Sequence[Layer],
     checkpoint: Callable[[], None],
 ) -> None:
-    """Write and sync the image `name`. `documents` are its manifest and its configuration, as they were received."""
-    body, config = documents
-    entry = {
-        "mediaType": manifest.media_type or oci.MANIFEST,
-        "digest": content_digest(body),
-        "size": len(body),
-        "annotations": dict.fromkeys(NAMES, name),
-    }
+    """Write and sync the image. `documents` are any indexes, its manifest and its configuration, as received."""
+    top, *between, config = documents
+    media_type = read_document(top).media_type or (oci.INDEX if between else oci.MANIFEST)
+    entry = {"mediaType": media_type, "digest": content_digest(top), "size": len(top)}
+    entries = [entry | {"annotations": dict.fromkeys(NAMES, name)} for name in dict.fromkeys(names)]
     saved = {
         "Config": _path(content_digest(config)),
-        "RepoTags": [name],
+        "RepoTags": [name for name in names if "@" not in name],
         "Layers": [_path(one.digest) for one in layers],
     }
     small = {
         "manifest.json": msgspec.json.encode([saved]),
         "oci-layout": b'{"imageLayoutVersion":"1.0.0"}',
-        "index.json": msgspec.json.encode({"schemaVersion": 2, "mediaType": oci.INDEX, "manifests": [entry]}),
+        "index.json": msgspec.json.encode({"schemaVersion": 2, "mediaType": oci.INDEX, "manifests": entries}),
         **{_path(content_digest(document)): document for document in documents},
     }
     with to.open("wb") as file:

@@ -134,18 +134,23 @@ async def save(
     work: Path,
     *,
     access: Access = _DEFAULT_ACCESS,
+    limits: Limits = _DEFAULT_LIMITS,
     signers: Sequence[Signers] = (),
+    names: Sequence[str] = (),
 ) -> Resolved:
-    """Write the whole image to the archive `to`, trying the sources in order. `work` is used as by `fetch`."""
-    limits, repository = _DEFAULT_LIMITS, parse_repository(request.image)
+    """Write the whole image to the archive `to`, trying the sources in order. `work` is used as by `fetch`.
+
+    With `names`, the archive has the image under those, and with its index, so that it keeps the digest that Pods name.
+    """
+    repository = parse_repository(request.image)
     stores = [StoreImages(source, repository, limits) for source in sources if isinstance(source, StoreSource)]
 
     async def use(images: Images) -> Resolved:
         found = await _accepted(images, request, limits, signers)
-        documents = found.body, await images.small(found.manifest.config)
+        documents = *(found.indexes if names else ()), found.body, await images.small(found.manifest.config)
         layers = await LayerSource(images, found, work, stores, access, limits).layers((), whole=True)
-        name, cancelled = found.image.reference, anyio.from_thread.check_cancelled
-        await anyio.to_thread.run_sync(write_archive, to, name, found.manifest, documents, layers, cancelled)
+        named, cancelled = names or [found.image.reference], anyio.from_thread.check_cancelled
+        await anyio.to_thread.run_sync(write_archive, to, named, documents, layers, cancelled)
         return found.image
 
     try:

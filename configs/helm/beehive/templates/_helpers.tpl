@@ -52,10 +52,14 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- if (.Values.agent).enabled -}}
 {{- $_ := set $known.cloudhub "agentAccount" (printf "%s/beehive-agent" .Release.Namespace) -}}
 {{- end -}}
+{{- with (.Values.pullSecrets).namespaces -}}
+{{- $_ := set $known.informer "pullSecretNamespaces" . -}}
+{{- end -}}
 {{- if .Values.mirror.enabled -}}
 {{- $_ := set $known.cloudhub "mirror" (dict
   "enabled" true
   "allow" .Values.mirror.allow
+  "sharedWithPulls" (.Values.mirror.sharedWithPulls | default list)
   "maxBytesPerSecond" (int64 .Values.mirror.maxBytesPerSecond)
   "cache" "/var/cache/beehive"
   "cacheBytes" (int64 .Values.mirror.cacheBytes)

@@ -1,0 +1,85 @@
+"""Reads the registry logins of an ImagePrePullJob from its pull Secrets.
+
+The job's creator may have no right to read these Secrets. So only those that an administrator has offered are used, a
+login is returned only for an image of its own registry, and no error reveals anything about another Secret.
+"""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+
+import msgspec
+from msgspec import Struct
+
+from beehive.api.meta import ObjectMeta
+from beehive.errors import RejectedError, UnavailableError
+from beehive.messages.logins import Logins, ReadLogins, RegistryLogin
+from modules.informer.client import Client
+from modules.informer.responses import error_message, is_missing, succeeded
+from modules.net import credentials
+from modules.net.credentials import Credentials
+from modules.net.reference import Repository, parse_repository
+
+LABEL = "beehive/pull-secret"
+_TYPE, _KEY = "kubernetes.io/dockerconfigjson", ".dockerconfigjson"
+_REFERENCE = re.compile(r"([a-z0-9][-a-z0-9]{0,62})/([a-z0-9][-.a-z0-9]{0,252})")
+_NAMESPACES = "the chart's pullSecrets.namespaces"
+
+
+class _Secret(Struct, frozen=True):
+    metadata: ObjectMeta
+    type: str = ""
+    data: dict[str, bytes] = {}
+
+
+async def read_logins(client: Client, namespaces: Sequence[str], request: ReadLogins) -> Logins:
+    """Return the logins for the job's repositories, or why one of its Secrets cannot be used."""
+    try:
+        secrets = [await _read(client, namespaces, reference) for reference in request.secrets]
+        repositories = dict.fromkeys(map(parse_repository, request.images))
+    except (RejectedError, UnavailableError) as error:
+        return Logins(problem=error.reason, is_transient=isinstance(error, UnavailableError))
+    found = (login for repository in repositories for secret in secrets for login in logins_for(repository, secret))
+    return Logins(items=tuple(dict.fromkeys(found)))
+
+
+def logins_for(repository: Repository, secret: Mapping[str, Credentials]) -> Iterator[RegistryLogin]:
+    """Yield a Secret's logins for a repository, longest key first. `*` matches within one label of a host's name."""
+    address = credentials.canonical(repository.address)
+    for key in sorted(secret, key=len, reverse=True):
+        host, _, path = key.partition("/")
+        has_path = not path or f"{repository.path}/".startswith(f"{path}/")
+        if has_path and re.fullmatch("[^.:]*".join(map(re.escape, host.split("*"))), address):
+            yield RegistryLogin(repository=repository.name, **msgspec.structs.asdict(secret[key]))
+
+
+async def _read(client: Client, namespaces: Sequence[str], reference: str) -> dict[str, Credentials]:
+    if not (parts := _REFERENCE.fullmatch(reference)):
+        raise RejectedError(f"{reference[:100]!r} in imageSecrets is not of the form NAMESPACE/NAME")
+    namespace, name = parts.groups()
+    if namespace not in namespaces:
+        raise RejectedError(
+            f"the Secret {reference} is not in a namespace for pull Secrets; "
+            f"add {namespace} to {_NAMESPACES} (informer.pullSecretNamespaces)"
+        )
+    reply = await client.get(f"/api/v1/namespaces/{namespace}/secrets/{name}")
+    if reply.status == 403:
+        raise RejectedError(
+            f"Beehive may not read Secrets in {namespace}; add it to {_NAMESPACES}, which creates a Role"
+        )
+    if not (succeeded(reply) or is_missing(reply)):
+        raise UnavailableError(f"the Secret {reference} cannot be read: {error_message(reply)}")
+    try:
+        secret = None if is_missing(reply) else msgspec.json.decode(reply.body, type=_Secret)
+    except msgspec.MsgspecError:
+        raise UnavailableError(f"the API server's response for the Secret {reference} cannot be decoded") from None
+    if secret is None or (secret.metadata.labels or {}).get(LABEL) != "true":
+        raise RejectedError(
+            f"the Secret {reference} is missing or not labelled; "
+            f"run: kubectl -n {namespace} label secret {name} {LABEL}=true"
+        )
+    if secret.type != _TYPE:
+        raise RejectedError(f"the Secret {reference} is not a {_TYPE}; use kubectl create secret docker-registry")
+    try:
+        return credentials.parse(secret.data.get(_KEY, b""))
+    except ValueError as error:
+        raise RejectedError(f"the Secret {reference} cannot be used: {error}") from None

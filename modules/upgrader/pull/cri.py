@@ -1,0 +1,157 @@
+"""A client for the image service of the Container Runtime Interface (CRI), and for containerd's image labels.
+
+The classes declare only the fields that Beehive uses, with the numbers of Kubernetes' and containerd's `.proto` files.
+"""
+
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Annotated, Any, TypeVar
+
+import anyio
+from grpclib.client import Channel, UnaryUnaryMethod
+from grpclib.const import Status
+from grpclib.encoding.base import CodecBase
+from grpclib.exceptions import GRPCError, ProtocolError, StreamTerminatedError
+from pure_protobuf.annotations import Field
+from pure_protobuf.message import BaseMessage
+
+from beehive.errors import RejectedError, UnavailableError
+from beehive.messages.logins import RegistryLogin
+from modules.net.reference import parse_repository
+
+PIN_LABEL = "io.cri-containerd.pinned"
+_IMAGES = "/runtime.v1.ImageService"
+_TIMEOUT = 120.0
+"""Seconds for any call but a pull. It is the kubelet's default."""
+_M = TypeVar("_M", bound=BaseMessage)
+
+
+@dataclass
+class _Text(BaseMessage):
+    """Any message of which only a string in field 1 matters, such as `ImageSpec` or `FieldMask`."""
+
+    text: Annotated[str, Field(1)] = ""
+
+
+@dataclass(repr=False)
+class _Auth(BaseMessage):
+    username: Annotated[str, Field(1)] = ""
+    password: Annotated[str, Field(2)] = ""
+    server_address: Annotated[str, Field(4)] = ""
+    identity_token: Annotated[str, Field(5)] = ""
+
+
+@dataclass
+class _ImageRequest(BaseMessage):
+    image: Annotated[_Text | None, Field(1)] = None
+    auth: Annotated[_Auth | None, Field(2)] = None
+
+
+@dataclass
+class Image(BaseMessage):
+    """An image that the runtime has."""
+
+    id: Annotated[str, Field(1)] = ""
+    pinned: Annotated[bool, Field(8)] = False
+
+
+@dataclass
+class _ImageStatus(BaseMessage):
+    image: Annotated[Image | None, Field(1)] = None
+
+
+@dataclass
+class _FileSystem(BaseMessage):
+    mount_point: Annotated[_Text | None, Field(2)] = None
+
+
+@dataclass
+class _FileSystems(BaseMessage):
+    of_images: Annotated[list[_FileSystem], Field(1)] = field(default_factory=list)
+
+
+@dataclass
+class _Label(BaseMessage):
+    key: Annotated[str, Field(1)] = ""
+    value: Annotated[str, Field(2)] = ""
+
+
+@dataclass
+class _Record(BaseMessage):
+    name: Annotated[str, Field(1)] = ""
+    label: Annotated[_Label | None, Field(2)] = None
+
+
+@dataclass
+class _UpdateRecord(BaseMessage):
+    image: Annotated[_Record | None, Field(1)] = None
+    mask: Annotated[_Text | None, Field(2)] = None
+
+
+@dataclass
+class _Empty(BaseMessage):
+    pass
+
+
+class _Codec(CodecBase):
+    __content_subtype__ = "proto"
+
+    def encode(self, message: Any, message_type: Any) -> bytes:
+        return bytes(message)
+
+    def decode(self, data: bytes, message_type: Any) -> Any:
+        return message_type.loads(data)
+
+
+class UnsupportedError(RejectedError):
+    """The runtime does not have the service that was called."""
+
+
+class Cri:
+    """The runtime at one socket. Methods raise RejectedError with its reason, or UnavailableError if it is down.
+
+    Cancelling a call resets its stream, and the runtime then stops its work.
+    """
+
+    def __init__(self, socket: Path, origin: str) -> None:
+        self.socket = socket
+        self._name = f"the container runtime at {socket} ({origin})"
+
+    async def image(self, name: str) -> Image | None:
+        """Return the image with this full name, or None if the runtime does not have it."""
+        return (await self._query(f"{_IMAGES}/ImageStatus", _ImageRequest(_Text(name)), _ImageStatus)).image
+
+    async def pull(self, name: str, login: RegistryLogin | None) -> None:
+        """Pull an image, however long that takes. The login's address keeps containerd from showing it to a mirror."""
+        address = f"https://{parse_repository(name).address}"
+        auth = _Auth(login.username, login.password, address, login.identity_token) if login else None
+        await self._call(f"{_IMAGES}/PullImage", _ImageRequest(_Text(name), auth), _Empty)
+
+    async def file_systems(self) -> list[Path]:
+        """Return the directories in which the runtime unpacks images."""
+        found = await self._query(f"{_IMAGES}/ImageFsInfo", _Empty(), _FileSystems)
+        return [Path(one.mount_point.text) for one in found.of_images if one.mount_point]
+
+    async def label_as_pinned(self, name: str) -> None:
+        """Set containerd's label, because the CRI has no call that pins. Another runtime raises UnsupportedError."""
+        request = _UpdateRecord(_Record(name, _Label(PIN_LABEL, "pinned")), _Text(f"labels.{PIN_LABEL}"))
+        await self._query("/containerd.services.images.v1.Images/Update", request, _Empty)
+
+    async def _query(self, method: str, request: BaseMessage, reply: type[_M]) -> _M:
+        with anyio.move_on_after(_TIMEOUT):
+            return await self._call(method, request, reply)
+        raise UnavailableError(f"{self._name} has not answered for {_TIMEOUT:g} s")
+
+    async def _call(self, method: str, request: BaseMessage, reply: type[_M]) -> _M:
+        try:
+            async with Channel(path=str(self.socket), codec=_Codec()) as channel:
+                call = UnaryUnaryMethod(channel, method, type(request), reply)
+                return await call(request, metadata={"containerd-namespace": "k8s.io"})
+        except GRPCError as error:
+            if error.status is Status.UNIMPLEMENTED:
+                advice = "check that its CRI plugin is enabled and has started"
+                raise UnsupportedError(f"{self._name} does not serve {method.split('/')[1]}; {advice}") from None
+            raise RejectedError(error.message or error.status.name) from None
+        except (OSError, StreamTerminatedError, ProtocolError) as error:
+            why = error.strerror if isinstance(error, OSError) and error.strerror else error
+            raise UnavailableError(f"{self._name} cannot be reached: {why}") from None
