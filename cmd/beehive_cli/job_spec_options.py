@@ -70,15 +70,24 @@ def _settings(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> 
     return {path: value for path, _, value in pairs} or None
 
 
+_OF_OTHER_KINDS = (
+    click.option("--pull", multiple=True, callback=_images, metavar="IMAGE",
+                 help="Instead of an upgrade, pull this image; may be repeated."),
+    click.option("--set", multiple=True, callback=_settings, metavar="PATH=VALUE",
+                 help="Instead of an upgrade, change this setting; may be repeated."),
+    click.option("--pull-secret", multiple=True, callback=joined, metavar="NAMESPACE/NAME",
+                 help="A Secret with logins for --pull; may be repeated."),
+    click.option("--pull-policy", type=click.Choice([IF_NOT_PRESENT, ALWAYS]), help="Always follows a moved tag."),
+    click.option("--pull-retries", type=int, metavar="N", help="Further tries of a failed pull; default 0."),
+    click.option("--pin", is_flag=True, help="Protect the pulled images from garbage collection."),
+)  # fmt: skip
+
+
 def spec_options(command: Any) -> Any:
     """Add the options that specify a new job to a command."""
     options = (
         click.option("-f", "--filename", multiple=True, metavar="FILE", help="Jobs in YAML or JSON; - is stdin."),
         click.option("--version", default="", metavar="V", help="The version to upgrade to, such as v1.23.0."),
-        click.option("--pull", multiple=True, callback=_images, metavar="IMAGE",
-                     help="Instead of an upgrade, pull this image; may be repeated."),
-        click.option("--set", multiple=True, callback=_settings, metavar="PATH=VALUE",
-                     help="Instead of an upgrade, change this setting; may be repeated."),
         click.option("--target", metavar="NAME", help="What to upgrade, such as kubelet; default each host's own."),
         click.option("--selector", "-l", multiple=True, callback=selector, metavar="LABELS",
                      help="Nodes by label. If repeated, all must match."),
@@ -112,11 +121,7 @@ def spec_options(command: Any) -> Any:
         click.option("--min-ready", default="", callback=duration, metavar="T",
                      help="Time that a Node must stay healthy; default 0s."),
         click.option("--verify-pods", is_flag=True, help="Pods that were Ready must be Ready again."),
-        click.option("--pull-secret", multiple=True, callback=joined, metavar="NAMESPACE/NAME",
-                     help="A Secret with logins for --pull; may be repeated."),
-        click.option("--pull-policy", type=click.Choice([IF_NOT_PRESENT, ALWAYS]), help="Always follows a moved tag."),
-        click.option("--pull-retries", type=int, metavar="N", help="Further tries of a failed pull; default 0."),
-        click.option("--pin", is_flag=True, help="Protect the pulled images from garbage collection."),
+        *_OF_OTHER_KINDS,
         click.option("--ttl", default="", callback=duration, metavar="T", help="Delete it this long after it ends."),
         click.option("--suspend", is_flag=True, help="Create the job suspended."),
     )  # fmt: skip

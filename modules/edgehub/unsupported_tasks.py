@@ -1,4 +1,4 @@
-"""Builds failure reports for KubeEdge tasks that Beehive does not run: v1alpha1, ImagePrePullJob, ConfigUpdateJob.
+"""Builds failure reports for the tasks that the agent does not take from a CloudCore: v1alpha1, pulls and updates.
 
 Each report uses the task's own format, so the cloud gets a result immediately instead of waiting for its timeout.
 """
@@ -9,7 +9,7 @@ from msgspec import Struct
 from beehive.environment import rfc3339
 from beehive.messages import wire
 
-REASON = "this node runs Beehive, which supports only NodeUpgradeJobs of v1alpha2"
+REASON = "this node runs Beehive, which takes only NodeUpgradeJobs of v1alpha2 from CloudCore"
 _V2 = ("imageprepulljob", "configupdatejob")
 _ACTIONS = ("Check", "WaitingConfirmation", "BackUp", "Upgrade", "RollBack", "Pull", "Update")
 """The operations of v1alpha2 tasks. Reports and errors use other operations."""

@@ -52,7 +52,7 @@ def job_of(result: Manifest) -> NodeUpgradeJob:
     name = str(result["metadata"].get("name", ""))
     try:
         kept = {key: result["metadata"].get(key) for key in ("labels", "annotations")}
-        kind, meta = KINDS[result["kind"]], msgspec.convert({"name": name, **kept}, ObjectMeta)
+        kind, meta = KINDS[result.get("kind", UPGRADES.name)], msgspec.convert({"name": name, **kept}, ObjectMeta)
         job = NodeUpgradeJob(metadata=meta, spec=decode_spec(kind, result["spec"]), kind=kind.name)
     except msgspec.ValidationError as error:
         text, _, place = str(error).partition(" - at `$")

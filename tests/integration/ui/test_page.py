@@ -121,6 +121,22 @@ def test_markup_from_a_node_stays_text(browser, ui, fleet):
         expect(page.locator("main")).to_contain_text("It was aborted")
 
 
+def test_other_kinds_appear_once_their_crd_is_installed(browser, ui, fleet):
+    fleet.server.kubectl("apply", "-f", "-", stdin=beehive("crd", "imageprepulljobs").stdout)
+    fleet.server.kubectl("wait", "--for=condition=Established", "crd/imageprepulljobs.operations.kubeedge.io")
+    spec = {"imagePrePullTemplate": {"images": ["nginx:1.27"], "nodeNames": ["edge-1"]}, "suspend": True}
+    kind = {"apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "ImagePrePullJob"}
+    fleet.server.apply({**kind, "metadata": {"name": "warm"}, "spec": spec})
+    with opened(browser, ui.address("/jobs")) as page:
+        page.get_by_role("link", name="ippj/warm").click()
+        page.reload()
+        expect(page.locator("main")).to_contain_text("beehive job resume ippj/warm")
+        page.get_by_role("button", name="Abort").click()
+        expect(page.get_by_role("dialog")).to_contain_text("Job warm for nginx:1.27")
+        page.get_by_role("dialog").get_by_role("button", name="Abort").click()
+        expect(page.locator("main")).to_contain_text("It was aborted")
+
+
 def test_viewer_cannot_act(browser, fleet, paused, tmp_path):
     server = fleet.server
     server.kubectl("apply", "-f", "-", stdin=render(HELM.path(), "--show-only", "templates/operators.yaml"))

@@ -1,0 +1,55 @@
+"""The order of the actions of a pull and of a configuration update, and what follows a restart."""
+
+from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, ImageResult
+from beehive.api.work import PULL, ConfigUpdate, Pull
+from beehive.messages.host import AttemptResult, ObservedState, StepProgress, StopStep
+from beehive.messages.tasks import CancelTask, RollBackTask
+from modules.taskmanager.edge.recovery import resume
+from modules.taskmanager.edge.state import TARGET_SCHEMA, stamped
+from tests.support.taskmanager.edge_logic import NOW, POLICY, done, play, ran, report, start
+
+PULLING = start(version="", image="", work=Pull(images=("a", "b"))), done(CHECK)
+UPDATE = start(version="", image="", work=ConfigUpdate(update_fields={"a": "1"}))
+UPDATING = UPDATE, done(CHECK, changes=("a: 0 -> 1",), from_version="v1.22.0"), done(BACK_UP)
+FIRST = (ImageResult(image="a", status="True"),)
+IDLE = ObservedState(installed="", healthy=True, complete=True, unit_runs=False)
+
+
+def test_pull_follows_the_check_and_reports_each_image():
+    assert ran(play(*PULLING)) == [PULL]
+    progress = StepProgress(uid="u1", attempt=1, step=PULL, text="pulling b", images=FIRST)
+    assert report(play(*PULLING, progress)).images == FIRST
+    ended = [report(play(*PULLING, progress, done(PULL, ok))) for ok in (True, False)]
+    assert [(one.final, one.code, one.images) for one in ended] == [(True, "", FIRST), (True, "PullFailed", FIRST)]
+
+
+def test_pull_is_stopped_by_a_cancel_and_repeated_after_a_restart():
+    assert StopStep(uid="u1", attempt=1) in play(*PULLING, CancelTask(job="job-u1", uid="u1", attempt=1)).effects
+    assert ran(resume(play(*PULLING).record, IDLE, NOW, POLICY)) == [PULL]
+
+
+def test_update_succeeds_whatever_version_runs():
+    final = report(play(*UPDATING, done(UPGRADE, to_version="v1.22.0")))
+    assert (final.final, final.code, final.changes, final.to_version) == (True, "", ("a: 0 -> 1",), "")
+
+
+def test_update_that_changes_nothing_ends_before_the_backup():
+    decision = play(UPDATE, done(CHECK, False, code="Unchanged"))
+    assert (ran(decision), report(decision).code, report(decision).results[0].status) == ([], "Unchanged", "True")
+
+
+def test_healthy_service_does_not_prove_that_an_interrupted_update_was_made():
+    record = play(*UPDATING).record
+    assert ran(resume(record, IDLE, NOW, POLICY)) == [UPGRADE]
+    undone = ObservedState("", True, True, False, AttemptResult(ROLL_BACK, True, "RolledBack", "it crashed"))
+    assert report(resume(record, undone, NOW, POLICY)).code == "RolledBack"
+
+
+def test_update_is_undone_on_the_clouds_request():
+    request = RollBackTask(job="job-u1", uid="u1", attempt=1, revision=5, spec=UPDATE.spec, reason="not Ready")
+    assert report(play(*UPDATING, done(UPGRADE), request, done(ROLL_BACK))).code == "RolledBack"
+
+
+def test_released_agents_do_not_resume_it_as_an_upgrade():
+    assert stamped(play(*UPDATING).record).schema > TARGET_SCHEMA
+    assert stamped(play(*UPDATING, done(UPGRADE)).record).schema == 1
