@@ -85,7 +85,7 @@ def test_watchdog_restarts_a_hung_agent(edge: Make) -> None:
     assert before["NRestarts"] == "0"
     host.machine.run("systemctl", "kill", "--kill-whom=main", "--signal=SIGSTOP", AGENT)
     wait_until(
-        lambda: host.machine.show(AGENT, "NRestarts")["NRestarts"] == "1", "it is started anew", 60, host.explain
+        lambda: host.machine.show(AGENT, "NRestarts")["NRestarts"] == "1", "it is started again", 60, host.explain
     )
     wait_until(lambda: host.state(AGENT) == "active", "it is ready again", 60, host.explain)
     assert host.machine.show(AGENT, "MainPID")["MainPID"] != before["MainPID"]

@@ -267,7 +267,7 @@ class Servers(Fleet):
         self.observers[number] = Child(old.name, old.arguments, old.log)
 
     def _register_nodes(self, distribution: str) -> None:
-        """Register the Nodes anew, with the labels and annotations that this distribution gives its servers."""
+        """Register the Nodes again, with the labels and annotations that this distribution gives its servers."""
         self.server.kubectl("delete", "node", *NAMES, "--ignore-not-found")
         for name in NAMES:
             labels = {"node-role.kubernetes.io/edge": "", "node-role.kubernetes.io/control-plane": ""}

@@ -56,7 +56,7 @@ def _with_shown(record: Installation, node: Node, job: NodeUpgradeJob) -> Instal
 def not_withdrawn(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Skip a host from which somebody has taken the rollout's version, unless the rollout knew that.
 
-    The rollout cannot know it while a Node that was created anew has no inventory.
+    The rollout cannot know it while a Node that was recreated has no inventory.
     """
     release, name = release_of(job), entry.node_name
     if not release.id or job.spec.rollback is not None or name in release.reinstall:
