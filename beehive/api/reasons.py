@@ -28,6 +28,10 @@ REASONS: dict[str, Reason] = {
         SKIPPED, "The node already has the settings of the ConfigUpdateJob, so nothing was restarted.",
         "No action is needed.",
     ),
+    "PullSecretUnusable": Reason(
+        FAILURE, "A Secret in imageSecrets is missing or invalid, or has not been offered for pulls.",
+        f"Set what the message names, then {_RETRY}",
+    ),
     "PullFailed": Reason(
         FAILURE, "The container runtime could not pull an image of the ImagePrePullJob. imageStatus has its reason.",
         f"Make sure that the image exists and that the host may pull it, then {_RETRY}",

@@ -12,6 +12,7 @@ from beehive.api.kinds import CONFIG_UPDATES, PULLS, kind_of_work
 from beehive.api.nodeupgradejob import ActionResult, Build, ImageResult
 from beehive.api.work import Work
 from beehive.message import Command
+from beehive.messages.logins import RegistryLogin
 
 ROLLBACK_FEATURE = "rollback"
 """The feature of an agent that understands `RollBackTask` and `TaskSpec.rollback`. No other agent may be sent them."""
@@ -83,6 +84,8 @@ class StartTask(Command, frozen=True, kw_only=True, gc=False, tag="tasks.start-t
     spec: TaskSpec
     lease_seconds: float
     """For how long after receipt the node may begin `Upgrade` without requesting a new lease."""
+    logins: tuple[RegistryLogin, ...] | UnsetType = UNSET
+    """For a job with pull Secrets, the logins for its images. They are outside `spec`, which the host stores."""
 
 
 class CancelTask(Command, frozen=True, kw_only=True, gc=False, tag="tasks.cancel-task"):

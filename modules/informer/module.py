@@ -43,6 +43,7 @@ from beehive.messages.kubernetes import (
     SecretChanged,
     StoreRestored,
 )
+from beehive.messages.logins import ReadLogins
 from beehive.messages.rollouts import AnnotateRollout, CreateJob, ListRollouts, PutRolloutStatus, RolloutsChanged
 from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
@@ -63,6 +64,7 @@ from modules.informer.monitor import JobMonitor
 from modules.informer.node_lookups import get_lease_renewal, get_node_lease, list_pods
 from modules.informer.node_metrics import by_version
 from modules.informer.patcher import Patcher
+from modules.informer.pull_secrets import read_logins
 from modules.informer.recorder import Recorder
 from modules.informer.reflector import Reflector
 from modules.informer.rollouts import RolloutStore, create_job
@@ -95,6 +97,7 @@ class Informer:
         ListPods,
         GetServerVersion,
         ReviewPodToken,
+        ReadLogins,
         CheckDrainAccess,
         ListNodePods,
         EvictPod,
@@ -190,12 +193,12 @@ class _Run:
         self._monitor.derive(client)
         metrics.derived(declared.VERSIONS, lambda: by_version(self._nodes.cache.objects()))
         self._rollouts = RolloutStore(client, config, environment, leader_until, self._publish_rollouts)
-        self._handlers = self._request_handlers(nodes, UncachedObjects(client, config.namespace))
+        self._handlers = self._request_handlers(config, nodes, UncachedObjects(client, config.namespace))
         self._cloudcore = CloudCoreDetector(client, lambda found: endpoint.publish(CloudCoreDetected(present=found)))
         self._reachable = True
 
     def _request_handlers(
-        self, nodes: Patcher[Node], others: UncachedObjects
+        self, config: Config, nodes: Patcher[Node], others: UncachedObjects
     ) -> dict[type, Callable[[Any, Callable[[], bool]], Awaitable[object]]]:
         client, leader_until, jobs = self._client, self._elector.leader_until, self._all_jobs.patchers
         return {
@@ -215,6 +218,7 @@ class _Run:
             ListPods: lambda request, _: list_pods(client, request),
             GetServerVersion: lambda request, _: get_server_version(client),
             ReviewPodToken: lambda request, _: review_pod_token(client, request),
+            ReadLogins: lambda request, _: read_logins(client, config.pull_secret_namespaces, request),
             CheckDrainAccess: lambda request, _: check_drain_access(client),
             ListNodePods: lambda request, _: list_node_pods(client, request),
             EvictPod: lambda request, _: evict_pod(client, request, leader_until),

@@ -18,7 +18,7 @@ DUPLICATE_IDENTITY, NO_LONGER_SELECTED = "DuplicateIdentity", "NoLongerSelected"
 DRAIN_FAILED, VERSION_SKEW = "DrainFailed", "VersionSkew"
 NO_SUCH_TARGET, AGENT_TOO_OLD = "NoSuchTarget", "AgentTooOld"
 NODE_HELD, CHANGED_BY_HAND = "NodeHeld", "ChangedByHand"
-UNCHANGED = "Unchanged"
+UNCHANGED, PULL_SECRET_UNUSABLE = "Unchanged", "PullSecretUnusable"
 BUSY = "Busy"
 """The code of a Pending entry whose node is busy with another attempt. The entry's `reason` names that attempt."""
 CANCELLING = "Cancelling"
@@ -69,6 +69,7 @@ _CONTROLLERS = frozenset(
         AGENT_TOO_OLD,
         NODE_HELD,
         CHANGED_BY_HAND,
+        PULL_SECRET_UNUSABLE,
     }
 )
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff\ud800-\udfff]+")

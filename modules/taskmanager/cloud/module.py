@@ -38,6 +38,7 @@ from beehive.messages.kubernetes import (
     RecordEvent,
     StoreRestored,
 )
+from beehive.messages.logins import ReadLogins
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from beehive.router import Kinds
@@ -61,7 +62,7 @@ class CloudTaskManager:
     sends: Kinds = (SendToNode, PostResult, RecordEvent, *_RESULTS)
     asks: Kinds = (
         ListJobs, ListNodes, ListOnline, PatchJobStatus, PatchJob, PatchNode, LookUpDigests, GetNodeLease, ListPods,
-        DeleteJob, GetServerVersion, CheckDrainAccess, ListNodePods, EvictPod, GetLeaseRenewal,
+        DeleteJob, GetServerVersion, CheckDrainAccess, ListNodePods, EvictPod, GetLeaseRenewal, ReadLogins,
     )  # fmt: skip
 
     def __init__(self, config: CloudConfig, environment: Environment) -> None:

@@ -35,6 +35,7 @@ from modules.taskmanager.cloud.plan.reports import is_free
 from modules.taskmanager.cloud.pod_baseline import PodBaseline
 from modules.taskmanager.cloud.prefetcher import Prefetcher
 from modules.taskmanager.cloud.preparation import Preparations
+from modules.taskmanager.cloud.pull_logins import PullLogins
 from modules.taskmanager.cloud.quorum import QuorumTracker
 from modules.taskmanager.cloud.report_handler import ReportHandler
 from modules.taskmanager.cloud.requests import (
@@ -44,6 +45,7 @@ from modules.taskmanager.cloud.requests import (
     DrainPolled,
     JobsListed,
     JobWritten,
+    LoginsRead,
     NodeInspected,
     NodeWritten,
     PodsListed,
@@ -94,6 +96,7 @@ class Reconciler:
         self._startable: dict[str, tuple[str, int]] = {}
         """By node, the job UID and attempt of its stored assignment."""
         self._lookups = DigestResolver(self.cache, self.requests, self.timer, self._boundary, config)
+        self._logins = PullLogins(self.cache, self.requests, self.timer)
         self._finalizers = FinalizerWriter(self.cache, self._writer, self.timer, environment)
         self._recorder = EventRecorder(self.cache, self.requests, environment)
         self.skips_init = False
@@ -158,6 +161,8 @@ class Reconciler:
                 self.verifier.handle_response(result)
                 self._reconcile_when_writable(self.cache.states.get(result.uid))
                 return
+            case LoginsRead():
+                self._logins.handle_response(result)
             case JobsListed():
                 await self.handler.handle_list(result)
             case StatusWritten() | JobWritten():
@@ -282,6 +287,7 @@ class Reconciler:
             quorum=self.quorum.verdict,
             etcd_idle_since=self.quorum.idle_since(self._environment.now()),
             digests=digests,
+            missing_logins=self._logins.reconcile(),
             unanswered={uid: tuple(state.unanswered) for uid, state in cache.states.items() if state.unanswered},
             held=held,
             stuck=frozenset(uid for uid, state in cache.states.items() if state.is_stuck),
@@ -385,6 +391,7 @@ class Reconciler:
             command = None
             with self._boundary.job(state):
                 command = start_task(state.job, entry, self._environment.now(), self.cache.nodes.get(node))
+                command = self._logins.added_to(command, state.job)
             if command is not None:
                 await self.dispatcher.start(state, entry, command)
 

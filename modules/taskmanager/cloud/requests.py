@@ -12,6 +12,7 @@ from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError,
 from beehive.message import Command, Request
 from beehive.messages.images import DigestsResult
 from beehive.messages.kubernetes import Pods, RecordEvent, Rejected, Unreachable, WriteResult
+from beehive.messages.logins import Logins
 from beehive.module import Endpoint
 
 R = TypeVar("R")
@@ -111,6 +112,15 @@ class DigestsFound(Command, frozen=True, kw_only=True, gc=False, tag="taskmanage
     answer: DigestsResult
 
 
+class LoginsRead(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.logins-read"):
+    """The response to a ReadLogins. If it is lost, a restart reads the Secrets again."""
+
+    term: int
+    uid: str
+    retry: int
+    answer: Logins
+
+
 class JobsListed(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.looked-up"):
     """A fresh list of all jobs, or None if the list failed. If it is lost, the node repeats its report."""
 
@@ -167,5 +177,5 @@ class ServerVersionRead(Command, frozen=True, kw_only=True, gc=False, tag="taskm
 
 Response: TypeAlias = (
     StatusWritten | JobWritten | NodeWritten | DigestsFound | JobsListed | NodeInspected | PodsListed
-    | DrainAccessChecked | DrainPolled | ServerVersionRead
+    | DrainAccessChecked | DrainPolled | ServerVersionRead | LoginsRead
 )  # fmt: skip

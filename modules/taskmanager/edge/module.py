@@ -10,6 +10,8 @@ import logging
 import math
 from collections.abc import Callable
 
+from msgspec import UNSET
+
 from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.message import Lagged, ModuleFailed
@@ -25,6 +27,7 @@ from beehive.messages.host import (
     StopStep,
     WatchStep,
 )
+from beehive.messages.logins import GiveLogins
 from beehive.messages.tasks import CancelTask, PrefetchTask, RejectTask, ReportAck, RollBackTask, StartTask, TaskReport
 from beehive.messages.uplink import CloudReached, SendToCloud
 from beehive.module import Endpoint
@@ -52,7 +55,7 @@ class EdgeTaskManager:
         StartTask, CancelTask, RollBackTask, RejectTask, ReportAck, StepDone, ConfirmationGiven, CloudReached, Lagged,
         ListAttempts, ModuleFailed, StepProgress, PrefetchTask,
     )  # fmt: skip
-    sends = (RunStep, WatchStep, StopStep, RunPrefetch, SendToCloud)
+    sends = (RunStep, WatchStep, StopStep, RunPrefetch, GiveLogins, SendToCloud)
     asks = (Inspect,)
 
     def __init__(
@@ -92,6 +95,8 @@ class EdgeTaskManager:
                 if body.module == _RUNS_STEPS:  # the restarted upgrader does not know the step in progress
                     await self._resume(endpoint, restarted=True)
             else:
+                if isinstance(body, StartTask) and body.logins is not UNSET:
+                    await endpoint.send(GiveLogins(uid=body.uid, attempt=body.attempt, logins=body.logins))
                 await self._apply(endpoint, step(self._record, body, self._now(), self._policy))
 
     def _load(self) -> Record:

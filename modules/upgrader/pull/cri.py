@@ -80,6 +80,8 @@ class _Label(BaseMessage):
 class _Record(BaseMessage):
     name: Annotated[str, Field(1)] = ""
     label: Annotated[_Label | None, Field(2)] = None
+    target: Annotated[_Text, Field(3)] = field(default_factory=_Text)
+    """An update with a mask ignores it, but containerd 2 crashes if it is missing."""
 
 
 @dataclass

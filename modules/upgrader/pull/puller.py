@@ -1,5 +1,6 @@
 """Pulls the images of one attempt, one after the other, and keeps the result for each."""
 
+import itertools
 import math
 import re
 from collections import Counter
@@ -28,6 +29,7 @@ from modules.upgrader.redaction import MAX_REASON, describe_error, one_line, san
 PULLED, FAILED, PULLING = "True", "False", "Unknown"
 _ERRORS = (RejectedError, UnavailableError, OSError)
 _INITIAL_BACKOFF, _MAX_BACKOFF = 1.0, 30.0
+_REPORT_SHARE = 0.4
 _POLL, _PIN_TIMEOUT = 0.05, 3.0
 _REPEATED_NAME = re.compile(r'(?:failed to (?:pull and unpack image|resolve reference|resolve image)(?: "[^"]*")?: )+')
 """The start of containerd's errors, which would leave no room for the cause."""
@@ -88,13 +90,29 @@ class Puller:
                 ways.reverse()
         problems = []
         for way in ways:
-            try:
-                with anyio.move_on_after(self._timeout) as scope:
-                    return await way(image, label, scope)
-                problems.append(f"stopped after {self._timeout:g} s; raise timeoutSeconds if the link is slow")
-            except _ERRORS as error:
-                problems.append(without_secrets(one_line(_REPEATED_NAME.sub("", describe_error(error)))))
+            async with anyio.create_task_group() as group:
+                group.start_soon(self._keep_reporting, label)
+                problems.append(await self._try(way, image, label))
+                group.cancel_scope.cancel()
+            if not problems[-1]:
+                return
         raise RejectedError("; ".join(shortened(one, MAX_REASON // len(problems) - 2) for one in problems))
+
+    async def _try(self, way: _Way, image: PodImage, label: str) -> str:
+        """Return why the image did not arrive this way, or an empty string."""
+        try:
+            with anyio.move_on_after(self._timeout) as scope:
+                await way(image, label, scope)
+                return ""
+        except _ERRORS as error:
+            return without_secrets(one_line(_REPEATED_NAME.sub("", describe_error(error)))) or "no reason was given"
+        return f"stopped after {self._timeout:g} s; raise timeoutSeconds if the link is slow"
+
+    async def _keep_reporting(self, label: str) -> None:
+        """Restart the cloud's deadline, so that a try which times out fails only its image."""
+        for count in itertools.count(1):
+            await anyio.sleep(_REPORT_SHARE * self._timeout)
+            self._report(f"pulling {label} for {count * _REPORT_SHARE * self._timeout:.0f} s")
 
     async def _from_registry(
         self, logins: Sequence[RegistryLogin], image: PodImage, label: str, _: anyio.CancelScope

@@ -9,8 +9,10 @@ from contextlib import closing
 import pytest
 
 from tests.support.cluster import kubeedge
+from tests.support.cluster.cluster import SLEEP
 from tests.support.cluster.kubeedge import NEW, OLD, CloudCore
 from tests.support.cluster.network import GATEWAY
+from tests.support.cluster.pulls import entry_of, pull_private_image_and_run_it
 from tests.support.cluster.quickstart import build_and_publish, install, pods_of, set_values
 from tests.support.docs import blocks
 from tests.support.servers.build import ETCDCTL, build
@@ -126,6 +128,19 @@ def test_settings_reach_a_host_through_edgecore(cluster, workstation, installed)
     said = "is not a duration"
     wait_until(lambda: said in json.dumps(pods_of(cluster, "agent")), 300, "the Pod's status says why", pause=1)
     set_values(workstation, "agent.config.upgrader.soak=30s")
+    assert edge.containers() == containers
+
+
+def test_images_are_pulled_for_real_edgecore(cluster, workstation, installed, record_property):
+    _, edge, containers = installed
+    cluster.registry.push("library/busybox:latest", [cluster.busybox(), {"/public": b"1"}], SLEEP)
+    template = {"images": ["busybox:latest"], "nodeNames": [edge.name], "timeoutSeconds": 300, "retryTimes": 1}
+    kind = {"apiVersion": "operations.kubeedge.io/v1alpha1", "kind": "ImagePrePullJob"}  # as in KubeEdge's sample
+    cluster.api.apply({**kind, "metadata": {"name": "sample"}, "spec": {"imagePrePullTemplate": template}})
+    record_property("transcript", workstation.type("beehive job watch sample"))
+    assert entry_of(cluster, "sample")["imageStatus"] == [{"image": "busybox:latest", "status": "True"}]
+    assert "docker.io/library/busybox:latest" in edge.type("ctr -n k8s.io images list -q")
+    record_property("transcript", pull_private_image_and_run_it(cluster, workstation, edge))
     assert edge.containers() == containers
 
 

@@ -1,4 +1,4 @@
-"""An ImagePrePullJob on a host whose containerd cannot use the registry: the images come through the hub."""
+"""An ImagePrePullJob on a host whose containerd has no login for the registry: the images come through the hub."""
 
 import base64
 import json
@@ -20,7 +20,7 @@ from tests.support.hub.loopback import edge
 from tests.support.hub.mirror import job, mirror_hub
 from tests.support.servers.images import OciLayout
 from tests.support.servers.registry import PASSWORD, USER
-from tests.support.upgrader.pulls import done, hosts_file, runtime, settings
+from tests.support.upgrader.pulls import done, runtime, settings
 
 __all__ = ["anyio_backend"]
 
@@ -43,7 +43,6 @@ async def test_images_keep_their_names_and_digests_and_the_hubs_login_needs_cons
     mirror = {"allow": (f"{address}/**",), "shared_with_pulls": (f"{address}/shared/*",)}
     files = {"auth_file": str(root / "auth.json"), "ca_file": str(secure_registry.ca_file)}
     config = settings(root)
-    hosts_file(root, address, 'server = "unknown://nowhere"\n')
     async with mirror_hub(root / "hub", **mirror, **files) as cloud:
         cloud.jobs = [pull_job(*images)]
         async with edge(await cloud.node("edge-a"), cloud.hub.server) as (_, peers):

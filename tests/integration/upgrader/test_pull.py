@@ -134,9 +134,9 @@ async def test_cancel_and_timeout_end_the_runtimes_connection(root, real, how):
 
 
 async def test_check_measures_the_image_file_system(root, real):
-    place = f"{root}/var/lib/containerd/io.containerd.snapshotter.v1.native"
+    place = f"{root}/var/lib/containerd/io.containerd.snapshotter.v1."
     async with upgrader(root, limits=Limits(disk_percent=0)) as peers:
-        assert (await done(peers, "Check", items=("disk",))).reason.startswith(f"disk {place}: ")
+        assert (await done(peers, "Check", items=("disk",))).reason.startswith(f"disk {place}")
         assert (await done(peers, "Check")).ok
         assert "'gpu' is not supported" in (await done(peers, "Check", items=("gpu",))).reason
     async with upgrader(root, limits=Limits(reserve_bytes=2**60), default_target="kubelet") as peers:

@@ -82,10 +82,10 @@ class Cluster:
         wait_until(lambda: status().get("phase") in ("Completed", "Failure"), 600, f"job {name} ends", pause=1)
         assert status()["phase"] == phase, status()
 
-    def run_pod(self, name: str, node: str) -> None:
+    def run_pod(self, name: str, node: str, image: str = PAUSE) -> None:
         """Run a Pod on this node and wait until it is Ready."""
         wait_until(lambda: self.api.succeeds("get", "serviceaccount", "default"), 120, "the default account", pause=1)
-        spec = {"nodeName": node, "automountServiceAccountToken": False, "containers": [{"name": "c", "image": PAUSE}]}
+        spec = {"nodeName": node, "automountServiceAccountToken": False, "containers": [{"name": "c", "image": image}]}
         self.api.apply({"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec})
         self.api.kubectl("wait", "--for=condition=Ready", f"pod/{name}", "--timeout=240s")
 

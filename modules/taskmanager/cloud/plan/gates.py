@@ -31,6 +31,7 @@ from modules.taskmanager.cloud.plan.entries import moved, since
 from modules.taskmanager.cloud.plan.etcd import keeps_etcd_quorum, one_etcd_node_at_a_time
 from modules.taskmanager.cloud.plan.model import ALLOW, Decision, End, Gate, PlanContext, Wait
 from modules.taskmanager.cloud.plan.prefetch import prefetched
+from modules.taskmanager.cloud.plan.pull_secrets import has_logins
 from modules.taskmanager.cloud.plan.rollout_nodes import not_withdrawn
 from modules.taskmanager.cloud.plan.targets import agent_understands, lacks_target
 from modules.taskmanager.cloud.plan.version_skew import keeps_version_skew
@@ -152,6 +153,7 @@ GATES: tuple[Gate, ...] = (
     one_host,
     supports_rollback,
     agent_understands,
+    has_logins,
     not_withdrawn,
     not_wanted_by_older_job,
     keeps_version_skew,

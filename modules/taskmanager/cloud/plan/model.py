@@ -9,6 +9,7 @@ from beehive.api.node import Node
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.fleet import Session
+from beehive.messages.logins import Logins
 from beehive.messages.tasks import ROLLBACK_FEATURE, TaskReport
 
 T = TypeVar("T")
@@ -76,6 +77,8 @@ class PendingUpdates(Struct, frozen=True):
     """Since when this leader has seen no etcd Node InProgress, in seconds since the epoch."""
     digests: Mapping[str, Mapping[str, str] | str] = {}
     """By job UID, the digests by architecture from its registry, or the reason why there are none."""
+    missing_logins: Mapping[str, Logins] = {}
+    """By job UID, why the logins in its pull Secrets are not available."""
     unanswered: Mapping[str, tuple[JobStatus, ...]] = {}
     """By job UID, the statuses whose writes got no response. Each may or may not have been stored."""
     held: frozenset[str] = frozenset()

@@ -4,11 +4,14 @@ import subprocess
 import sys
 
 import pytest
+from google.protobuf.empty_pb2 import Empty
+from google.protobuf.unknown_fields import UnknownFieldSet
 
 from beehive.errors import RejectedError
 from modules.net.reference import parse_pod_image
 from modules.upgrader.host.process import ProcessServices
 from modules.upgrader.host.service import Status
+from modules.upgrader.pull.cri import Cri
 from modules.upgrader.pull.endpoint import find
 from tests import TOP
 from tests.support.upgrader.pulls import settings
@@ -78,6 +81,18 @@ def test_tcp_endpoint_is_refused(tmp_path):
 )
 def test_names_are_those_that_containerd_stores(written, name):
     assert parse_pod_image(written).name == name
+
+
+async def test_pin_request_has_the_target_without_which_containerd_2_crashes(tmp_path, monkeypatch):
+    sent = []
+
+    async def call(_self, _method, request, _reply):
+        sent.append(bytes(request))
+
+    monkeypatch.setattr(Cri, "_call", call)
+    await Cri(tmp_path, "").label_as_pinned("a")
+    image = next(one.data for one in UnknownFieldSet(Empty.FromString(sent[0])) if one.field_number == 1)
+    assert [one.field_number for one in UnknownFieldSet(Empty.FromString(image))] == [1, 2, 3]
 
 
 @pytest.mark.long
