@@ -122,13 +122,14 @@ async def test_cancel_and_timeout_end_the_runtimes_connection(root, real, how):
 
     async with await asyncio.start_server(silent, "127.0.0.1", 0) as server, upgrader(root) as peers:
         address = f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
-        hosts_file(root, address, f'server = "http://{address}"\n')
+        hosts_file(root, address, f'[host."http://{address}"]\n')
         await peers.send(step("Pull", f"{address}/app:v1", timeout=200 if how == "cancel" else 3))
         await connected.wait()
         if how == "cancel":
             await peers.send(StopStep(uid=UID, attempt=0))
         ended = await peers.heard(StepDone)
         await closed.wait()
+        assert how == "cancel" or peers.all_of(StepProgress)[-1].text.endswith("(1 of 1) for 2 s")
     expected = ("Aborted", "stopped because") if how == "cancel" else ("PullFailed", "stopped after 3")
     assert (ended.code, ended.images[0].reason[:15], ended.images[0].status) == (*expected, "False")
 
