@@ -132,7 +132,7 @@ def warnings(expected: Preview) -> list[str]:
     if newer := snapshot.find(NEWER):
         found.append(explain_newer(snapshot, newer))
     has_due = len(snapshot.find(DUE)) > len(_find_reverting(snapshot))
-    for share, names in expected.stages:
+    for index, (share, names) in enumerate(expected.stages):
         name = share.stage.name
         if share.members or share.queued:
             continue
@@ -140,4 +140,6 @@ def warnings(expected: Preview) -> list[str]:
             found.append(f"stage {name} has no Ready node, and will wait for one")
         elif not names and has_due and share.stage.selector is not None:
             found.append(f"stage {name} has no node to upgrade, and will wait unless one runs the version already")
+        elif not names and has_due and any(later for _, later in expected.stages[index + 1 :]):
+            found.append(f"stage {name} will wait, because the selectors of later stages take all nodes")
     return found

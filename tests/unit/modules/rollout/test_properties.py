@@ -5,7 +5,7 @@ import os
 from collections import Counter, defaultdict
 
 import pytest
-from hypothesis import example, given, settings
+from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
@@ -188,6 +188,7 @@ def test_crash_after_any_write_gives_the_stages_that_plan_showed(nodes, spec, cr
     open_window(sim)
     with job_size(3):
         expected = plan.preview(decoded(manifest(**spec)), plan.Cluster([], [], dict(sim.nodes)), sim.now)
+        assume(not any("will wait" in warning for warning in plan.warnings(expected)))
         sim.apply(**spec)
         for kind, number in crashes:
             happen(sim, kind, number)
@@ -203,6 +204,13 @@ def test_crash_after_any_write_gives_the_stages_that_plan_showed(nodes, spec, cr
         assigned[job.metadata.labels[api.STAGE_LABEL]] += job.spec.node_names
     assert assigned == {share.stage.name: names for share, names in expected.stages if names}
     assert (sim.status.phase, sim.versions()) == ("Completed", {NEW: len(sim.nodes)})
+
+
+def test_plan_warns_of_a_stage_whose_nodes_all_belong_to_a_later_one():
+    sim = simulation([{"architecture": "amd64", "site": "a", "ring": "0"}] * 3)
+    stages = [{"name": "first", "size": 1}, {"name": "ring", "selector": {"matchLabels": {"ring": "0"}}}, REST]
+    expected = plan.preview(decoded(manifest(stages=stages)), plan.Cluster([], [], dict(sim.nodes)), sim.now)
+    assert "stage first will wait, because the selectors of later stages take all nodes" in plan.warnings(expected)
 
 
 @settings(max_examples=EXAMPLES)

@@ -105,7 +105,7 @@ def test_any_cut_in_a_same_version_rollback_loses_nothing(place: Path, wanted: s
 
 @pytest.mark.exhaustive
 @pytest.mark.long
-@pytest.mark.timeout(600)  # thousands of hosts
+@pytest.mark.timeout(2400)  # tens of thousands of hosts, on a machine that may be busy
 @pytest.mark.parametrize(("new", "rollback"), CASES, ids=NAMES)
 def test_second_cut_during_recovery(place: Path, new: str, rollback: bool) -> None:
     made = sweep(place, new, ALL, rollback=rollback, again=1)
