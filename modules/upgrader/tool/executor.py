@@ -1,7 +1,9 @@
-"""Executes the phases of one attempt, persisting each transition before the next phase starts."""
+"""Executes the phases of one attempt, persisting each transition before the next phase starts.
+
+What the attempt changes, and how that is undone, is its `Change`.
+"""
 
 import contextlib
-import errno
 import logging
 import time
 from collections.abc import Callable
@@ -9,41 +11,26 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from beehive.api.limits import MAX_LOG_LINES
-from beehive.api.version import same
-from beehive.errors import BeehiveError, RejectedError, UnavailableError
+from beehive.errors import BeehiveError, UnavailableError
 from beehive.messages.host import AttemptResult
-from modules.upgrader import further_images
-from modules.upgrader.host import preflight
-from modules.upgrader.host.backup import load_backup, precopy_program
 from modules.upgrader.host.boot_order import order_recovery
-from modules.upgrader.host.database import copy_database
-from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.keadm import is_upstream_keadm, update_keadm
-from modules.upgrader.host.probes import CONNECTED
 from modules.upgrader.host.process import boot_id, uptime
-from modules.upgrader.host.rollback_points import note_health
 from modules.upgrader.host.service import Service, Status
-from modules.upgrader.host.units import is_current
 from modules.upgrader.redaction import describe_error, log_excerpt, sanitised
-from modules.upgrader.staging import load_extracted
-from modules.upgrader.tool.fallback import backup_to_restore, fall_back, is_pointless
-from modules.upgrader.tool.manual_rollback import replaced_backup, reverted, rollback_transition
+from modules.upgrader.tool.change import MANUAL_LIMIT, Change
+from modules.upgrader.tool.manual_rollback import reverted, rollback_transition
 from modules.upgrader.tool.phases import TERMINAL, UNDO, Observed, Phase, Progress, after, first_rollback_phase, resume
-from modules.upgrader.tool.planning import repair_command, restart_command
-from modules.upgrader.tool.providers import check_provider, is_builtin, kill_provider, replace_program
+from modules.upgrader.tool.planning import restart_command
+from modules.upgrader.tool.program_change import ProgramChange
 from modules.upgrader.tool.record import Record, numbered, save_record
 from modules.upgrader.tool.report_file import announced
-from modules.upgrader.tool.restore import adopt_database_copy, prune_database_copies, restore
 from modules.upgrader.tool.result import result_of, rollback_reason
-from modules.upgrader.tool.snapshot import take_snapshot
-from modules.upgrader.tool.verify import baseline, verify
+from modules.upgrader.tool.verify import baseline
 
 _log = logging.getLogger("beehive.tool")
 _SAVE_TRIES = 20
 _SAVE_RETRY_DELAY = 0.25
-_MANUAL_LIMIT = 600.0
-"""The bound on the unit's start and stop timeouts when there is no job whose timeout applies."""
 
 
 class UpgradeExecutor:
@@ -53,21 +40,21 @@ class UpgradeExecutor:
         self.host = host
         self.layout = host.layout
         self.files = host.files
-        self.program = host.program
         self.key = key
         self.record = record
         self.now = now
+        self.change: Change = ProgramChange(self)
         self._restored = False  # True if everything was restored but the service does not start.
         self._phases: dict[Phase, Callable[[], None]] = {
             Phase.PREPARE: self._prepare,
             Phase.STOP: self._stop,
-            Phase.SAVE: self._save_database,
+            Phase.SAVE: self.change.save,
             Phase.SWAP: self._swap,
             Phase.START: self._start,
             Phase.VERIFY: self._verify_new,
             Phase.UNDO_STOP: self._stop_failed,
-            Phase.UNDO_KEEP: self._keep_replaced,
-            Phase.UNDO_RESTORE: self._restore,
+            Phase.UNDO_KEEP: self.change.keep,
+            Phase.UNDO_RESTORE: self.change.restore,
             Phase.UNDO_START: self._start,
             Phase.UNDO_VERIFY: self._verify_old,
         }
@@ -93,25 +80,13 @@ class UpgradeExecutor:
         if record.phase in (Phase.START, Phase.VERIFY):
             record = replace(record, data_untouched=False)
         if record.phase in UNDO | TERMINAL:
-            self._making_space(lambda: save_record(self.files, self.layout, self.key, record))
+            self.change.making_space(lambda: save_record(self.files, self.layout, self.key, record))
         else:
             save_record(self.files, self.layout, self.key, record)
         self.record = record
 
-    def _making_space(self, write: Callable[[], None]) -> None:
-        """Call `write`. If the disk is full, delete the staged version, which is no longer needed, and try again."""
-        try:
-            write()
-        except OSError as error:
-            staged = self.layout.upgrade(self.record.plan.to_version)
-            if error.errno not in (errno.ENOSPC, errno.EDQUOT) or not staged.exists():
-                raise
-            _log.warning("the disk is full; deleting %s", staged)
-            self.files.remove_tree(staged)
-            write()
-
     def _resume(self, undo: bool) -> None:
-        if self.record.phase is Phase.SWAP and (stuck := kill_provider(self.host, self.record.plan)):
+        if self.record.phase is Phase.SWAP and (stuck := self.change.interrupt()):
             undo, self.record = True, replace(self.record, reason=self.record.reason or stuck)
         found = self._observe()
         starts = self.record.starts + 1
@@ -131,14 +106,13 @@ class UpgradeExecutor:
             self.save()
 
     def _observe(self) -> Observed:
-        digest, plan = self.program.digest(), self.record.plan
+        old, new = self.change.observe()
         try:
             status = self.host.services.status(self.host.service)
         except UnavailableError:
             status = Status()
         started = bool(status.run) and self.record.last_run not in (None, status.run)
         ended = not status.active and (status.exit_code is not None or status.signal > 0 or started)
-        old, new = (bool(digest) and digest == one for one in (plan.old_digest, plan.new_digest))
         return Observed(old=old, new=new, ended=ended, started=started)
 
     def _perform(self, phase: Phase) -> str:
@@ -164,7 +138,7 @@ class UpgradeExecutor:
         if self.record.plan.event == "Rollback":
             self.record, following = rollback_transition(self.record, phase, following, problem)
         following = self._after_early_failure(phase, following, problem) if problem else following
-        if other := self._other_backup(following, problem):
+        if other := self.change.fall_back(following, problem):
             self.record, problem = other, ""
             following = Phase.UNDO_STOP if following is Phase.ROLLBACK_FAILED else following
         self._enter(phase, following, problem)
@@ -185,18 +159,9 @@ class UpgradeExecutor:
             reason = f"{problem}; nothing was changed"
             self.record = reverted(self.record, reason) if plan.as_upgrade else replace(self.record, reason=reason)
             return Phase.ROLLED_BACK
-        if phase in (Phase.STOP, Phase.SAVE) and self.program.digest() != plan.old_digest:
+        if phase in (Phase.STOP, Phase.SAVE) and not self.change.observe()[0]:
             return Phase.UNDO_STOP  # The file on disk is not the version that was running.
         return following
-
-    def _other_backup(self, following: Phase, problem: str) -> Record | None:
-        """Return the record changed to restore another backup, if the current one is of no use and there is another."""
-        record = self.record
-        if following is Phase.UNDO_RESTORE and not record.fallback and is_pointless(self.layout, record):
-            return fall_back(self.host, record, f"{record.plan.backup} was never seen healthy")
-        if following is not Phase.ROLLBACK_FAILED or not record.restored or self.host.is_healthy(record.probes):
-            return None  # A version that only cannot reach the cloud is not replaced by an older one.
-        return fall_back(self.host, record, record.rollback_error or problem)
 
     def _is_up(self) -> bool:
         with contextlib.suppress(UnavailableError):
@@ -220,14 +185,12 @@ class UpgradeExecutor:
         repair = ""
         if self.record.phase is Phase.ROLLBACK_FAILED:
             self._start_dependents()
-            repair = (
-                restart_command(self.host) if self._restored else repair_command(self.host, self.record.plan.backup)
-            )
+            repair = restart_command(self.host) if self._restored else self.change.repair_command()
         result = result_of(self.record, self.host.installed_or_none(), self.host.running_or_none(), repair)
         result = replace(result, log=self._log_of(result))
         self.record = replace(self.record, result=result, log=(), ended=self.now())
         with contextlib.suppress(OSError):
-            self.program.release()
+            self.change.release()
         for last in range(_SAVE_TRIES, 0, -1):
             try:
                 self.save()
@@ -249,7 +212,7 @@ class UpgradeExecutor:
         return (*self.record.log[1 - half :], "--- after the rollback ---", *latest[-half:])
 
     def _clean_up(self, result: AttemptResult) -> AttemptResult:
-        prune_database_copies(self.files, self.layout, self.key, self.record, restored=self._restored)
+        self.change.clean_up(restored=self._restored)
         return result
 
     # ---- Upgrade phases ---------------------------------------------------------------------------------------------
@@ -259,83 +222,26 @@ class UpgradeExecutor:
         plan = self.record.plan
         requested = plan.event == "Rollback"
         was_running = self.host.current_or_none().running
-        if requested:
-            self._prepare_rollback()
-        else:
-            self._prepare_upgrade()
+        self.change.prepare()
         order_recovery(self.host)
         probes, ignored = baseline(self.host, wait=not requested, by_job=bool(plan.job) and not requested)
         was_running = was_running or self.host.current_or_none().running  # It may have been starting.
         local = [probe for probe in self.host.probes(self.host.services.status(self.host.service)) if probe.is_local]
         self.record = replace(self.record, was_healthy=was_running and set(local) <= set(probes))
-        if self.record.was_healthy and not requested:  # It may still have been starting when it was backed up.
-            note_health(self.files, self.layout, self.layout.backup(plan.from_version), healthy=True)
-        snapshot = "" if requested else take_snapshot(self.host, plan.timeout or _MANUAL_LIMIT)
-        self.record = replace(self.record, probes=probes, ignored_probes=ignored, snapshot=snapshot)
-
-    def _prepare_upgrade(self) -> None:
-        plan = self.record.plan
-        preflight.check_service(self.host)
-        if self.host.current_digest() != plan.old_digest or not same(self.host.current().version, plan.from_version):
-            raise RejectedError(f"{self.layout.executable} changed after the upgrade was requested")
-        preflight.check_replaceable(self.host)
-        self._check_artefact()
-        check_provider(self.host, plan.tool, plan.to_version)
-        further_images.install(self.host, plan.to_version, plan.timeout or _MANUAL_LIMIT)
-        if not (plan.job and self._is_saved()):
-            self.host.back_up(plan.from_version, attempt=self.key if plan.job else "")
-        if is_builtin(plan):
-            self.program.prepare(self.layout.artefact(plan.to_version), plan.to_version, like_installed=True)
-
-    def _prepare_rollback(self) -> None:
-        plan = self.record.plan
-        backup = load_backup(self.layout, plan.backup)
-        preflight.check_rollback(self.host, backup.executable.sha256)
-        if self.program.digest() != backup.executable.sha256:
-            source = self.layout.backup(plan.backup) / backup.executable.name
-            self.program.prepare(source, plan.backup, like_installed=False)
-        if same(self.host.installed_or_none(), plan.from_version):
-            precopy_program(self.files, self.layout)
-        else:  # The installed binary is broken and cannot be a fallback.
-            self.record = replace(self.record, kept=False)
-
-    def _is_saved(self) -> bool:
-        """Return whether the job's BackUp step saved the current files. Any other backup may hold stale data."""
-        try:
-            backup = load_backup(self.layout, self.record.plan.from_version)
-        except RejectedError:
-            return False
-        unit = self.host.services.unit(self.host.service)
-        return backup.executable.sha256 == self.record.plan.old_digest and is_current(self.layout, backup, unit.files)
-
-    def _check_artefact(self) -> None:
-        plan = self.record.plan
-        if not plan.new_digest:  # The provider obtains the binary itself.
-            return
-        artefact = self.layout.artefact(plan.to_version)
-        if (self.program.prepared(artefact) or self.program.digest_of(artefact)) != plan.new_digest:
-            raise RejectedError(f"{artefact} is not the program that was checked; start the upgrade again")
+        self.change.before_stop()
+        self.record = replace(self.record, probes=probes, ignored_probes=ignored)
 
     def _stop(self) -> None:
         self._note_dependents()
         if not self.record.stopped_at:
             self.record = replace(self.record, stopped_at=uptime(), stopped_boot=boot_id())
         before = self.record.last_run
-        if self.record.phase is Phase.STOP and self._swaps_while_running():
+        if self.record.phase is Phase.STOP and self.change.applies_while_running():
             self.record = replace(self.record, last_run=self.host.services.status(self.host.service).run)
         else:
             self._stop_service()
         if self.record.last_run not in ("", before):  # The service was started since, possibly as the new version.
             self.record = replace(self.record, data_untouched=False)
-
-    def _swaps_while_running(self) -> bool:
-        """Return whether nothing needs a stopped service, so that the upgrade's downtime is that of one restart.
-
-        That requires a target without a database, whose process keeps its own file when another is renamed over it.
-        """
-        target = self.host.config.target
-        is_plain = target.format == "elf" and not (target.database or target.link or target.runs_from)
-        return is_plain and is_builtin(self.record.plan)
 
     def _note_dependents(self) -> None:
         """Persist the units that the stop will take down, because afterwards nothing shows that they were running."""
@@ -362,32 +268,21 @@ class UpgradeExecutor:
         """Return the target's service with the bound on its unit's timeouts."""
         timeout = self.record.plan.timeout
         name = "the job's timeoutSeconds" if timeout else "keadm's limit without a job"
-        return replace(self.host.service, limit=timeout or _MANUAL_LIMIT, limit_name=name)
+        return replace(self.host.service, limit=timeout or MANUAL_LIMIT, limit_name=name)
 
     def _stop_service(self) -> None:
         """Stop the service and record its last run, so that any later start can be detected."""
         self.record = replace(self.record, last_run=self.host.services.stop(self._service()).run)
 
-    def _save_database(self) -> None:
-        database, saved = self.layout.database, self.layout.saved_database(self.key)
-        if database is None or not database.is_file():
-            self.files.discard(saved)
-            self.record = replace(self.record, saved_database="")
-        else:
-            copy_database(self.files, database, saved)
-            self.record = replace(self.record, saved_database=digest_of(saved))
-        # Other providers may start the service themselves.
-        self.record = replace(self.record, data_untouched=is_builtin(self.record.plan))
-
     def _swap(self) -> None:
-        self._check_artefact()
+        self.change.check()
         status = self.host.services.status(self.host.service)
-        if self._swaps_while_running():
+        if self.change.applies_while_running():
             self.record = replace(self.record, last_run=status.run)
         elif status.active or status.run != self.record.last_run:  # The old version was started again in the meantime.
             self._stop_service()
             self.save()
-        self.record = replace(self.record, plan=replace_program(self.host, self.record.plan))
+        self.change.apply()
 
     def announce(self) -> None:
         """Write the report file for the expected outcome of the next start. Write errors are ignored."""
@@ -402,7 +297,7 @@ class UpgradeExecutor:
         services, service = self.host.services, self._service()
         status = services.status(service)
         is_old_run = status.active and status.run == self.record.last_run
-        if is_old_run and self.record.phase is Phase.START and self._swaps_while_running():
+        if is_old_run and self.record.phase is Phase.START and self.change.applies_while_running():
             self.record = replace(self.record, stopped_at=uptime(), stopped_boot=boot_id())
             services.restart(service)
             return
@@ -414,20 +309,7 @@ class UpgradeExecutor:
     def _verify_new(self) -> None:
         if not self.record.down:
             self._note_downtime()
-        verify(self.host, self.record.plan.to_version, self.record.probes, self._start_dependents)
-        self._update_keadm()
-
-    def _update_keadm(self) -> None:
-        """Update KubeEdge's keadm at the end of the VERIFY phase, where it adds no downtime.
-
-        It has no phase of its own because an older release could not read such a record. After a power loss the attempt
-        either verifies again or restores the backup.
-        """
-        plan = self.record.plan
-        follows = self.layout.is_kubeedge and is_upstream_keadm(self.layout.keadm)
-        extracted = load_extracted(self.layout, plan.to_version) if follows else None
-        if extracted and extracted.keadm and extracted.program == plan.new_digest:
-            update_keadm(self.host, plan.to_version, extracted.keadm, load_backup(self.layout, plan.backup))
+        self.change.verify_new(self._start_dependents)
 
     def _note_downtime(self) -> None:
         if self.record.stopped_at:
@@ -435,26 +317,6 @@ class UpgradeExecutor:
             self.record = replace(self.record, down=max(0.0, uptime() - since))
 
     # ---- Rollback phases --------------------------------------------------------------------------------------------
-
-    def _keep_replaced(self) -> None:
-        """Back up the version being replaced. A damaged one is skipped; any other failure cancels the rollback."""
-        try:
-            path = replaced_backup(self.layout, self.record.plan)
-            self.host.back_up(self.record.plan.from_version, replaced=True, path=path, healthy=self.record.was_healthy)
-        except RejectedError as error:
-            _log.warning("the replaced version was not backed up: %s", error)
-            self.record = replace(self.record, kept=False)
-        else:
-            self.record = replace(self.record, kept=True)
-
-    def _restore(self) -> None:
-        name, saved = backup_to_restore(self.layout, self.record).name, self.layout.saved_database(self.key)
-        self.record = replace(self.record, restored=tuple(dict.fromkeys((*self.record.restored, name))))
-        if self.record.fallback and self.layout.database and self.layout.database.is_file() and not saved.exists():
-            with contextlib.suppress(BeehiveError, OSError):  # Older data are about to replace these.
-                copy_database(self.files, self.layout.database, saved)
-        self.record = adopt_database_copy(self.files, self.layout, self.key, self.record)
-        self._making_space(lambda: restore(self.host, self.record, saved))
 
     def _stop_failed(self) -> None:
         """Stop the version that is being rolled back, after reading its log while it is still the latest."""
@@ -469,23 +331,7 @@ class UpgradeExecutor:
 
     def _verify_old(self) -> None:
         self._note_downtime()
-        plan, probes = self.record.plan, self.record.probes
-        if plan.event == "Upgrade" or plan.reverting:  # The agent that ran before is right even if the cloud is down.
-            probes = tuple(probe for probe in probes if probe.kind != CONNECTED)
-        verify(self.host, plan.backup, probes, self._start_dependents)
-        self._note_restored()
-
-    def _note_restored(self) -> None:
-        """Record that the restored backup is healthy, and that those which failed on the same host before are not."""
-        record = self.record
-        if not record.restored or record.rollback_error:
-            return
-        current = backup_to_restore(self.layout, record)
-        for name in record.restored if record.fallback else ():
-            if name != current.name:
-                note_health(self.files, self.layout, self.layout.backups / name, healthy=False)
-        if self.host.is_healthy():
-            note_health(self.files, self.layout, current, healthy=True)
+        self.change.verify_old(self._start_dependents)
 
 
 def _unwritable(error: OSError) -> str:

@@ -29,7 +29,6 @@ from modules.upgrader.tool.attempts import finish, finish_interrupted, host_of
 from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.manual_rollback import given_up
 from modules.upgrader.tool.phases import MAX_INTERRUPTIONS, Phase
-from modules.upgrader.tool.providers import is_builtin
 from modules.upgrader.tool.record import Record, open_records, unacknowledged, unreported_records
 from modules.upgrader.tool.reexec import request_of
 from modules.upgrader.tool.request import load_request, write_request
@@ -163,16 +162,16 @@ class BootExecutor(UpgradeExecutor):
             self.record = given_up(self.record, reason)
         # Offset the increment in `_resume`, because a boot does not count as a keadm start.
         self.record = replace(self.record, boots=boots, starts=self.record.starts - 1)
-        self.program.sweep()
+        self.host.program.sweep()
         self._resume(undo)
-        while self.record.phase in _ON_DISK and not self._needs_provider():
+        while self.record.phase in _ON_DISK and not self._must_wait():
             phase = self.record.phase
             self._advance(phase, self._perform(phase))
         self.announce()  # systemd starts the service next, as part of the boot.
 
-    def _needs_provider(self) -> bool:
-        """Return whether an external provider would run next. It may need other services, so the old binary boots."""
-        return self.record.phase is Phase.SWAP and not is_builtin(self.record.plan)
+    def _must_wait(self) -> bool:
+        """Return whether the next phase needs a host that has booted."""
+        return self.record.phase is Phase.SWAP and not self.change.applies_at_boot()
 
 
 class _StoppedServices:
