@@ -16,7 +16,7 @@ from modules.net.reference import parse_tagged
 PRESET_NAMES = ("edgecore", "kubelet", "k3s", "k3s-agent", "rke2-server", "rke2-agent", "beehive")
 _TARGET_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 _REPOSITORIES = re.compile(r"(?:(?:[a-z0-9.*-]+|\[[0-9a-f:]+\])(?::[0-9*]+)?|[a-z0-9_-]+)(?:/[a-z0-9._*-]+)+")
-_ADDITIONS, _ADDED_TO_TARGETS = "targetAdditions", ("serverUrl", "images", "imagesDir")
+_ADDITIONS, _ADDED_TO_TARGETS = "targetAdditions", ("serverUrl", "images", "imagesDir", "configFields")
 """The keadm of release 0.2.0 refuses these keys in `targets`, so a request has them in a section that it ignores."""
 _MIN_RATE = 1000
 _NAME_RULE = "use at most 63 lower-case letters, digits and '-'"
@@ -98,8 +98,11 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     image_path: str = "/usr/local/bin/edgecore"
     """The path of the program in the image, or of its directory if `link` is set."""
     config: str = "/etc/kubeedge/config/edgecore.yaml"
-    """The program's configuration file. It is backed up, and only a rollback restores it. Empty if there is none.
+    """The program's configuration file. A ConfigUpdateJob edits it, and a rollback restores it. Empty if there is none.
     EdgeCore's `--config` in its unit replaces the default."""
+    config_fields: tuple[str, ...] | None = None
+    """The fields that a ConfigUpdateJob may set, such as `[maxPods, "imageGC*"]`. An entry also covers the fields below
+    it, and `*` matches any text. If unset, all of EdgeCore's may be set, and none of another program's."""
     database: str = "/var/lib/kubeedge/edgecore.db"
     """The program's database (SQLite or any other file). It is backed up, and only a rollback restores it. Empty if
     there is none."""
@@ -160,6 +163,7 @@ class NamedTarget(Struct, frozen=True, kw_only=True, rename="camel", forbid_unkn
     tool_link: str | None = None
     image_path: str | None = None
     config: str | None = None
+    config_fields: tuple[str, ...] | None = None
     database: str | None = None
     files: tuple[str, ...] | None = None
     data_dir: str | None = None

@@ -18,14 +18,15 @@ def observe(host: Host, uid: str, attempt: int, version: str, now: float) -> Obs
     """Return the observed state of an attempt. Blocks while it queries the binary and the service manager."""
     record = record_of(host, uid, attempt)
     result = result_of(host, uid, attempt)
+    is_upgrade = bool(version)  # A configuration file is replaced by one rename, so it is always complete.
     return ObservedState(
         installed=host.installed_or_none(),
         healthy=is_healthy(host),
-        complete=is_complete(host, record),
+        complete=not is_upgrade or is_complete(host, record),
         unit_runs=unit_runs(host, uid, attempt),
         verdict=result,
         undecided=result is None
-        and bool(open_records(host.layout) or record or lost_from(host, uid, attempt, version)),
+        and bool(open_records(host.layout) or record or (is_upgrade and lost_from(host, uid, attempt, version))),
         busy_with=busy_with(current_holder(host.layout.lock), uid, attempt, now),
     )
 

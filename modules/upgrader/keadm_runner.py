@@ -44,7 +44,7 @@ class KeadmRunner:
         self._now = now
         self._key = attempt_key(task.uid, task.attempt)
         self._unit = host.tool_unit(task.uid, task.attempt)
-        self._version = checked_version(task.spec.version)
+        self._version = "" if task.spec.work else checked_version(task.spec.version)
         self._start_error = ""
         """The error from the last start of the unit, or empty if it started."""
 
@@ -154,6 +154,9 @@ class KeadmRunner:
         self._start()
         return True
 
+    def _is_untouched(self, record: Record | None, installed: str) -> bool:
+        return record is None and not same(installed, self._version) and self._is_intact(None)
+
     def _is_intact(self, record: Record | None) -> bool:
         return inspection.is_complete(self._host, record) and inspection.is_healthy(self._host)
 
@@ -256,7 +259,7 @@ class KeadmRunner:
             else f"{ended(status)}, {_MAX_STARTS} times"
         )
         reason = with_last_log_line(f"keadm {how}", log)
-        if record is None and not same(installed, self._version) and self._is_intact(None):
+        if self._is_untouched(record, installed):
             return AttemptResult("RollBack", True, ROLLED_BACK, reason, installed, installed, log_excerpt(log))
         if record:  # Any other manual command would also have to finish the started attempt first.
             repair = f"{KEADM_COMMAND} recover edge"

@@ -1,4 +1,4 @@
-"""Implements the steps of an upgrade on a host. Each step is idempotent and returns a `StepDone`."""
+"""Implements the steps of an upgrade or a configuration update. Each is idempotent and returns a `StepDone`."""
 
 import contextlib
 import logging
@@ -14,13 +14,14 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION, Build
+from beehive.api.work import ConfigUpdate
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.host import AttemptResult, ConfirmationGiven, RunStep, StepDone, StepProgress, Waiting, WatchStep
 from beehive.observe import describe
 from beehive.text import shortened
-from modules.upgrader import checks, confirmation, inspection, staging
+from modules.upgrader import checks, config_steps, confirmation, inspection, staging
 from modules.upgrader.checks import CheckFailure
 from modules.upgrader.download import Download
 from modules.upgrader.host import preflight, resources
@@ -31,6 +32,7 @@ from modules.upgrader.host.names import attempt_key, checked_version
 from modules.upgrader.host.process import boot_id
 from modules.upgrader.keadm_runner import KeadmRunner, needs_image
 from modules.upgrader.redaction import MAX_REASON, sanitised
+from modules.upgrader.tool.config_planning import has_begun
 from modules.upgrader.tool.providers import check_provider, check_signable
 from modules.upgrader.tool.prune import prune_staged, sweep
 from modules.upgrader.tool.record import open_records
@@ -58,6 +60,7 @@ class Outcome(Struct, frozen=True):
     to_version: str = ""
     log: tuple[str, ...] = ()
     build: Build | None = None
+    changes: tuple[str, ...] = ()
 
 
 class Steps:
@@ -84,6 +87,7 @@ class Steps:
             UPGRADE: self._upgrade,
             ROLL_BACK: self._roll_back,
         }
+        self._config_handlers = self._handlers | {CHECK: self._check_config, BACK_UP: self._back_up_config}
 
     async def run(self, task: Task) -> StepDone:
         """Run a step, or detect that it has already completed, and return its result."""
@@ -102,13 +106,14 @@ class Steps:
             to_version=outcome.to_version,
             log=outcome.log,
             build=outcome.build,
+            changes=outcome.changes,
         )
 
     async def _outcome(self, task: Task) -> Outcome:
         try:
             attempt_key(task.uid, task.attempt)
-            checked_version(task.spec.version)
-            handler = self._handlers.get(task.step)
+            _version_of(task)
+            handler = (self._config_handlers if _is_config(task) else self._handlers).get(task.step)
             outcome = await handler(task) if handler else _failed(f"{task.step[:32]!r} is not a step", task)
         except Busy as error:
             outcome = Outcome(ok=False, code="Busy", reason=error.holder.describe(self._now()))
@@ -246,6 +251,30 @@ class Steps:
         await anyio.to_thread.run_sync(check_provider, host, spec.upgrade_tool, version)
         return await download.run_further(version)
 
+    # ---- Check and BackUp of a configuration update -----------------------------------------------------------------
+
+    async def _check_config(self, task: Task) -> Outcome:
+        host, items = self._host, task.spec.check_items
+        await anyio.to_thread.run_sync(host.refresh)
+        if has_begun(host.layout, attempt_key(task.uid, task.attempt)):  # The journal was lost. keadm has the outcome.
+            return Outcome()
+        await self._wait_for_keadm_exit()
+        await anyio.to_thread.run_sync(self._check_free, task)
+        await anyio.to_thread.run_sync(self._check_decided)
+        changes, note = await anyio.to_thread.run_sync(config_steps.check, host, task.spec)
+        if not changes:
+            return Outcome(False, "Unchanged", "the configuration already has these values")
+        failure = checks.check_items(items) or checks.check_load(
+            await anyio.to_thread.run_sync(self._measure, items), host.config.limits
+        )
+        return Outcome(False, failure.code, failure.reason) if failure else Outcome(reason=note, changes=changes)
+
+    async def _back_up_config(self, task: Task) -> Outcome:
+        host, key = self._host, attempt_key(task.uid, task.attempt)
+        if has_begun(host.layout, key):
+            return Outcome()
+        return Outcome(reason=await anyio.to_thread.run_sync(config_steps.back_up, host, key))
+
     # ---- WaitingConfirmation --------------------------------------------------------------------------------------
 
     async def _wait(self, task: Task) -> Outcome:
@@ -253,12 +282,11 @@ class Steps:
         # A request to keadm shows that this attempt was confirmed before the agent lost its journal.
         if not task.spec.require_confirmation or load_request(layout, task.uid, task.attempt):
             return Outcome()
-        version = checked_version(task.spec.version)
         waiting = Waiting(
             job=task.job,
             uid=task.uid,
             attempt=task.attempt,
-            version=version,
+            version=_version_of(task) or "a new configuration",
             since=self._now(),
             target=task.spec.target,
         )
@@ -319,12 +347,13 @@ class Steps:
     # ---- Upgrade, RollBack ----------------------------------------------------------------------------------------
 
     async def _upgrade(self, task: Task) -> Outcome:
-        return self._with_details(task, _outcome_of(UPGRADE, await KeadmRunner(self._host, task, self._now).upgrade()))
+        return self._with_details(task, _outcome_of(UPGRADE, await self._runner(task).upgrade()))
 
     async def _roll_back(self, task: Task) -> Outcome:
-        return self._with_details(
-            task, _outcome_of(ROLL_BACK, await KeadmRunner(self._host, task, self._now).roll_back())
-        )
+        return self._with_details(task, _outcome_of(ROLL_BACK, await self._runner(task).roll_back()))
+
+    def _runner(self, task: Task) -> KeadmRunner:
+        return (config_steps.ConfigRunner if _is_config(task) else KeadmRunner)(self._host, task, self._now)
 
     def _with_details(self, task: Task, outcome: Outcome) -> Outcome:
         """Append the ignored probes, why a delta was not used, and the downtime to the reason."""
@@ -333,12 +362,21 @@ class Steps:
         if outcome.code == ROLLBACK_FAILED or not (record and record.down):
             return outcome
         down = f"{self._host.service.name} was down for {record.down:.1f} s"
-        fetched = outcome.ok and task.step == UPGRADE and not task.spec.rollback
+        fetched = outcome.ok and task.step == UPGRADE and not (task.spec.rollback or task.spec.work)
         staged = staging.read_manifest(self._host.layout, task.spec.version) if fetched else None
         details = (outcome.reason, ignored_probes(record), record.snapshot, staged.fallback if staged else "")
         why = "; ".join(filter(None, details))
         why = shortened(sanitised(why), MAX_REASON - len(down) - 2)
         return replace(outcome, reason=f"{why}; {down}" if why else down)
+
+
+def _is_config(task: Task) -> bool:
+    return isinstance(task.spec.work, ConfigUpdate)
+
+
+def _version_of(task: Task) -> str:
+    """Return the version that the task installs, if it is an upgrade. Raises RejectedError if that is invalid."""
+    return "" if _is_config(task) else checked_version(task.spec.version)
 
 
 def _outcome_of(step: str, result: AttemptResult) -> Outcome:

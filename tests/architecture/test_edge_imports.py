@@ -17,6 +17,7 @@ FORBIDDEN = {
     "prometheus_client",
     "rich",
     "cel",
+    "ruamel",
 }
 _PROBE = """
 import json, sys

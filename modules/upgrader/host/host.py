@@ -157,10 +157,13 @@ class Host:
 
     def probes(self, status: Status) -> tuple[ProbeSpec, ...]:
         """Return the target's probes, with defaults for this run of the service."""
-        argv: list[str] = []
+        return discovery.probes_of(self.config, self.command_line(status))
+
+    def command_line(self, status: Status) -> Sequence[str]:
+        """Return the arguments of the service's process, or none if it has no process."""
         with contextlib.suppress(OSError):
-            argv = os.fsdecode(Path(f"/proc/{status.pid}/cmdline").read_bytes()).split("\0")
-        return discovery.probes_of(self.config, argv)
+            return os.fsdecode(Path(f"/proc/{status.pid}/cmdline").read_bytes()).split("\0")
+        return ()
 
     def prober(self, status: Status) -> Callable[[ProbeSpec], None]:
         """Return a function that runs a probe against this run of the service, and raises UnavailableError."""

@@ -50,6 +50,7 @@ class Layout:
         self.state = self.below(config.state)
         self.records = self.state / "records"
         self.requests = self.state / "requests"
+        self.config_copies = self.state / "config-backups"
         self.confirmations = self.state / "owner"
         self.downloads = (self.state / "targets" / self.target if self.target else self.state) / "downloads"
         self.identity = self.below(config.cloud.identity)
@@ -88,6 +89,10 @@ class Layout:
     def saved_database(self, key: str) -> Path:
         """Return the path of the database copy taken after the old version stopped."""
         return self.records / f"{checked_name(key)}.database"
+
+    def config_copy(self, key: str, name: str) -> Path:
+        """Return the path of a copy of the file that a configuration update changes, such as the one `before`."""
+        return self.config_copies / f"{checked_name(key)}.{name}"
 
     def request(self, unit: str) -> Path:
         """Return the path of the agent's request to keadm."""

@@ -53,7 +53,11 @@ def _check_unit(host: Host) -> Unit:
 def check_replaceable(host: Host) -> None:
     """Require that the program can be replaced by renaming a new file or symlink over it."""
     link = host.layout.link
-    path = link.parent.resolve() / link.name if link else host.layout.executable.resolve()
+    check_file(host, link.parent.resolve() / link.name if link else host.layout.executable.resolve())
+
+
+def check_file(host: Host, path: Path) -> None:
+    """Require that a new file or symlink can be renamed to this path."""
     seen = host_view(host, path)
     if not seen.parent.is_dir():
         problem = f"{path.parent} does not exist"
@@ -63,7 +67,7 @@ def check_replaceable(host: Host) -> None:
         problem = f"{path.parent} is not writable; check its permissions and lsattr -d"
     elif str(path) in _mount_points(host):
         problem = "it is a mount point; unmount it"
-    elif os.geteuid() == 0 and not link and seen.exists() and not os.access(seen, os.W_OK):
+    elif os.geteuid() == 0 and not seen.is_symlink() and seen.exists() and not os.access(seen, os.W_OK):
         problem = "it is immutable; run chattr -i on it"
     else:
         return

@@ -10,7 +10,7 @@ from beehive.messages.host import AttemptResult
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, unit_key
 from modules.upgrader.targets import NoSuchTargetError, Targets
-from modules.upgrader.tool import logfile
+from modules.upgrader.tool import config_planning, logfile
 from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.planning import record_for
 from modules.upgrader.tool.prune import prune_versions
@@ -71,7 +71,8 @@ def run_request(host: Host, request: Request) -> AttemptResult:
     """Run, resume or roll back the attempt as the request says, and return its result."""
     key = attempt_key(request.uid, request.attempt)
     undo = request.undo and load_record(host.layout, key) is not None
-    return finish(host, UpgradeExecutor(host, key, record_for(host, request)), undo=undo)
+    record = config_planning.record_for(host, request) if request.config else record_for(host, request)
+    return finish(host, UpgradeExecutor(host, key, record), undo=undo)
 
 
 def finish(host: Host, executor: UpgradeExecutor, *, undo: bool = False) -> AttemptResult:
@@ -79,27 +80,30 @@ def finish(host: Host, executor: UpgradeExecutor, *, undo: bool = False) -> Atte
 
     The report is written only once, because EdgeCore deletes the file after reading it.
     """
+    changes_program = executor.record.plan.changes_program
     with logfile.capturing(host):
         _log.info("%s started: %s", executor.key, _describe_plan(executor.record.plan))
         result = executor.run(undo=undo)
         _log.info("%s finished: %s", executor.key, _describe_result(result))
     if not executor.record.reported:
         report = report_of(executor.record.plan, result)
-        if not is_announced(executor.record, report):
+        if changes_program and not is_announced(executor.record, report):
             write_report(host.files, host.layout, report)
-        if result.ok:
+        if changes_program and result.ok:
             host.program.trust()
         executor.record = replace(executor.record, reported=True)
         with contextlib.suppress(OSError):  # On failure, a later run writes the report again.
             save_record(host.files, host.layout, executor.key, executor.record)
     prune_records(host.files, host.layout, KEPT)
-    if all(record.number <= executor.record.number for record in all_records(host.layout).values()):
+    if changes_program and all(one.number <= executor.record.number for one in all_records(host.layout).values()):
         prune_versions(host, executor.record.plan)  # An earlier attempt does not know which versions are needed now.
     return result
 
 
 def _describe_plan(plan: Plan) -> str:
     origin = f"job {plan.job}, attempt {plan.attempt}" if plan.job else "manual"
+    if plan.config:
+        return f"ConfigUpdate of {plan.config.location.path}, {origin}"
     return f"{plan.event} {plan.from_version} -> {plan.to_version}, {origin}"
 
 

@@ -162,6 +162,9 @@ def _by_request(host: Host, request: Request) -> int:
             raise RuntimeFailedError(describe_error(error)) from error
     else:
         result = record.result  # Only the reporting remains.
+    if request.config:
+        print(result.reason or f"{host.service.name} runs with its new configuration.")
+        return EXIT_OK if result.step == "Upgrade" else EXIT_FAILED
     code = _print_result(result, host)
     if request.job:  # A manual attempt has no job to report to.
         _report_to_cloud(host, key)  # This delays nothing: the lock is released and the result is persisted.

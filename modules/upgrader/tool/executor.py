@@ -19,6 +19,7 @@ from modules.upgrader.host.process import boot_id, uptime
 from modules.upgrader.host.service import Service, Status
 from modules.upgrader.redaction import describe_error, log_excerpt, sanitised
 from modules.upgrader.tool.change import MANUAL_LIMIT, Change
+from modules.upgrader.tool.config_change import ConfigChange
 from modules.upgrader.tool.manual_rollback import reverted, rollback_transition
 from modules.upgrader.tool.phases import TERMINAL, UNDO, Observed, Phase, Progress, after, first_rollback_phase, resume
 from modules.upgrader.tool.planning import restart_command
@@ -43,7 +44,7 @@ class UpgradeExecutor:
         self.key = key
         self.record = record
         self.now = now
-        self.change: Change = ProgramChange(self)
+        self.change: Change = ConfigChange(self) if record.plan.config else ProgramChange(self)
         self._restored = False  # True if everything was restored but the service does not start.
         self._phases: dict[Phase, Callable[[], None]] = {
             Phase.PREPARE: self._prepare,

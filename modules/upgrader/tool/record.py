@@ -1,7 +1,12 @@
-"""keadm's persistent record of an attempt, read by a restarted keadm, by old and new agents, and by boot recovery."""
+"""keadm's persistent record of an attempt, read by a restarted keadm, by old and new agents, and by boot recovery.
+
+A released keadm would resume any record that it can decode as an upgrade. The record and the request of another kind of
+attempt are therefore stored inside an object that it cannot decode, so that it ignores them.
+"""
 
 import contextlib
 from pathlib import Path
+from typing import TypeVar
 
 import msgspec
 from msgspec import Struct
@@ -9,12 +14,15 @@ from msgspec.structs import replace
 
 from beehive.api.installation import Installation
 from beehive.messages.host import AttemptResult
+from modules.upgrader.configure.plan import ConfigPlan
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import unit_key
 from modules.upgrader.host.probes import ProbeSpec
 from modules.upgrader.host.sequence import next_number
 from modules.upgrader.tool.phases import Phase
+
+_Stored = TypeVar("_Stored")
 
 
 class Plan(Struct, frozen=True, kw_only=True):
@@ -29,7 +37,7 @@ class Plan(Struct, frozen=True, kw_only=True):
     from_version: str
     to_version: str
     old_digest: str
-    """The digest of the binary that the rollback phases restore."""
+    """The digest of the binary, or of the configuration file, that the rollback phases restore."""
     new_digest: str
     """The digest of the new binary. Empty until a provider that obtains the binary itself has run."""
     tool: str = "keadm"
@@ -46,6 +54,13 @@ class Plan(Struct, frozen=True, kw_only=True):
     """The job's timeout in seconds, which bounds the unit's start and stop timeouts. It is 0 for a manual attempt."""
     origin: Installation | None = None
     """The rollout and release that the attempt belongs to."""
+    config: ConfigPlan | None = None
+    """The configuration update, if the attempt is one. Its versions are then both the one that runs."""
+
+    @property
+    def changes_program(self) -> bool:
+        """Return whether this is an upgrade or its rollback, which are all that KubeEdge and older releases know."""
+        return self.config is None
 
     @property
     def is_posted(self) -> bool:
@@ -54,7 +69,7 @@ class Plan(Struct, frozen=True, kw_only=True):
         A Beehive cloud numbers attempts from 0; those of KubeEdge's CloudCore have -1. CloudCore's route loses the job
         and node names and swaps the rollback results, so it gets only the agent's report.
         """
-        return bool(self.job) and self.attempt >= 0
+        return bool(self.job) and self.attempt >= 0 and self.changes_program
 
 
 class Fallback(Struct, frozen=True, kw_only=True):
@@ -128,6 +143,24 @@ class Record(Struct, frozen=True, kw_only=True):
     fallback: Fallback | None = None
 
 
+class _Wrapped(Struct, frozen=True):
+    """The stored form that a released keadm cannot decode. It still counts `number` in its sequence."""
+
+    wrapped: msgspec.Raw = msgspec.Raw()
+    number: int = 0
+
+
+def encode_stored(value: Struct, *, wrap: bool, number: int = 0) -> bytes:
+    """Encode a record or a request. With `wrap`, a released keadm cannot decode it."""
+    data = msgspec.json.encode(value)
+    return msgspec.json.encode(_Wrapped(msgspec.Raw(data), number)) if wrap else data
+
+
+def decode_stored(data: bytes, kind: type[_Stored]) -> _Stored:
+    """Decode the output of `encode_stored`. Raises msgspec.MsgspecError."""
+    return msgspec.json.decode(bytes(msgspec.json.decode(data, type=_Wrapped).wrapped) or data, type=kind)
+
+
 def load_record(layout: Layout, key: str) -> Record | None:
     """Return an attempt's record, or None if it is missing or unreadable."""
     return _read(layout.record(key))
@@ -136,13 +169,20 @@ def load_record(layout: Layout, key: str) -> Record | None:
 def save_record(files: Files, layout: Layout, key: str, record: Record) -> None:
     """Replace the record atomically and durably. Raises OSError."""
     files.directory(layout.records)
-    data = msgspec.json.format(msgspec.json.encode(record), indent=1) + b"\n"
-    files.replace(layout.record(key), data)
+    data = encode_stored(record, wrap=not record.plan.changes_program, number=record.number)
+    files.replace(layout.record(key), msgspec.json.format(data, indent=1) + b"\n")
 
 
 def all_records(layout: Layout) -> dict[str, Record]:
-    """Return the records of the layout's target by key, oldest first."""
-    return {key: record for key, record in host_records(layout).items() if record.target == layout.target}
+    """Return the records of the upgrades and rollbacks of the layout's target by key, oldest first."""
+    found = host_records(layout).items()
+    return {key: record for key, record in found if record.target == layout.target and record.plan.changes_program}
+
+
+def config_records(layout: Layout) -> dict[str, Record]:
+    """Return the records of the configuration updates of the layout's target by key, oldest first."""
+    found = host_records(layout).items()
+    return {key: record for key, record in found if record.target == layout.target and record.plan.config}
 
 
 def host_records(layout: Layout) -> dict[str, Record]:
@@ -175,12 +215,16 @@ def unacknowledged(layout: Layout) -> Record | None:
 
 
 def prune_records(files: Files, layout: Layout, keep: int) -> None:
-    """Delete the records, database copies and requests of all but the target's last `keep` finished attempts."""
+    """Delete the records, copies and requests of all but the target's last `keep` finished attempts of each kind."""
     records = host_records(layout)
-    ended = [key for key, record in records.items() if record.result and record.target == layout.target]
-    forgotten = ended[: max(0, len(ended) - keep)]
+    forgotten: list[str] = []
+    for of_kind in (all_records(layout), config_records(layout)):
+        ended = [key for key, record in of_kind.items() if record.result]
+        forgotten += ended[: max(0, len(ended) - keep)]
     needed = {_unit(record) for key, record in records.items() if key not in forgotten}
     for key in forgotten:
+        for copy in layout.config_copies.glob(f"{key}.*"):
+            files.remove(copy)
         files.remove(layout.record(key))
         files.remove(layout.saved_database(key))
         if (unit := _unit(records[key])) not in needed:
@@ -193,5 +237,5 @@ def _unit(record: Record) -> str:
 
 def _read(path: Path) -> Record | None:
     with contextlib.suppress(OSError, msgspec.MsgspecError):
-        return msgspec.json.decode(path.read_bytes(), type=Record)
+        return decode_stored(path.read_bytes(), Record)
     return None

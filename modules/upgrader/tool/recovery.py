@@ -137,7 +137,7 @@ def _sweep(host: Host) -> None:
     """Delete temporary files left by a power loss. The caller must hold the host lock."""
     layout = host.layout
     with contextlib.suppress(OSError):
-        for directory in (layout.records, layout.requests, layout.etc):
+        for directory in (layout.records, layout.requests, layout.config_copies, layout.etc):
             for left in directory.glob(".*.new"):
                 host.files.remove(left)
         for left in layout.backups.glob(".*.new"):

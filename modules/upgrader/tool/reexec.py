@@ -54,6 +54,7 @@ def request_of(plan: Plan, config: Config) -> Request:
         tool=plan.tool,
         image=plan.image,
         timeout=plan.timeout,
+        config=plan.config,
         settings=settings_of(config),
     )
 

@@ -9,9 +9,11 @@ from msgspec import Struct
 from beehive.api.installation import Installation
 from beehive.errors import ConfigError, Problem, RejectedError
 from modules.upgrader.config import Config, from_json, to_json
+from modules.upgrader.configure.plan import ConfigPlan
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import attempt_key, checked_version, unit_key
+from modules.upgrader.tool.record import decode_stored, encode_stored
 
 
 class Request(Struct, frozen=True, kw_only=True):
@@ -38,6 +40,8 @@ class Request(Struct, frozen=True, kw_only=True):
     """The job's timeout in seconds."""
     origin: Installation | None = None
     """The rollout and release that the attempt belongs to."""
+    config: ConfigPlan | None = None
+    """The configuration update, if the attempt is one."""
     settings: msgspec.Raw
     """The encoded `upgrader` settings."""
 
@@ -45,13 +49,14 @@ class Request(Struct, frozen=True, kw_only=True):
 def write_request(files: Files, layout: Layout, request: Request) -> None:
     """Write the request where keadm's unit reads it. Raises OSError."""
     files.directory(layout.requests)
-    files.replace(layout.request(unit_key(request.uid, request.attempt)), msgspec.json.encode(request))
+    data = encode_stored(request, wrap=request.config is not None)
+    files.replace(layout.request(unit_key(request.uid, request.attempt)), data)
 
 
 def read_request(path: Path) -> tuple[Request, Config]:
     """Return the request and its settings. Raises ConfigError if the file is unreadable or invalid."""
     try:
-        request = msgspec.json.decode(path.read_bytes(), type=Request)
+        request = decode_stored(path.read_bytes(), Request)
         attempt_key(request.uid, request.attempt)
         checked_version(request.to_version)
         checked_version(request.from_version)

@@ -41,9 +41,10 @@ def rollback_reason(record: Record, starts: int) -> str:
     """Return the reason for rolling back a resumed upgrade. A requested rollback has no reason."""
     if record.plan.event == "Rollback":
         return ""
+    what = "upgrade" if record.plan.changes_program else "update"
     if starts > 1 and record.phase not in UNDO:
-        return f"the upgrade was interrupted {starts - 1} times, last in {record.phase.value}"
-    return "the upgrade was interrupted"
+        return f"the {what} was interrupted {starts - 1} times, last in {record.phase.value}"
+    return f"the {what} was interrupted"
 
 
 def _fallen_back(record: Record, fallback: Fallback) -> str:

@@ -51,15 +51,18 @@ def baseline(host: Host, *, wait: bool, by_job: bool = False) -> tuple[tuple[Pro
 
 
 def verify(
-    host: Host, version: str, probes: Sequence[ProbeSpec] = (), on_active: Callable[[], None] = lambda: None
+    host: Host,
+    version: str,
+    probes: Sequence[ProbeSpec] | Callable[[Status], Sequence[ProbeSpec]] = (),
+    on_active: Callable[[], None] = lambda: None,
 ) -> None:
     """Wait until the probes pass, and then for the soak time without a restart. Raises RejectedError otherwise.
 
-    `on_active` is called once the service's process runs.
+    `on_active` is called once the service's process runs, and so is `probes` if it is a function.
     """
     first = _until_active(host, version)
     on_active()
-    health = _Health(host, version, probes, first)
+    health = _Health(host, version, probes(first) if callable(probes) else probes, first)
     health.wait_until_passing()
     try:
         running = host.running(first)

@@ -1,0 +1,25 @@
+"""A released keadm would resume a configuration update as an upgrade, and restore a program and a database."""
+
+import json
+
+import pytest
+from msgspec.structs import replace
+
+from modules.upgrader.config import NamedTarget
+from modules.upgrader.configure.plan import ConfigPlan, Location
+from modules.upgrader.tool.record import Record, load_record, save_record
+from modules.upgrader.tool.reexec import request_of
+from modules.upgrader.tool.request import load_request, write_request
+from tests.support.fakes.memory_host import MemoryHost
+
+
+@pytest.mark.long
+def test_the_released_code_ignores_an_update_and_still_reads_an_upgrade(released, tmp_path):
+    host = MemoryHost(tmp_path)
+    config = replace(host.config, targets={"kubelet": NamedTarget(config_fields=("maxPods",))})
+    update = replace(host.plan(), uid="cf", config=ConfigPlan(fields={"a": "b"}, location=Location(path="/c")))
+    for plan in (host.plan(), update):
+        save_record(host.files, host.layout, f"{plan.uid}-0", Record(plan=plan))
+        write_request(host.files, host.layout, request_of(plan, config))
+    assert load_record(host.layout, "cf-0").plan.config == load_request(host.layout, "cf", 0).config == update.config
+    assert json.loads(released.run("tests.compat.config_update", tmp_path)) == ["record 6b1f-0", "request 6b1f-0"]
