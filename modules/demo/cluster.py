@@ -14,9 +14,11 @@ import msgspec
 
 from beehive.api import noderollout
 from beehive.api.crd import crd
+from beehive.api.kind_crd import kind_crd
+from beehive.api.kinds import CONFIG_UPDATES, UPGRADES, JobKind, decode_job
 from beehive.api.noderollout import NodeRollout
 from beehive.api.noderollout_crd import rollout_crd
-from beehive.api.nodeupgradejob import API_VERSION, KIND, NodeUpgradeJob
+from beehive.api.nodeupgradejob import API_VERSION, NodeUpgradeJob
 from beehive.errors import RuntimeFailedError
 from modules.demo.certificate import write_certificate
 from modules.demo.children import Child, wait_until
@@ -36,6 +38,7 @@ class Cluster:
         self._write("token", self.token)
         self._write("crd.json", json.dumps(crd()))
         self._write("rollout-crd.json", json.dumps(rollout_crd()))
+        self._write("config-crd.json", json.dumps(kind_crd(CONFIG_UPDATES)))
         self.ca, key = directory / "api.crt", directory / "api.key"
         write_certificate(self.ca, key)
         headers = {"Authorization": f"Bearer {self.token}"}
@@ -55,7 +58,7 @@ class Cluster:
         arguments = (
             sys.executable, "-m", "modules.demo.apiserver", "--port", "0", "--namespace", NAMESPACE,
             "--token-file", str(self.directory / "token"), "--crd", str(self.directory / "crd.json"),
-            "--crd", str(self.directory / "rollout-crd.json"),
+            "--crd", str(self.directory / "rollout-crd.json"), "--crd", str(self.directory / "config-crd.json"),
             "--certificate", str(self.ca), "--key", str(self.directory / "api.key"),
         )  # fmt: skip
         return Child("the API server", arguments, self.directory / "apiserver.log")
@@ -92,17 +95,18 @@ class Cluster:
         """Add labels to a Node."""
         self._call("PATCH", f"/api/v1/nodes/{name}", {"metadata": {"labels": labels}}, "application/merge-patch+json")
 
-    def create_job(self, name: str, spec: dict[str, Any]) -> None:
+    def create_job(self, name: str, spec: dict[str, Any], kind: JobKind = UPGRADES) -> None:
         """Create the job, as `kubectl apply` would."""
-        self._call("POST", _JOBS, {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": name}, "spec": spec})
+        header = {"apiVersion": kind.api_version, "kind": kind.name, "metadata": {"name": name}}
+        self._call("POST", kind.path, {**header, "spec": spec})
 
     def change_job(self, name: str, spec: dict[str, Any]) -> None:
         """Patch the job's spec, as `beehive job abort` would."""
         self._call("PATCH", f"{_JOBS}/{name}", {"spec": spec}, "application/merge-patch+json")
 
-    def job(self, name: str) -> NodeUpgradeJob:
+    def job(self, name: str, kind: JobKind = UPGRADES) -> NodeUpgradeJob:
         """Read the job from the API server."""
-        return msgspec.json.decode(self._call("GET", f"{_JOBS}/{name}"), type=NodeUpgradeJob)
+        return decode_job(kind, self._call("GET", f"{kind.path}/{name}"))
 
     def create_rollout(self, name: str, spec: dict[str, Any]) -> None:
         """Create the rollout, as `kubectl apply` would."""

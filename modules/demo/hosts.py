@@ -21,6 +21,8 @@ from modules.upgrader.host.process_supervisor import start_ticks
 
 EXECUTABLE = "usr/local/bin/edgecore"
 STATE = "var/lib/kubeedge"
+CONFIG = "etc/kubeedge/config/edgecore.yaml"
+SETTINGS = "modules:\n  edgeHub:\n    heartbeat: 15  # seconds\n"
 _PROGRAM = """#!/bin/sh
 # A stand-in for EdgeCore: it prints its version, logs each start and runs until SIGTERM.
 if [ "$1" = --version ]; then echo {version}; exit 0; fi
@@ -32,6 +34,11 @@ if [ "$schema" -gt {schema} ]; then
     echo "cannot open database: schema $schema" >&2
     exit 1
 fi
+if grep -qs 'heartbeat: 0' "$state/../../../{config}"; then
+    sleep 0.2
+    echo "invalid configuration: the heartbeat must be positive" >&2
+    exit 1
+fi
 trap 'exit 0' TERM
 while :; do sleep 1 & wait $!; done
 """
@@ -40,10 +47,12 @@ while :; do sleep 1 & wait $!; done
 def program(version: str, newest_schema: int) -> bytes:
     """Return the stand-in for EdgeCore. It takes `--state DIRECTORY` and fails on a schema above `newest_schema`.
 
+    It also fails if its configuration has a heartbeat of 0.
+
     It is a POSIX shell script, because a host queries a new binary's version as an unprivileged user, who may be unable
     to read this installation's Python.
     """
-    return _PROGRAM.format(version=version, schema=newest_schema).encode()
+    return _PROGRAM.format(version=version, schema=newest_schema, config=CONFIG).encode()
 
 
 class Host:
@@ -61,7 +70,7 @@ class Host:
         executable.write_bytes(program)
         executable.chmod(0o755)
         self._write(f"{STATE}/schema", f"{schema}\n")
-        self._write("etc/kubeedge/config/edgecore.yaml", "modules: {}\n")
+        self._write(CONFIG, SETTINGS)
         self._write("edge.yaml", json.dumps(self.settings(), indent=1))
 
     def settings(self) -> dict[str, Any]:

@@ -44,7 +44,7 @@ def run(scenario_name: str, *, as_json: bool, keep: bool, ui: bool = False) -> i
                 return 0
             good = (_run_rollout if scenario.staged else _run_job)(scenario_name, runner, as_json)
             if keep:
-                _keep_running(directory, "nro,nuj" if scenario.staged else f"nuj {JOB}")
+                _keep_running(directory, "nro,nuj" if scenario.staged else f"{runner.kind.short_name} {JOB}")
         finally:
             runner.end()
     return 0 if good else 1
@@ -70,8 +70,9 @@ def _run_rollout(name: str, runner: ScenarioRunner, as_json: bool) -> bool:
 
 
 def _heading(scenario: Scenario) -> str:
+    change = ", ".join(f"{path}={value}" for path, value in scenario.settings.items()) or f"{OLD} → {NEW}"
     text_lines = (
-        f" Beehive demo: 1 cluster (embedded), {len(scenario.hosts)} edge hosts, {OLD} → {NEW}, "
+        f" Beehive demo: 1 cluster (embedded), {len(scenario.hosts)} edge hosts, {change}, "
         f"{scenario.concurrency} at a time, tolerance {scenario.tolerate}", f" ({scenario.title})", "",
     )  # fmt: skip
     return "\n".join(wrapped(text_lines, columns()))

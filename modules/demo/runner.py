@@ -9,11 +9,12 @@ from typing import Any
 from msgspec import Struct
 
 from beehive.api import nodeupgradejob as api
+from beehive.api.kinds import CONFIG_UPDATES, UPGRADES
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.errors import RuntimeFailedError
 from modules.demo.children import wait_until
 from modules.demo.cluster import Cluster
-from modules.demo.hosts import EXECUTABLE, Host, program
+from modules.demo.hosts import CONFIG, EXECUTABLE, SETTINGS, Host, program
 from modules.demo.images import write_layout
 from modules.demo.scenarios import NEW, NEWEST_SCHEMA, OLD, HostPlan, Scenario
 
@@ -46,6 +47,8 @@ class Outcome(Struct, frozen=True):
             wanted = NEW if entries[host.name].phase == api.SUCCESSFUL else OLD
             if host.reported_version() != wanted or not host.runs():
                 found.append(f"{host.name} should run {wanted} but reports {host.reported_version() or 'nothing'}")
+            if (host.directory / CONFIG).read_text(encoding="utf-8") != SETTINGS:
+                found.append(f"{host.name} should have its first configuration")
         return found
 
     def as_json(self) -> dict[str, Any]:
@@ -61,7 +64,7 @@ class Outcome(Struct, frozen=True):
                     "phase": entries[host.name].phase,
                     "reasonCode": entries[host.name].reason_code,
                     "from": OLD,
-                    "to": NEW,
+                    "to": OLD if self.scenario.settings else NEW,
                     "running": host.reported_version(),
                 }
                 for host in self.hosts
@@ -74,6 +77,7 @@ class ScenarioRunner:
 
     def __init__(self, scenario: Scenario, directory: Path, cluster: Cluster) -> None:
         self.scenario, self.cluster = scenario, cluster
+        self.kind = CONFIG_UPDATES if scenario.settings else UPGRADES
         self._directory = directory
         self._token = directory / "join.token"
         source = {"images": {"layout": str(directory / "images"), "registry": False}}
@@ -110,10 +114,10 @@ class ScenarioRunner:
 
     def run(self, on_update: OnUpdate) -> Outcome:
         """Create the job and poll it until it finishes. Raise RuntimeFailedError on timeout."""
-        self.cluster.create_job(JOB, self._job_spec())
+        self.cluster.create_job(JOB, self._job_spec(), self.kind)
         begun = time.monotonic()
         while (seconds := time.monotonic() - begun) < _TIMEOUT:
-            job = self.cluster.job(JOB)
+            job = self.cluster.job(JOB, self.kind)
             on_update(job, seconds)
             self._act(job)
             if job.status.phase in (api.COMPLETED, api.FAILURE):
@@ -124,8 +128,9 @@ class ScenarioRunner:
 
     def _job_spec(self) -> dict[str, Any]:
         verify = {"verify": {"node": "Required", "timeoutSeconds": 3}} if self.scenario.never_serves else {}
+        work = {"updateFields": self.scenario.settings} if self.scenario.settings else {"version": NEW}
         return {
-            "version": NEW, "nodeNames": [plan.name for plan in self.scenario.hosts],
+            **work, "nodeNames": [plan.name for plan in self.scenario.hosts],
             "concurrency": self.scenario.concurrency, "failureTolerate": self.scenario.tolerate,
             "onOffline": self.scenario.on_offline, **verify,
         }  # fmt: skip

@@ -39,6 +39,8 @@ class Scenario(Struct, frozen=True):
     """Whether the new version keeps running but leaves its Node NotReady. The demo then plays the kubelets."""
     staged: bool = False
     """Whether a NodeRollout creates the jobs. `stages.py` then runs the scenario."""
+    settings: dict[str, str] = {}
+    """The `updateFields`, if the job is a ConfigUpdateJob."""
     phase: str = api.COMPLETED
     """The job's expected final phase."""
 
@@ -87,6 +89,14 @@ SCENARIOS = {
         concurrency=1,
         tolerate="0",
         never_serves=True,
+        phase=api.FAILURE,
+    ),
+    "config": Scenario(
+        "a ConfigUpdateJob with a bad setting is rolled back on the first host and reaches no other",
+        (_host(1, ends=("Failure/RolledBack",)), _host(2, ends=(_SPENT,)), _host(3, ends=(_SPENT,))),
+        concurrency=1,
+        tolerate="0",
+        settings={"modules.edgeHub.heartbeat": "0"},
         phase=api.FAILURE,
     ),
     "abort": Scenario(

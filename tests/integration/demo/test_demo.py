@@ -73,9 +73,14 @@ TOLD = {
         "Failure",
         {"edge-1": "Failure/RolledBack"} | dict.fromkeys(("edge-2", "edge-3"), "Skipped/BudgetExceeded"),
     ),
+    "config": (
+        "Failure",
+        {"edge-1": "Failure/RolledBack"} | dict.fromkeys(("edge-2", "edge-3"), "Skipped/BudgetExceeded"),
+    ),
     "offline": ("Completed", {f"edge-{number}": "Successful" for number in range(1, 4)}),
 }
 NOTES = {
+    "config": "the heartbeat must be positive",
     "notready": "its Node is Ready again",
     "powercut": "its power was cut",
     "offline": "it was offline and reconnected after the others had finished",
