@@ -181,7 +181,7 @@ class LastAttempt(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=Tru
     target: str = ""
     """The target's name. It is empty for `upgrader.target`."""
     event: str
-    """The requested operation: `Upgrade` or `Rollback`."""
+    """The requested operation: `Upgrade`, `Rollback` or `ConfigUpdate`."""
     from_version: str
     to_version: str
     result: str

@@ -1,7 +1,7 @@
 """The fields of EdgeCore's configuration file and their types, as of KubeEdge v1.23.
 
 Each section lists `name:type`, where the type is `string` unless given. `[T]` is a list, `{T}` a map, and a capitalised
-type is another section. `tests/e2e/kubeedge/test_config_fields.py` checks the table against a real EdgeCore.
+type is another section. `tests/e2e/kubeedge/test_config_updates.py` checks the table against a real EdgeCore.
 """
 
 VERSION = (1, 23)

@@ -1,0 +1,59 @@
+"""A ConfigUpdateJob on a real kubelet. The tests leave edge-8 as they found it."""
+
+import pytest
+
+from tests.support.cluster.quickstart import versions
+from tests.support.servers.processes import wait_until
+
+pytestmark = [pytest.mark.timeout(1800), pytest.mark.usefixtures("containers")]
+NODE, MAIN, DIRECTORY = "edge-8", "/var/lib/kubelet/config.yaml", "/etc/kubernetes/kubelet.conf.d"
+UNIT, OWN = "/etc/systemd/system/kubelet.service", "/etc/beehive/edge.yaml"
+ALLOWED = 'upgrader:\n  targets:\n    kubelet: {configFields: [maxPods, "imageGC*"], soak: 3s}\n'
+
+
+@pytest.fixture(params=["drop-in", pytest.param("file", marks=pytest.mark.exhaustive)])
+def edited(request, cluster):
+    """Allow some fields on the host, and yield the file that a job edits there."""
+    edge, has_directory = cluster.nodes[NODE], request.param == "drop-in"
+    before = {path: edge.machine.path(path).read_text() for path in (UNIT, OWN, MAIN)}
+
+    def write(files):
+        for path, text in files.items():
+            edge.write(path, text)
+        edge.type("systemctl daemon-reload; systemctl restart kubelet beehive-edge")
+        wait_until(lambda: '"connected":true' in edge.type("beehive edge status -o json | tr -d ' '"), 120, "a session")
+        wait_until(lambda: versions(cluster, NODE), 120, "the agent is connected", pause=1)
+
+    edge.type(f"mkdir -p {DIRECTORY}")
+    flags = f" --config-dir={DIRECTORY} --config=" if has_directory else " --config="
+    write({UNIT: before[UNIT].replace(" --config=", flags), OWN: before[OWN] + ALLOWED})
+    yield edge.machine.path(f"{DIRECTORY}/99-beehive.conf" if has_directory else MAIN)
+    cluster.api.kubectl("delete", "configupdatejobs", "--all")
+    write(before)
+
+
+def test_setting_takes_effect_and_a_bad_one_is_rolled_back(cluster, workstation, edited, record_property):
+    def run(name, setting):
+        create = f"beehive job create {name} --target kubelet --set {setting} --nodes {NODE} --on-offline Wait --yes"
+        record_property("transcript", workstation.type(f"{create}; beehive job watch {name} || true"))
+        (entry,) = cluster.api.get("configupdatejob", name)["status"]["nodeStatus"]
+        return entry
+
+    def pods():
+        return cluster.api.get("node", NODE)["status"]["capacity"]["pods"]
+
+    entry = run("pods", "maxPods=57")
+    assert (entry["phase"], entry["changes"]) == ("Successful", ["maxPods: (not set) -> 57"]), entry
+    wait_until(lambda: pods() == "57", 60, "the Node has the new capacity", pause=1)
+    good = edited.read_bytes()
+
+    entry = run("bad", "imageGCHighThresholdPercent=150")
+    assert (entry["phase"], entry["reasonCode"], edited.read_bytes()) == ("Failure", "RolledBack", good), entry
+    assert "with the new configuration" in entry["reason"]
+
+    entry = run("forbidden", "staticPodPath=/tmp")
+    assert "add it to upgrader.targets.kubelet.configFields" in entry["reason"], entry
+
+    workstation.type("beehive job rollback pods --name back --yes; beehive job watch back")
+    wait_until(lambda: pods() == "110", 180, "the Node has its earlier capacity", pause=1)
+    assert not edited.exists() or b"maxPods" not in edited.read_bytes()
