@@ -18,6 +18,7 @@ from modules.upgrader.host.rancher import BOOLEANS
 
 _HEAD = re.compile(r"(?:(?:[ \t]*(?:#.*)?|%.*)\n)*(?:---[ \t]*(?:#.*)?\n)?")
 """The comments and the document marker before the first key. ruamel.yaml would drop some of them."""
+_NEWLINE = re.compile(r"\r\n?|\n")
 _TAIL = re.compile(r"^(?:---|\.\.\.)(?=\s|\Z)", re.MULTILINE)
 _PLAIN = re.compile(r"[A-Za-z/][\w./:=@-]*(?<!:)|[0-9]+[g-z][a-z0-9]*", re.ASCII)
 """Text that both YAML 1.1 and 1.2 read as text without quotes, unless it is one of their words."""
@@ -30,11 +31,13 @@ def rewritten(content: bytes, wanted: Tree) -> bytes:
     current = tree.load(content)
     if tree.same(current, wanted):
         return content
-    text = content.decode("utf-8-sig").replace("\r\n", "\n")
+    text = content.decode("utf-8-sig")
+    newline = found[0] if (found := _NEWLINE.search(text)) else "\n"
+    text = _NEWLINE.sub("\n", text)
     is_json = tree.as_json(content) is not None
     text = _as_json(text, wanted) if is_json else _as_yaml(text, current, wanted)
     mark = codecs.BOM_UTF8 if content.startswith(codecs.BOM_UTF8) else b""
-    result = mark + text.replace("\n", "\r\n" if b"\r\n" in content else "\n").encode()
+    result = mark + text.replace("\n", newline).encode()
     if not tree.same(tree.load(result), wanted):
         raise UnusableError("the change would alter other values too; replace the file's anchors by their values")
     return result

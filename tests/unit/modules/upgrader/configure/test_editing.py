@@ -130,6 +130,7 @@ def test_newer_edgecore_has_the_fields_of_its_file():
 STYLES = {
     "plain": lambda text: text,
     "Windows": lambda text: b"\xef\xbb\xbf" + text.replace(b"\n", b"\r\n"),
+    "carriage returns": lambda text: text.replace(b"\n", b"\r"),
     "indented lists": lambda text: text.replace(b"      - ", b"        - "),
     "four spaces": lambda text: re.sub(rb"(?m)^ +", lambda found: found[0] * 2, text),
     "closed": lambda text: text + b"...\n",
