@@ -9,7 +9,7 @@ from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.router import Kinds
 
-__all__ = ["Claiming", "Endpoint", "Make", "Module", "ModuleSpec", "Sender"]
+__all__ = ["Claiming", "Drainable", "Endpoint", "Make", "Module", "ModuleSpec", "Sender"]
 
 
 class Module(Protocol):
@@ -53,6 +53,14 @@ class Claiming(Module, Protocol):
         """Release the resource. `run` calls this when it ends."""
 
 
+@runtime_checkable
+class Drainable(Module, Protocol):
+    """A module that needs time at shutdown during which it and all others still handle messages."""
+
+    async def drain(self) -> None:
+        """Pass the module's work on. The supervisor stops no module before this has returned, so it must be bounded."""
+
+
 class Make(Protocol):
     """A factory that creates a module from its configuration section and its injected dependencies."""
 
@@ -78,3 +86,5 @@ class ModuleSpec(Struct, frozen=True):
     """Seconds that the module gets to return after its inbox is closed. Then it is cancelled."""
     early: bool = False
     """Whether it starts together with the first module, because an earlier module may need it to become ready."""
+    hub: Make | None = None
+    """The factory for `--mode hub`."""

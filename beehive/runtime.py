@@ -8,7 +8,7 @@ import importlib.util
 import logging
 import os
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, ClassVar, Literal
 
@@ -123,7 +123,7 @@ class Process:
                 self.supervisor, loop, self.settings.blocked_after, every=self._watchdog_interval, manager=manager
             )
             closing.callback(watchdog.close)
-            if self.mode == "cloud":
+            if self.mode != "edge":
                 closing.callback(GcScheduler(self.bus, loop).close)
             if self.settings.admin.enable:
                 closing.callback(self._open_admin(loop, watchdog).close)
@@ -148,15 +148,17 @@ def run(
     trace: bool = False,
     exit_timeout: float = 5.0,
     patience: float | None = None,
+    arrange: Callable[[dict[str, Any]], Sequence[ModuleSpec]] | None = None,
 ) -> None:
     """Load the configuration and run `beehive --mode …` until it stops. May raise ConfigError or RuntimeFailedError.
 
     If anything is still running `exit_timeout` seconds after the modules have stopped, the process exits with code 70.
-    `patience` is its released name.
+    `patience` is its released name. `arrange` returns the registry for the loaded settings, if it depends on them.
     """
     settings = configuration.load(sections(registry), source)
     set_up(settings["runtime"].log_format, settings["runtime"].log_level)
     _make_usable(Path(settings["runtime"].data), registry, source)
+    registry = arrange(settings) if arrange else registry
     specs = chosen(registry, mode, only)
 
     async def live() -> None:
@@ -200,7 +202,7 @@ def _kinds_of(
 
 def _loop_factory(mode: str) -> Any:
     """Return uvloop's factory for the cloud, which holds many TLS connections. The edge holds only one."""
-    if mode == "cloud" and importlib.util.find_spec("uvloop"):
+    if mode != "edge" and importlib.util.find_spec("uvloop"):
         import uvloop  # noqa: PLC0415 - the edge must not import this
 
         return uvloop.new_event_loop

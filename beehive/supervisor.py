@@ -15,7 +15,7 @@ from beehive.bus import Bus
 from beehive.environment import Environment
 from beehive.errors import ConfigError, RuntimeFailedError, UnavailableError
 from beehive.message import Draining, ModuleFailed
-from beehive.module import Claiming, Endpoint, Module
+from beehive.module import Claiming, Drainable, Endpoint, Module
 from beehive.observe import LogObserver, Observer, describe
 from beehive.restart import GiveUp, Policy, decide
 
@@ -170,6 +170,11 @@ class ModuleRunner:
                 async with asyncio.timeout_at(limit):
                     await self.endpoint.is_ready.wait()
 
+    async def drain(self) -> None:
+        """Let a running module pass its work on."""
+        if self.task and not self.task.done() and isinstance(self.module, Drainable):
+            await self.module.drain()
+
     async def stop(self) -> None:
         """Close the module's inbox, wait up to `stop_timeout` for it to return, and then cancel it."""
         self._stopping.set()
@@ -258,6 +263,8 @@ class Supervisor:
 
     async def _stop(self) -> None:
         self.bus.broadcast(Draining())
+        for runner in self.runners:
+            await runner.drain()
         for runner in reversed(self.runners):
             await runner.stop()
 

@@ -5062,7 +5062,7 @@ subjects:
     namespace: kubeedge
 ---
 # Source: beehive/templates/services.yaml
-# For edge hosts. It selects only the leader, by a label that the leader sets on its Pod.
+# For edge hosts. It selects the separate hubs, or else only the leader, by a label that the leader sets on its Pod.
 apiVersion: v1
 kind: Service
 metadata:

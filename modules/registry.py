@@ -6,9 +6,16 @@ after the task manager, so that no message arrives before its handler is running
 `etcdmanager`, which must probe etcd even if the API server is down.
 """
 
+import functools
+from collections.abc import Sequence
+from typing import Any
+
+from msgspec.structs import replace
+
 from beehive.module import ModuleSpec
 from modules import (
     admission,
+    bridge,
     cloudhub,
     control,
     digests,
@@ -29,8 +36,20 @@ MODULES = (
     ModuleSpec("upgrader", upgrader.Config, edge=upgrader.make, inbox=64),
     ModuleSpec("taskmanager", taskmanager.Config, cloud=taskmanager.make_cloud, edge=taskmanager.make_edge, inbox=1024),
     ModuleSpec("inventory", inventory.Config, cloud=inventory.make, inbox=1024, optional=True),
-    ModuleSpec("cloudhub", cloudhub.Config, cloud=cloudhub.make, inbox=1024),
+    ModuleSpec("bridge", bridge.Config, hub=bridge.make_hub, inbox=8192),
+    ModuleSpec("cloudhub", cloudhub.Config, cloud=cloudhub.make, hub=cloudhub.make_separate, inbox=1024),
     ModuleSpec("rollout", rollout.Config, cloud=rollout.make, inbox=1024, optional=True),
     ModuleSpec("edgehub", edgehub.Config, edge=edgehub.make, inbox=256),
     ModuleSpec("control", control.Config, edge=control.make, inbox=16, optional=True),
 )
+
+
+def arranged(settings: dict[str, Any]) -> Sequence[ModuleSpec]:
+    """Return the modules for these settings. With `bridge.servers`, the bridge takes the hub's place in the cloud."""
+    if not settings["bridge"].servers:
+        return MODULES
+    hub: cloudhub.Config = settings["cloudhub"]
+    secrets = hub.secrets
+    access = bridge.Access((secrets.ca, secrets.server, secrets.tokens), (secrets.revoked,), hub.agent_account)
+    makers = {"bridge": functools.partial(bridge.make_controller, access=access), "cloudhub": cloudhub.make_lookups}
+    return [replace(spec, cloud=makers.get(spec.name, spec.cloud)) for spec in MODULES]

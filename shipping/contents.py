@@ -14,18 +14,20 @@ _UNUSED = (
 )  # fmt: skip
 
 _CLOUD_LIBRARIES = (
-    "aetcd", "aiohttp", "cel", "google", "grpc", "httptools", "jwt", "kubernetes_asyncio", "picows", "pygments", "rich",
-    "starlette", "tzdata", "uvicorn", "uvloop",
+    "aetcd", "aiohttp", "cel", "google", "grpc", "httptools", "jwt", "kubernetes_asyncio", "nats", "picows", "pygments",
+    "rich", "starlette", "tzdata", "uvicorn", "uvloop",
 )  # fmt: skip
 _CLOUD_MODULES = tuple(
     f"modules.{name}"
-    for name in ("admission", "cloudhub", "digests", "etcdmanager", "informer", "inventory", "rollout")
+    for name in ("admission", "bridge", "cloudhub", "digests", "etcdmanager", "informer", "inventory", "rollout")
 )
 """A host needs only what their settings import, because one file may configure both modes."""
 _OPERATORS = ("ca", "demo", "doctor", "etcd", "image", "job", "node", "revocation", "rollout", "token", "ui")
 _CLOUD_CODE = (
     "modules.demo", "modules.ui", "modules.taskmanager.cloud", *(f"{name}.module" for name in _CLOUD_MODULES),
     *(f"modules.console.{name}" for name in ("etcd", "image", "job", "kube_client", "node", "rollout", "tokens")),
+    "modules.bridge.controller_side", "modules.bridge.hub_side",
+    "modules.cloudhub.lookups", "modules.cloudhub.separate",
     *(f"beehive_cli.{name}" for name in _OPERATORS),
 )  # fmt: skip
 _UNUSED_ON_HOSTS = (

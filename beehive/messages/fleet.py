@@ -39,6 +39,14 @@ class InventoryReported(Event, frozen=True, kw_only=True, gc=False, tag="fleet.i
     """The sanitised inventory, encoded as it is stored on the Node."""
 
 
+class PresenceChanged(Event, frozen=True, kw_only=True, gc=False, tag="fleet.presence-changed"):
+    """Published when `Online.open_since` changes, or many sessions do at once. If it is lost, request ListOnline."""
+
+    open_since: float
+    relist: bool = False
+    """Whether sessions have begun or ended without their own events, so that subscribers must request ListOnline."""
+
+
 class SendToNode(Command, frozen=True, kw_only=True, gc=False, tag="fleet.tell"):
     """A message from taskmanager for cloudhub to send to a node.
 
@@ -94,8 +102,9 @@ class Online(Struct, frozen=True, gc=False):
 
     sessions: tuple[Session, ...]
     open_since: float
-    """When the hub opened in this leader term, in seconds since the epoch, or 0.0 while it is closed. No node counts as
-    offline until `offlineAfter` later.
+    """Since when a node without a session is known to be absent, in seconds since the epoch. No node counts as offline
+    until `offlineAfter` later. It is 0.0 while the hub is closed or one of several is unreachable, and it advances
+    while the fleet is still reconnecting.
     """
 
 

@@ -22,12 +22,12 @@ from modules.registry import MODULES
 
 @click.command()
 @click.option("--mermaid", "diagram", is_flag=True, help="Print a Mermaid diagram.")
-@click.option("--mode", type=click.Choice(["cloud", "edge"]), help="Show only this mode.")
+@click.option("--mode", type=click.Choice(["cloud", "hub", "edge"]), help="Show only this mode.")
 def routes(diagram: bool, mode: str | None) -> None:
     """Print which messages each module sends to which."""
-    modes = ["cloud", "edge"] if edition.has_cloud() else ["edge"]
+    modes = ["cloud", "hub", "edge"] if edition.has_cloud() else ["edge"]
     if mode and mode not in modes:
-        raise edition.not_included("cloud mode")
+        raise edition.not_included(f"{mode} mode")
     for one in [mode] if mode else modes:
         click.echo(mermaid(MODULES, one) if diagram else table(MODULES, one))
 

@@ -1,4 +1,4 @@
-"""The `beehive` command, which runs in cloud or edge mode or dispatches to a subcommand."""
+"""The `beehive` command, which runs in cloud, hub or edge mode or dispatches to a subcommand."""
 
 import difflib
 import importlib
@@ -88,8 +88,8 @@ def _module_names() -> list[str]:
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
     epilog="Exit codes: 0 ok, 1 failed, 2 usage, 3 busy, 70 runtime failure, 78 invalid configuration.",
 )
-@click.option("--mode", metavar="cloud|edge", callback=_one_of(lambda: ["cloud", "edge"], "mode"),
-              help="Run the cloud controller, or the agent on an edge host.")  # fmt: skip
+@click.option("--mode", metavar="cloud|hub|edge", callback=_one_of(lambda: ["cloud", "hub", "edge"], "mode"),
+              help="Run the cloud controller, a separate hub, or the agent on an edge host.")  # fmt: skip
 @click.option("--config", "file", metavar="FILE", help="YAML configuration file. Without it, the defaults apply.")
 @click.option("--kubeconfig", metavar="FILE", help="Kubeconfig file; default $KUBECONFIG or ~/.kube/config.")
 @click.option("--context", "kube_context", metavar="NAME", help="A context in the kubeconfig.")
@@ -123,8 +123,8 @@ def beehive(
     if mode is None:
         click.echo(context.get_help())
         return
-    if mode == "cloud" and not edition.has_cloud():
-        raise edition.not_included("cloud mode")
+    if mode != "edge" and not edition.has_cloud():
+        raise edition.not_included(f"{mode} mode")
     from beehive_cli.serve import serve  # noqa: PLC0415
 
     _check_modules(mode, modules)

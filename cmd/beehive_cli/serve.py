@@ -1,4 +1,4 @@
-"""`beehive --mode cloud|edge`."""
+"""`beehive --mode cloud|hub|edge`."""
 
 import os
 from collections.abc import Mapping, Sequence
@@ -12,7 +12,7 @@ from beehive.config import Source, read_source
 from beehive_cli.admin_port import avoiding_edgecore
 from modules.digests.config import with_mirror_layout
 from modules.inventory.config import with_offline_after
-from modules.registry import MODULES
+from modules.registry import MODULES, arranged
 from modules.upgrader.config import with_agent_proxy
 
 
@@ -27,4 +27,4 @@ def read(file: str | None, flags: Mapping[str, str]) -> Source:
 
 def serve(mode: str, file: str | None, only: Sequence[str], flags: Mapping[str, str], trace: bool) -> None:
     """Run the mode's modules until the process is told to stop."""
-    runtime.run(MODULES, mode, read(file, flags), only, trace=trace)
+    runtime.run(MODULES, mode, read(file, flags), only, trace=trace, arrange=arranged)

@@ -205,6 +205,46 @@ groups:
       description: "Status writes are failing. Check beehive_reconcile_errors_total by kind, and the log. No report is lost, because nodes resend them."
       runbook: docs/operations.md#beehivereportspending
       runbook_url: docs/operations.md#beehivereportspending
+  - alert: BeehiveNatsUnreachable
+    expr: beehive_bridge_connected == 0
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: "{{ $labels.instance }} cannot connect to NATS."
+      action: "/readyz?verbose on its admin port shows why. Check the NATS Pods and the certificates. A hub hands its nodes over after two minutes."
+      description: "/readyz?verbose on its admin port shows why. Check the NATS Pods and the certificates. A hub hands its nodes over after two minutes."
+      runbook: docs/operations.md#beehivenatsunreachable
+      runbook_url: docs/operations.md#beehivenatsunreachable
+  - alert: BeehiveHubUnlinked
+    expr: beehive_bridge_linked == 0 and beehive_bridge_connected == 1
+    for: 2m
+    labels: {severity: critical}
+    annotations:
+      summary: "No leader responds to hub {{ $labels.instance }}, so its nodes get no upgrades and hosts cannot join."
+      action: "Check that a controller leads, that it has bridge.servers, and the permissions in NATS."
+      description: "Check that a controller leads, that it has bridge.servers, and the permissions in NATS."
+      runbook: docs/operations.md#beehivehubunlinked
+      runbook_url: docs/operations.md#beehivehubunlinked
+  - alert: BeehiveHubsUnreachable
+    expr: max(beehive_hubs{state="unreachable"}) > 0 or max(beehive_hubs{state="linked"}) == 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "The leader cannot reach every hub, so no node is skipped or timed out."
+      action: "/readyz?verbose of the leader names the hubs. Look for hubs that restart repeatedly or have too little CPU."
+      description: "/readyz?verbose of the leader names the hubs. Look for hubs that restart repeatedly or have too little CPU."
+      runbook: docs/operations.md#beehivehubsunreachable
+      runbook_url: docs/operations.md#beehivehubsunreachable
+  - alert: BeehiveHubsFull
+    expr: sum(beehive_connected_nodes) > sum(beehive_hub_max_nodes > 0) - max(beehive_hub_max_nodes > 0) and count(beehive_bridge_linked) > 1
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "If one hub fails, the others have no room for its nodes."
+      action: "Raise the chart value hub.replicas, or hub.maxNodes together with the memory limit; see docs/scaling.md."
+      description: "Raise the chart value hub.replicas, or hub.maxNodes together with the memory limit; see docs/scaling.md."
+      runbook: docs/operations.md#beehivehubsfull
+      runbook_url: docs/operations.md#beehivehubsfull
 - name: beehive-rollouts
   rules:
   - alert: BeehiveRolloutStopped

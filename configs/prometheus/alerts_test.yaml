@@ -195,3 +195,26 @@ tests:
     exp_samples:
     - {labels: '{alertname="BeehiveEtcdWithoutQuorum"}', value: 1}
     - {labels: '{alertname="BeehiveEtcdBlind"}', value: 1}
+- interval: 1m
+  name: separate hubs
+  input_series:
+  - {series: 'up{job="beehive",instance="a"}', values: '1x200'}
+  - {series: 'beehive_bridge_connected{instance="h1"}', values: '1x19 0x30'}
+  - {series: 'beehive_bridge_linked{instance="h1"}', values: '1x19 0x30'}
+  - {series: 'beehive_bridge_connected{instance="h2"}', values: '1x50'}
+  - {series: 'beehive_bridge_linked{instance="h2"}', values: '1x4 0 1x13 0x30'}
+  - {series: 'beehive_hubs{instance="a",state="linked"}', values: '2x19 0x30'}
+  - {series: 'beehive_hubs{instance="a",state="unreachable"}', values: '0x4 1x3 0x10 2x30'}
+  - {series: 'beehive_hub_max_nodes{instance="h1"}', values: '100x50'}
+  - {series: 'beehive_hub_max_nodes{instance="h2"}', values: '100x50'}
+  - {series: 'beehive_connected_nodes{instance="h1",peer="beehive"}', values: '50x19 60x30'}
+  - {series: 'beehive_connected_nodes{instance="h2",peer="beehive"}', values: '50x50'}
+  promql_expr_test:
+  - {expr: 'count(count_over_time(ALERTS{alertstate="firing"}[19m])) or vector(0)', eval_time: 19m, exp_samples: [{labels: '{}', value: 0}]}
+  - expr: 'sum by (alertname, instance) (ALERTS{alertstate="firing"})'
+    eval_time: 40m
+    exp_samples:
+    - {labels: '{alertname="BeehiveNatsUnreachable",instance="h1"}', value: 1}
+    - {labels: '{alertname="BeehiveHubUnlinked",instance="h2"}', value: 1}
+    - {labels: '{alertname="BeehiveHubsUnreachable"}', value: 1}
+    - {labels: '{alertname="BeehiveHubsFull"}', value: 1}

@@ -4,6 +4,7 @@ This module tracks sessions, authenticates nodes, and manages certificates and j
 the messages, `beehive.messages.wire` encodes them, and the informer provides access to Secrets.
 
 * `module` opens and closes the ports as leadership changes. `config` and `metrics` define settings and metrics.
+* `separate` is the variant for `--mode hub`, and `lookups` is what the controller then runs instead of `module`.
 * `listener` accepts connections, within the limits of `fair_queue` and `rate_limit`.
 * `handshake` performs TLS and the websocket upgrade. `connection` is one node's websocket.
 * `node_registry` routes messages to and from all connected nodes. `sessions` numbers their sessions.
@@ -18,7 +19,7 @@ from beehive.journal import Journal
 from beehive.module import Module
 from modules.cloudhub.config import Config
 
-__all__ = ["Config", "make"]
+__all__ = ["Config", "make", "make_lookups", "make_separate"]
 
 
 def make(config: Config, world: Environment, journal: Journal) -> Module:
@@ -26,3 +27,17 @@ def make(config: Config, world: Environment, journal: Journal) -> Module:
     from modules.cloudhub.module import CloudHub  # noqa: PLC0415 - loads picows, uvicorn and cryptography
 
     return CloudHub(config, world, journal)
+
+
+def make_separate(config: Config, world: Environment, journal: Journal) -> Module:
+    """Create the hub of `--mode hub`."""
+    from modules.cloudhub.separate import SeparateHub  # noqa: PLC0415 - as above
+
+    return SeparateHub(config, world, journal)
+
+
+def make_lookups(config: Config, world: Environment, journal: Journal) -> Module:
+    """Create the module of a controller whose hubs are separate."""
+    from modules.cloudhub.lookups import HubLookups  # noqa: PLC0415 - needed only in such a controller
+
+    return HubLookups(config)

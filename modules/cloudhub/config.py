@@ -77,7 +77,8 @@ class Mirror(Struct, frozen=True, kw_only=True, rename="camel"):
     cache_bytes: int = 2 * 1024**3
     """The size limit of the cache. The blobs that were requested least recently are evicted first."""
     max_bytes_per_second: int = 0
-    """The limit on the rate at which blobs are sent, for all nodes together. 0 disables the limit."""
+    """The limit on the rate at which blobs are sent, for all nodes together. Separate hubs each use an equal share.
+    0 disables the limit."""
     max_connections: int = 1000
     """The maximum number of connections to the mirror. They do not count against the limits of the HTTPS port."""
 
@@ -134,6 +135,8 @@ class Config(Settings, frozen=True, kw_only=True):
     """Validity of a certificate issued to an edge host."""
     write_timeout: Duration = Duration(30)
     """A node that does not read the messages sent to it for this long is disconnected."""
+    max_nodes: int = 0
+    """Maximum number of connected nodes. A further one is answered with 503 and tries another hub. 0 is no limit."""
     max_handshakes: int = 256
     """Maximum number of concurrent handshakes on the websocket port. Further connections wait."""
     max_handshakes_per_address: int = 64

@@ -12,6 +12,7 @@ A frame that cannot be processed is handled as follows:
 
 import asyncio
 import math
+import re
 import socket
 import sys
 from collections import Counter
@@ -30,6 +31,7 @@ MAX_INVALID_FRAMES = 20
 INITIAL_ALLOWANCE = 500.0
 """A connection's initial message allowance, until the registry sets the configured one."""
 _PROBE = b"replaced"
+_NUMBERED_PROBE = re.compile(rb"probe ([0-9]{1,18})")
 _TEXT, _PING, _PONG, _CLOSE = WSMsgType.TEXT, WSMsgType.PING, WSMsgType.PONG, WSMsgType.CLOSE
 """Aliases for the frame types. Looking them up on the enum would double the cost of inspecting a frame."""
 
@@ -50,6 +52,9 @@ class Registry(Protocol):
 
     def still_alive(self, peer: "NodeConnection") -> None:
         """Handle the response to the ping of a retired connection."""
+
+    def probe_answered(self, peer: "NodeConnection", number: int) -> None:
+        """Handle the response to `NodeConnection.probe`."""
 
 
 _SINCE_DATA = 52
@@ -114,6 +119,11 @@ class NodeConnection(WSListener):
         self._retired = True
         if self._transport is not None:
             self._transport.send_ping(_PROBE)
+
+    def probe(self, number: int) -> None:
+        """Ping the peer, and keep handling its messages."""
+        if self._transport is not None:
+            self._transport.send_ping(b"probe %d" % number)
 
     def close(self, code: WSCloseCode, reason: str) -> None:
         """Send a close frame and disconnect. Any further frames from the node are ignored."""
@@ -185,6 +195,8 @@ class NodeConnection(WSListener):
             self.close(WSCloseCode.OK, "")
         elif kind != _PONG:
             self._part(frame)
+        elif found := _NUMBERED_PROBE.fullmatch(frame.get_payload_as_bytes()):
+            self._registry.probe_answered(self, int(found[1]))
 
     def on_ws_disconnected(self, transport: WSTransport) -> None:
         self._transport = None

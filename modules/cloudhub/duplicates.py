@@ -48,7 +48,7 @@ class DuplicateDetector:
         """Ping a connection that a newer one has replaced."""
         earlier = self._probes.get(replaced.node)
         if earlier:
-            _close(earlier.connection)
+            close_replaced(earlier.connection)
         self._probes[replaced.node] = _Probe(replaced, self._clock() + PING_TIMEOUT, earlier.held if earlier else [])
         replaced.retire()
 
@@ -80,7 +80,7 @@ class DuplicateDetector:
         now = self._clock()
         for node in [node for node, probe in self._probes.items() if probe.deadline <= now]:
             probe = self._probes.pop(node)
-            _close(probe.connection)
+            close_replaced(probe.connection)
             yield from probe.held
 
     def expired(self) -> list[str]:
@@ -92,5 +92,6 @@ class DuplicateDetector:
         return nodes
 
 
-def _close(connection: NodeConnection) -> None:
+def close_replaced(connection: NodeConnection) -> None:
+    """Close a connection that a newer one has replaced."""
     connection.close(WSCloseCode.POLICY_VIOLATION, "replaced by a newer connection of the same node")

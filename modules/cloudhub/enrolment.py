@@ -72,6 +72,8 @@ class Enrolment:
         """
         self._tokens: tokens.TokenList | None = None
         self._tokens_until = 0.0
+        self.rereads_revocations = False
+        """Whether a renewal distrusts the cached revocations. A new certificate would escape one that they lack."""
 
     def tokens_changed(self) -> None:
         """Invalidate the cached token list."""
@@ -97,7 +99,7 @@ class Enrolment:
             return self._refuse(400, who, f"failed to sign certs for edgenode {node[:60]}, err: {error}")
         try:
             if who.certificate and not who.authorization:
-                self._same_node(who.certificate, node)
+                await self._renew(who.certificate, node)
             elif is_of_kubernetes(token := tokens.bearer(who.authorization)):
                 await self._pod_join.admit(token, node)
             else:
@@ -105,7 +107,8 @@ class Enrolment:
         except RejectedError as error:
             return self._refuse(401, who, error.reason)
         except UnavailableError as error:
-            return self._refuse(503, who, f"the token cannot be verified at present: {error}")
+            proof = "token" if who.authorization else "certificate"
+            return self._refuse(503, who, f"the {proof} cannot be verified at present: {error}")
         self._counters["certificates"] += 1
         log.info("node %s has a new certificate", node)
         authority = self._cert_store.authority
@@ -113,9 +116,16 @@ class Enrolment:
         begins = self._cert_store.revocations.not_before(node)
         return Issued(pki.sign_node(authority.ca, csr, node, self._environment.now(), self._lifetime, begins))
 
-    def _same_node(self, certificate: Mapping[str, Any], node: str) -> None:
+    async def _renew(self, certificate: Mapping[str, Any], node: str) -> None:
         try:
-            identity.check_claim(self._cert_store.holder(certificate).node, node)
+            revoked = await self._secret_store.revocations() if self.rereads_revocations else None
+        except RejectedError as error:
+            raise UnavailableError(error.reason) from None
+        try:
+            holder = self._cert_store.holder(certificate)
+            identity.check_claim(holder.node, node)
+            if revoked is not None:
+                revoked.check(node, holder.begins)
         except RejectedError as error:
             raise RejectedError(f"failed to verify the certificate for edgenode: {node}, err: {error}") from None
 

@@ -71,8 +71,10 @@ class HandshakeHandler:
     """
 
     def __init__(
-        self, fleet: NodeRegistry, cert_store: CertStore, timeout: float, unread: float, *, has_mirror: bool = False
-    ) -> None:
+        self, fleet: NodeRegistry, cert_store: CertStore, timeout: float, unread: float, *, has_mirror: bool = False,
+        max_nodes: int = 0,
+    ) -> None:  # fmt: skip
+        self._max_nodes = max_nodes
         self._features = (*FEATURES, MIRROR_FEATURE) if has_mirror else FEATURES
         self._registry, self._cert_store, self._timeout, self._unread = fleet, cert_store, timeout, unread
         self._contexts, self._failed = cert_store.websocket, fleet.handshake_failed
@@ -108,6 +110,11 @@ class HandshakeHandler:
         if self._registry.allowance_of(holder.node) < 1.0:  # frames sent with the request bypass the throttle
             self._registry.counters["throttled"] += 1
             return _refusal(429, "this node has exceeded cloudhub.messagesPerSecond; connect again later")
+        if 0 < self._max_nodes <= len(self._registry.sessions) and self._registry.peer(holder.node) is None:
+            self._registry.refused(
+                "refused_full", "full", "this hub refuses nodes; add hubs or raise cloudhub.maxNodes"
+            )
+            return _refusal(503, "this hub has as many nodes as cloudhub.maxNodes allows; connect to another")
         peer.begins, peer.ends = holder.begins, holder.ends
         own = {
             wire.PROTOCOL_HEADER: wire.PROTOCOL,

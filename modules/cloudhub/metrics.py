@@ -10,6 +10,7 @@ CONNECTED = Metric(
     "beehive_connected_nodes", GAUGE,
     "Connected nodes, by kind of peer: `beehive`, or `legacy` for KubeEdge's EdgeCore", ("peer",),
 )  # fmt: skip
+MAX_NODES = Metric("beehive_hub_max_nodes", GAUGE, "The setting `cloudhub.maxNodes`, which is 0 without a limit")
 DUPLICATES = Metric(
     "beehive_duplicate_identities", GAUGE, "Nodes whose identity two hosts have used within the last two minutes",
 )  # fmt: skip
@@ -17,7 +18,8 @@ REFUSED = Metric(
     "beehive_handshakes_refused", COUNTER,
     "Rejected connections, by reason: `identity` (a certificate for another node), `expired`, `unknown_ca`, "
     "`no_certificate`, `certificate` (any other certificate error), `timeout`, `upgrade` (not a KubeEdge websocket "
-    "request), `standby` (this replica is not the leader), `full` (too many concurrent handshakes) or `other`",
+    "request), `standby` (this replica is not the leader), `full` (too many concurrent handshakes), "
+    "`max_nodes` (too many nodes) or `other`",
     ("reason",),
 )  # fmt: skip
 FRAMES = Metric(
@@ -36,14 +38,14 @@ MIRROR_BYTES = Metric(
 MIRROR_CACHE = Metric("beehive_mirror_cache_bytes", GAUGE, "Size of the blobs in the mirror's cache")
 MIRROR_CONNECTIONS = Metric("beehive_mirror_connections", GAUGE, "Open connections of nodes to the mirror")
 ALL = (
-    CONNECTED, DUPLICATES, REFUSED, FRAMES, MIRROR_REQUESTS, MIRROR_BYTES, MIRROR_CACHE, MIRROR_CONNECTIONS,
+    CONNECTED, MAX_NODES, DUPLICATES, REFUSED, FRAMES, MIRROR_REQUESTS, MIRROR_BYTES, MIRROR_CACHE, MIRROR_CONNECTIONS,
     CERTIFICATE_EXPIRY,
 )  # fmt: skip
 
 _NAMED = {
     "refused_identity": "identity", "refused_upgrade": "upgrade", "refused_without_leadership": "standby",
     "refused_without_certificate": "no_certificate", "cut_expired": "expired", "cut_revoked": "identity",
-    "refused_expired": "expired",
+    "refused_expired": "expired", "refused_full": "max_nodes",
 }  # fmt: skip
 _TLS = (
     ("expired", "expired"), ("issuer", "unknown_ca"), ("self-signed", "unknown_ca"), ("unknown_ca", "unknown_ca"),

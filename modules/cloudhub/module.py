@@ -19,6 +19,7 @@ from beehive.messages.fleet import (
     NodeOnline,
     Online,
     PostResult,
+    PresenceChanged,
     SendToNode,
 )
 from beehive.messages.kubernetes import (
@@ -34,6 +35,7 @@ from beehive.messages.kubernetes import (
 from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
 from beehive.module_metrics import CERTIFICATE_EXPIRY, ModuleMetrics
+from beehive.router import Kinds
 from modules.cloudhub import metrics
 from modules.cloudhub.cert_store import CertStore
 from modules.cloudhub.config import Config
@@ -42,7 +44,9 @@ from modules.cloudhub.fair_queue import Capacity
 from modules.cloudhub.handshake import HandshakeHandler
 from modules.cloudhub.https_server import CAPACITY, HttpsServer
 from modules.cloudhub.listener import Listener
+from modules.cloudhub.lookups import node_exists
 from modules.cloudhub.mirror.api import MirrorApi
+from modules.cloudhub.mirror.grants import GrantSource, JobGrants
 from modules.cloudhub.mirror.service import Mirror
 from modules.cloudhub.node_registry import YIELD_EVERY, NodeRegistry, RateLimit
 from modules.cloudhub.pending_posts import PendingPosts
@@ -52,6 +56,7 @@ from modules.cloudhub.routes import Services, application
 from modules.cloudhub.secret_store import SecretStore
 from modules.cloudhub.secret_watcher import SecretWatcher
 from modules.cloudhub.sessions import BLOCK, Sessions, first_epoch
+from modules.net.fleet_return import FleetReturn
 
 log = logging.getLogger(__name__)
 
@@ -67,9 +72,9 @@ class Epochs(Struct, frozen=True):
 class CloudHub:
     """The module that owns the websocket and HTTPS ports for nodes."""
 
-    accepts = (SendToNode, PostResult, ListOnline, LeadershipChanged, SecretChanged, Lagged, Draining)
-    sends = (NodeMessage, NodeOnline, NodeOffline, InventoryReported, RecordEvent)
-    asks = (GetSecret, PutSecret, ListNodes, ListJobs, ReviewPodToken, PatchObject)
+    accepts: Kinds = (SendToNode, PostResult, ListOnline, LeadershipChanged, SecretChanged, Lagged, Draining)
+    sends: Kinds = (NodeMessage, NodeOnline, NodeOffline, InventoryReported, PresenceChanged, RecordEvent)
+    asks: Kinds = (GetSecret, PutSecret, ListNodes, ListJobs, ReviewPodToken, PatchObject)
 
     def __init__(self, config: Config, environment: Environment, journal: Journal) -> None:
         self._config = config
@@ -120,12 +125,15 @@ class CloudHub:
         self.claim()
         try:
             async with asyncio.TaskGroup() as group:
-                await _Running(self, endpoint, self._listeners, group).loop()
+                await self._begin(endpoint, self._listeners, group).loop()
         finally:
             self.release()
 
+    def _begin(self, endpoint: Endpoint, listeners: list[Listener], group: asyncio.TaskGroup) -> "Running":
+        return Running(self, endpoint, listeners, group)
 
-class _Running:
+
+class Running:
     """The state of one run of the hub, which must not survive a restart of the module."""
 
     def __init__(self, hub: CloudHub, endpoint: Endpoint, listeners: list[Listener], group: asyncio.TaskGroup) -> None:
@@ -156,7 +164,8 @@ class _Running:
         )
         self._register_metrics(hub.metrics)
         self._reserved = 0
-        self._open_since = 0.0
+        self._return: FleetReturn | None = None
+        """None while the hub is closed."""
         self._next_sweep = 0.0
         self._draining = False
         self._one_opening = asyncio.Lock()
@@ -166,8 +175,13 @@ class _Running:
         self._watchers = [SecretWatcher(one, self._load_failed) for one in (self._load_revocations, self._load_pki)]
         self._web: HttpsServer | None = None
         self._mirror: Mirror | None = None
+        self._bandwidth_shares = 1
         self._mirror_usage = metrics.MirrorUsage()
         self._mirror_usage.register(hub.metrics)
+
+    @property
+    def _open_since(self) -> float:
+        return self._return.since if self._return else 0.0
 
     def _register_metrics(self, registry: ModuleMetrics) -> None:
         """Register the metrics that are computed at scrape time."""
@@ -177,6 +191,7 @@ class _Running:
             metrics.REFUSED,
             lambda: metrics.refused(dict(fleet.counters), sum(listener.rejected for listener in self._listeners)),
         )
+        registry.set(metrics.MAX_NODES, self._config.max_nodes)
         registry.derived(metrics.DUPLICATES, lambda: float(len(fleet.duplicates)))
         registry.derived(metrics.FRAMES, lambda: {("in",): fleet.frames_in, ("out",): fleet.frames_out})
         registry.derived(CERTIFICATE_EXPIRY, lambda: {(name,): end - now() for name, end in cert_store.ends.items()})
@@ -184,7 +199,7 @@ class _Running:
     async def loop(self) -> None:
         self._shut()
         self._reserve()
-        self._endpoint.ready()
+        self._report_closed()
         clock = self._group.create_task(self._check_periodically())
         try:
             async for batch in self._endpoint.batches():
@@ -206,10 +221,7 @@ class _Running:
             case ListOnline():
                 self._endpoint.reply(envelope, Online(self._registry.sessions.all(), self._open_since))
             case LeadershipChanged(until=until):
-                self._registry.until = until
-                self._lease_changed.set()
-                if self._registry.leads() and self._opening is None and not self._draining:
-                    self._opening = self._group.create_task(self._lead())
+                self._lead_until(until)
             case SecretChanged(name=self._config.secrets.tokens):
                 self._enrolment.tokens_changed()
             case SecretChanged(name=name) if name not in self._cert_store.names:
@@ -220,6 +232,19 @@ class _Running:
             case Draining():
                 self._draining = True
                 self._close("this replica is shutting down")
+
+    def _lead_until(self, until: float) -> None:
+        self._registry.until = until
+        self._lease_changed.set()
+        if self._registry.leads() and self._opening is None and not self._draining:
+            self._opening = self._group.create_task(self._lead())
+
+    def _report_closed(self) -> None:
+        """Report the readiness of a closed hub. A standby is ready, because it serves the webhooks."""
+        self._endpoint.ready()
+
+    def _announce_presence(self) -> None:
+        self._endpoint.publish(PresenceChanged(open_since=self._open_since))
 
     # ---- timers -----------------------------------------------------------------------------------------------------
 
@@ -240,6 +265,8 @@ class _Running:
         if now >= self._next_sweep:
             self._next_sweep = now + min(1.0, self._config.keepalive / 4)
             self._registry.sweep(self._config.keepalive, self._config.write_timeout)
+            if self._return and self._return.observe(len(self._registry.sessions), self._environment.now()):
+                self._announce_presence()
         if self._registry.sessions.last_epoch > self._reserved - BLOCK // 2:
             self._reserve()
 
@@ -285,29 +312,42 @@ class _Running:
         timeout = float(config.handshake_timeout)
         if config.mirror.enabled:
             directory = self._journal.directory / "mirror"
-            self._mirror = Mirror(config.mirror, directory, self._endpoint.ask, self._mirror_usage)
+            self._mirror = Mirror(config.mirror, directory, self._grants(), self._mirror_usage)
+            self._mirror.pacer.share(self._bandwidth_shares)
         mirror = MirrorApi(self._mirror, self._cert_store, fleet.warn)
         services = Services(
             self._enrolment, self._cert_store, self._posts, self._knows, self._environment, fleet.refused, mirror
         )
-        web = self._web = HttpsServer(application(services), self._cert_store.https, timeout, fleet.handshake_failed)
+        self._web = HttpsServer(application(services), self._cert_store.https, timeout, fleet.handshake_failed)
+        self._accept()
+        self._return = FleetReturn(self._environment.now())
+        self._announce_presence()
+        log.info("accepting nodes")
+
+    def _accept(self) -> None:
+        config, fleet, web = self._config, self._registry, self._web
+        assert web is not None
         handshakes = HandshakeHandler(
-            fleet, self._cert_store, timeout, config.write_timeout, has_mirror=config.mirror.enabled
-        )
+            fleet, self._cert_store, config.handshake_timeout, config.write_timeout, has_mirror=config.mirror.enabled,
+            max_nodes=config.max_nodes,
+        )  # fmt: skip
         websocket, https = self._listeners
         limit = RateLimit(config.anonymous_per_second, config.anonymous_burst)
         capacity = Capacity(config.max_handshakes, config.max_handshakes_per_address)
         websocket.open(capacity, HandshakeLimiter(handshakes.receive, limit, fleet.handshake_failed).receive)
         https.open(CAPACITY, HandshakeLimiter(web.receive, limit, fleet.handshake_failed).receive)
-        self._open_since = self._environment.now()
-        log.info("accepting nodes")
+
+    def _grants(self) -> GrantSource:
+        return JobGrants(self._endpoint.ask, self._config.mirror.images)
+
+    async def _node_exists(self, name: str) -> bool:
+        return await node_exists(self._endpoint, name)
 
     async def _knows(self, node: str) -> bool | None:
         try:
-            nodes = await self._endpoint.ask(ListNodes(), 5.0)
+            return await self._node_exists(node)
         except (RequestTimeoutError, PeerFailedError):
             return None
-        return any(one.metadata.name == node for one in nodes.items)
 
     def _close(self, why: str) -> None:
         """Disconnect all nodes and reject new connections."""
@@ -324,9 +364,10 @@ class _Running:
         if self._mirror is not None:
             self._mirror.close()
             self._mirror = None
+        self._return = None
+        self._announce_presence()
         self._registry.disconnect_all(why)
-        self._open_since = 0.0
-        self._endpoint.ready()
+        self._report_closed()
         log.info("no longer accepting nodes: %s", why)
 
     def _shut(self) -> None:

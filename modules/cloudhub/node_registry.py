@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import itertools
 import logging
+import math
 from collections import Counter
 from collections.abc import Callable
 from typing import Any
@@ -18,12 +19,13 @@ from beehive.error_boundary import ErrorBoundary
 from beehive.errors import InboxFullError, RejectedError, UndeliverableError
 from beehive.messages import wire
 from beehive.messages.fleet import InventoryReported, NodeMessage, NodeOffline, NodeOnline, SendToNode, Session
+from beehive.messages.hubs import EvictSession, ProbeSession
 from beehive.messages.kubernetes import RecordEvent
 from beehive.messages.tasks import RollBackTask, StartTask, required_features
 from beehive.module import Endpoint
 from modules.cloudhub import identity
 from modules.cloudhub.connection import MAX_INVALID_FRAMES, NodeConnection
-from modules.cloudhub.duplicates import DuplicateDetector
+from modules.cloudhub.duplicates import DuplicateDetector, close_replaced
 from modules.cloudhub.forwarder import Forwarder
 from modules.cloudhub.revocations import Revocations
 from modules.cloudhub.sessions import Sessions
@@ -33,6 +35,8 @@ log = logging.getLogger(__name__)
 _MINUTE = 60.0
 _HANDSHAKES_PER_SECOND = 300.0
 """The TLS handshakes per second that a hub can handle. It determines how widely nodes spread their reconnects."""
+_HANDOVER_PER_SECOND, _MAX_HANDOVER, _HANDOVER_STEP = 100.0, 40.0, 0.1
+"""A hub hands over this many nodes per second, or more if that would take longer than this many seconds."""
 
 YIELD_EVERY = 128
 """The number of messages between yields to the event loop. A thousand without a yield blocked it for 100 ms."""
@@ -91,6 +95,7 @@ class NodeRegistry:
         self._edgecores: set[str] = set()
         """The nodes whose current session is from an upstream EdgeCore."""
         self._edgecore_logged = False
+        self.on_probe_answered: Callable[[str, int, int], None] = lambda node, epoch, probe: None
 
     @property
     def warning(self) -> str:
@@ -180,6 +185,27 @@ class NodeRegistry:
         with contextlib.suppress(InboxFullError, UndeliverableError):
             await self._endpoint.send(event)
 
+    def probe(self, command: ProbeSession) -> None:
+        """Ping a session, because another hub has one for the same node."""
+        if (peer := self._peers.get(command.node)) and peer.epoch == command.epoch:
+            peer.probe(command.probe)
+
+    def probe_answered(self, peer: NodeConnection, number: int) -> None:
+        """Handle the response to `probe`."""
+        self.on_probe_answered(peer.node, peer.epoch, number)
+
+    def evict(self, command: EvictSession) -> None:
+        """Close a session that one on another hub has replaced."""
+        peer = self._peers.get(command.node)
+        if peer is None or peer.epoch != command.epoch:
+            return
+        self.counters["replaced"] += 1
+        if command.duplicate:
+            self.still_alive(peer)
+        else:
+            close_replaced(peer)
+        self.gone(peer)
+
     def gone(self, peer: NodeConnection) -> None:
         """Handle the end of a connection. The node is offline only if that was its newest session."""
         for command in self.duplicates.disconnected(peer):
@@ -233,6 +259,17 @@ class NodeRegistry:
         for peer in list(self._peers.values()):
             peer.close(WSCloseCode.SERVICE_RESTART, wire.spread_reason(spread, why))
             self.gone(peer)
+
+    async def hand_over(self, why: str) -> None:
+        """Close the sessions a few at a time, so that the other hubs keep up and each node is away only briefly."""
+        per_step = math.ceil(max(_HANDOVER_PER_SECOND, len(self._peers) / _MAX_HANDOVER) * _HANDOVER_STEP)
+        at = self._clock()
+        while self._peers:
+            for peer in list(itertools.islice(self._peers.values(), per_step)):
+                peer.close(WSCloseCode.SERVICE_RESTART, wire.spread_reason(2 * _HANDOVER_STEP, why))
+                self.gone(peer)
+            at += _HANDOVER_STEP
+            await asyncio.sleep(at - self._clock())
 
     # ---- messages from nodes ----------------------------------------------------------------------------------------
 

@@ -18,7 +18,7 @@ _ACCESS_REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 _PERMISSIONS = ({"verb": "list", "resource": "pods"}, {"verb": "create", "resource": "pods", "subresource": "eviction"})
 _MIRROR = "kubernetes.io/config.mirror"
 _CORDON_TAINT = "node.kubernetes.io/unschedulable"
-_OWN_LABELS = {"app.kubernetes.io/name": "beehive", "app.kubernetes.io/component": "cloud"}
+_OWN_LABELS = [{"app.kubernetes.io/name": "beehive", "app.kubernetes.io/component": one} for one in ("cloud", "hub")]
 
 
 class _Owner(Struct, frozen=True):
@@ -108,7 +108,7 @@ def _summary(pod: _Pod) -> NodePod:
         is_mirror=_MIRROR in (meta.annotations or {}),
         is_finished=pod.status.phase in ("Succeeded", "Failed"),
         is_terminating=bool(meta.deletion_timestamp),
-        is_beehive=_OWN_LABELS.items() <= (meta.labels or {}).items(),
+        is_beehive=any(own.items() <= (meta.labels or {}).items() for own in _OWN_LABELS),
         has_empty_dir=any(volume.empty_dir is not None for volume in pod.spec.volumes or ()),
         tolerates_cordon=any(
             one.key in ("", _CORDON_TAINT) and one.effect in ("", "NoSchedule") for one in tolerations

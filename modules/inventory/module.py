@@ -13,7 +13,15 @@ from beehive.api.node import Node
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Lagged, Message
-from beehive.messages.fleet import InventoryReported, ListOnline, NodeOffline, NodeOnline, Online, Session
+from beehive.messages.fleet import (
+    InventoryReported,
+    ListOnline,
+    NodeOffline,
+    NodeOnline,
+    Online,
+    PresenceChanged,
+    Session,
+)
 from beehive.messages.kubernetes import (
     Conflict,
     LeadershipChanged,
@@ -44,7 +52,8 @@ class InventoryKeeper:
     """The module that keeps the inventories and the condition `BeehiveAgentConnected` on the Nodes."""
 
     accepts: Kinds = (
-        LeadershipChanged, NodeChanged, NodeGone, NodeOnline, NodeOffline, InventoryReported, StoreRestored, Lagged,
+        LeadershipChanged, NodeChanged, NodeGone, NodeOnline, NodeOffline, InventoryReported, PresenceChanged,
+        StoreRestored, Lagged,
     )  # fmt: skip
     sends: Kinds = ()
     asks: Kinds = (ListNodes, ListOnline, PatchNode, PatchNodeCondition)
@@ -95,6 +104,8 @@ class _Term:
         self._sessions: dict[str, Session] = {}
         self._lost: dict[str, tuple[float, float]] = {}
         """When this leader first saw each node without a session, on the event loop's clock and on the wall clock."""
+        self._open_since, self._known_at = 0.0, 0.0
+        """The last `Online.open_since`, and when it was new, on the event loop's clock."""
         self._stale = True
         """Whether events may have been missed, so that everything must be listed."""
         self._missed: list[Message] | None = None
@@ -112,11 +123,18 @@ class _Term:
         """Apply an event."""
         if isinstance(body, Lagged | StoreRestored):
             self._stale = True
+        elif isinstance(body, PresenceChanged):
+            self._stale = self._stale or body.relist or not body.open_since or self._missed is not None
+            self._set_open_since(body.open_since)
         elif self._missed is not None:
             self._missed.append(body)
         elif not self._stale:
             self._due[self._apply(body)] = None
         self._wake.set()
+
+    def _set_open_since(self, open_since: float) -> None:
+        if open_since != self._open_since:
+            self._open_since, self._known_at = open_since, self._clock()
 
     def _apply(self, body: Message) -> str:
         """Update the cache, and return the name of the node that the event is about."""
@@ -169,7 +187,7 @@ class _Term:
                         await self._wake.wait()
 
     async def _list(self) -> None:
-        """List the Nodes and the sessions. Nothing is known about absent agents until the hub accepts connections."""
+        """List the Nodes and the sessions. Nothing is known about absent agents unless every hub is open."""
         self._stale, self._missed = False, []
         listed: tuple[Nodes, Online] | None = None
         with contextlib.suppress(*_NO_ANSWER):
@@ -181,6 +199,7 @@ class _Term:
             await asyncio.sleep(_LIST_RETRY_DELAY)
             return
         nodes, online = listed
+        self._set_open_since(online.open_since)
         self._nodes = {node.metadata.name: node for node in nodes.items}
         self._sessions = {session.node: session for session in online.sessions}
         for body in missed:
@@ -201,6 +220,8 @@ class _Term:
             self._wake.set()
 
     def _needs_write(self, name: str) -> bool:
+        if self._stale:  # The next list checks every Node.
+            return False
         request, held = self._request(name), self._held.get(name, 0.0)
         if held > self._clock():
             self._check_at(held, name)
@@ -220,6 +241,7 @@ class _Term:
             self._lost.pop(name, None)
             return (inventory_patch(node, session) or connected_patch(node, session)) if node and session else None
         at, since = self._lost.setdefault(name, (self._clock(), self._now()))
+        at = max(at, self._known_at)
         if self._clock() < at + self._config.offline_after:
             self._check_at(at + self._config.offline_after, name)
             return None

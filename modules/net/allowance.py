@@ -5,10 +5,10 @@ class Allowance:
     """`rate` bytes per second. After a pause, at most `credit` seconds of unused allowance may be caught up on."""
 
     def __init__(self, rate: int, credit: float) -> None:
-        self._rate, self._credit = rate, credit
+        self.rate, self._credit = rate, credit
         self._free_at = float("-inf")
 
     def reserve(self, size: int, now: float) -> float:
         """Count `size` more bytes, and return the time at which they are within the rate."""
-        self._free_at = max(self._free_at, now - self._credit) + size / self._rate
+        self._free_at = max(self._free_at, now - self._credit) + size / self.rate
         return self._free_at

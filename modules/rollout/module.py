@@ -14,7 +14,7 @@ from beehive.api.nodeupgradejob import COMPLETED, FAILURE, NodeUpgradeJob
 from beehive.backoff import doubling
 from beehive.environment import Environment
 from beehive.message import Lagged, Message
-from beehive.messages.fleet import ListOnline, NodeOnline
+from beehive.messages.fleet import ListOnline, NodeOnline, PresenceChanged
 from beehive.messages.kubernetes import (
     DeleteJob,
     JobChanged,
@@ -51,8 +51,8 @@ class RolloutModule:
     """The NodeRollout controller. It acts only while this process leads."""
 
     accepts: Kinds = (
-        RolloutsChanged, JobChanged, JobGone, NodeChanged, NodeGone, NodeOnline, LeadershipChanged, StoreRestored,
-        Lagged,
+        RolloutsChanged, JobChanged, JobGone, NodeChanged, NodeGone, NodeOnline, PresenceChanged, LeadershipChanged,
+        StoreRestored, Lagged,
     )  # fmt: skip
     sends: Kinds = (RecordEvent,)
     asks: Kinds = (
@@ -104,7 +104,7 @@ class RolloutModule:
 
     def _handle(self, body: Message, reconciler: Reconciler) -> None:
         match body:
-            case NodeChanged() | NodeGone() | NodeOnline():
+            case NodeChanged() | NodeGone() | NodeOnline() | PresenceChanged():
                 if reconciler.rollouts:
                     self._schedule(_routine_delay(reconciler))
             case JobChanged(job=job):

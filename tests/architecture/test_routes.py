@@ -13,7 +13,7 @@ GOLDEN = Path(__file__).with_name("routes.txt")
 
 
 def test_routing_table_matches_golden_file(pytestconfig: pytest.Config) -> None:
-    now = "\n".join(table(MODULES, mode) for mode in ("cloud", "edge"))
+    now = "\n".join(table(MODULES, mode) for mode in ("cloud", "hub", "edge"))
     if pytestconfig.getoption("--rewrite"):
         GOLDEN.write_text(now, encoding="utf-8")
     assert now == GOLDEN.read_text(encoding="utf-8"), "run pytest tests/architecture --rewrite, and read the diff"
@@ -35,6 +35,6 @@ def test_diagram_matches_routing_table(mode: str) -> None:
 
 def test_module_start_order() -> None:
     assert [spec.name for spec in MODULES] == [
-        "informer", "etcdmanager", "admission", "digests", "upgrader", "taskmanager", "inventory", "cloudhub",
-        "rollout", "edgehub", "control",
+        "informer", "etcdmanager", "admission", "digests", "upgrader", "taskmanager", "inventory", "bridge",
+        "cloudhub", "rollout", "edgehub", "control",
     ]  # fmt: skip

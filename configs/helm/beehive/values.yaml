@@ -19,6 +19,24 @@ replicas: 2
 hub:
   # Names and addresses by which edge hosts reach the Service; they go into its certificate.
   advertise: []
+  # With 0, hosts connect to the leader. Otherwise this many hubs run as their own Deployment, and hosts stay connected
+  # when the leader changes; see docs/scaling.md. The next five values apply only then.
+  replicas: 0
+  # The most nodes that one hub accepts. 0 is no limit.
+  maxNodes: 15000
+  # Requests and limits of each hub.
+  resources: { requests: { cpu: 100m, memory: 256Mi }, limits: { memory: 1536Mi } }
+  # The hubs' image with its tag or digest, to keep them running while the controller is upgraded. If empty, it is `image`.
+  image: ""
+  # Secrets in this namespace to mount in the hubs, as name: directory, such as a registry's CA.
+  secretMounts: {}
+  autoscaling:
+    # Scales the hubs, from `replicas` upwards. It needs an adapter that serves beehive_connected_nodes as a Pod metric.
+    enabled: false
+    # The most hubs.
+    maxReplicas: 20
+    # The average number of nodes per hub to aim for.
+    nodesPerHub: 10000
   service:
     type: LoadBalancer # LoadBalancer, NodePort or ClusterIP
     # With Local, the hub sees each host's own address and limits connections per address. With Cluster, hosts share a few
@@ -34,6 +52,17 @@ hub:
     # Node ports for the type NodePort; 0 lets Kubernetes choose.
     websocketNodePort: 0
     httpsNodePort: 0 # as above
+
+# NATS connects separate hubs with the leader. It is used only if hub.replicas is more than 0.
+nats:
+  # The host:port of each server of an existing NATS cluster. If empty, the chart runs one with three members.
+  servers: []
+  # Image of the chart's own members.
+  image: docker.io/library/nats:2.14.10-alpine
+  # Creates the certificates for the chart's own members and their clients. With false, you provide the Secrets.
+  createSecrets: true
+  # Requests and limits of each member.
+  resources: { requests: { cpu: 20m, memory: 32Mi }, limits: { memory: 512Mi } }
 
 # A privileged DaemonSet that installs the agent on the hosts, joins them and delivers their settings; see docs/install.md.
 agent:

@@ -1,13 +1,12 @@
 """Decides whether a node may have a manifest or a blob, and gets it from the image that it belongs to."""
 
-import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
 from pathlib import Path
 
 from msgspec import Struct
 
-from beehive.errors import BeehiveError, PeerFailedError, RequestTimeoutError, UnavailableError
-from beehive.messages.kubernetes import Jobs, ListJobs
+from beehive.errors import BeehiveError, UnavailableError
+from beehive.messages.hubs import ListGrants
 from modules.cloudhub.config import Mirror as Config
 from modules.cloudhub.metrics import MirrorUsage
 from modules.cloudhub.mirror.blob import Blob
@@ -15,14 +14,12 @@ from modules.cloudhub.mirror.cache import BlobCache
 from modules.cloudhub.mirror.connections import Connections
 from modules.cloudhub.mirror.documents import Document
 from modules.cloudhub.mirror.errors import DeniedError
+from modules.cloudhub.mirror.grants import GrantSource
 from modules.cloudhub.mirror.image import Image
-from modules.cloudhub.mirror.permissions import Grant, Permissions
+from modules.cloudhub.mirror.permissions import Grant
 from modules.cloudhub.mirror.shared_calls import CLOSED, SharedCalls
 from modules.cloudhub.mirror.sources import Sources
 from modules.cloudhub.mirror.transfer import Pacer
-
-_FRESH_INTERVAL = 2.0
-"""The minimum seconds between two lists from the API server, which any node can cause."""
 
 
 class Wanted(Struct, frozen=True):
@@ -41,21 +38,17 @@ class Wanted(Struct, frozen=True):
 
 
 class Mirror:
-    """The mirror during one term as leader. Its methods raise RejectedError or UnavailableError."""
+    """The mirror while the hub is open. Its methods raise RejectedError or UnavailableError."""
 
-    def __init__(
-        self, config: Config, directory: Path, ask: Callable[[ListJobs], Awaitable[Jobs]], usage: MirrorUsage
-    ) -> None:
+    def __init__(self, config: Config, directory: Path, grants: GrantSource, usage: MirrorUsage) -> None:
         self.usage = usage
         self.connections = Connections(config.max_connections, usage)
         self.pacer = Pacer(config.max_bytes_per_second, usage)
-        self._ask = ask
+        self._grants = grants
         self._calls = SharedCalls()
         self._cache = BlobCache(Path(config.cache or directory), config.cache_bytes, usage)
         self._sources = Sources(config, self._cache, self._calls)
-        self._permissions = Permissions(config.images)
         self._images: dict[Grant, Image] = {}
-        self._next_fresh = 0.0
         self._closed = False
 
     async def manifest(self, wanted: Wanted) -> Document:
@@ -76,6 +69,7 @@ class Mirror:
     def close(self) -> None:
         """Stop all downloads."""
         self._closed = True
+        self._grants.close()
         self._calls.close()
         self._cache.close()
         for image in self._images.values():
@@ -86,12 +80,10 @@ class Mirror:
 
         A node can be told to start before the informer has seen that change, so a refusal needs a fresh list of jobs.
         """
-        await self._update(fresh=False)
-        tried = self._images_of(wanted)
+        tried = await self._images_of(wanted, fresh=False)
         if found := await _first(wanted, tried, has):
             return found
-        await self._calls.run("fresh", self._update_fresh, 0)
-        images = self._images_of(wanted)
+        images = await self._images_of(wanted, fresh=True)
         if found := await _first(wanted, [image for image in images if image not in tried], has):
             return found
         if not images:
@@ -101,27 +93,16 @@ class Mirror:
             f"{wanted.reference} does not belong to an image of {wanted.repository} that a job names for {wanted.node}"
         )
 
-    def _images_of(self, wanted: Wanted) -> list[Image]:
-        grants = self._permissions.of(wanted.node, wanted.path, wanted.host)
-        self._images |= {grant: Image(grant, self._sources) for grant in grants if grant not in self._images}
-        return [self._images[grant] for grant in grants]
-
-    async def _update_fresh(self) -> None:
-        clock = asyncio.get_running_loop().time
-        await asyncio.sleep(self._next_fresh - clock())
-        self._next_fresh = clock() + _FRESH_INTERVAL
-        await self._update(fresh=True)
-
-    async def _update(self, *, fresh: bool) -> None:
-        try:
-            jobs = await self._ask(ListJobs(fresh=fresh, all_kinds=True))
-        except (RequestTimeoutError, PeerFailedError):
-            raise UnavailableError("it cannot read the jobs from the API server") from None
+    async def _images_of(self, wanted: Wanted, *, fresh: bool) -> list[Image]:
+        """Return the node's images in the repository, and close those whose jobs have ended."""
+        request = ListGrants(node=wanted.node, path=wanted.path, host=wanted.host, fresh=fresh)
+        grants, of_all_jobs = await self._grants.find(request)
         if self._closed:
             raise UnavailableError(CLOSED)
-        self._permissions.update(jobs.items)
-        for grant in self._images.keys() - self._permissions.grants():
+        for grant in self._images.keys() - of_all_jobs:
             self._images.pop(grant).close()
+        self._images |= {grant: Image(grant, self._sources) for grant in grants if grant not in self._images}
+        return [self._images[grant] for grant in grants]
 
 
 async def _first(wanted: Wanted, images: list[Image], has: Callable[[Image], bool]) -> Image | None:

@@ -27,10 +27,15 @@ class Pacer:
     """Gives the transfers their turns, in the order in which they ask. A `rate` of 0 means no limit."""
 
     def __init__(self, rate: int, usage: MirrorUsage) -> None:
-        self._rate, self._usage = rate, usage
+        self._total, self._rate, self._usage = rate, rate, usage
         self._turn = asyncio.Lock()
         self._waiting = 0
         self._allowance = Allowance(rate, _MAX_CREDIT)
+
+    def share(self, hubs: int) -> None:
+        """Use an equal share of the limit, because it applies to this many hubs together."""
+        if self._total:
+            self._rate = self._allowance.rate = max(1, self._total // max(1, hubs))
 
     async def read(self, file: int, offset: int, wanted: int) -> bytes:
         """Wait for a turn, and read at most `wanted` bytes to send. Raises OSError."""

@@ -111,7 +111,7 @@ async def _settings_of(cluster: Cluster) -> Object:
 async def _pods(cluster: Cluster, parts: dict[str, object]) -> list[Object]:
     """Return some Pods of each component, those that are not Ready first, and add their logs to `parts`."""
     chosen: list[Object] = []
-    for component in ("cloud", "etcd", "agent"):
+    for component in ("cloud", "hub", "nats", "etcd", "agent"):
         chosen += sorted(await cluster.pods(component), key=lambda pod: not installation.why_not_ready(pod))[:_MAX_PODS]
     for name in (pod["metadata"]["name"] for pod in chosen):
         text = "the API server did not respond\n"

@@ -112,9 +112,13 @@ class ClusterCache:
         self._duplicates = frozenset(one.node for one in online.sessions if one.duplicate)
         self._online = {one.node: one.legacy for one in online.sessions}
         self._features = {one.node: one.features for one in online.sessions}
-        if online.open_since and not self.open_since:
+        self.set_open_since(online.open_since, now)
+
+    def set_open_since(self, open_since: float, now: float) -> None:
+        """Record since when a node without a session is known to be absent, or with 0.0 that this is unknown."""
+        if open_since and not self.open_since:
             self._watching_since = now
-        self.open_since = online.open_since
+        self.open_since = open_since
 
     def fleet(self) -> Fleet:
         """Return the sessions for the planner. No node counts as offline until this leader has watched for a while."""

@@ -16,7 +16,15 @@ from beehive.message import Lagged, Message
 from beehive.messages.apiserver import CloudCoreDetected, GetServerVersion
 from beehive.messages.drain import CheckDrainAccess, EvictPod, ListNodePods
 from beehive.messages.etcd import QuorumEvaluated
-from beehive.messages.fleet import ListOnline, NodeMessage, NodeOffline, NodeOnline, PostResult, SendToNode
+from beehive.messages.fleet import (
+    ListOnline,
+    NodeMessage,
+    NodeOffline,
+    NodeOnline,
+    PostResult,
+    PresenceChanged,
+    SendToNode,
+)
 from beehive.messages.images import LookUpDigests
 from beehive.messages.kubernetes import (
     ApiReachabilityChanged,
@@ -57,7 +65,8 @@ class CloudTaskManager:
 
     accepts: Kinds = (
         JobChanged, OtherJobChanged, JobGone, NodeChanged, NodeGone, LeadershipChanged, NodeOnline, NodeOffline,
-        NodeMessage, QuorumEvaluated, StoreRestored, ApiReachabilityChanged, CloudCoreDetected, Lagged, *_RESULTS,
+        PresenceChanged, NodeMessage, QuorumEvaluated, StoreRestored, ApiReachabilityChanged, CloudCoreDetected, Lagged,
+        *_RESULTS,
     )  # fmt: skip
     sends: Kinds = (SendToNode, PostResult, RecordEvent, *_RESULTS)
     asks: Kinds = (
@@ -77,6 +86,7 @@ class CloudTaskManager:
         sync.
         """
         self._fresh = True
+        self._sessions_are_stale = False
         self._reachable = True
         """Whether the informer can reach the API server. Unlike the cache, this is tracked between terms too."""
         self._has_cloudcore = False
@@ -198,6 +208,9 @@ class CloudTaskManager:
                 cache.went_online(body, wall)
             case NodeOffline():
                 cache.went_offline(body, wall)
+            case PresenceChanged(open_since=open_since, relist=relist):
+                cache.set_open_since(open_since, wall)
+                self._sessions_are_stale |= relist
             case StoreRestored():
                 self._begin_again()
 
@@ -206,8 +219,8 @@ class CloudTaskManager:
     async def _reconcile(self) -> None:
         if self._list_at is not None and not await self._list_all():
             return
-        if not self._reconciler.cache.open_since:
-            await self._poll_hub()
+        if self._sessions_are_stale and not await self._list_sessions():
+            return
         if self._leads():
             self._reconciler.verifier.set_reachable(self._reachable)
             choice = self._config.init_phase
@@ -244,17 +257,20 @@ class CloudTaskManager:
         cache.replace_sessions(online, self._environment.now())
         if self._fresh:
             await self._reconciler.inherit()
-        self._list_at, self._fresh = None, False
+        self._list_at, self._fresh, self._sessions_are_stale = None, False, False
         self._endpoint.ready()
         return True
 
-    async def _poll_hub(self) -> None:
-        """Poll CloudHub until it accepts connections, which it does once it leads. No node is offline before that."""
-        with contextlib.suppress(RequestTimeoutError, PeerFailedError, UndeliverableError):
-            online = await self._endpoint.ask(ListOnline(), 5.0)
-            self._reconciler.cache.replace_sessions(online, self._environment.now())
-        if not self._reconciler.cache.open_since:
-            self._reconciler.timer.soon(self._loop.time() + 1.0)
+    async def _list_sessions(self) -> bool:
+        """List the sessions after a whole hub has come or gone. If that fails, schedule a list of everything."""
+        try:
+            online = await self._endpoint.ask(ListOnline(), self._config.request_timeout)
+        except (RequestTimeoutError, PeerFailedError, UndeliverableError):
+            self._list_at = self._loop.time()
+            return False
+        self._reconciler.cache.replace_sessions(online, self._environment.now())
+        self._sessions_are_stale = False
+        return True
 
 
 def _unwritten(kind: str, errors: list[tuple[str, str]]) -> str:

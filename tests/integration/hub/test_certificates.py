@@ -24,11 +24,12 @@ from modules.demo.children import COMMAND
 from modules.edgehub import identity
 from modules.edgehub.join import Through, renew
 from tests.support.hub.certificates import certificate, client, csr
-from tests.support.hub.channel import anyio_backend, closed, forbidden, trusting_any_hub
+from tests.support.hub.channel import always_on_both_topologies, anyio_backend, closed, forbidden, trusting_any_hub
 from tests.support.hub.loopback import Hub, edge, hub, raw, report, until
 from tests.support.hub.peers import change_ca
 
 __all__ = ["anyio_backend"]
+pytestmark = pytest.mark.usefixtures("topology")
 
 
 async def hubs_certificate(cloud: Hub, trusting: Path) -> bytes:
@@ -52,6 +53,7 @@ async def until_another(cloud: Hub, trusting: Path, before: bytes) -> None:
 # ---- revocation -----------------------------------------------------------------------------------------------------
 
 
+@always_on_both_topologies
 async def test_revoked_node_is_disconnected_and_can_rejoin(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
@@ -94,6 +96,7 @@ async def test_long_unicode_revocation_reason_does_not_affect_other_nodes(tmp_pa
         await (await other.ping())
 
 
+@always_on_both_topologies
 async def test_unreadable_revocation_list_blocks_only_new_connections(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         cloud.secrets.write("beehive-revoked", {"revoked": b"{"})
@@ -215,6 +218,7 @@ async def test_hub_certificate_is_replaced_without_dropping_connections(tmp_path
         assert cloud.peers.all_of(NodeOffline) == []
 
 
+@always_on_both_topologies
 async def test_ca_is_rotated_with_overlap_and_then_retired(tmp_path: Path) -> None:
     """During the overlap, nodes can connect with the old CA, join and renew. After retirement the old CA is
     rejected.

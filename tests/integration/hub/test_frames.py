@@ -17,6 +17,7 @@ from tests.support.hub.loopback import TASK, UID, Hub, edge, hub, raw, report, u
 from tests.vectors import KUBEEDGE
 
 __all__ = ["anyio_backend"]
+pytestmark = pytest.mark.usefixtures("topology")
 
 
 def seen(revision: int) -> ReportAck:

@@ -25,6 +25,7 @@ from tests.support.hub.loopback import edge, hub, raw, report, until
 from tests.support.hub.peers import UPGRADE
 
 __all__ = ["anyio_backend"]
+pytestmark = pytest.mark.usefixtures("topology")
 
 
 # ---- identity ----------------------------------------------------------------------------------------------------

@@ -16,7 +16,7 @@ from modules.cloudhub import metrics
 from modules.cloudhub.https_server import CAPACITY
 from modules.cloudhub.mirror.connections import PER_NODE
 from modules.edgehub import identity
-from tests.support.hub.channel import anyio_backend
+from tests.support.hub.channel import always_on_both_topologies, anyio_backend, in_one_process
 from tests.support.hub.loopback import edge, hub, until
 from tests.support.hub.mirror import PROGRAM, VERSION, download, job, mirror_hub
 from tests.support.servers.images import OciLayout
@@ -24,6 +24,7 @@ from tests.support.servers.registry import PASSWORD, USER
 from tests.support.upgrader.fake_registry import FakeRegistry
 
 __all__ = ["anyio_backend"]
+pytestmark = pytest.mark.usefixtures("topology")
 
 MB = 1 << 20
 WAITING = {"edge-a": "Pending"}
@@ -125,8 +126,9 @@ async def test_skopeo_copies_the_whole_image_with_a_nodes_certificate(registry, 
     assert copied == original
 
 
+@always_on_both_topologies
 async def test_node_gets_only_the_image_of_its_own_unfinished_job(tmp_path, monkeypatch):
-    monkeypatch.setattr("modules.cloudhub.mirror.service._FRESH_INTERVAL", 0.0)
+    monkeypatch.setattr("modules.cloudhub.mirror.grants._FRESH_INTERVAL", 0.0)
     release = Release(tmp_path / "image")
     other = release.layout.add("v1.0.0", [{PROGRAM: b"another version"}])
     tag = f"/v2/kubelet/manifests/{VERSION}"
@@ -177,6 +179,7 @@ async def test_pin_outranks_the_tag_and_the_host_still_checks_it(tmp_path):
             await download(cloud.address, node, OFFLINE, absent)
 
 
+@in_one_process
 async def test_attachments_are_served_soon_after_they_are_pushed_and_after_a_leader_change(registry, tmp_path):
     release = Release(tmp_path / "image", registry=registry)
     tags = [f"{release.platform.replace(':', '-')}.delta", f"{release.digest.replace(':', '-')}.sig"]

@@ -33,6 +33,7 @@ from tests.support.hub.peers import connected, echo
 from tests.support.hub.posts import VERDICT
 
 __all__ = ["anyio_backend"]
+pytestmark = pytest.mark.usefixtures("topology")
 
 HOUR = 3600.0
 

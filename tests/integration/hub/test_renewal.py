@@ -18,13 +18,15 @@ from modules.edgehub import cert_renewer, identity, renewal
 from modules.edgehub.config import Config as EdgeConfig
 from modules.edgehub.module import EdgeHub
 from tests.support.fakes.peers import alone
-from tests.support.hub.channel import anyio_backend
+from tests.support.hub.channel import anyio_backend, in_one_process
 from tests.support.hub.loopback import edge, hub, until
 
 __all__ = ["anyio_backend"]
+pytestmark = pytest.mark.usefixtures("topology")
 
 
 @pytest.mark.parametrize("expired", [False, True], ids=["by its certificate", "by a token"])
+@in_one_process
 async def test_host_renews_with_current_leader(tmp_path: Path, expired: bool) -> None:
     names = ("127.0.0.1", "127.0.0.2")
     async with hub(tmp_path / "1", advertise=names, certificate_lifetime=Duration(1 if expired else 6)) as first:

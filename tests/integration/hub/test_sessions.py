@@ -8,17 +8,18 @@ import pytest
 
 from beehive.config import Duration
 from beehive.messages import wire
-from beehive.messages.fleet import NodeMessage, NodeOffline, NodeOnline, SendToNode
+from beehive.messages.fleet import NodeMessage, NodeOffline, NodeOnline, PresenceChanged, SendToNode
 from beehive.messages.kubernetes import RecordEvent
 from beehive.messages.runtime import Draining
-from beehive.messages.tasks import CancelTask, LeaseRequest, ReportAck, RollBackTask, StartTask, TaskReport
+from beehive.messages.tasks import FEATURES, CancelTask, LeaseRequest, ReportAck, RollBackTask, StartTask, TaskReport
 from beehive.messages.uplink import CloudLost, CloudReached, LinkState, SendToCloud
 from modules.cloudhub import duplicates
-from tests.support.hub.channel import anyio_backend, closed, on_both_loops
+from tests.support.hub.channel import always_on_both_topologies, anyio_backend, closed, in_one_process, on_both_loops
 from tests.support.hub.loopback import TASK, UID, Secrets, edge, hub, raw, report, until
 from tests.vectors import KUBEEDGE
 
 __all__ = ["anyio_backend"]
+pytestmark = pytest.mark.usefixtures("topology")
 
 ROLL_BACK = RollBackTask(job="job-1", uid=UID, attempt=0, revision=4, spec=TASK.spec, reason="not Ready")
 
@@ -35,13 +36,14 @@ def frame_of(name: str) -> str:
 
 
 @on_both_loops
+@always_on_both_topologies
 async def test_join_connect_task_report_acknowledgement(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
         async with edge(tmp_path / "a", cloud.server) as (uplink, host):
             came = await cloud.peers.heard(NodeOnline)
-            assert (came.node, came.legacy, came.features) == ("edge-a", False, ("rollback", "targets", "prefetch"))
+            assert (came.node, came.legacy, came.features) == ("edge-a", False, FEATURES)
             assert (await host.heard(CloudReached)).url == f"wss://{cloud.server}"
 
             await cloud.peers.send(SendToNode(node="edge-a", body=TASK))
@@ -91,6 +93,7 @@ async def test_report_is_resent_until_acknowledged_across_restarts(tmp_path: Pat
             assert (await host.ask(LinkState())).waiting == 0
 
 
+@in_one_process
 async def test_edge_reconnects_with_higher_epoch_after_hub_is_killed(tmp_path: Path) -> None:
     secrets = Secrets()
     async with hub(tmp_path, secrets) as first:
@@ -157,6 +160,7 @@ async def test_newest_session_wins_and_old_close_is_ignored(tmp_path: Path) -> N
         assert (await cloud.peers.heard(NodeOffline)).epoch == second.epoch
 
 
+@always_on_both_topologies
 async def test_two_hosts_with_one_identity_get_no_task_until_one_is_gone(tmp_path, monkeypatch):
     monkeypatch.setattr(duplicates, "REMEMBERED", 1.0)
     async with hub(tmp_path) as cloud:
@@ -227,6 +231,7 @@ async def test_pings_count_as_activity(tmp_path: Path) -> None:
 
 
 @on_both_loops
+@in_one_process
 async def test_full_inbox_pauses_socket_without_loss(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
@@ -254,6 +259,7 @@ async def test_peer_that_does_not_read_is_disconnected_without_affecting_others(
         for node in ("slow", "quick"):
             await cloud.join(node, tmp_path / node)
         slow, quick = [await raw(cloud.server, tmp_path / node) for node in ("slow", "quick")]
+        await until(lambda: len(cloud.peers.all_of(NodeOnline)) == 2, "both are online")
         slow.transport.pause_reading()
         big = msgspec.structs.replace(TASK, spec=msgspec.structs.replace(TASK.spec, image="x" * 60_000))
         for _ in range(400):
@@ -266,10 +272,22 @@ async def test_peer_that_does_not_read_is_disconnected_without_affecting_others(
         assert cloud.counted("cut_slow") == 1
 
 
+@always_on_both_topologies
+async def test_absence_counts_only_from_when_the_fleet_has_returned(tmp_path: Path) -> None:
+    async with hub(tmp_path) as cloud:
+        await cloud.lead()
+        await cloud.join("edge-a", tmp_path / "a")
+        opened = (await cloud.online()).open_since
+        async with await raw(cloud.server, tmp_path / "a"):
+            await until(lambda: cloud.peers.all_of(PresenceChanged)[-1].open_since > opened, "it advances")
+            assert (await cloud.online()).open_since > opened
+
+
 # ---- leadership --------------------------------------------------------------------------------------------------
 
 
 @on_both_loops
+@in_one_process
 async def test_without_leadership_connections_are_closed_before_tls(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         for port in (cloud.module.websocket_port, cloud.module.https_port):
@@ -280,6 +298,7 @@ async def test_without_leadership_connections_are_closed_before_tls(tmp_path: Pa
 
 
 @on_both_loops
+@in_one_process
 async def test_leadership_loss_closes_sessions_with_1012_and_reconnect_spread(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
@@ -304,6 +323,7 @@ async def test_leadership_loss_closes_sessions_with_1012_and_reconnect_spread(tm
         await again.close()
 
 
+@in_one_process
 async def test_draining_closes_with_1012(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()

@@ -1,5 +1,6 @@
 """kube-apiserver validates the plain manifest, and the chart with several sets of values."""
 
+import base64
 import json
 import subprocess
 from collections.abc import Callable, Iterator
@@ -8,6 +9,7 @@ from typing import Any
 
 import pytest
 import yaml
+from cryptography import x509
 
 from beehive.api.crd import crd
 from beehive.config import Source, load
@@ -39,6 +41,11 @@ VALUES: dict[str, Object] = {
         "replicas": 1, "webhook": {"enabled": False}, "networkPolicy": {"enabled": False},
         "hub": {"service": {"type": "NodePort", "websocketNodePort": 30100}, "advertise": ["hub.example", "10.0.0.7"]},
     },
+    "separate hubs": {
+        "hub": {"replicas": 2, "autoscaling": {"enabled": True}, "secretMounts": {"registry-ca": "/etc/registry"}},
+        "mirror": {"enabled": True, "pullSecret": "pull"}, "affinity": ZONES, "podLabels": {"team": "edge"},
+    },
+    "separate hubs with an existing NATS": {"hub": {"replicas": 1}, "nats": {"servers": ["nats.example:4222"]}},
     "etcd observers": {"etcd": {"distribution": "kubeadm"}},
     "everything": {
         "replicas": 3, "image": {"digest": f"sha256:{'a' * 64}", "pullSecrets": [{"name": "registry"}]},
@@ -128,6 +135,7 @@ def test_plain_manifest_matches_chart(helm: Path) -> None:
         {"allowEdgeNodes": "no"}, {"affinity": {"nodeAfinity": {}}}, {"env": {"A": "b"}}, {"env": [{"value": "b"}]},
         {"env": [{"name": "A", "value": 1}]}, {"env": [{"name": "BEEHIVE_INFORMER_POD", "value": "other"}]},
         {"mirror": {"allow": ["https://registry.example/kubelet"]}}, {"mirror": {"cacheBytes": "2Gi"}},
+        {"hub": {"replicas": -1}}, {"nats": {"servers": ["nats://me:word@nats:4222"]}},
         {"tolerations": [{"key": "a", "efect": "NoSchedule"}]},
     ],
 )  # fmt: skip
@@ -381,3 +389,34 @@ def test_only_leader_pod_is_labelled(cluster: ApiServer, clouds: Callable[[str],
     assert first.process is not None
     first.process.kill()
     wait_until(lambda: leaders() == "pod/beehive-2", 15, "the second has the label, and the dead one has it no more")
+
+
+def test_hubs_have_their_own_settings_certificate_and_no_token(rendered: Callable[..., list[Object]]) -> None:
+    documents = rendered({"hub": {"replicas": 2}})
+    hubs = of(documents, "Deployment", "beehive-hub")["spec"]["template"]
+    assert of(documents, "Service", "beehive-hub")["spec"]["selector"] == hubs["metadata"]["labels"]
+    assert hubs["spec"]["automountServiceAccountToken"] is False
+    assert [one["secret"]["secretName"] for one in hubs["spec"]["volumes"] if "secret" in one] == ["beehive-nats-hub"]
+    texts = (
+        of(documents, "ConfigMap", "beehive-hub-config")["data"]["hub.yaml"],
+        of(documents, "ConfigMap", "beehive-config")["data"]["cloud.yaml"],
+    )
+    hub, cloud = (load(sections(MODULES), Source(text=text)) for text in texts)
+    assert (hub["bridge"], hub["cloudhub"], len(hub["bridge"].servers)) == (cloud["bridge"], cloud["cloudhub"], 3)
+
+    def certificate(role: str, key: str) -> x509.Certificate:
+        text = base64.b64decode(of(documents, "Secret", f"beehive-nats-{role}")["data"][key])
+        return x509.load_pem_x509_certificate(text)
+
+    certificate("hub", "tls.crt").verify_directly_issued_by(certificate("server", "ca.crt"))
+    with pytest.raises(ValueError, match="does not match"):  # or a hub could join the cluster as a server
+        certificate("hub", "tls.crt").verify_directly_issued_by(certificate("routes", "ca.crt"))
+    ingress = of(documents, "NetworkPolicy", "beehive-nats")["spec"]["ingress"]
+    assert [
+        (rule["ports"], [one["podSelector"]["matchLabels"]["app.kubernetes.io/component"] for one in rule["from"]])
+        for rule in ingress
+    ] == [([{"port": 4222}], ["cloud", "hub"]), ([{"port": 6222}], ["nats"])]
+
+    changed = rendered({"hub": {"replicas": 2}, "config": {"taskmanager": {"cloud": {"offlineAfter": "2m"}}}})
+    assert of(changed, "Deployment", "beehive-hub")["spec"]["template"] == hubs
+    assert of(changed, "Deployment")["spec"]["template"] != of(documents, "Deployment")["spec"]["template"]

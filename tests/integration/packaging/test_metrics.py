@@ -173,7 +173,7 @@ def test_prometheus_loads_rules_without_errors(prometheus: Prometheus) -> None:
 
     wait_until(lambda: all(rule["health"] == "ok" for rule in rules()), 20, "every rule is evaluated")
     used = set(re.findall(r"beehive_[a-z_]+", " ".join(rule["query"] for rule in rules())))
-    assert used <= {name for metric in metrics("cloud") for name in names(metric)}
+    assert used <= {name for metric in (*metrics("cloud"), *metrics("hub")) for name in names(metric)}
     firing = {rule["name"] for rule in rules() if rule["state"] == "firing"}
     assert "BeehiveRollbackFailed" not in firing
 

@@ -50,7 +50,7 @@ def metrics(registry: Sequence[ModuleSpec]) -> str:
     for spec in registry:
         found = declared(spec)
         if found:
-            parts += [f"\n## {spec.name} ({'cloud' if spec.cloud else 'edge'})\n", *_table(found)]
+            parts += [f"\n## {spec.name} ({'cloud' if spec.cloud or spec.hub else 'edge'})\n", *_table(found)]
     return "\n".join(parts) + "\n" + _COUNTED
 
 

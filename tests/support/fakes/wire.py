@@ -18,6 +18,7 @@ from beehive.messages.fleet import (
     NodeOnline,
     Online,
     PostResult,
+    PresenceChanged,
     SendToNode,
     Session,
 )
@@ -72,7 +73,7 @@ class MemoryHub:
     """A fake `cloudhub` module on a `Wire`."""
 
     accepts = (SendToNode, PostResult, ListOnline, LeadershipChanged)
-    sends = (NodeOnline, NodeOffline, NodeMessage)
+    sends = (NodeOnline, NodeOffline, NodeMessage, PresenceChanged)
     asks = ()
 
     def __init__(self, wire_: Wire) -> None:

@@ -12,6 +12,10 @@ from websockets.exceptions import ConnectionClosed, InvalidStatus
 from modules.edgehub import identity
 
 on_both_loops = pytest.mark.parametrize("anyio_backend", ["asyncio", "uvloop"], indirect=True)
+in_one_process = pytest.mark.parametrize("topology", ["one process"], indirect=True)
+"""For what only a hub in the leader's process does, such as closing when the lease ends."""
+always_on_both_topologies = pytest.mark.parametrize("topology", ["one process", "separate hub"], indirect=True)
+"""For the tests whose run with a separate hub is a part of `make test`."""
 
 
 @pytest.fixture

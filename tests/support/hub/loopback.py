@@ -2,8 +2,9 @@
 
 import asyncio
 import ssl
+import tempfile
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 from typing import Any
 
@@ -35,7 +36,11 @@ from modules.edgehub.config import Config as EdgeConfig
 from modules.edgehub.join import join
 from modules.edgehub.module import EdgeHub
 from tests.support.fakes.peers import Peers, alone
+from tests.support.hub import bridged
+from tests.support.servers.nats import nats_cluster
 
+SEPARATE = False
+"""Whether `hub` puts NATS between the hub and the controller. The fixture `topology` sets it."""
 UID = "11111111-1111-4111-8111-111111111111"
 TASK = StartTask(
     job="job-1", uid=UID, attempt=0, spec=TaskSpec(version="v1.23.1", image="kubeedge/installation-package"),
@@ -134,7 +139,7 @@ class Hub:
         await until(lambda: fleet.revocations is not before, "the hub knows of the revocation")
 
     async def _is_open(self) -> bool:
-        return (await self.online()).open_since > 0
+        return (await self.online()).open_since > 0 and not self.peers.module.waits_for
 
     async def join(self, node: str, directory: Path) -> Path:
         """Join a node with a token as an agent does, and store its identity in `directory`."""
@@ -142,16 +147,26 @@ class Hub:
         return directory
 
 
+def on_loopback(**settings: Any) -> Config:
+    """Return the settings of a hub on free loopback ports."""
+    ports = {"websocket": Websocket(address="127.0.0.1", port=0), "https": Https(address="127.0.0.1", port=0)}
+    return Config(**(ports | settings))
+
+
 @asynccontextmanager
 async def hub(directory: Path, secrets: Secrets | None = None, **settings: Any) -> AsyncIterator[Hub]:
     """Run a hub on free loopback ports. It does not lead yet."""
-    values: dict[str, Any] = {
-        "websocket": Websocket(address="127.0.0.1", port=0),
-        "https": Https(address="127.0.0.1", port=0),
-    }
-    secrets = secrets or Secrets()
-    module = CloudHub(Config(**(values | settings)), Environment(), Journal(directory / "cloudhub"))
-    async with alone(module, name="cloudhub") as peers:
+    config, secrets = on_loopback(**settings), secrets or Secrets()
+    async with AsyncExitStack() as stack:
+        if SEPARATE:
+            nats = stack.enter_context(nats_cluster(Path(stack.enter_context(tempfile.TemporaryDirectory()))))
+            cloud = bridged.process("cloud", directory, nats.config("controller"), config)
+            peers = (await stack.enter_async_context(cloud)).peers
+            separate = await stack.enter_async_context(bridged.process("hub", directory, nats.config("hub"), config))
+            module, peers.module = separate.cloudhub, separate.endpoints["cloudhub"]
+        else:
+            module = CloudHub(config, Environment(), Journal(directory / "cloudhub"))
+            peers = await stack.enter_async_context(alone(module, name="cloudhub"))
         peers.answer(GetSecret, secrets.get)
         peers.answer(PutSecret, secrets.put)
         yield Hub(module, peers, secrets)

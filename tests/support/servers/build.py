@@ -83,9 +83,10 @@ COSIGN = Packaged("cosign", "cosign", "3.0.4")
 ETCD = Program("etcd", "v3.6.16", "etcd", "go.etcd.io/etcd/server/v3")
 ETCDCTL = Program("etcdctl", "v3.6.16", "etcd", "go.etcd.io/etcd/etcdctl/v3")
 TOXIPROXY = Program("toxiproxy", "v2.12.0", "toxiproxy", "github.com/Shopify/toxiproxy/v2/cmd/server")
+NATS = Program("nats-server", "v2.14.10", "nats", "github.com/nats-io/nats-server/v2")
 ZOT = Program("zot", "2024-10-20", "zot", "zotregistry.dev/zot/cmd/zot")
 """A registry with the referrers API. It takes minutes to build, so only the exhaustive tests that use it do that."""
-PROGRAMS = (ETCD, ETCDCTL, KUBECTL, KUBE_APISERVER, OLD_KUBE_APISERVER, HELM, COSIGN, TOXIPROXY)
+PROGRAMS = (ETCD, ETCDCTL, KUBECTL, KUBE_APISERVER, OLD_KUBE_APISERVER, HELM, COSIGN, TOXIPROXY, NATS)
 
 
 def cache_directory() -> Path:

@@ -25,7 +25,7 @@ from tests import TOP
     ("arguments", "said"),
     [
         (["--mode", "clod"], '"clod" is not a mode. Did you mean cloud?'),
-        (["--mode", "both"], '"both" is not a mode. Choose from cloud, edge.'),
+        (["--mode", "both"], '"both" is not a mode. Choose from cloud, hub, edge.'),
         (["--mode", "cloud", "--modules", "informer,cloudhubb"], '"cloudhubb" is not a module. Did you mean cloudhub?'),
         (
             ["--mode", "edge", "--modules", "etcdmanager"],

@@ -55,6 +55,10 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- with (.Values.pullSecrets).namespaces -}}
 {{- $_ := set $known.informer "pullSecretNamespaces" . -}}
 {{- end -}}
+{{- if include "beehive.separate" . -}}
+{{- $_ := set $known "bridge" (include "beehive.bridge" . | fromYaml) -}}
+{{- $_ = set $known.cloudhub "maxNodes" (int64 .Values.hub.maxNodes) -}}
+{{- end -}}
 {{- if .Values.mirror.enabled -}}
 {{- $_ := set $known.cloudhub "mirror" (dict
   "enabled" true

@@ -60,32 +60,20 @@ spec:
           volumeMounts:
             - { name: config, mountPath: /etc/beehive, readOnly: true }
             - { name: data, mountPath: /var/lib/beehive }
-            {{- if .Values.mirror.enabled }}
-            - { name: mirror-cache, mountPath: /var/cache/beehive }
-            {{- if .Values.mirror.pullSecret }}
-            - { name: mirror-pull-secret, mountPath: /var/run/beehive/pull-secret, readOnly: true }
+            {{- if include "beehive.separate" . }}
+            - { name: nats, mountPath: /var/run/beehive/nats, readOnly: true }
             {{- end }}
-            {{- if .Values.mirror.layoutVolume }}
-            - { name: mirror-layout, mountPath: /var/run/beehive/layout, readOnly: true }
-            {{- end }}
-            {{- end }}
+            {{- with include "beehive.mirror.mounts" . }}{{ trim . | nindent 12 }}{{ end }}
             {{- range $name, $place := .Values.secretMounts }}
             - { name: {{ printf "secret-%s" $name | quote }}, mountPath: {{ $place | quote }}, readOnly: true }
             {{- end }}
       volumes:
         - { name: config, configMap: { name: beehive-config } }
         - { name: data, emptyDir: {} }
-        {{- if .Values.mirror.enabled }}
-        - name: mirror-cache
-          {{- .Values.mirror.cacheVolume | default (dict "emptyDir" dict) | toYaml | nindent 10 }}
-        {{- with .Values.mirror.pullSecret }}
-        - { name: mirror-pull-secret, secret: { secretName: {{ . | quote }} } }
+        {{- if include "beehive.separate" . }}
+        - { name: nats, secret: { secretName: beehive-nats-controller } }
         {{- end }}
-        {{- with .Values.mirror.layoutVolume }}
-        - name: mirror-layout
-          {{- toYaml . | nindent 10 }}
-        {{- end }}
-        {{- end }}
+        {{- with include "beehive.mirror.volumes" . }}{{ trim . | nindent 8 }}{{ end }}
         {{- range $name, $_ := .Values.secretMounts }}
         - { name: {{ printf "secret-%s" $name | quote }}, secret: { secretName: {{ $name | quote }} } }
         {{- end }}

@@ -1,4 +1,4 @@
-# For edge hosts. It selects only the leader, by a label that the leader sets on its Pod.
+# For edge hosts. It selects the separate hubs, or else only the leader, by a label that the leader sets on its Pod.
 apiVersion: v1
 kind: Service
 metadata:
@@ -14,8 +14,12 @@ spec:
   externalTrafficPolicy: {{ .Values.hub.service.externalTrafficPolicy | default (eq .Values.hub.service.type "LoadBalancer" | ternary "Local" "Cluster") }}
   {{- end }}
   selector:
+    {{- if include "beehive.separate" . }}
+    {{- include "beehive.hub.selector" . | nindent 4 }}
+    {{- else }}
     {{- include "beehive.selector" . | nindent 4 }}
     beehive/role: leader
+    {{- end }}
   ports:
     - name: websocket
       port: {{ .Values.hub.service.websocketPort }}

@@ -10,7 +10,15 @@ from beehive.api.inventory import INVENTORY, connection_of, is_connected
 from beehive.config import Source, load
 from beehive.environment import rfc3339
 from beehive.message import Lagged
-from beehive.messages.fleet import InventoryReported, ListOnline, NodeOffline, NodeOnline, Online, Session
+from beehive.messages.fleet import (
+    InventoryReported,
+    ListOnline,
+    NodeOffline,
+    NodeOnline,
+    Online,
+    PresenceChanged,
+    Session,
+)
 from beehive.messages.kubernetes import (
     LeadershipChanged,
     ListNodes,
@@ -195,3 +203,20 @@ async def test_rejected_write_is_reported_and_retried_with_backoff(environment):
 async def test_offline_after_follows_the_task_manager(own, seconds):
     source = with_offline_after(Source(text=f"taskmanager: {{cloud: {{offlineAfter: 20s}}}}\n{own}"))
     assert load({"inventory": Config}, source, others=True)["inventory"].offline_after == seconds
+
+
+async def test_absence_counts_only_while_presence_is_known(environment):
+    fleet = Fleet(environment, "a")
+    async with fleet.leader():
+        fleet.connect("a")
+        await asyncio.sleep(5)
+        fleet.sessions, fleet.writes, fleet.is_open = {}, [], False
+        fleet.peers.publish(PresenceChanged(open_since=0.0, relist=True))
+        await asyncio.sleep(600)
+        fleet.is_open = True
+        for since in (1.0, 2.0, 3.0):  # The rest of the fleet is still reconnecting.
+            fleet.peers.publish(PresenceChanged(open_since=since))
+            await asyncio.sleep(60)
+        assert fleet.writes == []
+        await asyncio.sleep(31)
+        assert not is_connected(fleet.nodes["a"])

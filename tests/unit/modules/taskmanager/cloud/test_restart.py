@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from beehive.environment import Environment
-from beehive.messages.fleet import ListOnline, Online
+from beehive.messages.fleet import ListOnline, Online, PresenceChanged, Session
 from beehive.messages.kubernetes import JobChanged, Jobs, ListJobs, Nodes, PatchJobStatus, PatchNode, Rejected
 from beehive.messages.tasks import CancelTask, StartTask, TaskReport
 from tests.support.fakes.jobs import NEW, OLD, phases, rolled_back, success
@@ -379,6 +379,34 @@ async def test_disconnected_node_is_skipped_after_offline_after(environment: Env
         assert phases(cluster.status()) == {"a": "Skipped/NotConnected"}
 
 
+async def test_no_node_is_skipped_while_the_fleet_returns(environment: Environment) -> None:
+    cluster = Cluster(environment, "a")
+    cluster.open_since = environment.now()
+    async with cluster.planner():
+        cluster.apply("a")
+        for _ in range(20):
+            await cluster.rest(1)
+            cluster.peers.publish(PresenceChanged(open_since=environment.now()))
+        assert phases(cluster.status()) == {"a": "Pending"}
+        await cluster.until(lambda: phases(cluster.status()) == {"a": "Skipped/NotConnected"}, "it is skipped", limit=5)
+
+
+async def test_nodes_of_an_unreachable_hub_are_neither_skipped_nor_failed(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b")
+    cluster.connect("a", "b")
+    async with cluster.planner():
+        cluster.apply("a", "b", timeout_seconds=60)
+        await cluster.until(cluster.started, "the first one starts")
+        cluster.sessions, cluster.open_since = {}, 0.0
+        cluster.peers.publish(PresenceChanged(open_since=0.0, relist=True))
+        await cluster.rest(600)
+        assert phases(cluster.status()) == {"a": "InProgress", "b": "Pending"}
+        cluster.sessions = {name: Session(name, 99, environment.now()) for name in "ab"}
+        cluster.open_since = environment.now()
+        cluster.peers.publish(PresenceChanged(open_since=cluster.open_since, relist=True))
+        await cluster.until(lambda: cluster.started() == ["a#1", "a#1"], "its start may have been lost", limit=1)
+
+
 async def test_takeover_from_a_stale_list_starts_no_extra_node(environment: Environment) -> None:
     """The list is older than the stored job, so the first write conflicts and the stored job takes over."""
     cluster = Cluster(environment, "a", "b")
@@ -414,5 +442,6 @@ async def test_unresponsive_hub_does_not_block_the_controller(environment: Envir
             return Online((), 0.0)
 
         cluster.peers.answer(ListOnline, hangs)
+        cluster.peers.publish(PresenceChanged(open_since=0.0))
         cluster.apply("a")
         await cluster.until(lambda: cluster.writes(PatchNode), "it is marked and cordoned", limit=60)

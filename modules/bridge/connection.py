@@ -1,0 +1,139 @@
+"""The connection to NATS (nats-py). It tries the configured servers in turn, and buffers nothing in between."""
+
+import asyncio
+import contextlib
+import itertools
+import logging
+import ssl
+from collections.abc import Callable
+
+from nats.aio.client import Client
+from nats.aio.msg import Msg
+from nats.errors import Error as NatsError
+
+from beehive.backoff import doubling
+from modules.bridge.config import Config
+
+log = logging.getLogger(__name__)
+# asyncio's streams cause this warning whenever a connection ends that was upgraded to TLS, as those to NATS are.
+logging.getLogger("asyncio").addFilter(lambda record: "eof_received() has no effect" not in str(record.msg))
+
+_ERRORS = (NatsError, OSError, TimeoutError)
+_CONNECT_TIMEOUT, _CLOSE_TIMEOUT = 3, 1.0
+_PING_INTERVAL, _MAX_PINGS = 1, 3
+_POLL = 0.1
+_MAX_SILENT_POLLS = 100
+"""After this many polls without a message, another server is tried, since this one may be cut off from its cluster."""
+
+
+class Connection:
+    """A subscription to at most one subject, and a way to publish. `first` in [0, 1) selects the first server."""
+
+    def __init__(self, config: Config, name: str, receive: Callable[[bytes], None], first: float) -> None:
+        self.subject = ""
+        """The subject to subscribe to, or empty for none. It may be changed at any time."""
+        self.problem = "the first connection to NATS is not established yet"
+        """Why there is no connection, or what NATS has refused. It is empty if all is well."""
+        self._config, self._name, self._receive = config, name, receive
+        start = int(first * len(config.servers))
+        self._servers = itertools.cycle((*config.servers[start:], *config.servers[:start]))
+        self._client: Client | None = None
+        self._last_error = ""
+        self._silent_polls = 0
+        self._closed = False
+
+    @property
+    def is_connected(self) -> bool:
+        return self._client is not None
+
+    async def publish(self, subject: str, payload: bytes) -> None:
+        """Publish a message, or drop it if there is no connection."""
+        if self._client is not None:
+            with contextlib.suppress(*_ERRORS):
+                await self._client.publish(subject, payload)
+
+    def close(self) -> None:
+        """Make `run` return."""
+        self._closed = True
+
+    async def run(self) -> None:
+        """Stay connected until `close` is called."""
+        delays = doubling(0.05, 1.0)
+        while not self._closed:
+            client, server, self._last_error = Client(), next(self._servers), ""
+            try:
+                await self._connect(client, server)
+                delays = doubling(0.05, 1.0)
+                await self._follow(client)
+            except _ERRORS as error:
+                self._fail(f"cannot connect to NATS at {server}: {self._last_error or _text(error)}")
+            else:
+                if not client.is_connected:
+                    self._fail(f"lost the connection to NATS at {server}")
+            finally:
+                self._client = None
+                await _close(client)
+            await asyncio.sleep(next(delays))
+
+    async def _connect(self, client: Client, server: str) -> None:
+        context = await asyncio.to_thread(_context, self._config)
+        async with asyncio.timeout(2 * _CONNECT_TIMEOUT):
+            await client.connect(
+                f"tls://{server}", name=self._name, tls=context, error_cb=self._on_error, allow_reconnect=False,
+                max_reconnect_attempts=1, reconnect_time_wait=0, connect_timeout=_CONNECT_TIMEOUT,
+                ping_interval=_PING_INTERVAL, max_outstanding_pings=_MAX_PINGS, flush_timeout=_CONNECT_TIMEOUT,
+            )  # fmt: skip
+        if self.problem:
+            log.info("connected to NATS at %s", server)
+        self._client, self.problem, self._silent_polls = client, "", 0
+
+    async def _follow(self, client: Client) -> None:
+        """Keep the subscription current until the connection ends or should be replaced."""
+        subject, subscription = "", None
+        while client.is_connected and not self._closed and self._silent_polls < _MAX_SILENT_POLLS:
+            if subject != self.subject:
+                if subscription:
+                    await subscription.unsubscribe()
+                subject = self.subject
+                subscription = await client.subscribe(subject, cb=self._on_message) if subject else None
+            self._silent_polls += bool(subject) and len(self._config.servers) > 1
+            await asyncio.sleep(_POLL)
+
+    async def _on_message(self, message: Msg) -> None:
+        self._silent_polls = 0
+        self._receive(message.data)
+
+    async def _on_error(self, error: Exception) -> None:
+        self._last_error = _text(error)
+        if "permissions violation" in self._last_error.lower():
+            advice = "check that bridge.certFile is this mode's certificate, and its permissions in NATS"
+            self._fail(f"NATS refuses this process: {self._last_error}; {advice}")
+
+    def _fail(self, problem: str) -> None:
+        if problem.partition(" at ")[0] != self.problem.partition(" at ")[0]:  # Log an outage once for all servers.
+            log.warning("%s", problem)
+        self.problem = problem
+
+
+def _context(config: Config) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    try:
+        context.load_verify_locations(config.ca_file)
+    except OSError as error:
+        raise OSError(f"bridge.caFile {config.ca_file} cannot be used: {_text(error)}") from None
+    try:
+        context.load_cert_chain(config.cert_file, config.key_file, password="")
+    except OSError as error:
+        files = f"bridge.certFile {config.cert_file} and bridge.keyFile {config.key_file}"
+        raise OSError(f"{files} cannot be used: {_text(error)}") from None
+    return context
+
+
+async def _close(client: Client) -> None:
+    with contextlib.suppress(*_ERRORS, RuntimeError):  # uvloop raises RuntimeError for a write to a closed transport.
+        async with asyncio.timeout(_CLOSE_TIMEOUT):
+            await client.close()
+
+
+def _text(error: Exception) -> str:
+    return getattr(error, "strerror", None) or str(error) or type(error).__name__

@@ -1,0 +1,339 @@
+"""The bridge of a controller. While the process leads, it has a link to each hub and stands in for all of them."""
+
+import asyncio
+import itertools
+import logging
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from typing import Any, get_args
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from beehive.environment import Environment
+from beehive.errors import PeerFailedError, RequestTimeoutError, UndeliverableError
+from beehive.message import Envelope, Lagged, Request
+from beehive.messages.fleet import (
+    InventoryReported,
+    ListOnline,
+    NodeMessage,
+    NodeOffline,
+    NodeOnline,
+    Online,
+    PostResult,
+    PresenceChanged,
+    SendToNode,
+    Session,
+)
+from beehive.messages.hubs import SessionAlive
+from beehive.messages.kubernetes import LeadershipChanged, RecordEvent, SecretChanged
+from beehive.module import Endpoint
+from beehive.module_metrics import Labels, ModuleMetrics
+from beehive.router import Kinds
+from modules.bridge import codec, metrics
+from modules.bridge.access import Access
+from modules.bridge.codec import Header
+from modules.bridge.config import Config
+from modules.bridge.connection import Connection
+from modules.bridge.directory import Directory
+from modules.bridge.link import MAX_BACKLOG, SUSPECT_AFTER, TICK, Link, Side, deliver
+from modules.bridge.roster import Roster
+from modules.net.fleet_return import FleetReturn
+
+log = logging.getLogger(__name__)
+
+_MAX_POSTS = 10_000
+"""The number of POSTed reports for which it is remembered where the response must go."""
+_RELIST_DELAY = 0.02
+"""Seconds for which changes of whole hubs are collected, because each announcement makes modules list all sessions."""
+
+
+class ControllerBridge:
+    """The module that connects the leader to the hubs. It is ready without them, so that the webhooks are served."""
+
+    accepts: Kinds = (SendToNode, PostResult, ListOnline, LeadershipChanged, SecretChanged, Lagged)
+    sends: Kinds = (NodeMessage, NodeOnline, NodeOffline, InventoryReported, PresenceChanged, RecordEvent)
+    asks: Kinds = get_args(codec.HubRequest)
+
+    def __init__(self, config: Config, environment: Environment, access: Access) -> None:
+        self._environment, self._access = environment, access
+        self._connection = Connection(config, "controller", self._receive, environment.random())
+        self._epochs = itertools.count(int(environment.now() * 1e6))
+        """The epochs for the fleet, which start above those of an earlier run."""
+        self._until = 0.0
+        self._term: _Term | None = None
+        self.counters: Counter[str] = Counter()
+        self.metrics = ModuleMetrics(metrics.CONNECTED, metrics.HUBS, metrics.MESSAGES, metrics.RETRANSMISSIONS)
+        self.metrics.derived(metrics.CONNECTED, lambda: float(self._connection.is_connected))
+        self.metrics.derived(metrics.HUBS, lambda: term.hubs_by_state if (term := self._term) else {})
+        metrics.export(self.metrics, self.counters)
+
+    @property
+    def warning(self) -> str:
+        """Why it is not known which nodes are connected, or an empty string."""
+        term = self._term
+        return self._connection.problem or (term.problem if term else "")
+
+    async def run(self, endpoint: Endpoint) -> None:
+        """Run until the inbox is closed."""
+        self._endpoint, self._clock = endpoint, asyncio.get_running_loop().time
+        async with asyncio.TaskGroup() as self._group:
+            self._group.create_task(self._connection.run())
+            checks = self._group.create_task(self._check_periodically())
+            endpoint.ready()
+            try:
+                async for envelope in endpoint.messages():
+                    self._handle(envelope)
+            finally:
+                checks.cancel()
+                self._end_term()
+                self._connection.close()
+
+    def _leads(self) -> bool:
+        return self._clock() < self._until
+
+    def _handle(self, envelope: Envelope) -> None:
+        body = envelope.body
+        if not self._leads():
+            self._end_term()
+        if isinstance(body, LeadershipChanged):
+            self._until = body.until
+            if not self._leads():
+                self._end_term()
+            elif self._term is None:
+                self._term, self._connection.subject = _Term(self), codec.LEADER_SUBJECT
+        elif isinstance(body, ListOnline):
+            self._endpoint.reply(envelope, self._term.online() if self._term else Online((), 0.0))
+        elif self._term:
+            self._term.handle_local(body)
+
+    def _end_term(self) -> None:
+        if self._term:
+            self._term.end()
+            self._term, self._connection.subject = None, ""
+
+    def _receive(self, payload: bytes) -> None:
+        try:
+            header, data = codec.unpack(payload)
+        except codec.INVALID:
+            self.counters["invalid"] += 1
+            return
+        if self._term and self._leads():
+            self._term.receive(header, data)
+
+    async def _check_periodically(self) -> None:
+        while True:
+            await asyncio.sleep(TICK)
+            if not self._leads():
+                self._end_term()
+            elif self._term:
+                self._term.tick()
+
+
+class _Term:
+    """What one leader term knows about the hubs."""
+
+    def __init__(self, bridge: ControllerBridge) -> None:
+        self._endpoint, self._environment, self._access = bridge._endpoint, bridge._environment, bridge._access
+        self._connection, self._group, self._counters = bridge._connection, bridge._group, bridge.counters
+        self._leads: Callable[[], bool] = bridge._leads
+        self._side = Side(self._group, self._counters, self._publish, codec.from_hub, self._handle_remote)
+        self._directory = Directory(bridge._epochs.__next__, bridge._clock, self._endpoint.publish, self._send)
+        self._roster = Roster()
+        self._links: dict[str, Link] = {}
+        self._listing: dict[str, list[Session]] = {}
+        """By hub whose list of sessions is incomplete, the part that has arrived."""
+        self._leaving: set[str] = set()
+        self._hubs: tuple[str, ...] = ()
+        self._return: FleetReturn | None = None
+        """None while the presence of some nodes is unknown."""
+        self._relist: asyncio.TimerHandle | None = None
+        self._posts: dict[int, tuple[Link, int]] = {}
+        self._tickets = bridge._epochs
+        self._calls: set[asyncio.Task[None]] = set()
+        self.problem = "no hub is linked"
+        self.hubs_by_state: dict[Labels, float] = {("linked",): 0, ("unreachable",): 0}
+
+    def end(self) -> None:
+        """Close all links. The hubs keep their nodes, and link to the next leader."""
+        for link in self._links.values():
+            link.close()
+        for task in self._calls:
+            task.cancel()
+        if self._relist:
+            self._relist.cancel()
+        self._endpoint.publish(PresenceChanged(open_since=0.0, relist=True))
+
+    def online(self) -> Online:
+        return Online(self._directory.sessions(), self._open_since)
+
+    @property
+    def _open_since(self) -> float:
+        return self._return.since if self._return else 0.0
+
+    # ---- links ------------------------------------------------------------------------------------------------------
+
+    async def _publish(self, link: Link, payload: bytes) -> None:
+        if self._leads():
+            await self._connection.publish(codec.hub_subject(link.hub), payload)
+
+    def receive(self, header: Header, data: bytes) -> None:
+        """Take a NATS message from a hub."""
+        hub, link = header.hub, self._links.get(header.hub)
+        if link and (link.number, link.token) == (header.link, header.token):
+            link.receive(header, data)
+        elif header.token:
+            reset = codec.pack(Header(hub, header.link, header.token, reset=True))
+            self._group.create_task(self._connection.publish(codec.hub_subject(hub), reset))
+        elif link is None or link.number < header.link:
+            if link:
+                self._drop(link)
+            self._links[hub] = Link(self._side, hub, header.link, self._environment.new_id())
+            self._listing[hub] = []
+            self._assess()
+
+    def _drop(self, link: Link) -> None:
+        """End a link. Unless the hub has left, its nodes are unknown until it or they return."""
+        link.close()
+        del self._links[link.hub]
+        self._listing.pop(link.hub, None)
+        nodes = self._directory.drop_hub(link.hub)
+        if link.hub in self._leaving:
+            self._leaving.remove(link.hub)
+        elif nodes or link.hub not in self._roster.missing:
+            self._roster.lost(link.hub, nodes)
+        self._assess()
+        self._announce_relist()
+
+    def tick(self) -> None:
+        """Apply the timeouts."""
+        for link in tuple(self._links.values()):
+            link.silence += TICK
+            if link.is_dead or link.stream.backlog > MAX_BACKLOG:
+                self._drop(link)
+        if self.hubs_by_state["linked",]:
+            for hub in self._roster.wait(TICK):
+                log.warning("hub %s has not returned, and its nodes count as disconnected from now on", hub)
+        self._directory.expire()
+        self._assess()
+        if self._return and self._return.observe(len(self._directory), self._environment.now()):
+            self._endpoint.publish(PresenceChanged(open_since=self._open_since))
+
+    def _assess(self) -> None:
+        """Decide whether every node's presence is known, and tell the modules and the hubs what has changed."""
+        hubs = tuple(sorted({*self._links, *self._roster.missing} - self._leaving))
+        linked = {hub for hub, link in self._links.items() if link.silence < SUSPECT_AFTER} - self._leaving
+        linked -= self._listing.keys()
+        unreachable = [hub for hub in hubs if hub not in linked]
+        self.hubs_by_state = {("linked",): len(linked), ("unreachable",): len(unreachable)}
+        self.problem = (
+            f"waiting for hub {', '.join(unreachable)}" if unreachable else "" if hubs else "no hub is linked"
+        )
+        if hubs != self._hubs:
+            self._hubs = hubs
+            for hub in self._links.keys() - self._listing.keys():  # The others have yet to send their own list.
+                self._send(hub, codec.Hubs(hubs))
+        if bool(self.problem) != (self._return is None):
+            log.info("the presence of nodes is %s", f"unknown: {self.problem}" if self.problem else "known")
+            self._return = None if self.problem else FleetReturn(self._environment.now(), len(self._directory))
+            self._endpoint.publish(PresenceChanged(open_since=self._open_since, relist=self._relist is not None))
+
+    def _announce_relist(self) -> None:
+        def announce() -> None:
+            self._relist = None
+            self._endpoint.publish(PresenceChanged(open_since=self._open_since, relist=True))
+
+        self._relist = self._relist or asyncio.get_running_loop().call_later(_RELIST_DELAY, announce)
+
+    # ---- messages to hubs -------------------------------------------------------------------------------------------
+
+    def handle_local(self, body: SendToNode | PostResult | SecretChanged | Lagged) -> None:
+        """Pass a message from the local bus to the hubs that it concerns."""
+        if isinstance(body, SendToNode):
+            self._directory.route(body)
+        elif isinstance(body, PostResult):
+            if found := self._posts.pop(body.ticket, None):
+                found[0].send(replace(body, ticket=found[1]))
+        else:
+            names = [name for name in self._access.secrets if isinstance(body, Lagged) or name == body.name]
+            for name, link in itertools.product(names, self._links.values()):
+                link.send(SecretChanged(name=name), urgent=True)
+
+    def _send(self, hub: str, message: Struct) -> None:
+        self._links[hub].send(message)
+
+    # ---- messages from hubs -----------------------------------------------------------------------------------------
+
+    def _handle_remote(self, link: Link, message: codec.FromHub) -> Awaitable[None] | None:
+        if isinstance(message, NodeMessage):
+            return self._forward(link, message)
+        if isinstance(message, RecordEvent):
+            return deliver(self._endpoint, message) if self._allows(link, message) else None
+        hub, directory = link.hub, self._directory
+        match message:
+            case NodeOnline(node=node, epoch=epoch):
+                now = self._environment.now()
+                directory.online(hub, Session(node, epoch, now, message.legacy, message.features, message.duplicate))
+                self._roster.found(node)
+            case NodeOffline():
+                directory.offline(hub, message.node, message.epoch)
+            case InventoryReported():
+                directory.inventory(hub, message)
+            case SessionAlive():
+                directory.alive(hub, message)
+            case codec.Call():
+                task = self._group.create_task(self._serve(link, message))
+                self._calls.add(task)
+                task.add_done_callback(self._calls.discard)
+            case codec.SomeSessions():
+                self._listing.setdefault(hub, []).extend(message.sessions)
+            case codec.Synced():
+                self._adopt(hub, message.hubs)
+            case codec.Leaving():
+                self._leaving.add(hub)
+                self._roster.forget(hub)
+                directory.drop_hub(hub)
+                self._announce_relist()
+                self._assess()
+        return None
+
+    def _adopt(self, hub: str, others: tuple[str, ...]) -> None:
+        """Take over a hub's whole list of sessions. One event for each would overflow the subscribers' inboxes."""
+        self._roster.linked(hub, others)
+        for session in self._listing.pop(hub, ()):
+            self._directory.online(hub, session, announce=False)
+            self._roster.found(session.node)
+        self._announce_relist()
+        self._assess()
+        self._send(hub, codec.Hubs(self._hubs))
+
+    def _forward(self, link: Link, message: NodeMessage) -> Awaitable[None] | None:
+        if message.ticket:
+            ticket = next(self._tickets)
+            self._posts[ticket] = link, message.ticket
+            if len(self._posts) > _MAX_POSTS:
+                del self._posts[next(iter(self._posts))]
+            return deliver(self._endpoint, replace(message, ticket=ticket))
+        if epoch := self._directory.epoch_of(link.hub, message.node, message.epoch):
+            return deliver(self._endpoint, replace(message, epoch=epoch))
+        self._counters["fenced"] += 1
+        return None
+
+    async def _serve(self, link: Link, call: codec.Call) -> None:
+        error = "the controller does not allow this request; give it and the hubs the same cloudhub settings"
+        result = codec.Result(call.number, error=error)
+        request: Request[Any] = call.request
+        if self._allows(link, call.request):
+            try:
+                result = codec.result_of(call.number, await self._endpoint.ask(request))
+            except (RequestTimeoutError, PeerFailedError, UndeliverableError) as failure:
+                result = codec.Result(call.number, error=str(failure))
+        link.send(result, urgent=True)
+
+    def _allows(self, link: Link, message: codec.HubRequest | RecordEvent) -> bool:
+        if self._access.allows(message):
+            return True
+        self._counters["denied"] += 1
+        if self._counters["denied"].bit_count() == 1:
+            log.warning("denied a %s from hub %s, which is about a foreign object", type(message).__name__, link.hub)
+        return False

@@ -1,0 +1,200 @@
+"""Knows which hub has each node's session, and keeps it to one session per node. It does no I/O.
+
+Hubs number their sessions independently, so each session gets an epoch for the whole fleet here. If two hubs have a
+session for one node, the later one counts and the other is pinged. If that answers, the later one is pinged too,
+because the hubs' clocks may differ. An agent never keeps two connections, so two answers prove that there are two
+hosts. A session that does not answer is evicted. Commands that change the host wait for the outcome.
+"""
+
+import itertools
+from collections.abc import Callable
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from beehive.message import Event
+from beehive.messages.fleet import InventoryReported, NodeOffline, NodeOnline, SendToNode, Session
+from beehive.messages.hubs import EvictSession, ProbeSession, SessionAlive
+from beehive.messages.tasks import RollBackTask, StartTask
+
+PROBE_TIMEOUT = 4.0
+REMEMBERED = 120.0
+"""Seconds for which a node stays a duplicate, as within one hub."""
+
+
+class _Place(Struct, gc=False):
+    """A session on a hub."""
+
+    hub: str
+    epoch: int
+    """The hub's own epoch."""
+    flagged: bool
+    """Whether the hub itself has seen two hosts."""
+    session: Session
+
+
+class _Contest(Struct):
+    """A session that has been replaced from another hub, until it is known which of the two is alive."""
+
+    rival: _Place
+    held: list[SendToNode]
+    probed: _Place
+    probe: int = 0
+    deadline: float = 0.0
+
+
+class Directory:
+    """The sessions of all hubs. `send` takes a hub and a command for it, and `publish` an event for the local bus."""
+
+    def __init__(
+        self, new_epoch: Callable[[], int], clock: Callable[[], float], publish: Callable[[Event], None],
+        send: Callable[[str, SendToNode | ProbeSession | EvictSession], None],
+    ) -> None:  # fmt: skip
+        self._new_epoch, self._clock, self._publish, self._send = new_epoch, clock, publish, send
+        self._places: dict[str, _Place] = {}
+        self._contests: dict[str, _Contest] = {}
+        self._duplicates: dict[str, float] = {}
+        self._probes = itertools.count(1)
+        self._features: dict[tuple[str, ...], tuple[str, ...]] = {}
+        """One copy of each list of features, which all sessions share."""
+
+    def __len__(self) -> int:
+        return len(self._places)
+
+    def sessions(self) -> tuple[Session, ...]:
+        """Return the session of each connected node."""
+        return tuple([place.session for place in self._places.values()])
+
+    def epoch_of(self, hub: str, node: str, epoch: int) -> int:
+        """Return the fleet's epoch for a hub's session, or 0 if that is not the node's current session."""
+        place = self._places.get(node)
+        return place.session.epoch if place and place.epoch == epoch and place.hub == hub else 0
+
+    def route(self, command: SendToNode) -> None:
+        """Send a command to the node's hub. Without a session, drop it; the next session gets it again."""
+        node = command.node
+        if isinstance(command.body, StartTask | RollBackTask):
+            if node in self._duplicates:
+                return
+            if contest := self._contests.get(node):
+                contest.held.append(command)
+                return
+        if place := self._places.get(node):
+            self._send(place.hub, command)
+
+    # ---- what the hubs report ---------------------------------------------------------------------------------------
+
+    def online(self, hub: str, session: Session, *, announce: bool = True) -> None:
+        """Record a hub's new session, or a change of the duplicate flag of one that is known."""
+        node = session.node
+        if known := self._find(hub, node, session.epoch):
+            known.flagged = session.duplicate
+            self._refresh(node)
+            return
+        features = self._features.setdefault(session.features, session.features)
+        place = _Place(hub, session.epoch, session.duplicate, replace(session, features=features))
+        current, contest = self._places.get(node), self._contests.get(node)
+        rival = contest.rival if contest else None
+        if current and current.hub != hub:
+            if rival:
+                self._send(rival.hub, EvictSession(node=node, epoch=rival.epoch))
+            place, rival = (place, current) if session.since >= current.session.since else (current, place)
+        if place is not current:
+            self._install(place, announce=announce)
+        if rival:
+            contest = self._contests[node] = _Contest(rival, contest.held if contest else [], rival)
+            self._probe(contest, rival)
+
+    def offline(self, hub: str, node: str, epoch: int, *, announce: bool = True) -> None:
+        """Record the end of a hub's session."""
+        place = self._find(hub, node, epoch)
+        if place is None:
+            return
+        contest = self._contests.pop(node, None)
+        if contest is None:
+            del self._places[node]
+            if announce:
+                self._publish(NodeOffline(node=node, epoch=place.session.epoch))
+            return
+        if place is not contest.rival:
+            self._install(contest.rival, announce=announce)
+        for command in contest.held:
+            self.route(command)
+
+    def inventory(self, hub: str, event: InventoryReported) -> None:
+        """Keep a session's inventory, and announce it if that is the node's current session."""
+        if place := self._find(hub, event.node, event.epoch):
+            place.session = replace(place.session, inventory=event.inventory)
+            if place is self._places[event.node]:
+                self._publish(replace(event, epoch=place.session.epoch))
+
+    def alive(self, hub: str, event: SessionAlive) -> None:
+        """Handle the answer to a probe."""
+        node, contest = event.node, self._contests.get(event.node)
+        if contest is None or (contest.probed.hub, contest.probed.epoch, contest.probe) != (
+            hub, event.epoch, event.probe,
+        ):  # fmt: skip
+            return
+        if contest.probed is contest.rival:
+            self._probe(contest, self._places[node])
+            return
+        del self._contests[node]
+        self._duplicates[node] = self._clock() + REMEMBERED
+        self._send(contest.rival.hub, EvictSession(node=node, epoch=contest.rival.epoch, duplicate=True))
+        self._refresh(node)
+
+    def drop_hub(self, hub: str) -> list[str]:
+        """Remove a hub's sessions without announcing that. Return the nodes that have no session now."""
+        rivals = [contest.rival for contest in self._contests.values()]
+        places = [place for place in (*rivals, *self._places.values()) if place.hub == hub]
+        for place in places:
+            self.offline(hub, place.session.node, place.epoch, announce=False)
+        return [place.session.node for place in places if place.session.node not in self._places]
+
+    def expire(self) -> None:
+        """Evict the sessions that have not answered their probe, and forget the duplicates that have not recurred."""
+        now = self._clock()
+        for node, place in [(node, one.probed) for node, one in self._contests.items() if one.deadline <= now]:
+            self._send(place.hub, EvictSession(node=node, epoch=place.epoch))
+            self.offline(place.hub, node, place.epoch)
+        for node in [node for node, until in self._duplicates.items() if until <= now]:
+            del self._duplicates[node]
+            self._refresh(node)
+
+    # ---- internals --------------------------------------------------------------------------------------------------
+
+    def _find(self, hub: str, node: str, epoch: int) -> _Place | None:
+        contest = self._contests.get(node)
+        for place in (self._places.get(node), contest.rival if contest else None):
+            if place and place.epoch == epoch and place.hub == hub:
+                return place
+        return None
+
+    def _install(self, place: _Place, *, announce: bool) -> None:
+        """Make a session the node's current one, under a new epoch."""
+        node = place.session.node
+        duplicate = place.flagged or node in self._duplicates
+        session = place.session = replace(place.session, epoch=self._new_epoch(), duplicate=duplicate)
+        self._places[node] = place
+        if announce:
+            self._announce(session)
+            if session.inventory:
+                self._publish(InventoryReported(node=node, epoch=session.epoch, inventory=session.inventory))
+
+    def _refresh(self, node: str) -> None:
+        """Announce the node's session again if its duplicate flag has changed."""
+        place = self._places.get(node)
+        if place and place.session.duplicate != (place.flagged or node in self._duplicates):
+            place.session = replace(place.session, duplicate=not place.session.duplicate)
+            self._announce(place.session)
+
+    def _announce(self, one: Session) -> None:
+        self._publish(
+            NodeOnline(
+                node=one.node, epoch=one.epoch, legacy=one.legacy, features=one.features, duplicate=one.duplicate
+            )
+        )
+
+    def _probe(self, contest: _Contest, place: _Place) -> None:
+        contest.probed, contest.probe, contest.deadline = place, next(self._probes), self._clock() + PROBE_TIMEOUT
+        self._send(place.hub, ProbeSession(node=place.session.node, epoch=place.epoch, probe=contest.probe))

@@ -1,0 +1,139 @@
+"""One link between a hub and the leader: the tasks that send its stream's batches and handle the received ones."""
+
+import asyncio
+import contextlib
+import logging
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from msgspec import Struct
+
+from beehive.errors import InboxFullError, UndeliverableError
+from beehive.message import Command
+from beehive.module import Endpoint
+from modules.bridge import codec
+from modules.bridge.codec import Header
+from modules.bridge.stream import Stream
+
+log = logging.getLogger(__name__)
+
+TICK = 0.25
+"""Seconds between checks. Silence is counted in ticks, so that a stalled process does not blame the other side."""
+SUSPECT_AFTER, DEAD_AFTER = 5.0, 20.0
+"""Seconds of silence after which the other side counts as unreachable, and after which the link is given up."""
+MAX_BACKLOG = 64 * 1024**2
+_YIELD_EVERY = 128
+
+
+class Side(Struct, frozen=True):
+    """What the links of one bridge have in common."""
+
+    group: asyncio.TaskGroup
+    counters: Counter[str]
+    publish: Callable[["Link", bytes], Awaitable[None]]
+    decode: Callable[[bytes], Any]
+    handle: Callable[["Link", Any], Awaitable[None] | None]
+    """Handles a received message. The next one waits for the awaitable, if there is one."""
+
+
+class Link:
+    """A link, which runs from its creation until `close`."""
+
+    def __init__(self, side: Side, hub: str, number: int, token: str = "") -> None:
+        self.hub, self.number, self.token = hub, number, token
+        self.silence = 0.0
+        self.stream = Stream()
+        self._side = side
+        self._closed = False
+        self._wake = asyncio.Event()
+        self._batches: asyncio.Queue[list[bytes]] = asyncio.Queue()
+        self._tasks = side.group.create_task(self._transmit()), side.group.create_task(self._handle_batches())
+
+    def close(self) -> None:
+        """Stop sending and receiving. Messages that are still queued are lost."""
+        self._closed = True
+        self._wake.set()
+        for task in self._tasks:
+            task.cancel()
+
+    def send(self, message: Struct, *, urgent: bool = False) -> None:
+        """Queue a message for the other side."""
+        try:
+            self.stream.push(codec.encode(message), urgent=urgent)
+        except (TypeError, ValueError, OverflowError):
+            self._invalid(f"a {type(message).__name__} cannot be encoded")
+            return
+        self._side.counters["sent"] += 1
+        self._wake.set()
+
+    def receive(self, header: Header, data: bytes) -> None:
+        """Take a NATS message that belongs to this link."""
+        self.silence = 0.0
+        self.stream.acknowledge(header.ack)
+        try:
+            if (lines := self.stream.receive(header.batch, data)) is not None:
+                self._batches.put_nowait(lines)
+        except ValueError as error:
+            self._invalid(str(error))
+            self.close()
+        if self.stream.backlog:
+            self._wake.set()
+
+    @property
+    def is_dead(self) -> bool:
+        """Whether the link must be replaced."""
+        return self._closed or self.silence >= DEAD_AFTER
+
+    async def _transmit(self) -> None:
+        clock, stream = asyncio.get_running_loop().time, self.stream
+        while not self._closed:  # nats-py swallows a cancellation while it flushes.
+            self._wake.clear()
+            if found := stream.outgoing(clock()):
+                self._side.counters["retransmissions"] += stream.retransmitted
+                header = Header(self.hub, self.number, self.token, found[0], stream.handled)
+                await self._side.publish(self, codec.pack(header, found[1]))
+                continue
+            with contextlib.suppress(TimeoutError):
+                async with asyncio.timeout_at(stream.due):
+                    await self._wake.wait()
+
+    async def _handle_batches(self) -> None:
+        side = self._side
+        while True:
+            for nth, line in enumerate(await self._batches.get(), 1):
+                try:
+                    message = side.decode(line)
+                except codec.INVALID as error:  # Its text could quote a secret.
+                    self._invalid(f"a message cannot be decoded ({type(error).__name__})")
+                    continue
+                side.counters["received"] += 1
+                if (pending := side.handle(self, message)) is not None:
+                    await pending
+                if nth % _YIELD_EVERY == 0 or self._closed:
+                    await asyncio.sleep(0)
+            self.stream.done()
+            self._wake.set()
+
+    def _invalid(self, why: str) -> None:
+        count = self._side.counters["invalid"] = self._side.counters["invalid"] + 1
+        if count.bit_count() == 1:
+            log.warning("dropped a message on the link of hub %s: %s; do both run the same release?", self.hub, why)
+
+
+def deliver(endpoint: Endpoint, command: Command) -> Awaitable[None] | None:
+    """Send a command on the local bus. Return an awaitable if it must wait for space, which has no time limit."""
+    try:
+        sent = endpoint.send(command)
+    except UndeliverableError:  # The process is shutting down.
+        return None
+    return None if sent.done() else _keep_sending(endpoint, command, sent)
+
+
+async def _keep_sending(endpoint: Endpoint, command: Command, sent: Awaitable[None]) -> None:
+    with contextlib.suppress(UndeliverableError):
+        while True:
+            try:
+                return await sent
+            except InboxFullError:
+                sent = endpoint.send(command)

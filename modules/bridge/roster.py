@@ -1,0 +1,54 @@
+"""Tracks the hubs that the leader cannot reach, whose nodes may well be connected. It does no I/O."""
+
+from collections.abc import Collection, Iterable
+
+ISOLATED_AFTER = 120.0
+"""Seconds without NATS after which a hub hands its nodes over."""
+FORGET_AFTER = 180.0
+"""Seconds for which a missing hub is waited for while others can be reached. By then it is dead or has no nodes."""
+
+
+class Roster:
+    """The missing hubs of one leader term."""
+
+    def __init__(self) -> None:
+        self.missing: dict[str, float] = {}
+        """By hub, the seconds for which it has been waited for."""
+        self._nodes: dict[str, set[str]] = {}
+        """By missing hub, its nodes that have not connected elsewhere. A hub that was never linked has no entry."""
+        self._seen: set[str] = set()
+        """The hubs that this leader has heard of. Another hub's older list does not bring them back."""
+
+    def linked(self, hub: str, others: Iterable[str]) -> None:
+        """Record that a hub has listed its sessions, and the hubs that an earlier leader told it about."""
+        self._seen.add(hub)
+        self.forget(hub)
+        self.missing |= {other: 0.0 for other in others if other not in self._seen}
+        self._seen.update(self.missing)
+
+    def lost(self, hub: str, nodes: Collection[str]) -> None:
+        """Record that the link of a hub with these nodes has ended without notice."""
+        self.missing[hub] = 0.0
+        if nodes:
+            self._nodes[hub] = set(nodes)
+
+    def forget(self, hub: str) -> None:
+        """Stop waiting for a hub."""
+        self._seen.add(hub)
+        self.missing.pop(hub, None)
+        self._nodes.pop(hub, None)
+
+    def found(self, node: str) -> None:
+        """Record that a node has a session. A hub whose nodes have all moved is no longer waited for."""
+        for hub, nodes in tuple(self._nodes.items()):
+            nodes.discard(node)
+            if not nodes:
+                self.forget(hub)
+
+    def wait(self, seconds: float) -> list[str]:
+        """Let time pass during which another hub could be reached. Forget and return the hubs whose time is up."""
+        self.missing = {hub: waited + seconds for hub, waited in self.missing.items()}
+        overdue = [hub for hub, waited in self.missing.items() if waited >= FORGET_AFTER]
+        for hub in overdue:
+            self.forget(hub)
+        return overdue

@@ -1,0 +1,85 @@
+"""Delivers lines in order and exactly once over a transport that may lose or repeat a message. It does no I/O.
+
+Each side has at most one batch in flight, and repeats it until the other side has handled it. That bounds what NATS
+holds for a busy receiver, so it never counts as a slow consumer. Lines are cut into batches at any byte, so their
+length is not limited by NATS's payload size.
+"""
+
+from collections import deque
+
+MAX_BATCH = 256 * 1024
+MAX_LINE = 16 * 1024**2
+RESEND, HEARTBEAT = 1.0, 0.5
+
+
+class Stream:
+    """One side's state. Times are in seconds on any monotonic clock."""
+
+    def __init__(self) -> None:
+        self.backlog = 0
+        """The number of bytes that the other side has not acknowledged."""
+        self.handled = 0
+        """The number of the last batch that this side has handled."""
+        self.retransmitted = False
+        """Whether the last result of `outgoing` repeated a batch."""
+        self._lines: deque[bytes] = deque()
+        self._rest = b""
+        self._batch, self._data, self._resend_at = 0, b"", 0.0
+        self._heartbeat_at = float("-inf")
+        self._received, self._partial = 0, b""
+
+    def push(self, line: bytes, *, urgent: bool = False) -> None:
+        """Queue a line, which must not contain a line break. An urgent one overtakes those that are waiting."""
+        self._lines.appendleft(line) if urgent else self._lines.append(line)
+        self.backlog += len(line) + 1
+
+    def outgoing(self, now: float) -> tuple[int, bytes] | None:
+        """Return the batch to send now with its number, `(0, b"")` if only a header is due, or None."""
+        self.retransmitted = bool(self._data) and now >= self._resend_at
+        if not self._data and (self._rest or self._lines):
+            self._batch, self._data = self._batch + 1, self._cut()
+        elif not self.retransmitted:
+            if now < self._heartbeat_at:
+                return None
+            self._heartbeat_at = now + HEARTBEAT
+            return 0, b""
+        self._resend_at, self._heartbeat_at = now + RESEND, now + HEARTBEAT
+        return self._batch, self._data
+
+    @property
+    def due(self) -> float:
+        """When `outgoing` next has a result if nothing else happens."""
+        return min(self._heartbeat_at, self._resend_at) if self._data else self._heartbeat_at
+
+    def _cut(self) -> bytes:
+        parts, size = [self._rest], len(self._rest)
+        while self._lines and size < MAX_BATCH:
+            line = self._lines.popleft()
+            parts += line, b"\n"
+            size += len(line) + 1
+        data = b"".join(parts)
+        self._rest = data[MAX_BATCH:]
+        return data[:MAX_BATCH]
+
+    def acknowledge(self, batch: int) -> None:
+        """Record that the other side has handled this batch."""
+        if batch == self._batch:
+            self.backlog -= len(self._data)
+            self._data = b""
+
+    def receive(self, batch: int, data: bytes) -> list[bytes] | None:
+        """Return the lines that a new batch completes, or None if it is not new. Call `done` after handling them.
+
+        Raise ValueError if a line is longer than `MAX_LINE`.
+        """
+        if batch != self.handled + 1 or batch == self._received:
+            return None
+        self._received = batch
+        *lines, self._partial = (self._partial + data).split(b"\n")
+        if len(self._partial) > MAX_LINE:
+            raise ValueError(f"a message is longer than {MAX_LINE} bytes")
+        return lines
+
+    def done(self) -> None:
+        """Record that the last received batch is handled, so that its acknowledgement is due."""
+        self.handled, self._heartbeat_at = self._received, float("-inf")

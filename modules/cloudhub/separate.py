@@ -1,0 +1,133 @@
+"""The hub of `--mode hub`. It stays open whoever leads, and hands its nodes over gradually when it must close."""
+
+import asyncio
+import math
+
+from beehive.message import Envelope, Lagged
+from beehive.messages.accounts import ReviewPodToken
+from beehive.messages.fleet import InventoryReported, NodeMessage, NodeOffline, NodeOnline, PostResult, SendToNode
+from beehive.messages.hubs import (
+    EvictSession,
+    HandOverNodes,
+    ListGrants,
+    NodeExists,
+    ProbeSession,
+    SendSessions,
+    SessionAlive,
+    SessionsListed,
+    ShareBandwidth,
+)
+from beehive.messages.kubernetes import GetSecret, PatchObject, PutSecret, RecordEvent, SecretChanged
+from beehive.module import Endpoint
+from beehive.router import Kinds
+from modules.cloudhub.listener import Listener
+from modules.cloudhub.mirror.grants import ControllerGrants, GrantSource
+from modules.cloudhub.module import CloudHub, Running
+
+_ISOLATED = "this hub cannot reach the controller"
+
+
+class SeparateHub(CloudHub):
+    """The module that owns the ports for nodes in a process of its own. The bridge stands in for the controller."""
+
+    accepts: Kinds = (
+        SendToNode, PostResult, SendSessions, ProbeSession, EvictSession, ShareBandwidth, HandOverNodes, SecretChanged,
+        Lagged,
+    )  # fmt: skip
+    sends: Kinds = (NodeMessage, NodeOnline, NodeOffline, InventoryReported, SessionsListed, SessionAlive, RecordEvent)
+    asks: Kinds = (GetSecret, PutSecret, NodeExists, ListGrants, ReviewPodToken, PatchObject)
+    _running: "_SeparateRunning | None" = None
+
+    def _begin(self, endpoint: Endpoint, listeners: list[Listener], group: asyncio.TaskGroup) -> Running:
+        self._running = _SeparateRunning(self, endpoint, listeners, group)
+        return self._running
+
+    async def drain(self) -> None:
+        """Hand the nodes over to other hubs, and keep serving those that are still here."""
+        if self._running:
+            await self._running.drain()
+
+
+class _SeparateRunning(Running):
+    """One run of a separate hub."""
+
+    _handing_over: asyncio.Task[None] | None = None
+    _link = 0
+    """The bridge's link for which the sessions have yet to be listed, or 0."""
+
+    async def loop(self) -> None:
+        self._registry.on_probe_answered = lambda node, epoch, probe: self._endpoint.publish(
+            SessionAlive(node=node, epoch=epoch, probe=probe)
+        )
+        self._enrolment.rereads_revocations = True  # This hub may have been cut off from the changes.
+        try:
+            await super().loop()
+        finally:
+            if self._handing_over:
+                self._handing_over.cancel()
+
+    def _report_closed(self) -> None:
+        self._endpoint.waiting_for("a link to the leader through NATS")
+
+    def _handle(self, envelope: Envelope) -> None:
+        match envelope.body:
+            case SendToNode() as command:
+                self._registry.send(command)
+            case SendSessions(link=link):
+                self._link = link
+                self._announce_presence()
+                self._linked()
+            case ProbeSession() as probe:
+                self._registry.probe(probe)
+            case EvictSession() as eviction:
+                self._registry.evict(eviction)
+            case ShareBandwidth(hubs=hubs):
+                self._bandwidth_shares = hubs
+                if self._mirror:
+                    self._mirror.pacer.share(hubs)
+            case HandOverNodes():
+                self._handing_over = self._handing_over or self._group.create_task(self._hand_over(_ISOLATED))
+            case _:
+                super()._handle(envelope)
+
+    def _linked(self) -> None:
+        """Open the ports, and reload the Secrets, whose changes this hub has missed."""
+        self._enrolment.tokens_changed()
+        for watcher in self._watchers:
+            watcher.stale.set()
+        if self._draining:
+            return
+        if self._handing_over:
+            self._handing_over.cancel()
+            self._handing_over = None
+            if self._open_since:
+                self._accept()
+                self._endpoint.ready()
+        self._lead_until(math.inf)
+
+    def _run_checks(self) -> None:
+        super()._run_checks()
+        if self._opening is None:
+            self._report_closed()  # Without this sign of life, a start without a leader would count as hung.
+
+    def _announce_presence(self) -> None:
+        """List the sessions for a new link once the hub is open. Until then, no node's absence says anything."""
+        if self._link and self._open_since:
+            self._endpoint.publish(SessionsListed(link=self._link, sessions=self._registry.sessions.all()))
+            self._link = 0
+
+    async def drain(self) -> None:
+        self._draining = True
+        await self._hand_over("this hub is shutting down")
+
+    async def _hand_over(self, why: str) -> None:
+        self._shut()
+        self._endpoint.waiting_for(f"its nodes to move to other hubs, because {why}")
+        await self._registry.hand_over(why)
+        self._close(why)
+
+    def _grants(self) -> GrantSource:
+        return ControllerGrants(self._endpoint.ask)
+
+    async def _node_exists(self, name: str) -> bool:
+        return await self._endpoint.ask(NodeExists(name=name), 5.0)
