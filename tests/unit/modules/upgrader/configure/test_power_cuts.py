@@ -15,7 +15,7 @@ from modules.upgrader.tool.record import load_record, open_records
 from modules.upgrader.tool.request import Request, settings_of
 from tests.support.fakes.cut_disk import lay
 from tests.support.fakes.memory_host import FILE, K3S, OLD, MemoryHost
-from tests.support.upgrader.power_cuts import FEW, KEY, CutHost, CutServices, assert_recorded, same_but_for_times
+from tests.support.upgrader.power_cuts import FEW, KEY, NONE, CutHost, CutServices, assert_recorded, same_but_for_times
 
 TARGETS = {
     "file": (FILE, "modules.edgeHub.projectID"),
@@ -61,7 +61,7 @@ def run(root: Path, target, field: str, value: str, *, starts: int = 1, revert: 
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("again", [0, pytest.param(1, marks=pytest.mark.exhaustive)])
+@pytest.mark.parametrize("again", [0, pytest.param(1, marks=[pytest.mark.exhaustive, pytest.mark.timeout(1800)])])
 @pytest.mark.parametrize(("value", "revert"), [("good", False), ("bad", False), ("good", True)])
 @pytest.mark.parametrize("kind", TARGETS)
 def test_any_cut_ends_with_the_right_file_in_use(tmp_path, kind, value, revert, again):
@@ -76,7 +76,9 @@ def test_any_cut_ends_with_the_right_file_in_use(tmp_path, kind, value, revert, 
     succeeds, expected = value == "good" and not revert, settings(root)
     assert ("good" in expected) if succeeds else (expected == before)
     for _ in range(again + 1):
-        cuts = [(cut, len(one.memory.starts)) for one in hosts for cut in one.record_of_disk.cuts(FEW)]
+        cuts = [
+            (cut, len(one.memory.starts)) for one in hosts for cut in one.record_of_disk.cuts(NONE if again else FEW)
+        ]
         hosts = []
         for cut, starts in cuts:
             if (state := same_but_for_times(cut.tree, starts)) in seen:
