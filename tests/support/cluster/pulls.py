@@ -23,7 +23,8 @@ def pull_private_image_and_run_it(cluster: Cluster, workstation: Workstation, no
     workstation.type(blocks(PAGE, "Private registries")[0])
     wait_until(lambda: len(pods_of(cluster, "cloud")) == 2, 240, "the old replicas have ended", pause=1)
     with cluster.registry.private("shop:v1", [cluster.busybox(), {"/shop": b"private"}], SLEEP):
-        assert "authorization failed" in node.type(f"ctr images pull {IMAGE} || true")
+        refusal = node.type(f"ctr images pull {IMAGE} || true")
+        assert "401 Unauthorized" in refusal, refusal
         printed = workstation.type(blocks(PAGE, "A job")[0])
     entry = entry_of(cluster, "shop")
     assert (entry["phase"], [one["status"] for one in entry["imageStatus"]]) == ("Successful", ["True"]), entry
@@ -31,7 +32,7 @@ def pull_private_image_and_run_it(cluster: Cluster, workstation: Workstation, no
     cluster.run_pod("shop", node.name, IMAGE)
     cluster.api.kubectl("delete", "pod/shop", "--now", "--wait=false")
 
-    listed = f"ctr -n k8s.io images list name=={IMAGE}"
+    listed = f"ctr -n k8s.io images list | grep '^{IMAGE} '"
     assert "pinned=pinned" in node.type(listed)
     node.type(blocks(PAGE, "Pinning")[0])
     assert "pinned=pinned" not in node.type(listed)
