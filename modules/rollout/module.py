@@ -8,9 +8,10 @@ import asyncio
 import contextlib
 import functools
 import math
+from typing import NamedTuple
 
 from beehive.api.noderollout import UID_LABEL
-from beehive.api.nodeupgradejob import COMPLETED, FAILURE, NodeUpgradeJob
+from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, NodeUpgradeJob
 from beehive.backoff import doubling
 from beehive.environment import Environment
 from beehive.message import Lagged, Message
@@ -43,8 +44,17 @@ _ROUTINE_DELAY, _ROUTINE_DELAY_PER_NODE = 0.25, 0.0005
 _MAX_SLEEP = 60.0
 """The longest wait for a time on the wall clock, which may be changed."""
 _FIRST_BACKOFF, _MAX_BACKOFF = 0.5, 30.0
-_NEW_JOB = (False, 1, 0, False, False)
-"""The milestones of a job that the last pass has just created, which needs no further action."""
+
+
+class _Milestones(NamedTuple):
+    """The parts of a job's state that decisions depend on. The defaults are those of a job that was just created."""
+
+    rollout: str
+    has_ended: bool = False
+    generation: int = 1
+    failures: int = 0
+    is_idle: bool = False
+    runs_out: bool = False
 
 
 class RolloutModule:
@@ -69,8 +79,8 @@ class RolloutModule:
         self._due = math.inf
         """The time of the next pass, on the event loop's clock."""
         self._wakeup = asyncio.Event()
-        self._milestones: dict[str, object] = {}
-        """By UID of a rollout's job, the parts of its last state that decisions depend on."""
+        self._milestones: dict[str, _Milestones] = {}
+        """By UID of a rollout's job, its last state."""
         self.metrics = ModuleMetrics(*declared.ALL)
         self.metrics.begin(declared.ERRORS)
         for result in declared.CHECK_RESULTS:
@@ -123,13 +133,19 @@ class RolloutModule:
                 self._schedule(_URGENT_DELAY)
 
     def _reached_milestone(self, job: NodeUpgradeJob) -> bool:
-        """Return whether the job changed in a way that may need an action, and not only new counts."""
-        status = job.status
+        """Return whether the job changed in a way that may need an action, and not only new counts.
+
+        A job that completes needs none while another has yet to run out of nodes, because a pass follows then.
+        """
+        status, rollout = job.status, (job.metadata.labels or {})[UID_LABEL]
         is_idle = job.spec.suspend and not status.in_progress
-        runs_out = bool(status.phase) and status.pending < job.spec.concurrency
         has_ended, generation = status.phase in (COMPLETED, FAILURE), max(1, status.observed_generation)
-        state = (has_ended, generation, status.failed + status.unknown, is_idle, runs_out)
-        before, self._milestones[job.metadata.uid] = self._milestones.get(job.metadata.uid, _NEW_JOB), state
+        runs_out = has_ended or (status.phase == IN_PROGRESS and status.pending < job.spec.concurrency)
+        state = _Milestones(rollout, has_ended, generation, status.failed + status.unknown, is_idle, runs_out)
+        before, self._milestones[job.metadata.uid] = self._milestones.get(job.metadata.uid, _Milestones(rollout)), state
+        if status.phase == COMPLETED and state == before._replace(has_ended=True) and not job.spec.suspend:
+            others = (one for one in self._milestones.values() if one.rollout == rollout and not one.is_idle)
+            return not before.has_ended and all(one.runs_out for one in others)
         return state != before
 
     def _leads(self) -> bool:

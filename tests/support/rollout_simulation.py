@@ -4,6 +4,7 @@ Each turn stores what the planner returns, as the modules do. Every start of a n
 docs/rollouts.md, from this file's own bookkeeping. This file also runs on the source of release 0.2.0.
 """
 
+import os
 import sys
 from collections import Counter
 from collections.abc import Callable, Iterator
@@ -85,6 +86,8 @@ class Simulation:
         self.slow: set[str] = set()
         """The hosts that do not finish."""
         self.shows_versions = True
+        self.checks_cache = os.environ.get("TESTS_RANDOM_EXAMPLES") == "1" and record_patch is not None
+        """Whether each decision is compared with one made without the cache. `make test-all` always does that."""
         self.rollouts: dict[str, NodeRollout] = {}
         self.jobs: dict[str, NodeUpgradeJob] = {}
         self.prometheus: Callable[[str], CheckResult] = lambda _: CheckResult(self.now)
@@ -266,6 +269,8 @@ class Simulation:
                 observed = replace(observed, cache=self._caches.setdefault(rollout.metadata.uid, {}))
             known = list(self.jobs.values()) if jobs is None else jobs
             decision = decide(rollout, known, claimed[rollout.metadata.uid], observed)
+            if self.checks_cache:
+                assert decision == decide(rollout, known, claimed[rollout.metadata.uid], replace(observed, cache={}))
             effects = list(self._effects(rollout, decision))
             for effect in effects[:writes]:
                 effect()

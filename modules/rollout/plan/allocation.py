@@ -1,17 +1,18 @@
 """Divide the nodes among the stages. A started node stays in its stage, and every other follows today's spec."""
 
 import math
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
+from itertools import chain, islice
 from typing import NamedTuple
 
 from beehive.api import noderollout as api
-from beehive.api.node import Node, is_ready
+from beehive.api.node import Node
 from beehive.api.noderollout import Stage, StageStatus
 from beehive.api.noderollout_validate import RESERVED_STAGES, percentage
 from beehive.api.nodeupgradejob import IN_PROGRESS, SUCCESSFUL
 from beehive.api.selection import matches
 from modules.rollout.plan.classify import CHANGED, DUE, OFFLINE, QUEUED, RETURNED, STARTED_STATES, UPDATED, Snapshot
-from modules.rollout.plan.spread import spread
+from modules.rollout.plan.spread import Shuffle, spread
 
 
 class Share(NamedTuple):
@@ -38,7 +39,9 @@ def allocate(snapshot: Snapshot, *, exact: bool = False) -> list[Share]:
     stages, rows = snapshot.rollout.spec.all_stages(), snapshot.status.stages or ()
     labels = {*RESERVED_STAGES, *(stage.name for stage in stages)}
     homeless = [name for label, names in snapshot.by_stage.items() if label not in labels for name in names]
-    free = [name for name in snapshot.find(QUEUED, DUE) if not snapshot.is_reverting(name)]
+    free = snapshot.find(QUEUED, DUE)
+    if snapshot.status.abandoned is not None:
+        free = [name for name in free if not snapshot.is_reverting(name)]
     shares, covered = [], 0
     for index, (stage, row) in enumerate(zip(stages, rows, strict=True)):
         later, members = stages[index + 1 :], snapshot.by_stage[stage.name]
@@ -52,7 +55,7 @@ def allocate(snapshot: Snapshot, *, exact: bool = False) -> list[Share]:
         if row.phase != api.PASSED:
             share = _fill(snapshot, share, row, _select(snapshot, free, stage, later), max(0, limit - used))
             taken = choose(snapshot, share) if exact else share.candidates[: share.wanted]
-            free = _without(free, (*share.queued, *taken))
+            free = _without(free, (*share.queued, *taken)) if later else []
         shares.append(share)
         covered += used + len(share.queued) + share.wanted
     return shares
@@ -60,9 +63,9 @@ def allocate(snapshot: Snapshot, *, exact: bool = False) -> list[Share]:
 
 def _count_deleted(snapshot: Snapshot, stage: Stage) -> int:
     """Count the nodes that the stage's jobs are upgrading or have upgraded, and whose Nodes no longer exist."""
-    entries = (entry for one in snapshot.jobs if one.stage == stage.name for entry in one.job.status.node_status or ())
-    nodes = snapshot.observed.nodes
-    return sum(one.node_name not in nodes and one.phase in (IN_PROGRESS, SUCCESSFUL) for one in entries)
+    statuses, nodes = (one.job.status for one in snapshot.jobs if one.stage == stage.name), snapshot.observed.nodes
+    gone = [entry for status in statuses for entry in status.node_status or () if entry.node_name not in nodes]
+    return sum(one.phase in (IN_PROGRESS, SUCCESSFUL) for one in gone)
 
 
 def _fill(snapshot: Snapshot, share: Share, row: StageStatus, fitting: list[str], room: int) -> Share:
@@ -80,19 +83,23 @@ def _queued_for(snapshot: Snapshot, name: str) -> str:
     return found.owned.stage if found else ""
 
 
-def choose(snapshot: Snapshot, share: Share) -> list[str]:
-    """Return the candidates that the stage takes, in the order in which they start.
+def choose(snapshot: Snapshot, share: Share, limit: int | None = None) -> list[str]:
+    """Return the candidates that the stage takes, or the first `limit` of them, in the order in which they start.
 
     Nodes that it had before come first, and Nodes that are not Ready last. The stage's earlier nodes take part in the
     spreading, so the order is the same however many jobs it is split into.
     """
-    budget, nodes = snapshot.template.disruption_budget, snapshot.observed.nodes
+    budget, nodes, seen = snapshot.template.disruption_budget, snapshot.observed.nodes, snapshot.nodes
     candidates = set(share.candidates)
     group_by, salt = (budget.group_by if budget else None) or (), snapshot.rollout.metadata.name
-    ready = {name for name in (*candidates, *share.members, *share.queued) if is_ready(nodes[name])}
-    ordered = (*spread(ready, nodes, group_by, salt), *spread(candidates - ready, nodes, group_by, salt))
-    taken = [name for name in ordered if name in candidates]
-    return sorted(taken, key=lambda name: not _was_in(snapshot, name, share.stage))[: share.wanted]
+    ready = candidates.union(share.members, share.queued)
+    ready.difference_update([name for name, one in seen.items() if not one.is_ready])
+    shuffle = snapshot.observed.cache.setdefault(f"shuffle {share.stage.name}", Shuffle(salt))
+    groups = (shuffle(ready), Shuffle(salt)(candidates - ready))
+    taken: Iterable[str] = chain.from_iterable(spread(names, nodes, group_by, candidates) for names in groups)
+    if former := {name for name in share.candidates if seen[name].record and _was_in(snapshot, name, share.stage)}:
+        taken = sorted(taken, key=lambda name: name not in former)
+    return list(islice(taken, share.wanted if limit is None else min(limit, share.wanted)))
 
 
 def _was_in(snapshot: Snapshot, name: str, stage: Stage) -> bool:

@@ -4,6 +4,8 @@ from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from functools import cache
 
+from msgspec import Struct
+
 from beehive.api import installation
 from beehive.api import noderollout as api
 from beehive.api import nodeupgradejob as job_api
@@ -44,6 +46,15 @@ _PASSING_CODES = ("Aborted", "BudgetExceeded", "NodeHeld")
 """The codes of a skip that says nothing about the node's next turn."""
 
 
+class _Classified(Struct, gc=False):
+    """A node's state, with the facts that it follows from."""
+
+    seen: ObservedNode
+    is_selected: bool
+    state: str
+    stage: str | None
+
+
 class Snapshot:
     """The nodes of one rollout, classified for the revision and the attempt that `status` names."""
 
@@ -71,19 +82,35 @@ class Snapshot:
         """By state, the selected nodes."""
         self.by_stage: dict[str, list[str]] = defaultdict(list)
         """By the stage label of a job, the nodes that it has started or skipped, whether they are selected or not."""
-        for name, seen in nodes.items():
-            state, stage = self._classify(name, seen)
-            self.states[name] = state
-            if name in self.selected:
-                self.by_state[state].append(name)
-            if stage is not None:
-                self.by_stage[stage].append(name)
+        self._classify_all()
+
+    def _classify_all(self) -> None:
+        """Fill the tables. A node keeps its state from the last pass unless its facts or the rollout have changed.
+
+        The facts of a node that waits in a job or was skipped by one are a new object in every pass.
+        """
+        status, selected, states = self.status, self.selected, self.states
+        inputs = (self.rollout.metadata.uid, self.template, self._revision, status.attempt, status.failure)
+        former_inputs, former = self.observed.cache.get("states", (None, {}))
+        known: dict[str, _Classified] = former if former_inputs == (inputs, status.reinstall) else {}
+        for name, seen in self.nodes.items():
+            found, is_selected = known.get(name), name in selected
+            if found is None or found.seen is not seen or found.is_selected != is_selected:
+                found = known[name] = _Classified(seen, is_selected, *self._classify(name, seen))
+            states[name] = found.state
+            if is_selected:
+                self.by_state[found.state].append(name)
+            if found.stage is not None:
+                self.by_stage[found.stage].append(name)
+        kept = known if len(known) == len(states) else {name: known[name] for name in states}
+        self.observed.cache["states"] = (inputs, status.reinstall), kept
 
     # ---- questions about nodes --------------------------------------------------------------------------------------
 
     def filter(self, names: Sequence[str], *states: str) -> list[str]:
         """Return those of the nodes that are in one of these states."""
-        return [name for name in names if self.states[name] in states]
+        known = self.states
+        return [name for name in names if known[name] in states]
 
     def find(self, *states: str) -> list[str]:
         """Return the selected nodes that are in one of these states."""

@@ -6,7 +6,7 @@ loss of a job or of a Node changes nothing.
 
 import math
 from collections.abc import Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -15,7 +15,7 @@ from beehive.api import nodeupgradejob as job_api
 from beehive.api.installation import SUCCEEDED, Installation
 from beehive.api.inventory import TargetInfo, history_of, running_version, target_of
 from beehive.api.limits import MAX_VERSION_LENGTH
-from beehive.api.node import CORDON, Node
+from beehive.api.node import CORDON, Node, is_ready
 from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeEntry
 from beehive.api.rollout_records import installation_key, installation_of, installation_on
@@ -41,6 +41,7 @@ class ObservedNode(Struct, frozen=True, kw_only=True, gc=False):
     version: str
     """The version that it runs, or an empty string if that is not known."""
     has_target: bool
+    is_ready: bool
     record: Installation | None = None
     """The last attempt of this rollout, unless another rollout has started the node since."""
     last_success: Installation | None = None
@@ -58,6 +59,18 @@ class ObservedNode(Struct, frozen=True, kw_only=True, gc=False):
     """Until when they cannot change through time alone."""
 
 
+_Entries = dict[str, JobEntry]
+
+
+class _Observation(Struct, gc=False):
+    """A node's facts from an earlier pass, with what they were derived from apart from the Node."""
+
+    last: JobEntry | None
+    is_selected: bool
+    is_online: bool
+    seen: ObservedNode
+
+
 def observe_nodes(
     rollout: NodeRollout, owned: Sequence[OwnedJob], claim: Claim, observed: Observed, unrecorded: str
 ) -> dict[str, ObservedNode]:
@@ -65,42 +78,61 @@ def observe_nodes(
 
     `unrecorded` is the status's `unrecordedVersion`.
     """
-    started: dict[str, JobEntry] = {}
-    unstarted: dict[str, JobEntry] = {}
-    for one in owned:
-        for entry in list_entries(one.job):
-            name = entry.node_name
-            if entry.phase != job_api.PENDING and _has_started(entry):
-                started[name] = JobEntry(one, entry)
-                unstarted.pop(name, None)
-            else:
-                unstarted[name] = JobEntry(one, entry)
-    found, mention = {}, f'"rollout":"{rollout.metadata.name}"'
-    former, cache = dict(observed.cache), observed.cache
-    cache.clear()
+    started, unstarted = _index_entries(owned, observed.cache)
+    found, mention, target = {}, f'"rollout":"{rollout.metadata.name}"', rollout.spec.template.target
+    selected, online, now = claim.nodes, observed.online, observed.now
+    settings, former = observed.cache.get("nodes", (None, {}))
+    cache: dict[str, _Observation] = former if settings == (target, unrecorded) else {}
     for name, node in observed.nodes.items():
-        is_selected, last, waiting = name in claim.nodes, started.get(name), unstarted.get(name)
-        if not (
-            is_selected
-            or last
-            or waiting
-            or any(mention in text for text in (node.metadata.annotations or {}).values())
-        ):
+        is_selected, last, is_online = name in selected, started.get(name), name in online
+        if not (is_selected or last or name in unstarted or _mentions(node, mention)):
             continue
-        inferred = unrecorded if is_selected else ""
-        inputs = (
-            node,
-            last and (last.owned.name, last.entry),
-            name in observed.online,
-            rollout.spec.template.target,
-            inferred,
-        )
-        known, seen = former.get(name, (None, None))
-        if seen is None or known != inputs or observed.now >= seen.valid_until:
-            seen = _observe_node(rollout, node, last, observed, inferred)
-        cache[name] = inputs, seen
-        found[name] = replace(seen, unstarted=waiting) if waiting and not _was_replaced(node, waiting.entry) else seen
+        known = cache.get(name)
+        if not (
+            known
+            and (known.seen.node is node or known.seen.node == node)
+            and (known.last is last or _is_same_entry(known.last, last))
+            and known.is_selected == is_selected
+            and known.is_online == is_online
+            and now < known.seen.valid_until
+        ):
+            seen = _observe_node(rollout, node, last, observed, unrecorded if is_selected else "")
+            known = cache[name] = _Observation(last, is_selected, is_online, seen)
+        known.last, found[name] = last, known.seen
+    for name, waiting in unstarted.items():
+        if name in found and not _was_replaced(found[name].node, waiting.entry):
+            found[name] = replace(found[name], unstarted=waiting)
+    kept = cache if len(cache) == len(found) else {name: cache[name] for name in found}
+    observed.cache["nodes"] = (target, unrecorded), kept
     return found
+
+
+def _index_entries(owned: Sequence[OwnedJob], cache: dict[str, Any]) -> tuple[_Entries, _Entries]:
+    """Return each node's entry in the newest job that has started it, and in any newer one that has not."""
+    started: _Entries = {}
+    unstarted: _Entries = {}
+    former, cache["jobs"] = cache.get("jobs", {}), {}
+    for one in owned:
+        job, begun, waiting = former.get(one.name, (None, {}, {}))
+        if job is not one.job:
+            begun, waiting = {}, {}
+            for entry in list_entries(one.job):
+                has_started = entry.phase != job_api.PENDING and _has_started(entry)
+                (begun if has_started else waiting)[entry.node_name] = JobEntry(one, entry)
+        cache["jobs"][one.name] = one.job, begun, waiting
+        started.update(begun)
+        for name in unstarted.keys() & begun.keys():
+            del unstarted[name]
+        unstarted.update(waiting)
+    return started, unstarted
+
+
+def _mentions(node: Node, text: str) -> bool:
+    return any(text in value for value in (node.metadata.annotations or {}).values())
+
+
+def _is_same_entry(one: JobEntry | None, other: JobEntry | None) -> bool:
+    return one is not None and other is not None and (one.owned.name, one.entry) == (other.owned.name, other.entry)
 
 
 def _has_started(entry: NodeEntry) -> bool:
@@ -132,6 +164,7 @@ def _observe_node(
         node=node,
         version=version,
         has_target=target is not None or not wanted,
+        is_ready=is_ready(node),
         record=record if record and record.rollout == name else None,
         last_success=on_host if on_host and on_host.rollout == name else None,
         backups=target.backups if target and is_reported else None,

@@ -49,7 +49,7 @@ def decide(rollout: NodeRollout, jobs: Collection[NodeUpgradeJob], claim: Claim,
         prune=(*unneeded, *find_prunable(snapshot)),
         queries=step.queries,
         soak_end=step.soak_end,
-        wake_at=min(filter(None, (step.wake_at, *(one.recheck_at for one in snapshot.nodes.values()))), default=None),
+        wake_at=min(filter(None, (step.wake_at, *[one.recheck_at for one in snapshot.nodes.values()])), default=None),
     )
 
 

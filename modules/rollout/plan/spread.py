@@ -1,28 +1,70 @@
 """Order nodes so that the first few differ in architecture and disruption group. The order is deterministic."""
 
+import bisect
 import hashlib
+import heapq
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Container, Iterator, Mapping, Sequence
 
 from beehive.api.node import Node
 
+_Place = tuple[float, int, int, str]
 
-def spread(names: Iterable[str], nodes: Mapping[str, Node], group_by: Sequence[str], salt: str) -> list[str]:
-    """Return the names in an order that depends only on their set, their Nodes and the salt.
+
+class Shuffle:
+    """Orders names by a hash, because nodes with similar names often share a rack. It remembers the order."""
+
+    def __init__(self, salt: str) -> None:
+        self._salt = salt
+        self._order: list[str] = []
+
+    def __call__(self, names: Collection[str]) -> list[str]:
+        wanted = names if isinstance(names, set) else set(names)
+        found = [name for name in self._order if name in wanted]
+        if len(found) == len(wanted):
+            return found
+        new = wanted.difference(found)
+        if len(new) > len(found) // 20 or len(self._order) > 2 * len(wanted):
+            self._order = sorted(wanted, key=self._hash)
+            return list(self._order)
+        for name in new:
+            bisect.insort(self._order, name, key=self._hash)
+        return self(wanted)
+
+    def _hash(self, name: str) -> bytes:
+        return hashlib.sha256(f"{self._salt}/{name}".encode()).digest()
+
+
+def spread(
+    shuffled: Sequence[str], nodes: Mapping[str, Node], group_by: Sequence[str], among: Container[str]
+) -> Iterator[str]:
+    """Yield those of the shuffled names that are in `among`, in an order that does not depend on `among`.
 
     One node of each architecture comes first, and then each architecture has its share of any prefix. Within an
-    architecture, the first node of every group precedes the second node of any. A hash breaks ties, because nodes
-    with similar names often share a rack.
+    architecture, the first node of every group precedes the second node of any.
     """
+    ranks: Sequence[int] = range(len(shuffled))
+    if group_by:
+        ranks = _rank_in_groups(shuffled, nodes, group_by)
+    by_architecture: dict[str, list[int]] = defaultdict(list)
+    for position in sorted(range(len(shuffled)), key=ranks.__getitem__):
+        by_architecture[nodes[shuffled[position]].status.node_info.architecture].append(position)
+
+    def places(positions: list[int]) -> Iterator[_Place]:
+        for index, position in enumerate(positions):
+            if shuffled[position] in among:
+                yield index / len(positions), ranks[position], position, shuffled[position]
+
+    for place in heapq.merge(*map(places, by_architecture.values())):
+        yield place[-1]
+
+
+def _rank_in_groups(names: Sequence[str], nodes: Mapping[str, Node], group_by: Sequence[str]) -> list[int]:
+    """Return for each node how many of its group precede it."""
     seen: Counter[tuple[str | None, ...]] = Counter()
-    by_architecture: dict[str, list[tuple[int, int, str]]] = defaultdict(list)
-    shuffled = sorted(names, key=lambda name: hashlib.sha256(f"{salt}/{name}".encode()).digest())
-    for position, name in enumerate(shuffled):
-        node = nodes[name]
-        group = tuple(map((node.metadata.labels or {}).get, group_by))
-        by_architecture[node.status.node_info.architecture].append((seen[group], position, name))
+    ranks = []
+    for name in names:
+        group = tuple(map((nodes[name].metadata.labels or {}).get, group_by))
+        ranks.append(seen[group])
         seen[group] += 1
-    placed = [
-        (index / len(ranked), *item) for ranked in by_architecture.values() for index, item in enumerate(sorted(ranked))
-    ]
-    return [name for *_, name in sorted(placed)]
+    return ranks

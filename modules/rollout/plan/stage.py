@@ -2,6 +2,7 @@
 
 import hashlib
 import math
+from collections import Counter
 
 import msgspec
 from msgspec.structs import replace
@@ -30,6 +31,7 @@ from modules.rollout.plan.classify import (
     UPDATED,
     Snapshot,
 )
+from modules.rollout.plan.jobs import JOB_SIZE
 from modules.rollout.plan.model import Step
 from modules.rollout.plan.next_job import (
     build_upgrade_spec,
@@ -46,13 +48,14 @@ _UNPROVEN = (OFFLINE, FAILED, CHANGED)
 def count_nodes(snapshot: Snapshot, row: StageStatus, share: Share) -> StageStatus:
     """Return the row with the present state of the stage's nodes."""
     members = share.members
+    counts = Counter(map(snapshot.states.__getitem__, members))
     return replace(
         row,
         total=len(members) + len(share.queued) + share.wanted,
-        upgraded=len(snapshot.filter(members, UPDATED)),
-        failed=len(snapshot.filter(members, FAILED)),
-        skipped=len(snapshot.filter(members, OFFLINE, DECLINED)),
-        rolled_back=len(snapshot.filter(members, CHANGED, RETURNED)),
+        upgraded=counts[UPDATED],
+        failed=counts[FAILED],
+        skipped=counts[OFFLINE] + counts[DECLINED],
+        rolled_back=counts[CHANGED] + counts[RETURNED],
         reached=share.reached,
         approved_by=api.approver(snapshot.rollout, snapshot.status, row.name),
     )
@@ -71,14 +74,14 @@ def advance(snapshot: Snapshot, row: StageStatus, share: Share) -> Step:
             name=row.name, phase=api.UPGRADING, start_time=row.start_time or rfc3339(snapshot.observed.now)
         )
     row = count_nodes(snapshot, row, share)
-    failed = snapshot.filter(share.members, FAILED)
+    failed = snapshot.filter(share.members, FAILED) if row.failed else []
     tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(row.total)
     failure = find_failure(snapshot, stage.name, failed, tolerated, row.total)
     if failure := failure or (_fail_by_hand(snapshot, share) if row.failed + row.rolled_back > tolerated else None):
         return Step(reason=failure.reason, row=row, failure=failure)
     open_jobs, jobs = snapshot.find_open_jobs(stage.name), None
     if open_jobs or share.wanted:
-        spec = (lambda: build_upgrade_spec(snapshot, choose(snapshot, share))) if share.wanted else None
+        spec = (lambda: build_upgrade_spec(snapshot, choose(snapshot, share, JOB_SIZE))) if share.wanted else None
         jobs = continue_jobs(snapshot, stage.name, share.queued, tolerated - row.failed, spec)
     if not row.soak_start_time:
         if step := jobs or _end_without_soak(snapshot, row, share, watched):

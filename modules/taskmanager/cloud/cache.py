@@ -13,6 +13,7 @@ from beehive.messages.tasks import TaskReport
 from modules.taskmanager.cloud.job_state import JobState, is_older
 from modules.taskmanager.cloud.plan import Fleet
 from modules.taskmanager.cloud.plan.cordon import has_cordon
+from modules.taskmanager.cloud.plan.disruption import is_unavailable
 from modules.taskmanager.config import CloudConfig
 
 
@@ -24,6 +25,8 @@ class ClusterCache:
         self.nodes: dict[str, Node] = {}
         self.cordoned: dict[str, None] = {}
         """The nodes that carry Beehive's cordon annotation, in the order in which the annotation was first observed."""
+        self.unavailable: set[str] = set()
+        """The nodes that use a disruption budget, so that no reconcile has to look at the whole fleet."""
         self.sessions: dict[str, Session] = {}
         self._online: dict[str, bool] = {}
         """Whether each connected node is an upstream KubeEdge peer, kept in the planner's format to avoid converting
@@ -63,6 +66,7 @@ class ClusterCache:
         if known is not None and known.metadata.uid == node.metadata.uid and is_older(node, known):
             return
         self.nodes[name] = node
+        self.unavailable.add(name) if is_unavailable(node) else self.unavailable.discard(name)
         if has_cordon(node):
             self.cordoned.setdefault(name)
         else:
@@ -73,11 +77,12 @@ class ClusterCache:
         known = self.nodes.get(name)
         if known is not None and uid in ("", known.metadata.uid):
             del self.nodes[name]
+            self.unavailable.discard(name)
             self.cordoned.pop(name, None)
 
     def replace_nodes(self, nodes: Iterable[Node]) -> None:
         """Replace all nodes with a full list, at startup or after missed events. Keep any cached node that is newer."""
-        old, self.nodes, self.cordoned = self.nodes, {}, {}
+        old, self.nodes, self.cordoned, self.unavailable = self.nodes, {}, {}, set()
         for node in nodes:
             former = old.get(node.metadata.name)
             same = former is not None and former.metadata.uid == node.metadata.uid and is_older(node, former)

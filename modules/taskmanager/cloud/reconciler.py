@@ -298,6 +298,7 @@ class Reconciler:
             failed_drains=self._drainer.failures(),
             prefetches=self._prefetcher.results(),
             api_server_version=self._server_version.current(),
+            unavailable=cache.unavailable,
             skips_init=self.skips_init,
         )
         one = Planner(cache.jobs(), cache.nodes, cache.fleet(), updates, self._environment.now())

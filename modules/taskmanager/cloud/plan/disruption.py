@@ -21,7 +21,9 @@ class _Unavailable:
         self._keys = keys
         self._groups: defaultdict[Group, dict[str, str]] = defaultdict(dict)
         self._taken = 0
-        for name, node in context.nodes.items():
+        known = context.updates.unavailable
+        for name in context.nodes if known is None else known:
+            node = context.nodes[name]
             if not is_ready(node):
                 self._groups[group_of(node, keys)][name] = "not Ready"
             elif is_cordoned_by_others(node):
@@ -34,6 +36,11 @@ class _Unavailable:
                 self._groups[group_of(context.nodes[name], self._keys)][name] = "in progress"
         self._taken = len(context.taken)
         return self._groups[group]
+
+
+def is_unavailable(node: Node) -> bool:
+    """Return whether the Node uses the budget of its group although no job has it."""
+    return not is_ready(node) or is_cordoned_by_others(node)
 
 
 def group_of(node: Node, keys: tuple[str, ...]) -> Group:

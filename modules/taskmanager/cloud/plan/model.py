@@ -1,6 +1,6 @@
 """The planner's input and output types."""
 
-from collections.abc import Callable, Hashable, Mapping, Sequence
+from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
 from typing import Any, TypeAlias, TypeVar, cast
 
 from msgspec import Struct
@@ -101,6 +101,8 @@ class PendingUpdates(Struct, frozen=True):
     """By job UID and node, why its last prefetch failed, or an empty string if it succeeded."""
     api_server_version: str | None = None
     """The API server's version, or None if it has not been read recently."""
+    unavailable: Collection[str] | None = None
+    """The Nodes that are not Ready or that others have cordoned, or None if the planner must look at every Node."""
     skips_init: bool = False
     """Whether a new job is stored as InProgress at once, because CloudCore queues each job that it sees in Init."""
 

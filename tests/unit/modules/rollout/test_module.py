@@ -202,3 +202,22 @@ async def test_checks_run_at_their_interval_and_at_the_end_of_the_soak(outage, t
         await asyncio.sleep(600)
         assert harness.sim.stage_phases() == ["Passed", "Upgrading"]
     assert [one - asked[0] for one in asked] == pytest.approx(times, abs=1.1)
+
+
+async def test_completed_job_causes_an_urgent_pass_only_if_no_other_has_nodes_left():
+    async with running(template={"concurrency": 2}) as harness:
+        await harness.lead()
+        (job,) = harness.sim.jobs.values()
+
+        async def passes_after(uid, phase, pending):
+            await asyncio.sleep(5)
+            harness.peers.said.clear()
+            status = replace(job.status, phase=phase, pending=pending)
+            harness.peers.publish(JobChanged(job=replace(job, metadata=replace(job.metadata, uid=uid), status=status)))
+            await asyncio.sleep(0.06)
+            return len(harness.peers.all_of(ListNodes))
+
+        own = job.metadata.uid
+        steps = [(own, "InProgress", 1), ("next", "InProgress", 9), (own, "Completed", 0)]
+        steps += [("next", "InProgress", 1), ("next", "Completed", 0)]
+        assert [await passes_after(*step) for step in steps] == [1, 0, 0, 1, 1]

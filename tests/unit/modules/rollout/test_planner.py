@@ -1,12 +1,15 @@
 """Whole rollouts through the pure planners of the rollout module and the task manager."""
 
 from collections import Counter
+from unittest import mock
 
 import pytest
 from msgspec.structs import replace
 
 from beehive.api.noderollout import RolloutStatus
 from modules.console.rollout import actions
+from modules.rollout.plan import observe
+from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.model import CheckResult
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.noderollouts import CANARY, REST
@@ -504,3 +507,19 @@ def test_older_rollout_has_a_node_unless_the_targets_differ():
         sim.apply("older", selector=NORTH, suspend=True, template={"target": target})
         sim.turn()
         assert sim.status.conflicts == conflicts
+
+
+def test_pass_derives_facts_and_states_only_for_the_nodes_that_have_changed():
+    sim = Simulation(30)
+    sim.checks_cache = True
+    sim.apply(template={"concurrency": 10})
+    with job_size(10):
+        sim.run()
+    sim.checks_cache = False
+    sim.set_ready("edge-07", False)
+    with (
+        mock.patch.object(observe, "_observe_node", wraps=observe._observe_node) as observed,
+        mock.patch.object(Snapshot, "_classify", autospec=True, side_effect=Snapshot._classify) as classified,
+    ):
+        sim.reconcile()
+    assert (sim.status.updated, observed.call_count, classified.call_count) == (30, 1, 1)

@@ -11,13 +11,14 @@ from typing import Any
 import msgspec
 import pytest
 
+from beehive.api.nodeupgradejob import DisruptionBudget
 from beehive.environment import Environment
-from beehive.messages.kubernetes import PatchJobStatus, PatchNode
+from beehive.messages.kubernetes import NodeGone, PatchJobStatus, PatchNode
 from beehive.messages.tasks import StartTask
 from modules.taskmanager.cloud.plan.commands import lease, start_task
 from modules.taskmanager.cloud.reconciler import Reconciler
 from tests.support.fakes.edges import names
-from tests.support.fakes.jobs import a_report, phases, success
+from tests.support.fakes.jobs import OLD, a_report, phases, success
 from tests.support.taskmanager.controller import Cluster, Write
 
 pytestmark = pytest.mark.virtual_time
@@ -213,3 +214,19 @@ async def test_free_report_counts_while_waiting_job_is_written(
         await cluster.until(lambda: writing, "the write with b's progress is under way")
         await cluster.say("a", success(job="south", uid="uid-of-south"))
         await cluster.until(lambda: cluster.started().count("a#1") == 2, "it is told again", limit=15)
+
+
+@pytest.mark.virtual_time
+async def test_disruption_budget_follows_nodes_without_a_scan_of_the_fleet(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b", "c")
+    cluster.connect("a")
+    async with cluster.planner():
+        cluster.report_node("b", OLD, ready=False)
+        cluster.change_node("c", unschedulable=True)
+        cluster.apply("a", disruption_budget=DisruptionBudget(max_unavailable=1))
+        await cluster.rest(5)
+        assert "used by b (not Ready), c (cordoned)" in cluster.status().waiting
+        cluster.report_node("b", OLD)
+        cluster.peers.publish(NodeGone(name="c", uid=cluster.store.nodes.pop("c").metadata.uid))
+        await cluster.until(cluster.started, "the budget is free")
+        assert cluster.manager._reconciler.cache.unavailable == set()
