@@ -24,7 +24,7 @@ from beehive.api.noderollout import COMPLETED, NodeRollout
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.size import MAX_OBJECT_SIZE
 from benchmarks.measure import spread, table, write
-from benchmarks.wave import WORK, cpu_of, peak_of, requests, until_quiet
+from benchmarks.wave import WORK, cpu_of, outcome, peak_of, requests, until_quiet
 from modules.demo.cloud import Cloud
 from modules.informer import kinds
 from tests.support.fakes.edges import names
@@ -52,13 +52,9 @@ def main(counts: Iterable[int], rounds: int) -> None:
     print(table((f"{rounds} rounds", *(f"{count:,} nodes" for count in found)), rows))
     grown = spread([many[CPU] / few[CPU] for many, few in zip(large, small, strict=True)])
     largest = max(one[LARGEST] for results in found.values() for one in results)
-    print(f"CPU per node, {max(found):,} nodes over {min(found):,}: {grown}  {_outcome(grown.median, _FLAT)}")
-    print(f"{LARGEST}: {largest:.0f}  {_outcome(largest, MAX_OBJECT_SIZE / 1000)}")
+    print(f"CPU per node, {max(found):,} nodes over {min(found):,}: {grown}  {outcome(grown.median, _FLAT)}")
+    print(f"{LARGEST}: {largest:.0f}  {outcome(largest, MAX_OBJECT_SIZE / 1000)}")
     print(f"written: {write('rollout', found)}", file=sys.stderr)
-
-
-def _outcome(measurement: float, limit: float) -> str:
-    return f"≤ {limit:g}: {'reached' if measurement <= limit else 'NOT REACHED'}"
 
 
 def measured(count: int) -> dict[str, float]:

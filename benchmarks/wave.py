@@ -3,7 +3,8 @@
 One job is used, or several concurrent jobs above 5,000 nodes. The results are written to `.bench/wave.json`.
 
 The edge nodes are simulated in a separate process. They use the real protocol over TLS and send four reports each, like
-real agents. Each round starts a new API server, cloud and fleet, and ends with the baseline in `wave_floor.py`. Fleet
+real agents. Before its last report, each writes the new version to its Node, as a kubelet does. Each round starts a new
+API server, cloud and fleet, and ends with the baseline in `wave_floor.py`. The goals are ratios to that baseline. Fleet
 sizes are interleaved, so that their CPU times are comparable.
 
 Times are measured from just before the request that creates the first job. The benchmark's own TLS handshake comes
@@ -32,7 +33,7 @@ from typing import Any, NamedTuple
 
 from beehive.api.limits import MAX_NODES
 from benchmarks.measure import spread, table, write
-from benchmarks.wave_floor import floor
+from benchmarks.wave_floor import CLIENT_CPU, PATCHES, floor
 from modules.demo.cloud import Cloud, reserved_port
 from modules.informer import kinds
 from tests.support.fakes.edges import names
@@ -51,10 +52,8 @@ _BLOCKED, _STARVED = "event loop is blocked", "without a CPU"
 _REQUESTS = re.compile(r"apiserver_request_total\{(.*)\} (\S+)")
 FIRST, LAST, ENDED = "first dispatch, s", "last dispatch, s", "Completed, minus one node's work, s"
 CPU, RSS, STALLS = "controller CPU per node, ms", "controller RSS at most, MB", "loop stalls over 90 ms"
-GOALS: dict[int, dict[str, float]] = {
-    1000: {FIRST: 0.3, LAST: 3, ENDED: 5, CPU: 2.5, RSS: 200},
-    5000: {LAST: 15, ENDED: 40, STALLS: 0},
-}
+CPU_RATIO, TIME_RATIO = "controller CPU over the bare client's", "completion over the bare Node patches"
+GOALS: dict[int, dict[str, float]] = {1000: {CPU_RATIO: 1.8, TIME_RATIO: 1.3}, 5000: {STALLS: 0}}
 """The maximum medians by fleet size. For stalls, the limit applies to the worst round."""
 _FLAT = 1.5
 
@@ -78,12 +77,13 @@ def main(counts: Iterable[int], rounds: int, webhooks: bool = False) -> None:
     if 1000 in found and 5000 in found:
         pairs = zip(found[5000], found[1000], strict=True)
         grown = spread([large.measurements[CPU] / small.measurements[CPU] for large, small in pairs])
-        print(f"CPU per node, 5,000 nodes over 1,000: {grown}  {_outcome(grown.median, _FLAT)}")
+        print(f"CPU per node, 5,000 nodes over 1,000: {grown}  {outcome(grown.median, _FLAT)}")
     plain = {count: [one._asdict() for one in waves] for count, waves in found.items()}
     print(f"written: {write('wave', plain)}", file=sys.stderr)
 
 
-def _outcome(measurement: float, limit: float) -> str:
+def outcome(measurement: float, limit: float) -> str:
+    """Say whether a measurement is within its limit."""
     return f"≤ {limit:g}: {'reached' if measurement <= limit else 'NOT REACHED'}"
 
 
@@ -92,7 +92,7 @@ def show(count: int, waves: list[Wave]) -> None:
     rows = []
     for name in waves[0].measurements:
         found, limit = spread([one.measurements[name] for one in waves]), GOALS.get(count, {}).get(name)
-        goal = "" if limit is None else _outcome(found.high if name == STALLS else found.median, limit)
+        goal = "" if limit is None else outcome(found.high if name == STALLS else found.median, limit)
         rows.append((name, str(found), goal))
     print(table((f"{count:,} nodes", f"{len(waves)} rounds", "goal"), rows))
     calls = (f"{n:,} {what}" for what, n in sorted(waves[-1].calls.items()))
@@ -119,7 +119,9 @@ def measured(count: int, webhooks: bool = False) -> Wave:
         cloud.wait_until_ready()
         found = wave(field, cloud)
         cloud.end()
-        found.measurements.update(asyncio.run(floor(server, field.nodes)))
+        figures = found.measurements
+        figures.update(asyncio.run(floor(server, field.nodes)))
+        figures.update({CPU_RATIO: figures[CPU] / figures[CLIENT_CPU], TIME_RATIO: figures[ENDED] / figures[PATCHES]})
         return found
     finally:
         field.end()
@@ -131,7 +133,9 @@ def wave(field: RolloutEnvironment, cloud: Cloud) -> Wave:
     """Upgrade the fleet at full concurrency, with as many concurrent jobs as its size requires."""
     count = len(field.nodes)
     jobs = {f"wave-{at}": field.nodes[at : at + MAX_NODES] for at in range(0, count, MAX_NODES)}
-    with field.edges(seconds=600, work=WORK, steps=True, repeat=_BEAT) as edges, watching(field.server) as lines:
+    kubelets = field.server.url, str(field.server.ca_file), str(field.directory / "admin-token")
+    settings = {"work": WORK, "steps": True, "repeat": _BEAT, "api_server": kubelets}
+    with field.edges(seconds=600, **settings) as edges, watching(field.server) as lines:
         field.wait_for_connections()  # a fleet that has just joined is still being written
         calls = requests(field.server)  # before the pause, because serving /metrics is expensive
         time.sleep(_REST)

@@ -12,10 +12,12 @@ from beehive.api.limits import MAX_NODES
 from beehive.api.nodeupgradejob import API_VERSION, FINALIZER, INIT, KIND, JobStatus, NodeUpgradeJobSpec
 from beehive.environment import rfc3339
 from modules.taskmanager.cloud.plan.scheduler import head_start
+from tests.support.fakes.edges import show_version
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.rollout import JOBS
 from tests.support.servers.apiserver import ApiServer
 
+PATCHES, CLIENT_CPU = "floor: Node patches, s", "floor: client CPU per node, ms"
 _MAX_IN_FLIGHT = 64
 _NODES = "/api/v1/nodes/"
 
@@ -43,20 +45,27 @@ class Bare:
 
 
 async def floor(server: ApiServer, nodes: Sequence[str]) -> dict[str, float]:
-    """Time two patches and two Events per Node, and the writes before the first dispatch. No cloud may be running."""
+    """Time three patches and two Events per Node, and the writes before the first dispatch. No cloud may be running.
+
+    One of the patches is the kubelet's. The API server has to serve it in a job too, but it costs the controller no
+    request, so it counts for the time and not for the client's CPU.
+    """
     headers = {"Authorization": f"Bearer {server.admin_token}"}
     connector = aiohttp.TCPConnector(ssl=server.tls(), limit=_MAX_IN_FLIGHT)
     async with aiohttp.ClientSession(server.url, headers=headers, connector=connector) as session:
         bare, begun, cpu = Bare(session), time.monotonic(), time.process_time()
         for flag in (True, False):
             await asyncio.gather(*(bare.add(_NODES + one, "/spec/unschedulable", flag) for one in nodes))
+        before_kubelets = time.process_time()
+        await asyncio.gather(*(show_version(session, one, OLD) for one in nodes))
+        cpu += time.process_time() - before_kubelets
         patched = time.monotonic() - begun
         events = (_event(one, turn) for one in nodes for turn in range(2))
         await asyncio.gather(*(bare.create("/api/v1/namespaces/default/events", one) for one in events))
         measurements = {
-            "floor: Node patches, s": patched,
+            PATCHES: patched,
             "floor: with Events, s": time.monotonic() - begun,
-            "floor: client CPU per node, ms": 1000 * (time.process_time() - cpu) / len(nodes),
+            CLIENT_CPU: 1000 * (time.process_time() - cpu) / len(nodes),
         }
         tries = [await _before_the_first(bare, turn, nodes[:MAX_NODES]) for turn in range(3)]
         return {**measurements, "floor: writes before the first dispatch, s": statistics.median(tries)}

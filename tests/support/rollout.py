@@ -67,6 +67,8 @@ class RolloutEnvironment:
         issue(directory / "identities", self.nodes, self.ca)
         asyncio.run(self.each([("POST", "/api/v1/nodes", edge_node(name)) for name in self.nodes]))
         self.clouds: list[Cloud] = []
+        self.hubs: list[Cloud] = []
+        """The separate hubs, if there are any."""
 
     def begin(self, directory: Path) -> None:
         """Reset for new processes in a new directory, with no leader."""
@@ -113,13 +115,11 @@ class RolloutEnvironment:
         return cloud
 
     def settings(self, **more: Any) -> Settings:
-        """Return the settings for the edges of all nodes, listing every cloud that has been added."""
+        """Return the settings for the edges of all nodes, listing every hub or else every cloud that has been added."""
         return Settings(
-            servers=tuple(f"127.0.0.1:{one.websocket_port}" for one in self.clouds),
+            servers=tuple(f"127.0.0.1:{one.websocket_port}" for one in self.hubs or self.clouds),
             identities=str(self.directory / "identities"),
-            nodes=self.nodes,
-            records=str(self.directory / "records.json"),
-            **more,
+            **{"nodes": self.nodes, "records": str(self.directory / "records.json"), **more},
         )
 
     @contextmanager
@@ -133,7 +133,7 @@ class RolloutEnvironment:
             process.end()
 
     def end(self) -> None:
-        for cloud in self.clouds:
+        for cloud in (*self.hubs, *self.clouds):
             if cloud.process and cloud.process.runs():
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(cloud.process.pid, signal.SIGCONT)

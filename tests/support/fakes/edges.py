@@ -14,6 +14,7 @@ from collections.abc import Callable, Coroutine, Sequence
 from pathlib import Path
 from typing import Any
 
+import aiohttp
 import msgspec
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
@@ -59,6 +60,8 @@ class Settings(Struct, frozen=True):
     """Seconds that the process waits at exit for outstanding acknowledgements."""
     records: str = ""
     """The path to which the records are written."""
+    api_server: tuple[str, str, str] | None = None
+    """The URL, CA file and token file with which an upgraded node writes its version to its Node, as a kubelet does."""
 
 
 class ReceivedCommand(Struct, frozen=True):
@@ -89,6 +92,9 @@ class Records(Struct):
     """When each node's last upgrade ended, by `time.monotonic()`."""
     acknowledged: dict[str, float] = {}
     """When each node's final report was first acknowledged."""
+
+    connections: dict[str, list[str]] = {}
+    """By node, the server of each of its sessions."""
 
     def ran(self) -> dict[str, int]:
         """Return the number of upgrades that each node began."""
@@ -128,10 +134,17 @@ class Edges:
         self._environment = Environment()
         self._doors = asyncio.Semaphore(_DIALS)
         self._working: set[asyncio.Task[None]] = set()
+        self.kubelets: aiohttp.ClientSession | None = None
 
     async def run(self) -> None:
         """Run all nodes until cancelled."""
-        async with asyncio.TaskGroup() as group:
+        async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as group:
+            if self.settings.api_server:
+                url, ca_file, token_file = self.settings.api_server
+                headers = {"Authorization": f"Bearer {Path(token_file).read_text()}"}
+                connector = aiohttp.TCPConnector(ssl=ssl.create_default_context(cafile=ca_file), limit=_DIALS)
+                session = aiohttp.ClientSession(url, headers=headers, connector=connector)
+                self.kubelets = await stack.enter_async_context(session)
             for node in self.settings.nodes:
                 group.create_task(self._live(node))
 
@@ -161,6 +174,7 @@ class Edges:
     async def _talk(self, node: str, server: str, link: Uplink) -> None:
         self._links[node] = link
         self.online.add(node)
+        self.records.connections.setdefault(node, []).append(server)
         self.changed.set()
         speaking = asyncio.create_task(self._speak(node, link))
         try:
@@ -233,6 +247,8 @@ class Edges:
         about: dict[str, Any] = {"job": order.job, "uid": uid, "attempt": attempt}
         await (self._take_steps(node, about) if self.settings.steps else asyncio.sleep(self.settings.work))
         self.records.ended[node] = time.monotonic()
+        if self.kubelets and node not in self.settings.failing:
+            await show_version(self.kubelets, node, order.spec.version)
         if node in self.settings.silent:
             return
         make: Callable[..., TaskReport] = rolled_back if node in self.settings.failing else success
@@ -256,6 +272,15 @@ class Edges:
         """Return the records so far."""
         self.records.unseen = sum(map(len, self._unseen.values()))
         return self.records
+
+
+async def show_version(session: aiohttp.ClientSession, node: str, version: str) -> None:
+    """Write the version to the Node's status."""
+    patch = [{"op": "add", "path": "/status/nodeInfo/kubeletVersion", "value": f"v1.30.7-kubeedge-{version}"}]
+    headers = {"Content-Type": "application/json-patch+json"}
+    async with session.patch(f"/api/v1/nodes/{node}/status", json=patch, headers=headers) as answer:
+        assert answer.status == 200, await answer.read()
+        await answer.read()
 
 
 def edge_node(name: str) -> dict[str, Any]:
