@@ -29,7 +29,10 @@ rules:
     resources: [noderollouts]
     verbs: [get, list, watch, patch] # patch adds the annotation that tells a restored copy from its original
   - apiGroups: [beehive.kubeedge.io]
-    resources: [noderollouts/status]
+    resources: [noderebootjobs]
+    verbs: [get, list, watch, patch, delete]
+  - apiGroups: [beehive.kubeedge.io]
+    resources: [noderollouts/status, noderebootjobs/status]
     verbs: [patch]
   - apiGroups: [""]
     resources: [nodes]
@@ -53,6 +56,7 @@ rules:
       - nodeupgradejobs.operations.kubeedge.io
       - imageprepulljobs.operations.kubeedge.io
       - configupdatejobs.operations.kubeedge.io
+      - noderebootjobs.beehive.kubeedge.io
     verbs: [get, patch]
 ---
 apiVersion: rbac.authorization.k8s.io/v1

@@ -69,6 +69,16 @@ webhooks:
     resources:
     - configupdatejobs
     scope: Cluster
+  - apiGroups:
+    - beehive.kubeedge.io
+    apiVersions:
+    - v1alpha1
+    operations:
+    - CREATE
+    - UPDATE
+    resources:
+    - noderebootjobs
+    scope: Cluster
   failurePolicy: Ignore
   matchPolicy: Equivalent
   sideEffects: None

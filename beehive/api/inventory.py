@@ -40,6 +40,10 @@ class TargetInfo(Struct, frozen=True, kw_only=True, rename="camel", omit_default
     """The last attempt of a rollout that succeeded on this host."""
     withdrawn: str = ""
     """The version that was last taken off this host by a rollback or a downgrade for which no rollout asked."""
+    reboots: bool = False
+    """Whether an upgrade of this target may reboot the host."""
+    package: str = ""
+    """The package that owns a file which an upgrade would replace, unless the target is installed from packages."""
 
 
 class Inventory(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
@@ -59,6 +63,12 @@ class Inventory(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
     """The hex SHA-256 digest of each CA certificate that the agent trusts, as `beehive ca show` prints them."""
     certificate_ends: str = ""
     """When the node's certificate expires, in RFC 3339, or empty if that is unknown."""
+    kernel: str = ""
+    """The release of the running kernel."""
+    reboot_pending: bool = False
+    """Whether the host's package manager says that a reboot is required."""
+    allows_reboot: bool = False
+    """Whether the host's settings let a NodeRebootJob reboot it."""
 
     def target(self, name: str | None) -> TargetInfo | None:
         """Return the target with this name, or the default target if `name` is None or empty."""
@@ -127,9 +137,12 @@ def history_of(node: Node, name: str | None) -> list[tuple[str, str]]:
 
 
 def is_disruptive(node: Node, name: str | None) -> bool:
-    """Return whether upgrading this target may affect the node's Pods or its etcd member. The agent's does not."""
+    """Return whether upgrading this target may affect the node's Pods or its etcd member.
+
+    The agent's does not, unless it reboots the host.
+    """
     target = target_of(node, name)
-    return not (target and target.agent)
+    return not (target and target.agent and not target.reboots)
 
 
 _DECODER = msgspec.json.Decoder(Inventory)

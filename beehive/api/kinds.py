@@ -10,7 +10,7 @@ from typing import Any
 import msgspec
 from msgspec import Raw, Struct
 
-from beehive.api import nodeupgradejob
+from beehive.api import noderollout, nodeupgradejob
 from beehive.api.inventory import is_disruptive
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import Node
@@ -27,7 +27,7 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJobSpec,
 )
 from beehive.api.pull_v1alpha1 import with_phase
-from beehive.api.work import PULL, ConfigUpdate, Pull, TaskJobSpec, Work, work_of
+from beehive.api.work import PULL, ConfigUpdate, Pull, Reboot, TaskJobSpec, Work, work_of
 
 Json = dict[str, Any]
 
@@ -59,7 +59,11 @@ class JobKind(Struct, frozen=True, kw_only=True):
     change: str
     """The name of the action that does the work. A host reports every disruptive one as `Upgrade`."""
     disrupts: bool = True
-    """Whether a node is cordoned, counts as unavailable, is verified afterwards and can be rolled back."""
+    """Whether a node is cordoned, counts as unavailable, and is verified afterwards."""
+    reversible: bool = True
+    """Whether a host backs up first, and rolls back after a failure."""
+    needs_target: bool = True
+    """False if the job can run wherever there is an agent."""
     feature: str = ""
     """The protocol feature that an agent needs."""
     verb: str
@@ -95,9 +99,9 @@ class JobKind(Struct, frozen=True, kw_only=True):
     @property
     def actions(self) -> tuple[str, ...]:
         """The actions in the order in which they run."""
-        if self.disrupts:
+        if self.reversible:
             return CHECK, WAITING_CONFIRMATION, BACK_UP, self.change, ROLL_BACK
-        return CHECK, self.change
+        return (CHECK, WAITING_CONFIRMATION, self.change) if self.disrupts else (CHECK, self.change)
 
     def located(self, message: str) -> str:
         """Correct the path with which a message about a spec field begins, if this kind nests that field."""
@@ -118,6 +122,8 @@ PULLS = JobKind(
     entry_fields=("imageStatus",),
     change=PULL,
     disrupts=False,
+    reversible=False,
+    needs_target=False,
     feature="pull",
     verb="pull",
     done="pulled",
@@ -134,7 +140,21 @@ CONFIG_UPDATES = JobKind(
     verb="update",
     done="updated",
 )
-OPTIONAL_KINDS = (PULLS, CONFIG_UPDATES)
+REBOOTS = JobKind(
+    name="NodeRebootJob",
+    short_name="nrj",
+    description="NodeRebootJob reboots the hosts that allow it, a few at a time, and stops if too many do not return.",
+    api_version=noderollout.API_VERSION,
+    work=Reboot,
+    shared=(*SELECTION, *DISRUPTION, *CONTROL),
+    change="Reboot",
+    reversible=False,
+    needs_target=False,
+    feature="reboot",
+    verb="reboot",
+    done="rebooted",
+)
+OPTIONAL_KINDS = (PULLS, CONFIG_UPDATES, REBOOTS)
 """The kinds whose CRDs need not be installed."""
 KINDS = {kind.name: kind for kind in (UPGRADES, *OPTIONAL_KINDS)}
 _BY_WORK = {kind.work: kind for kind in KINDS.values()}
@@ -151,7 +171,8 @@ def kind_of_work(work: Work | None) -> JobKind:
 
 def disrupts(spec: NodeUpgradeJobSpec, node: Node | None) -> bool:
     """Return whether the job may affect this node's Pods or its etcd member."""
-    return kind_of(spec).disrupts and (node is None or is_disruptive(node, spec.target))
+    kind = kind_of(spec)
+    return kind.disrupts and (node is None or not kind.needs_target or is_disruptive(node, spec.target))
 
 
 def verifies(spec: NodeUpgradeJobSpec) -> bool:

@@ -318,7 +318,8 @@ class NodeEntry(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
     """When the entry entered its current state or last made progress, in RFC 3339, UTC."""
     wait_seconds: int = 0
     """While the node waits for its administrator's confirmation, for how many seconds it will wait. 0 means one
-    hour."""
+    hour. For a Deferred node, the seconds until it is asked again. Otherwise the seconds that its host may stay silent
+    beyond the timeout, such as for a reboot."""
     prefetch: str | None = None
     """With spec.prefetch: Done once the node has the image, or Failed if its last try failed. Such a node is tried
     again later, and does not wait for that when its turn comes."""

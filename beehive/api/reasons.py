@@ -32,6 +32,25 @@ REASONS: dict[str, Reason] = {
         FAILURE, "A Secret in imageSecrets is missing or invalid, or has not been offered for pulls.",
         f"Set what the message names, then {_RETRY}",
     ),
+    "RebootNotAllowed": Reason(
+        SKIPPED, "The host's settings do not let a NodeRebootJob reboot it.",
+        f"Set `upgrader.allowReboot: true` on the host, or in the chart value `agent.config`, then {_RETRY}",
+    ),
+    "RebootNotRequired": Reason(
+        SKIPPED, "The NodeRebootJob has ifRequired, and no reboot is pending on the host.", "No action is needed."
+    ),
+    "RebootFailed": Reason(
+        FAILURE, "The host did not reboot, or a target that was running did not come back afterwards.",
+        f"On the host, read `beehive edge logs` and fix the cause, then {_RETRY}",
+    ),
+    "HookFailed": Reason(
+        FAILURE, "A beforeStop hook on the host failed. The service was not stopped, and nothing was replaced.",
+        f"Read its output with `beehive job logs {{job}} --node {{node}}`, fix the cause, then {_RETRY}",
+    ),
+    "Deferred": Reason(
+        PENDING, "A beforeStop hook on the host exited with 75, which means not now. The message is its last line.",
+        "No action is needed. The node has no slot and no cordon, and is asked again.",
+    ),
     "PullFailed": Reason(
         FAILURE, "The container runtime could not pull an image of the ImagePrePullJob. imageStatus has its reason.",
         f"Make sure that the image exists and that the host may pull it, then {_RETRY}",

@@ -3,10 +3,10 @@
 from collections.abc import Mapping
 
 from beehive.api.inventory import inventory_of, target_of
+from beehive.api.kinds import kind_of
 from beehive.api.meta import Strings
 from beehive.api.node import Node, is_edge
 from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec, SelectorRequirement
-from beehive.api.work import Pull, work_of
 
 
 def selected(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node]) -> tuple[str, ...]:
@@ -22,11 +22,11 @@ def selected(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node]) -> tuple[str, 
 def is_candidate(spec: NodeUpgradeJobSpec, node: Node) -> bool:
     """Return whether a selector may select the node: it is an edge node, or its agent reports the job's target.
 
-    A pull has no target, and can run wherever there is an agent.
+    A pull or a reboot has no target, and can run wherever there is an agent.
     """
     if is_edge(node):
         return True
-    if isinstance(work_of(spec), Pull):
+    if not kind_of(spec).needs_target:
         return inventory_of(node) is not None
     return bool(spec.target and target_of(node, spec.target))
 

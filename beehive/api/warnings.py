@@ -3,12 +3,13 @@
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 
+from beehive.api.inventory import target_of
 from beehive.api.kinds import kind_of
 from beehive.api.node import EDGE_LABEL, Node
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
-from beehive.api.selection import is_candidate, matched
+from beehive.api.selection import is_candidate, matched, selected
 from beehive.api.version import normalised
-from beehive.api.work import Pull, work_of
+from beehive.api.work import work_of
 from beehive.text import some
 
 _MAX_NAMES = 3
@@ -54,7 +55,7 @@ def selector_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node] | None
     others = [name for name in names if nodes and not is_candidate(spec, nodes[name])]
     edge_nodes = sum(is_candidate(spec, node) for node in (nodes or {}).values())
     every = f"every edge node and every node with target {spec.target}" if spec.target else "every edge node"
-    every = "every edge node and every node with an agent" if isinstance(work_of(spec), Pull) else every
+    every = every if kind_of(spec).needs_target else "every edge node and every node with an agent"
     lacking = f"target {spec.target} or the label" if spec.target else "the label"
     if not selector.match_labels and not selector.match_expressions:
         count = "" if nodes is None else f" ({edge_nodes:,} now)"
@@ -63,6 +64,20 @@ def selector_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node] | None
         yield f"spec.labelSelector: it selects {every} ({edge_nodes:,} now)"
     if others:
         yield f"spec.labelSelector: {listed(others)} matched but left out, without {lacking} {EDGE_LABEL}"
+
+
+def host_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node]) -> Iterator[str]:
+    """Yield the warnings about an upgrade that follow from the inventories of its nodes."""
+    owned: dict[str, list[str]] = {}
+    for name in () if work_of(spec) else selected(spec, nodes):
+        if name in nodes and (target := target_of(nodes[name], spec.target)) and target.package:
+            owned.setdefault(ownership_warning(target.name, target.package), []).append(name)
+    yield from (f"on {listed(names)}, {text}" for text, names in owned.items())
+
+
+def ownership_warning(target: str, package: str) -> str:
+    """Explain that an upgrade replaces a file of this package."""
+    return f"package {package} owns {target}, and would put its own version back; use `install: package` there"
 
 
 def listed(names: Sequence[str]) -> str:

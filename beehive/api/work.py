@@ -55,7 +55,17 @@ class ConfigUpdate(Struct, frozen=True, kw_only=True, rename="camel", omit_defau
         return _first(tuple(self.update_fields), "no fields")
 
 
-Work: TypeAlias = Pull | ConfigUpdate
+class Reboot(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, tag="Reboot"):
+    """A reboot of the whole host."""
+
+    if_required: bool = False
+    """Whether a host on which no reboot is pending is skipped. Default false."""
+
+    def summary(self) -> str:
+        return "the host if required" if self.if_required else "the host"
+
+
+Work: TypeAlias = Pull | ConfigUpdate | Reboot
 
 
 class TaskJobSpec(NodeUpgradeJobSpec, frozen=True, kw_only=True, rename="camel", omit_defaults=True):

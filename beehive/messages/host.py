@@ -79,6 +79,10 @@ class StepDone(Event, frozen=True, kw_only=True, gc=False, tag="host.step-done")
     """The result of `Pull` for each image."""
     changes: tuple[str, ...] = ()
     """The settings that a ConfigUpdateJob changes on this host, with their secrets masked."""
+    wait_seconds: float = 0.0
+    """After a successful `Check`, for how long the change may keep the host silent beyond the job's timeout, such as
+    for a reboot. With the code `Busy`, a hook has deferred the task, and the cloud starts it again after this time.
+    """
 
 
 class StepProgress(Event, frozen=True, kw_only=True, gc=False, tag="host.step-progress"):
@@ -158,6 +162,9 @@ class HostDescribed(Event, frozen=True, kw_only=True, gc=False, tag="host.host-d
     os: str
     targets: tuple[TargetInfo, ...]
     default_target: str
+    kernel: str = ""
+    reboot_pending: bool = False
+    allows_reboot: bool = False
 
 
 class Waiting(Struct, frozen=True, kw_only=True, gc=False):

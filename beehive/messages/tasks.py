@@ -8,7 +8,7 @@ from typing import TypeAlias
 from msgspec import UNSET, Struct, UnsetType
 
 from beehive.api.installation import Installation
-from beehive.api.kinds import CONFIG_UPDATES, PULLS, kind_of_work
+from beehive.api.kinds import CONFIG_UPDATES, OPTIONAL_KINDS, PULLS, kind_of_work
 from beehive.api.nodeupgradejob import ActionResult, Build, ImageResult
 from beehive.api.work import Work
 from beehive.message import Command
@@ -22,7 +22,7 @@ PREFETCH_FEATURE = "prefetch"
 """The feature of an agent that understands `PrefetchTask`."""
 PULL_FEATURE, CONFIG_FEATURE = PULLS.feature, CONFIG_UPDATES.feature
 """The features of an agent that runs the tasks of an ImagePrePullJob and of a ConfigUpdateJob."""
-FEATURES = (ROLLBACK_FEATURE, TARGETS_FEATURE, PREFETCH_FEATURE, PULL_FEATURE, CONFIG_FEATURE)
+FEATURES = (ROLLBACK_FEATURE, TARGETS_FEATURE, PREFETCH_FEATURE, *(one.feature for one in OPTIONAL_KINDS))
 """The features that this release's agent and hub announce to each other when they connect."""
 MIRROR_FEATURE = "mirror"
 """The feature that a hub also announces while it serves images on its HTTPS port."""
@@ -178,7 +178,9 @@ class TaskReport(Command, frozen=True, kw_only=True, gc=False, tag="tasks.task-r
     to_version: str = ""
     """The version that is running now, as far as it is known."""
     wait_seconds: float = 0.0
-    """With `WaitingConfirmation`, how long the node will wait for the host administrator."""
+    """With `WaitingConfirmation`, how long the node will wait for the host administrator. With `Busy`, for how long
+    a hook has deferred the task. Otherwise for how long it may stay silent beyond the timeout, such as for a reboot.
+    """
     log: tuple[str, ...] | UnsetType = UNSET
     """In the final report of a failed upgrade, the program's last log lines. Other reports omit the field."""
     target: str | UnsetType = UNSET

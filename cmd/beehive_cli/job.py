@@ -174,6 +174,13 @@ def create(name: str, yes: bool, dry: bool, offline: bool, output: str | None, w
     With --dry-run=client, it validates the job without a cluster and prints its manifest.
     """
     manifests = manifests_of(name, flags, None if offline else where)
+    return create_jobs(manifests, where, output, yes=yes, dry=dry, offline=offline)
+
+
+def create_jobs(
+    manifests: list[build.Manifest], where: Cluster, output: str | None, *, yes: bool, dry: bool, offline: bool
+) -> int:
+    """Show the plans, ask for confirmation, create the jobs, and return the exit code."""
     if offline:
         _print_manifests(manifests, output)
         return EXIT_OK

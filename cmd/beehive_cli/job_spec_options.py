@@ -136,9 +136,7 @@ def manifests_of(name: str, flags: dict[str, Any], cluster: Cluster | None) -> l
     The cluster, if there is one, is asked for its Nodes only if a nodes file is ambiguous.
     """
     files, version = flags.pop("filename"), flags.pop("version")
-    listed = [name for file in flags.pop("nodes_file") for name in _names_in(file, cluster)]
-    flags["nodes"] = ",".join(filter(None, (flags["nodes"], *listed)))
-    given = {key: value for key, value in flags.items() if value is not None and value is not False and value != ""}
+    given = given_flags(flags, cluster)
     if files and (version or given or name):
         raise click.UsageError("give either -f FILE or a name and options, not both")
     if files:
@@ -153,6 +151,13 @@ def manifests_of(name: str, flags: dict[str, Any], cluster: Cluster | None) -> l
     if kinds[0] is not PULLS and any(flag == "pin" or flag.startswith("pull_") for flag in given):
         raise click.UsageError("--pull-secret, --pull-policy, --pull-retries and --pin need --pull")
     return [build.manifest(name, build.spec(version, given) if version else build.fields(given), kinds[0])]
+
+
+def given_flags(flags: dict[str, Any], cluster: Cluster | None) -> dict[str, Any]:
+    """Return the options that the user gave, with the names in `--nodes-file` added to `--nodes`."""
+    listed = [name for file in flags.pop("nodes_file") for name in _names_in(file, cluster)]
+    flags["nodes"] = ",".join(filter(None, (flags["nodes"], *listed)))
+    return {key: value for key, value in flags.items() if value is not None and value is not False and value != ""}
 
 
 def _manifests_in(file: str) -> list[build.Manifest]:

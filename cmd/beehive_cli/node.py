@@ -1,15 +1,18 @@
 """`beehive node …`: which nodes are connected, what they run, and which are held."""
 
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import click
 import msgspec
 
+from beehive.api.kinds import REBOOTS
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeUpgradeJob
-from beehive_cli.job_options import Cluster, dry_run, now, output, show, where
-from beehive_cli.job_spec_options import joined
+from beehive_cli.job import create_jobs
+from beehive_cli.job_options import Cluster, JobCommand, client_dry_run, dry_run, now, output, show, where, yes
+from beehive_cli.job_spec_options import given_flags, joined, spec_options
+from modules.console.job import build
 from modules.console.node import hold as holds
 from modules.console.node import render
 from modules.console.node.client import change_node, get_node, list_jobs, list_nodes
@@ -30,7 +33,7 @@ def _with_jobs(where: Cluster, read: Callable[[Client], Awaitable[T]]) -> tuple[
 
 @click.group()
 def node() -> None:
-    """Show which nodes are connected and what they run, and keep upgrades off a node."""
+    """Show which nodes are connected and what they run, keep upgrades off a node, and reboot nodes."""
 
 
 @node.command("list")
@@ -91,6 +94,30 @@ def release(names: tuple[str, ...], dry: bool, where: Cluster) -> None:
     """End the hold of these nodes. A rollout then upgrades them, and a job that skipped them needs a retry."""
     for one in _change(where, names, holds.release, dry):
         click.echo(f"Would release node {one.metadata.name}." if dry else f"Released node {one.metadata.name}.")
+
+
+@node.command(cls=JobCommand)
+@click.option("--if-required", is_flag=True, help="Skip the hosts on which no reboot is pending.")
+@click.option("--name", default="", metavar="NAME", help="The job's name; default generated.")
+@where
+@yes
+@dry_run
+@client_dry_run
+@output
+def reboot(name: str, yes: bool, dry: bool, offline: bool, output: str | None, where: Cluster, **flags: Any) -> int:
+    """Create a job that reboots the hosts that allow it, with the windows, budgets and etcd checks of an upgrade."""
+    given = given_flags(flags, None if offline else where)
+    if not given.keys() & {"selector", "nodes"}:
+        raise click.UsageError("say which nodes to reboot, with --selector or --nodes")
+    manifest = build.manifest(name, build.fields(given), REBOOTS)
+    return create_jobs([manifest], where, output, yes=yes, dry=dry, offline=offline)
+
+
+reboot.params[:0] = [
+    one
+    for one in reversed(spec_options(click.Command("job")).params)
+    if build.field_of("nodes" if one.name == "nodes_file" else one.name or "") in REBOOTS.shared
+]
 
 
 def _change(where: Cluster, names: Sequence[str], patch: Callable[[Node], Patch], dry: bool) -> list[Node]:

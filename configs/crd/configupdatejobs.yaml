@@ -735,7 +735,10 @@ spec:
                       type: string
                     waitSeconds:
                       description: While the node waits for its administrator's confirmation,
-                        for how many seconds it will wait. 0 means one hour.
+                        for how many seconds it will wait. 0 means one hour. For a
+                        Deferred node, the seconds until it is asked again. Otherwise
+                        the seconds that its host may stay silent beyond the timeout,
+                        such as for a reboot.
                       type: integer
                       format: int32
                       minimum: 0

@@ -115,6 +115,7 @@ def summary(job: NodeUpgradeJob, seconds: float) -> str:
 
 _MESSAGES = {
     "AlreadyAtVersion": "already at the version",
+    "Deferred": "deferred",
     "Unchanged": "already has these settings",
     "Newer": "runs a newer version; allowDowngrade is false",
     "NotFound": "the Node does not exist",
@@ -136,7 +137,7 @@ _MESSAGES = {
     "WaitingConfirmation": "waiting for confirmation",
     "QuorumAtRisk": "waiting, because etcd needs it for its quorum",
 }
-_PREFIXED = ("RolledBack", "Verifying", "RollbackRequested", "RollingBack")
+_PREFIXED = ("Deferred", "RolledBack", "Verifying", "RollbackRequested", "RollingBack")
 """The codes whose entries hold only a cause or a remark, so that the message must also say what is happening."""
 
 

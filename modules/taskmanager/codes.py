@@ -19,6 +19,12 @@ DRAIN_FAILED, VERSION_SKEW = "DrainFailed", "VersionSkew"
 NO_SUCH_TARGET, AGENT_TOO_OLD = "NoSuchTarget", "AgentTooOld"
 NODE_HELD, CHANGED_BY_HAND = "NodeHeld", "ChangedByHand"
 UNCHANGED, PULL_SECRET_UNUSABLE = "Unchanged", "PullSecretUnusable"
+REBOOT_NOT_ALLOWED, REBOOT_NOT_REQUIRED, REBOOT_FAILED = "RebootNotAllowed", "RebootNotRequired", "RebootFailed"
+HOOK_FAILED = "HookFailed"
+NOT_UNDONE = frozenset({HOOK_FAILED})
+"""The codes with which `Upgrade` fails when no rollback follows."""
+DEFERRED = "Deferred"
+"""The code of a Pending entry whose host has a hook that said "not now". The host reports it as Busy with a delay."""
 BUSY = "Busy"
 """The code of a Pending entry whose node is busy with another attempt. The entry's `reason` names that attempt."""
 CANCELLING = "Cancelling"
@@ -41,15 +47,18 @@ RETRIED = frozenset(
         NO_SUCH_TARGET,
         AGENT_TOO_OLD,
         NODE_HELD,
+        REBOOT_NOT_ALLOWED,
     }
 )
 """The codes of the Skipped entries that `spec.retry` runs again. Failure and Unknown entries are always retried."""
 
-_SKIPS = frozenset({ABORTED, ALREADY_AT_VERSION, NEWER, REJECTED, NO_SUCH_TARGET, UNCHANGED})
+_SKIPS = frozenset(
+    {ABORTED, ALREADY_AT_VERSION, NEWER, REJECTED, NO_SUCH_TARGET, UNCHANGED, REBOOT_NOT_ALLOWED, REBOOT_NOT_REQUIRED}
+)
 _FAILURES = frozenset(
     {
         "CheckFailed", "WaitingConfirmationFailed", "BackUpFailed", "UpgradeFailed", "ConfirmationExpired",
-        "Interrupted", "RolledBack", "RollbackFailed", "PullFailed", UNEXPLAINED,
+        "Interrupted", "RolledBack", "RollbackFailed", "PullFailed", REBOOT_FAILED, *NOT_UNDONE, UNEXPLAINED,
     }
 )  # fmt: skip
 _CONTROLLERS = frozenset(
@@ -131,6 +140,8 @@ def explain(phase: str, code: str, version: str) -> str:
 _MESSAGES = {
     ABORTED: "the job was aborted before the upgrade began",
     ALREADY_AT_VERSION: "already at {version}",
+    REBOOT_NOT_ALLOWED: "its host does not allow reboots; set upgrader.allowReboot there",
+    REBOOT_NOT_REQUIRED: "no reboot is pending",
     UNCHANGED: "it already has these settings",
     NEWER: "runs a newer version, and allowDowngrade is false",
     REJECTED: "the host administrator rejected the upgrade",

@@ -41,6 +41,9 @@ def inventory_in(message: Other) -> Inventory:
         default_target=found.default_target if found.default_target in targets else "",
         trusted_cas=tuple(filter(_DIGEST.fullmatch, found.trusted_cas[:_MAX_LISTED])),
         certificate_ends=_text(found.certificate_ends),
+        kernel=_text(found.kernel),
+        reboot_pending=found.reboot_pending,
+        allows_reboot=found.allows_reboot,
     )
 
 
@@ -51,6 +54,7 @@ def _target(target: TargetInfo) -> TargetInfo:
         backups=None if target.backups is None else tuple(map(_text, target.backups[:_MAX_LISTED])),
         installation=target.installation if target.installation and is_plausible(target.installation) else None,
         withdrawn=_text(target.withdrawn),
+        package=_text(target.package),
     )
 
 

@@ -23,7 +23,7 @@ from modules.taskmanager import codes
 from modules.taskmanager.codes import nodes
 
 Change = dict[str, Any]
-_SATISFIED = (codes.ALREADY_AT_VERSION, codes.UNCHANGED)
+_SATISFIED = (codes.ALREADY_AT_VERSION, codes.UNCHANGED, codes.REBOOT_NOT_REQUIRED)
 
 
 def suspend(job: NodeUpgradeJob) -> Change:

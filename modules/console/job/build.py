@@ -118,7 +118,7 @@ _FIELDS = {
     "allow_downgrade": "allowDowngrade", "allow_not_ready": "allowNotReady", "ttl": "ttlSecondsAfterFinished",
     "target": "target", "allow_version_skew": "allowVersionSkew", "allow_quorum_loss": "allowQuorumLoss",
     "window": "windows", "pull": "images", "pull_secret": "imageSecrets", "pull_policy": "pullPolicy", "pin": "pin",
-    "pull_retries": "retryTimes", "set": "updateFields",
+    "pull_retries": "retryTimes", "set": "updateFields", "if_required": "ifRequired",
 }  # fmt: skip
 _LISTS = {"nodes": "nodeNames", "check": "checkItems"}
 _NESTED = {
@@ -150,6 +150,12 @@ def fields(flags: dict[str, Any]) -> dict[str, Any]:
         else:
             result[_FIELDS[flag]] = value
     return result
+
+
+def field_of(flag: str) -> str:
+    """Return the top-level spec field that an option sets, or an empty string."""
+    nested = _NESTED[flag][0] if flag in _NESTED else ""
+    return nested or {**_FIELDS, **_LISTS, "drain": "drain"}.get(flag, "")
 
 
 def split_list(text: str) -> list[str]:

@@ -26,7 +26,7 @@ from beehive.api.nodeupgradejob import (
 from beehive.api.selection import selected
 from beehive.api.tolerance import tolerance
 from beehive.api.validate import problems
-from beehive.api.warnings import selector_warnings, spec_warnings
+from beehive.api.warnings import host_warnings, selector_warnings, spec_warnings
 from beehive.api.work import summary_of, work_of
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
@@ -88,7 +88,12 @@ def preview(
         raise RejectedError(f"The job would be rejected: {accepted.message}")
     status = with_rules(status, job, nodes, now, api_server)
     window = window_preview(job, [nodes.get(entry.node_name) for entry in status.node_status or ()], now)
-    warnings = (*spec_warnings(job.spec), *selector_warnings(job.spec, nodes), *_unknown_nodes(job, nodes))
+    warnings = (
+        *spec_warnings(job.spec),
+        *selector_warnings(job.spec, nodes),
+        *_unknown_nodes(job, nodes),
+        *host_warnings(job.spec, nodes),
+    )
     remarks = (
         *rule_remarks(job, status, nodes, window),
         *_remarks(job, exists=len(other_jobs) < len(others)),

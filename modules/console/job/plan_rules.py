@@ -9,9 +9,10 @@ from collections.abc import Mapping, Sequence
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.inventory import AGENT_TARGET
+from beehive.api.inventory import AGENT_TARGET, target_of
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, SKIPPED, JobStatus, NodeUpgradeJob
+from beehive.api.work import work_of
 from beehive.environment import rfc3339
 from modules.taskmanager.cloud.plan.disruption import within_disruption_budget
 from modules.taskmanager.cloud.plan.entries import entries_of
@@ -78,6 +79,10 @@ def rule_remarks(job: NodeUpgradeJob, status: JobStatus, nodes: Mapping[str, Nod
     if spec.drain and spec.target != AGENT_TARGET:
         result.append("Each node is drained first.")
     started = [nodes[entry.node_name] for entry in entries_of(status) if entry.phase in (IN_PROGRESS, PENDING)]
+    if count := sum(
+        bool((target := target_of(node, spec.target)) and target.reboots) for node in started if not work_of(spec)
+    ):
+        result.append(f"{count:,} of the hosts may reboot.")
     steps = {is_control_plane(node): step for node in started if (step := step_of(spec, node))}
     if len(steps) > 1:
         result.append(f"The control-plane nodes go {'last' if steps[True].new < steps[True].old else 'first'}.")

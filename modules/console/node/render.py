@@ -2,9 +2,10 @@
 
 from collections.abc import Iterator, Sequence
 
-from beehive.api.inventory import AGENT_TARGET, TARGET_HISTORY, TargetInfo, inventory_of
+from beehive.api.inventory import AGENT_TARGET, TARGET_HISTORY, Inventory, TargetInfo, inventory_of
 from beehive.api.node import HISTORY, Node
 from beehive.api.version import same
+from beehive.api.warnings import ownership_warning
 from modules.console.node.summary import JobEntry, NodeSummary
 from modules.console.output import parse_time, relative, since, table, until
 from modules.taskmanager.codes import one_line
@@ -39,6 +40,8 @@ def described(node: Node, one: NodeSummary, entries: Sequence[JobEntry], now: fl
         *([] if one.hold is None else [["Held:", _hold(one)]]),
         ["Agent:", one.agent_version or unknown],
         ["Platform:", ", ".join(filter(None, (one.os, one.architecture))) or _NONE],
+        *([["Kernel:", one.kernel]] if one.kernel else []),
+        *(["Warning:", one_line(ownership_warning(each.name, each.package))] for each in _packaged(inventory)),
         ["Certificate ends:", f"{one.certificate_ends} ({_expiry(one, now)})" if one.certificate_ends else _NONE],
         *(["Trusted CA:", one_line(digest)] for digest in (inventory.trusted_cas if inventory else ())),
     ]
@@ -55,6 +58,10 @@ def described(node: Node, one: NodeSummary, entries: Sequence[JobEntry], now: fl
         ]  # fmt: skip
         lines += ["", *table([["JOB", "TARGET", "VERSION", "PHASE", "AGE", "WHY"], *rows], screen=screen)]
     return lines
+
+
+def _packaged(inventory: Inventory | None) -> list[TargetInfo]:
+    return [one for one in inventory.targets if one.package] if inventory else []
 
 
 def history(node: Node, one: NodeSummary) -> dict[str, list[str]]:
@@ -96,7 +103,7 @@ def _connection(one: NodeSummary, now: float) -> str:
 
 
 def _readiness(one: NodeSummary) -> str:
-    return ("yes" if one.ready else "no") + (", cordoned" if one.cordoned else "")
+    return ("yes" if one.ready else "no") + ", cordoned" * one.cordoned + ", reboot pending" * one.reboot_pending
 
 
 def _expiry(one: NodeSummary, now: float) -> str:

@@ -50,6 +50,8 @@ class NodeSummary(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
     last_result: JobEntry | None
     hold: str | None = None
     """Why the node is held, which may be empty, or None if it is not."""
+    kernel: str = ""
+    reboot_pending: bool = False
 
 
 def entries_by_node(jobs: Iterable[NodeUpgradeJob], names: Container[str] | None = None) -> dict[str, list[JobEntry]]:
@@ -89,5 +91,7 @@ def summary(node: Node, entries: Mapping[str, list[JobEntry]]) -> NodeSummary:
         certificate_ends=one_line(inventory.certificate_ends) or None,
         current_job=next(current, None),
         last_result=max(finished, key=lambda one: one.since, default=None),
+        kernel=one_line(inventory.kernel),
+        reboot_pending=inventory.reboot_pending,
         hold=None if (reason := hold_of(node)) is None else one_line(reason),
     )

@@ -40,7 +40,7 @@ def snapshot(attempt: Attempt, policy: Policy) -> SendToCloud:
             reason=_progress(attempt),
             from_version=attempt.from_version,
             to_version=attempt.to_version,
-            wait_seconds=policy.confirmation_limit if waits else 0.0,
+            wait_seconds=policy.confirmation_limit if waits else attempt.silence,
             build=attempt.build if attempt.build and attempt.awaits_build else msgspec.UNSET,
             images=attempt.images or msgspec.UNSET,
             changes=attempt.changes or msgspec.UNSET,
@@ -90,10 +90,17 @@ def final(attempt: Attempt, code: str, reason: str, log: tuple[str, ...] = ()) -
     )
 
 
-def busy(job: str, uid: str, attempt: int, revision: int, holder: str) -> TaskReport:
-    """Build the report that an attempt was not started because the node is busy. `holder` says with what."""
+def busy(job: str, uid: str, attempt: int, revision: int, holder: str, deferral: float = 0.0) -> TaskReport:
+    """Build the report that an attempt was not started because the node is busy, or a hook has deferred it."""
     return TaskReport(
-        job=job, uid=uid, attempt=attempt, revision=revision, action="", code=codes.BUSY, reason=codes.one_line(holder)
+        job=job,
+        uid=uid,
+        attempt=attempt,
+        revision=revision,
+        action="",
+        code=codes.BUSY,
+        reason=codes.one_line(holder),
+        wait_seconds=deferral,
     )
 
 

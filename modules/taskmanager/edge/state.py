@@ -82,6 +82,8 @@ class Attempt(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """What `Check` has staged, if the task needs a build."""
     images: tuple[ImageResult, ...] = ()
     changes: tuple[str, ...] = ()
+    silence: float = 0.0
+    """The seconds for which the change may keep the host silent beyond the job's timeout, according to `Check`."""
 
     @property
     def awaits_build(self) -> bool:

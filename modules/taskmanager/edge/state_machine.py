@@ -39,7 +39,7 @@ LEGACY_ATTEMPT = -1
 """The attempt number of a task from an upstream CloudCore, which has no attempts or leases."""
 
 ROLLED_BACK, ROLLBACK_FAILED = "RolledBack", "RollbackFailed"
-_NOT_FAILURES = (codes.ALREADY_AT_VERSION, codes.NEWER, codes.UNCHANGED)
+_NOT_FAILURES = (codes.ALREADY_AT_VERSION, codes.NEWER, codes.UNCHANGED, codes.REBOOT_NOT_REQUIRED)
 _FAILED: Mapping[str, str] = {
     CHECK: "CheckFailed",
     WAITING_CONFIRMATION: codes.REJECTED,
@@ -123,6 +123,8 @@ def enter(record: Record, attempt: Attempt, step: str, now: Moment, policy: Poli
         step, attempt = CHECK, _replace(attempt, build=None, results=())
     if step == WAITING_CONFIRMATION and not attempt.spec.require_confirmation:
         step = BACK_UP
+    if step == BACK_UP and not kind_of_work(attempt.spec.work).reversible:
+        step = UPGRADE
     attempt = _replace(
         attempt,
         step=step,
@@ -172,27 +174,31 @@ def _prepared(record: Record, attempt: Attempt, done: StepDone, now: Moment, pol
     if attempt.cancelled:
         return abandon(record, attempt)
     if done.code == codes.BUSY:
-        return _host_busy(record, attempt, done.reason)
+        return _host_busy(record, attempt, done)
     good = done.ok or done.code in _NOT_FAILURES
     attempt = with_result(attempt, done.step, good, "" if good else done.reason, now)
     following = (FLOW if kind_of_work(attempt.spec.work).disrupts else PULL_FLOW)[done.step][0]
     if done.code in _NOT_FAILURES or not good:
-        return end(record, attempt, done.code or _FAILED[done.step], done.reason)
+        return end(record, attempt, done.code or _FAILED[done.step], done.reason, log=done.log)
     if following is None:
         return end(record, attempt, "", done.reason)
     staged = done.build if attempt.spec.needs_build else None
-    return enter(record, _replace(attempt, build=staged or attempt.build), following, now, policy)
+    silence = done.wait_seconds if done.step == CHECK else attempt.silence
+    return enter(record, _replace(attempt, build=staged or attempt.build, silence=silence), following, now, policy)
 
 
-def _host_busy(record: Record, attempt: Attempt, holder: str) -> Decision:
-    """Give up the attempt as Busy, because another operation holds the host. Nothing has been changed yet."""
-    outcome = busy(attempt.job, attempt.uid, attempt.attempt, attempt.revision + 1, holder or "this node is busy")
+def _host_busy(record: Record, attempt: Attempt, done: StepDone) -> Decision:
+    """Give up the attempt as Busy, because another operation holds the host or a hook defers it. Nothing changed."""
+    holder = done.reason or "this node is busy"
+    outcome = busy(attempt.job, attempt.uid, attempt.attempt, attempt.revision + 1, holder, done.wait_seconds)
     return Decision(_replace(record, attempt=None, refused=kept(record.refused, outcome)), (SendToCloud(body=outcome),))
 
 
 def _replaced(record: Record, attempt: Attempt, done: StepDone, now: Moment, policy: Policy) -> Decision:
     if done.code == codes.BUSY:  # a rollback never reports Busy; it waits for the host
-        return _host_busy(record, attempt, done.reason) if attempt.step == UPGRADE else Decision(record)
+        return _host_busy(record, attempt, done) if attempt.step == UPGRADE else Decision(record)
+    if done.code in codes.NOT_UNDONE and not attempt.revert:
+        return end(record, with_result(attempt, UPGRADE, False, done.reason, now), done.code, done.reason, log=done.log)
     if attempt.revert:
         return _reverted(record, attempt, done, now) if done.step == ROLL_BACK else Decision(record)
     target = attempt.spec.version
@@ -220,8 +226,11 @@ def _reverted(record: Record, attempt: Attempt, done: StepDone, now: Moment) -> 
 
 
 def roll_back(record: Record, attempt: Attempt, reason: str, now: Moment, policy: Policy) -> Decision:
-    """Record that the upgrade failed, and start the rollback."""
-    return enter(record, with_result(attempt, UPGRADE, False, reason, now), ROLL_BACK, now, policy)
+    """Record that the upgrade failed, and start the rollback. A task that cannot be undone ends."""
+    attempt = with_result(attempt, UPGRADE, False, reason, now)
+    if not kind_of_work(attempt.spec.work).reversible:
+        return end(record, attempt, codes.REBOOT_FAILED, reason)
+    return enter(record, attempt, ROLL_BACK, now, policy)
 
 
 def _rolled_back(record: Record, attempt: Attempt, done: StepDone, now: Moment) -> Decision:

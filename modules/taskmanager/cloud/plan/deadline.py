@@ -29,7 +29,7 @@ DEFAULT_CONFIRMATION_SECONDS = 3600
 
 def deadline(entry: NodeEntry, spec: NodeUpgradeJobSpec) -> float:
     """Return the deadline of an InProgress entry, in seconds since the epoch."""
-    waits = (entry.wait_seconds or DEFAULT_CONFIRMATION_SECONDS) if entry.reason_code == codes.WAITING else 0
+    waits = entry.wait_seconds or (DEFAULT_CONFIRMATION_SECONDS if entry.reason_code == codes.WAITING else 0)
     return since(entry) + waits + (spec.timeout_seconds or DEFAULT_TIMEOUT)
 
 
@@ -109,13 +109,14 @@ def _overdue(entry: NodeEntry, spec: NodeUpgradeJobSpec, context: PlanContext) -
         return moved(entry, context.now, SUCCESSFUL, "", "the Node shows the version, but the host sent no report")
     gone = context.fleet.gone_since(entry.node_name)
     if entry.revision or gone is None:
-        return moved(entry, context.now, UNKNOWN, codes.TIMED_OUT, _timeout_message(spec))
+        return moved(entry, context.now, UNKNOWN, codes.TIMED_OUT, _timeout_message(entry, spec))
     decision = on_offline(spec, codes.NOT_CONNECTED, offline(entry.node_name, spec, context)[1])
     return ended(entry, decision, context.now) if isinstance(decision, End) else moved(entry, context.now, PENDING)
 
 
-def _timeout_message(spec: NodeUpgradeJobSpec) -> str:
-    return f"no report for {spec.timeout_seconds or DEFAULT_TIMEOUT} s"
+def _timeout_message(entry: NodeEntry, spec: NodeUpgradeJobSpec) -> str:
+    more = 0 if entry.reason_code == codes.WAITING else entry.wait_seconds
+    return f"no report for {(spec.timeout_seconds or DEFAULT_TIMEOUT) + more} s"
 
 
 def _is_upgraded_edgecore(entry: NodeEntry, spec: NodeUpgradeJobSpec, context: PlanContext) -> bool:

@@ -32,6 +32,7 @@ from modules.taskmanager.cloud.plan.etcd import keeps_etcd_quorum, one_etcd_node
 from modules.taskmanager.cloud.plan.model import ALLOW, Decision, End, Gate, PlanContext, Wait
 from modules.taskmanager.cloud.plan.prefetch import prefetched
 from modules.taskmanager.cloud.plan.pull_secrets import has_logins
+from modules.taskmanager.cloud.plan.reboots import may_reboot
 from modules.taskmanager.cloud.plan.rollout_nodes import not_withdrawn
 from modules.taskmanager.cloud.plan.targets import agent_understands, lacks_target
 from modules.taskmanager.cloud.plan.version_skew import keeps_version_skew
@@ -50,9 +51,11 @@ def not_in_another_job(job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
 
 
 def not_backing_off(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
-    """Wait while a requeued node is busy or is stopping. An offline node does not wait, since it cannot report."""
+    """Wait while a requeued node is busy, deferred or stopping. An offline node cannot report, so it does not."""
     if entry.reason_code == codes.BUSY and entry.node_name not in context.updates.free:
         delay, reason = BUSY_RETRY_SECONDS, entry.reason or "busy with another attempt"
+    elif entry.reason_code == codes.DEFERRED:
+        delay, reason = entry.wait_seconds or BUSY_RETRY_SECONDS, entry.reason
     elif entry.reason_code == codes.CANCELLING:
         delay, reason = job.spec.timeout_seconds or DEFAULT_TIMEOUT, "still running an attempt that was requeued"
     else:
@@ -154,6 +157,7 @@ GATES: tuple[Gate, ...] = (
     supports_rollback,
     agent_understands,
     has_logins,
+    may_reboot,
     not_withdrawn,
     not_wanted_by_older_job,
     keeps_version_skew,

@@ -123,7 +123,13 @@ def _merge_after_success(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJ
     flow = flow_of(report.results, kind_of(job))
     if report.final:
         return replace(_closed(entry, report, flow, job), revision=max(entry.revision, report.revision))
-    return replace(entry, reason_code=codes.ROLLING_BACK, action_flow=flow or None, revision=report.revision)
+    return replace(
+        entry,
+        reason_code=codes.ROLLING_BACK,
+        action_flow=flow or None,
+        revision=report.revision,
+        wait_seconds=_wait(report.wait_seconds),
+    )
 
 
 def is_free(report: TaskReport) -> bool:
@@ -171,7 +177,7 @@ def _closed(entry: NodeEntry, report: TaskReport, flow: tuple[ActionResult, ...]
         historic_version=codes.clean_version(report.from_version) or entry.historic_version,
         current_version=codes.clean_version(report.to_version),
         revision=report.revision,
-        wait_seconds=0,
+        wait_seconds=entry.wait_seconds if code == codes.VERIFYING else 0,  # A rollback may need that time too.
     )
 
 
@@ -203,16 +209,17 @@ def _has_version(report: TaskReport, wanted: str) -> bool:
 
 def _in_flight(entry: NodeEntry, report: TaskReport, kind: JobKind) -> NodeEntry:
     busy, waiting = report.code == codes.BUSY, report.code == codes.WAITING
+    code = codes.DEFERRED if busy and report.wait_seconds else report.code
     return replace(
         entry,
         phase=PENDING if busy or is_free(report) else IN_PROGRESS,
-        reason_code=report.code if busy or waiting else "",
+        reason_code=code if busy or waiting else "",
         reason=codes.one_line(report.reason),
         action_flow=flow_of(report.results, kind) or None,
         historic_version=codes.clean_version(report.from_version) or entry.historic_version,
         current_version=codes.clean_version(report.to_version),
         revision=report.revision,
-        wait_seconds=_wait(report.wait_seconds) if waiting else 0,
+        wait_seconds=_wait(report.wait_seconds),
     )
 
 

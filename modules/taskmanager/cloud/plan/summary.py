@@ -99,7 +99,7 @@ def step_of(entry: NodeEntry, kind: JobKind = UPGRADES) -> str:
         return "reported" if entry.revision else "started"
     if last.status != "True":
         return ROLL_BACK
-    return BACK_UP if kind.disrupts and last.action in (CHECK, WAITING_CONFIRMATION) else kind.change
+    return BACK_UP if kind.reversible and last.action in (CHECK, WAITING_CONFIRMATION) else kind.change
 
 
 # ---- conditions --------------------------------------------------------------------------------------------------

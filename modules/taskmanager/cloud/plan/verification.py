@@ -14,7 +14,10 @@ import math
 from collections.abc import Sequence
 from typing import NamedTuple
 
+from msgspec.structs import replace
+
 from beehive.api.inventory import target_of
+from beehive.api.kinds import kind_of
 from beehive.api.node import READY_PODS, Node, is_ready, ready_changed_at, version_of
 from beehive.api.nodeupgradejob import DEFAULT_TIMEOUT, FAILURE, IN_PROGRESS, SUCCESSFUL, NodeEntry, NodeUpgradeJob
 from beehive.api.version import image_tag
@@ -155,12 +158,14 @@ def _pod_problem(seen: Observation) -> Problem | None:
 
 
 def _failed(job: NodeUpgradeJob, entry: NodeEntry, cause: str, context: PlanContext) -> NodeEntry:
+    if not kind_of(job).reversible:
+        return _unhealthy(entry, cause, context)
     if job.spec.rollback is not None:  # undoing it would return to the version that the operator wants to leave
         return _unhealthy(entry, f"the backup was restored, but {cause}", context)
     if entry.phase != IN_PROGRESS:
         return _unhealthy(entry, f"{cause}; not rolled back, because the host's report came late", context)
     requested = moved(entry, context.now, IN_PROGRESS, codes.ROLLBACK_REQUESTED, codes.one_line(cause))
-    return _await_rollback(job, requested, context)
+    return _await_rollback(job, replace(requested, wait_seconds=entry.wait_seconds), context)
 
 
 def _await_rollback(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> NodeEntry:
@@ -170,7 +175,7 @@ def _await_rollback(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
         return _unhealthy(entry, f"{entry.reason}; the agent is too old to roll back on request", context)
     if not fleet.open_since:
         return entry
-    seconds = job.spec.timeout_seconds or DEFAULT_TIMEOUT
+    seconds = (job.spec.timeout_seconds or DEFAULT_TIMEOUT) + entry.wait_seconds
     until = max(after(since(entry), seconds, context.updates.outages), fleet.open_since + fleet.offline_after)
     if not _has_passed(until, context):
         return entry

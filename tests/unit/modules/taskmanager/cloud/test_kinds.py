@@ -3,7 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.kinds import CONFIG_UPDATES, PULLS, decode_spec, nest_spec
+from beehive.api.inventory import INVENTORY, Inventory, TargetInfo, encoded
+from beehive.api.kinds import CONFIG_UPDATES, PULLS, REBOOTS, decode_spec, kind_of, nest_spec
 from beehive.api.node import ETCD_LABEL
 from beehive.api.nodeupgradejob import DisruptionBudget, ImageResult, NodeUpgradeJob
 from beehive.api.size import MAX_OBJECT_SIZE, json_size
@@ -120,9 +121,7 @@ async def test_agent_that_was_downgraded_in_mid_task_is_not_sent_the_task(enviro
 
 def job_with(spec, name, created):
     job = a_job(name=name, created=created)
-    return NodeUpgradeJob(
-        metadata=job.metadata, spec=spec, kind=(PULLS if hasattr(spec.work, "pin") else CONFIG_UPDATES).name
-    )
+    return NodeUpgradeJob(metadata=job.metadata, spec=spec, kind=kind_of(spec).name)
 
 
 def settled(jobs, known, **updates):
@@ -170,3 +169,66 @@ def test_status_of_the_largest_pull_fits_into_the_object():
     (status,) = settled([replace(job, status=status)], known, reports=reports)
     assert json_size(replace(job, status=status)) < MAX_OBJECT_SIZE
     assert all(one.image_status and one.reason_code == "PullFailed" for one in status.node_status)
+
+
+def inventory(**fields):
+    return {INVENTORY: encoded(Inventory(**fields))}
+
+
+def test_reboot_is_for_the_hosts_that_allow_and_need_it():
+    hosts = {"a": (True, True), "done": (True, False), "closed": (False, True)}
+    known = {
+        name: a_node(name, edge=False, annotations=inventory(allows_reboot=allows, reboot_pending=pending))
+        for name, (allows, pending) in hosts.items()
+    }
+    spec = decode_spec(REBOOTS, {"labelSelector": {}, "ifRequired": True, "concurrency": 3})
+    assert phases(settled([job_with(spec, "north", START)], known)[0]) == {
+        "a": "InProgress",
+        "closed": "Skipped/RebootNotAllowed",
+        "done": "Skipped/RebootNotRequired",
+    }
+
+
+def test_upgrade_of_the_agent_that_may_reboot_waits_for_etcd():
+    def known(reboots):
+        annotations = inventory(targets=(TargetInfo(name="beehive", agent=True, reboots=reboots),))
+        return {name: a_node(name, labels={ETCD_LABEL: "true"}, annotations=annotations) for name in ("a", "b")}
+
+    job = a_job("a", "b", target="beehive", concurrency=2, allow_quorum_loss=True)
+    assert [settled([job], known(reboots))[0].in_progress for reboots in (False, True)] == [2, 1]
+
+
+@pytest.mark.virtual_time
+async def test_rebooting_node_keeps_its_slot_up_to_its_limit_and_then_stops_the_rest(environment):
+    cluster = Cluster(environment, "a", "b")
+    cluster.connect("a", "b", features=FEATURES)
+    async with cluster.planner():
+        for name in ("a", "b"):
+            cluster.change_node(name, annotations=inventory(allows_reboot=True))
+        apply(cluster, decode_spec(REBOOTS, {"nodeNames": ["a", "b"], "timeoutSeconds": 10}))
+        await cluster.until(cluster.started, "the start")
+        await cluster.say("a", a_report(2, uid="uid-of-north", results=(result("Check"),), wait_seconds=100.0))
+        cluster.disconnect("a")
+        await cluster.rest(105)
+        assert (cluster.status().waiting, cluster.is_cordoned("a")) == ("a (Reboot)", True)
+        await cluster.rest(10)
+        assert phases(cluster.status()) == {"a": "Unknown/TimedOut", "b": "Skipped/BudgetExceeded"}
+        assert cluster.entry("a").reason == "no report for 110 s"
+
+
+@pytest.mark.virtual_time
+async def test_deferred_node_gives_up_its_slot_and_cordon_and_is_asked_again(environment):
+    cluster = Cluster(environment, "a", "b")
+    cluster.connect("a", "b", features=FEATURES)
+    async with cluster.planner():
+        cluster.apply("a", "b", failure_tolerate="0")
+        await cluster.until(cluster.started, "the start")
+        later = a_report(4, uid="uid-of-north", action="", code="Busy", reason="arm is moving", wait_seconds=120.0)
+        await cluster.say("a", later)
+        await cluster.rest()
+        assert (cluster.started(), cluster.is_cordoned("a")) == (["a#1", "b#1"], False)
+        assert (cluster.entry("a").reason_code, cluster.entry("a").reason) == ("Deferred", "arm is moving")
+        await cluster.say("b", success(uid="uid-of-north"))
+        await cluster.rest(100)
+        assert cluster.status().waiting == "a: arm is moving"
+        await cluster.until(lambda: cluster.started() == ["a#1", "b#1", "a#1"], "the second start", 30)

@@ -1,7 +1,7 @@
 """The order of the actions of a pull and of a configuration update, and what follows a restart."""
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, ImageResult
-from beehive.api.work import PULL, ConfigUpdate, Pull
+from beehive.api.work import PULL, ConfigUpdate, Pull, Reboot
 from beehive.messages.host import AttemptResult, ObservedState, StepProgress, StopStep
 from beehive.messages.tasks import CancelTask, RollBackTask
 from modules.taskmanager.edge.recovery import resume
@@ -53,3 +53,24 @@ def test_update_is_undone_on_the_clouds_request():
 def test_released_agents_do_not_resume_it_as_an_upgrade():
     assert stamped(play(*UPDATING).record).schema > TARGET_SCHEMA
     assert stamped(play(*UPDATING, done(UPGRADE)).record).schema == 1
+
+
+REBOOTING = start(version="", image="", work=Reboot()), done(CHECK, wait_seconds=900.0)
+
+
+def test_reboot_has_no_backup_and_announces_its_silence_before_it_begins():
+    decision = play(*REBOOTING)
+    assert (ran(decision), report(decision).wait_seconds) == ([UPGRADE], 900.0)
+
+
+def test_failed_reboot_and_failed_hook_end_without_a_rollback():
+    reboot = play(*REBOOTING, done(UPGRADE, False, code="UpgradeFailed", reason="refused"))
+    hook = play(start(), done(CHECK), done(BACK_UP), done(UPGRADE, False, code="HookFailed", log=("arm is stuck",)))
+    assert [(ran(one), report(one).code) for one in (reboot, hook)] == [([], "RebootFailed"), ([], "HookFailed")]
+    assert report(hook).log == ("arm is stuck",)
+
+
+def test_deferred_attempt_can_be_started_again():
+    deferred = play(start(), done(CHECK), done(BACK_UP), done(UPGRADE, False, code="Busy", wait_seconds=60.0))
+    assert (report(deferred).code, report(deferred).wait_seconds, report(deferred).final) == ("Busy", 60.0, False)
+    assert ran(play(start(), record=deferred.record)) == [CHECK]
