@@ -3425,9 +3425,9 @@ spec:
                     type: boolean
                   target:
                     description: The name of what is upgraded on each host, such as
-                      edgecore, kubelet, k3s or beehive. A node whose agent does not
-                      report that target is skipped. By default each host's default
-                      target is upgraded.
+                      edgecore, kubelet, kubernetes, k3s or beehive. A node whose
+                      agent does not report that target is skipped. By default each
+                      host's default target is upgraded.
                     type: string
                     maxLength: 63
                     x-kubernetes-validations:
@@ -3591,6 +3591,11 @@ spec:
                         format: int32
                         minimum: 1
                         maximum: 2147483647
+                  skipDrain:
+                    description: Whether the target kubernetes leaves the Pods running
+                      when a node's minor version changes. By default it drains the
+                      node then, even without drain. Default false.
+                    type: boolean
                 required:
                 - version
               stages:
@@ -4521,8 +4526,9 @@ spec:
                 maximum: 2147483647
               target:
                 description: The name of what is upgraded on each host, such as edgecore,
-                  kubelet, k3s or beehive. A node whose agent does not report that
-                  target is skipped. By default each host's default target is upgraded.
+                  kubelet, kubernetes, k3s or beehive. A node whose agent does not
+                  report that target is skipped. By default each host's default target
+                  is upgraded.
                 type: string
                 maxLength: 63
                 x-kubernetes-validations:
@@ -4686,6 +4692,11 @@ spec:
                     format: int32
                     minimum: 1
                     maximum: 2147483647
+              skipDrain:
+                description: Whether the target kubernetes leaves the Pods running
+                  when a node's minor version changes. By default it drains the node
+                  then, even without drain. Default false.
+                type: boolean
             required:
             - version
             x-kubernetes-validations:
@@ -4786,6 +4797,10 @@ spec:
                 || self.prefetch == oldSelf.prefetch)
               message: prefetch cannot change after creation (only abort, retry, suspend
                 and the TTL can); create a new job
+            - rule: (has(self.skipDrain) && self.skipDrain) == (has(oldSelf.skipDrain)
+                && oldSelf.skipDrain)
+              message: skipDrain cannot change after creation (only abort, retry,
+                suspend and the TTL can); create a new job
             - rule: '!self.abort || self.retry == oldSelf.retry'
               message: retry cannot change in an aborted job; create a new job
           status:

@@ -61,6 +61,7 @@ class _OnlyV1alpha2(Struct, rename="camel", forbid_unknown_fields=True):
     ttl_seconds_after_finished: int | UnsetType | None = UNSET
     target: str | UnsetType | None = UNSET
     allow_version_skew: bool | UnsetType | None = UNSET
+    skip_drain: bool | UnsetType | None = UNSET
     allow_quorum_loss: bool | UnsetType | None = UNSET
     windows: tuple[Window, ...] | UnsetType | None = UNSET
     disruption_budget: DisruptionBudget | UnsetType | None = UNSET

@@ -44,6 +44,14 @@ class TargetInfo(Struct, frozen=True, kw_only=True, rename="camel", omit_default
     """Whether an upgrade of this target may reboot the host."""
     package: str = ""
     """The package that owns a file which an upgrade would replace, unless the target is installed from packages."""
+    runs_kubeadm: bool = False
+    """Whether an upgrade of this target runs `kubeadm upgrade`."""
+    under_kubeadm: bool = False
+    """Whether this is only the kubelet of a node that kubeadm manages."""
+    control_plane: bool = False
+    """With `runs_kubeadm`, whether the host has the static Pods of a control plane."""
+    unfinished: str = ""
+    """The version to which an upgrade of this host's control plane has begun, until it has succeeded."""
 
 
 class Inventory(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):

@@ -235,8 +235,8 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
     """Seconds after which the finished job is deleted. It can change at any time. A deleted job cannot be retried or
     rolled back, and a GitOps tool would create it again. By default the job is kept."""
     target: str | None = None
-    """The name of what is upgraded on each host, such as edgecore, kubelet, k3s or beehive. A node whose agent does not
-    report that target is skipped. By default each host's default target is upgraded."""
+    """The name of what is upgraded on each host, such as edgecore, kubelet, kubernetes, k3s or beehive. A node whose
+    agent does not report that target is skipped. By default each host's default target is upgraded."""
     allow_version_skew: bool | None = None
     """Whether a node may be taken beyond the oldest API server's minor version or across a skipped minor version, and
     may start before the job's control-plane nodes. Default false."""
@@ -254,6 +254,9 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
     prefetch: Prefetch | None = None
     """If set, each node downloads and checks the image before it starts: without a cordon or a slot, also outside the
     windows and while the job is suspended. By default a node downloads the image once it has started."""
+    skip_drain: bool | None = None
+    """Whether the target kubernetes leaves the Pods running when a node's minor version changes. By default it drains
+    the node then, even without drain. Default false."""
 
     def verification(self) -> Verification:
         """Return `verify`, or the defaults if it is omitted."""

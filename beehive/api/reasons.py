@@ -43,6 +43,15 @@ REASONS: dict[str, Reason] = {
         FAILURE, "The host did not reboot, or a target that was running did not come back afterwards.",
         f"On the host, read `beehive edge logs` and fix the cause, then {_RETRY}",
     ),
+    "ControlPlaneHalted": Reason(
+        FAILURE, "The upgrade of a control-plane node failed after kubeadm had begun. It is not rolled back, and no "
+        "other node starts. The message says which version each component runs.",
+        f"Read `beehive job logs {{job}} --node {{node}}` and fix the cause, then {_RETRY} That repeats the command.",
+    ),
+    "ControlPlaneKept": Reason(
+        SKIPPED, "The job is a rollback or a downgrade, and a kubeadm control plane cannot go back.",
+        "Upgrade it to a corrected release instead. The etcd snapshot on the host is for disaster recovery.",
+    ),
     "HookFailed": Reason(
         FAILURE, "A beforeStop hook on the host failed. The service was not stopped, and nothing was replaced.",
         f"Read its output with `beehive job logs {{job}} --node {{node}}`, fix the cause, then {_RETRY}",

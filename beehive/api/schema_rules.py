@@ -61,14 +61,14 @@ _SAME_LIST = "(has(self.{0}) ? self.{0} : []) == (has(oldSelf.{0}) ? oldSelf.{0}
 _SAME_FLAG = "(has(self.{0}) && self.{0}) == (has(oldSelf.{0}) && oldSelf.{0})"
 _SAME_WHEN = {
     **dict.fromkeys(("nodeNames", "checkItems", "windows"), _SAME_LIST),
-    **dict.fromkeys(("allowNotReady", "allowVersionSkew", "allowQuorumLoss"), _SAME_FLAG),
+    **dict.fromkeys(("allowNotReady", "allowVersionSkew", "allowQuorumLoss", "skipDrain"), _SAME_FLAG),
 }
 _SAME = "has(self.{0}) == has(oldSelf.{0}) && (!has(self.{0}) || self.{0} == oldSelf.{0})"
 _FIELDS = (
     "version", "nodeNames", "labelSelector", "image", "imageDigestGatter", "upgradeTool", "timeoutSeconds",
     "concurrency", "failureTolerate", "checkItems", "requireConfirmation", "onOffline", "allowDowngrade",
     "verify", "allowNotReady", "rollback", "target", "allowVersionSkew", "allowQuorumLoss", "windows",
-    "disruptionBudget", "drain", "prefetch",
+    "disruptionBudget", "drain", "prefetch", "skipDrain",
 )  # fmt: skip
 
 

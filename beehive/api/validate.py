@@ -93,6 +93,8 @@ def _disruption(spec: NodeUpgradeJobSpec) -> Iterator[str]:
         yield from (f"spec.windows[{index}].{problem}" for problem in (*_times(window), *_calendar(window)))
     if spec.disruption_budget is not None:
         yield from _budget(spec.disruption_budget)
+    if spec.drain is not None and spec.skip_drain:
+        yield "spec.skipDrain: it contradicts drain; remove one of them"
     if spec.drain is not None and not 1 <= spec.drain.timeout_seconds <= limits.MAX_SECONDS:
         yield range_problem("drain.timeoutSeconds", spec.drain.timeout_seconds, 1, limits.MAX_SECONDS)
 

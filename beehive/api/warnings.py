@@ -5,10 +5,11 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from beehive.api.inventory import target_of
 from beehive.api.kinds import kind_of
+from beehive.api.kubeadm import KUBERNETES_TARGET, changes_minor, drain_of
 from beehive.api.node import EDGE_LABEL, Node
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.api.selection import is_candidate, matched, selected
-from beehive.api.version import normalised
+from beehive.api.version import is_distribution, normalised
 from beehive.api.work import work_of
 from beehive.text import some
 
@@ -68,11 +69,24 @@ def selector_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node] | None
 
 def host_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node]) -> Iterator[str]:
     """Yield the warnings about an upgrade that follow from the inventories of its nodes."""
-    owned: dict[str, list[str]] = {}
+    found: dict[str, list[str]] = {}
     for name in () if work_of(spec) else selected(spec, nodes):
-        if name in nodes and (target := target_of(nodes[name], spec.target)) and target.package:
-            owned.setdefault(ownership_warning(target.name, target.package), []).append(name)
-    yield from (f"on {listed(names)}, {text}" for text, names in owned.items())
+        for text in _of_host(spec, nodes[name]) if name in nodes else ():
+            found.setdefault(text, []).append(name)
+    yield from (f"on {listed(names)}, {text}" for text, names in found.items())
+
+
+def _of_host(spec: NodeUpgradeJobSpec, node: Node) -> Iterator[str]:
+    target = target_of(node, spec.target)
+    if target is None or spec.rollback:
+        return
+    if target.package:
+        yield ownership_warning(target.name, target.package)
+    if target.under_kubeadm:
+        yield f"this skips `kubeadm upgrade`; use the target {KUBERNETES_TARGET}, which runs it"
+    # K3s and RKE2 document an upgrade without a drain.
+    if changes_minor(spec, node) and not drain_of(spec, node) and not is_distribution(spec.version):
+        yield "the kubelet's minor version changes without a drain, which Kubernetes does not support; set drain"
 
 
 def ownership_warning(target: str, package: str) -> str:

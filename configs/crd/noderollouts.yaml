@@ -348,9 +348,9 @@ spec:
                     type: boolean
                   target:
                     description: The name of what is upgraded on each host, such as
-                      edgecore, kubelet, k3s or beehive. A node whose agent does not
-                      report that target is skipped. By default each host's default
-                      target is upgraded.
+                      edgecore, kubelet, kubernetes, k3s or beehive. A node whose
+                      agent does not report that target is skipped. By default each
+                      host's default target is upgraded.
                     type: string
                     maxLength: 63
                     x-kubernetes-validations:
@@ -514,6 +514,11 @@ spec:
                         format: int32
                         minimum: 1
                         maximum: 2147483647
+                  skipDrain:
+                    description: Whether the target kubernetes leaves the Pods running
+                      when a node's minor version changes. By default it drains the
+                      node then, even without drain. Default false.
+                    type: boolean
                 required:
                 - version
               stages:

@@ -8,7 +8,7 @@ from beehive.api.node import Node, is_ready
 from beehive.api.nodeupgradejob import GROUP, NodeUpgradeJobSpec
 from beehive.api.selection import selected
 from beehive.api.version import is_newer, normalised, numbers
-from beehive.api.warnings import listed, selector_warnings, spec_warnings
+from beehive.api.warnings import host_warnings, listed, selector_warnings, spec_warnings
 from beehive.api.work import work_of
 from modules.admission.cluster_view import ClusterView
 
@@ -37,6 +37,7 @@ def _nodes(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node], held: Mapping[st
         yield f"spec.nodeNames: there is no Node {listed(unknown)}; the job will count them as failed"
     if work_of(spec):
         return
+    yield from host_warnings(spec, nodes)
     if shared := [name for name in names if name in held]:
         job = held[shared[0]]
         yield f"unfinished job {job} also selects {listed(shared)}; this job will wait for it"

@@ -21,7 +21,8 @@ NODE_HELD, CHANGED_BY_HAND = "NodeHeld", "ChangedByHand"
 UNCHANGED, PULL_SECRET_UNUSABLE = "Unchanged", "PullSecretUnusable"
 REBOOT_NOT_ALLOWED, REBOOT_NOT_REQUIRED, REBOOT_FAILED = "RebootNotAllowed", "RebootNotRequired", "RebootFailed"
 HOOK_FAILED = "HookFailed"
-NOT_UNDONE = frozenset({HOOK_FAILED})
+CONTROL_PLANE_HALTED, CONTROL_PLANE_KEPT = "ControlPlaneHalted", "ControlPlaneKept"
+NOT_UNDONE = frozenset({HOOK_FAILED, CONTROL_PLANE_HALTED})
 """The codes with which `Upgrade` fails when no rollback follows."""
 DEFERRED = "Deferred"
 """The code of a Pending entry whose host has a hook that said "not now". The host reports it as Busy with a delay."""
@@ -79,6 +80,7 @@ _CONTROLLERS = frozenset(
         NODE_HELD,
         CHANGED_BY_HAND,
         PULL_SECRET_UNUSABLE,
+        CONTROL_PLANE_KEPT,
     }
 )
 _CONTROL = re.compile(r"[\x00-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069\ufeff\ud800-\udfff]+")

@@ -54,6 +54,7 @@ def _target(target: TargetInfo) -> TargetInfo:
         backups=None if target.backups is None else tuple(map(_text, target.backups[:_MAX_LISTED])),
         installation=target.installation if target.installation and is_plausible(target.installation) else None,
         withdrawn=_text(target.withdrawn),
+        unfinished=_text(target.unfinished),
         package=_text(target.package),
     )
 

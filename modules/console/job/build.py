@@ -118,7 +118,8 @@ _FIELDS = {
     "allow_downgrade": "allowDowngrade", "allow_not_ready": "allowNotReady", "ttl": "ttlSecondsAfterFinished",
     "target": "target", "allow_version_skew": "allowVersionSkew", "allow_quorum_loss": "allowQuorumLoss",
     "window": "windows", "pull": "images", "pull_secret": "imageSecrets", "pull_policy": "pullPolicy", "pin": "pin",
-    "pull_retries": "retryTimes", "set": "updateFields", "if_required": "ifRequired",
+    "pull_retries": "retryTimes", "set": "updateFields", "skip_drain": "skipDrain",
+    "if_required": "ifRequired",
 }  # fmt: skip
 _LISTS = {"nodes": "nodeNames", "check": "checkItems"}
 _NESTED = {

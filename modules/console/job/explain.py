@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 
 from beehive.api.kinds import kind_of, reference
+from beehive.api.kubeadm import KUBERNETES_TARGET
 from beehive.api.meta import condition
 from beehive.api.noderollout import PREFETCH_LABEL, STOPPED_LABEL, owner_of, retry_command
 from beehive.api.nodeupgradejob import (
@@ -200,7 +201,9 @@ def _waiting(job: NodeUpgradeJob, now: float) -> Iterator[str]:
         names = some(unconfirmed, lambda entry: entry.node_name)
         yield f"Waiting for confirmation on {names}. On the host, run: beehive edge confirm {name}"
     has_free_slot = status.pending and not spec.suspend and len(running) < spec.concurrency
-    may_be_draining = spec.drain is not None and any(not entry.action_flow for entry in running)
+    may_be_draining = (spec.drain is not None or spec.target == KUBERNETES_TARGET) and any(
+        not entry.action_flow for entry in running
+    )
     if status.waiting and (has_free_slot or may_be_draining or any(step_of(entry) == VERIFY for entry in running)):
         yield f"Waiting: {relative(status.waiting, now)}."
 

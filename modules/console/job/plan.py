@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.api.copies import is_copy
-from beehive.api.inventory import inventory_of
+from beehive.api.inventory import INVENTORY, encoded, inventory_of
 from beehive.api.kinds import kind_of, reference
 from beehive.api.limits import MAX_CONCURRENCY
 from beehive.api.meta import condition
@@ -116,12 +116,24 @@ def _all_at_once(
     jobs = {one.metadata.uid: one for one in (*others, NodeUpgradeJob(metadata=meta, spec=spec, kind=job.kind))}
     fleet = fleet_of(nodes)
     updates = PendingUpdates(digests={_UID: {}}, pod_access={_UID: ""}, drain_access={_UID: ""})  # lookups succeed
+    nodes = {name: _without_order(node) for name, node in nodes.items()}
     while status := plan(jobs, nodes, fleet, updates, now).statuses.get(_UID):
         # The selector may use the etcd label, so both are removed once Init has selected the nodes.
         unselective = msgspec.structs.replace(spec, label_selector=None)
         jobs[_UID] = msgspec.structs.replace(jobs[_UID], spec=unselective, status=status)
         nodes = {name: _without_etcd(node) for name, node in nodes.items()}
     return jobs[_UID].status
+
+
+def _without_order(node: Node) -> Node:
+    """Hide that a control-plane node goes alone, which would leave all other nodes waiting."""
+    inventory = inventory_of(node)
+    if inventory is None or not any(one.control_plane for one in inventory.targets):
+        return node
+    replace = msgspec.structs.replace
+    targets = tuple(replace(one, control_plane=False) for one in inventory.targets)
+    annotations = {**(node.metadata.annotations or {}), INVENTORY: encoded(replace(inventory, targets=targets))}
+    return replace(node, metadata=replace(node.metadata, annotations=annotations))
 
 
 def _without_etcd(node: Node) -> Node:

@@ -10,10 +10,12 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.api.inventory import AGENT_TARGET, target_of
+from beehive.api.kubeadm import NO_WAY_BACK, drain_of, upgrades_control_plane
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, SKIPPED, JobStatus, NodeUpgradeJob
 from beehive.api.work import work_of
 from beehive.environment import rfc3339
+from beehive.text import some
 from modules.taskmanager.cloud.plan.disruption import within_disruption_budget
 from modules.taskmanager.cloud.plan.entries import entries_of
 from modules.taskmanager.cloud.plan.model import Fleet, PendingUpdates, PlanContext, Wait
@@ -50,6 +52,7 @@ def with_rules(
             continue
         if name in servers and step_of(job.spec, nodes[name]):
             servers[name] = job.spec.version_for(name)
+            api_server = servers[name] if upgrades_control_plane(job.spec, nodes[name]) else api_server
         decisions = (gate(job, entry, context) for gate in (in_window, within_disruption_budget))
         if wait := next((one for one in decisions if isinstance(one, Wait)), None):
             started[name] = replace(entry, phase=PENDING, reason=wait.reason)
@@ -83,10 +86,24 @@ def rule_remarks(job: NodeUpgradeJob, status: JobStatus, nodes: Mapping[str, Nod
         bool((target := target_of(node, spec.target)) and target.reboots) for node in started if not work_of(spec)
     ):
         result.append(f"{count:,} of the hosts may reboot.")
+    if not spec.drain and (drained := [node.metadata.name for node in started if drain_of(spec, node)]):
+        result.append(f"These are drained first, because their minor version changes: {some(drained)}.")
+    if servers := [node.metadata.name for node in started if upgrades_control_plane(spec, node)]:
+        return [*result, *kubeadm_order(servers)]
     steps = {is_control_plane(node): step for node in started if (step := step_of(spec, node))}
     if len(steps) > 1:
         result.append(f"The control-plane nodes go {'last' if steps[True].new < steps[True].old else 'first'}.")
     return result
+
+
+def kubeadm_order(servers: Sequence[str]) -> list[str]:
+    """Say in which order the nodes of a kubeadm cluster go, and what cannot be undone."""
+    others = f" Then {', '.join(servers[1:])}, one at a time." if servers[1:] else ""
+    return [
+        f"Order: control-plane node {servers[0]} goes first, and runs `kubeadm upgrade apply` unless another has."
+        f"{others} The workers follow.",
+        f"The step on {some(servers)} cannot be undone: {NO_WAY_BACK}. A rollback returns only the workers.",
+    ]
 
 
 def _time(at: float) -> str | None:

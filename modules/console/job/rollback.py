@@ -8,6 +8,7 @@ import msgspec
 
 from beehive.api.inventory import history_of
 from beehive.api.kinds import kind_of, reference
+from beehive.api.kubeadm import NO_WAY_BACK, upgrades_control_plane
 from beehive.api.limits import MAX_JOB_NAME_LENGTH
 from beehive.api.node import Node
 from beehive.api.noderollout import owner_of
@@ -82,6 +83,8 @@ def _previous_version(job: NodeUpgradeJob, entry: NodeEntry | None, node: Node |
         return "", f"job {job.metadata.name} has not upgraded it ({entry.reason_code or entry.phase})"
     if node is None:
         return "", "its Node no longer exists"
+    if upgrades_control_plane(job.spec, node):
+        return "", NO_WAY_BACK
     if work_of(job.spec):
         return "the previous configuration", ""
     installed = job.spec.version_for(entry.node_name)

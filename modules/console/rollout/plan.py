@@ -7,14 +7,17 @@ import msgspec
 from msgspec import Struct
 
 from beehive.api import noderollout as api
+from beehive.api.kubeadm import upgrades_control_plane
 from beehive.api.node import Node, is_ready
 from beehive.api.noderollout import NodeRollout, Stage
 from beehive.api.noderollout_validate import rollout_warnings
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.tolerance import tolerance
+from beehive.api.warnings import host_warnings
 from beehive.environment import rfc3339
 from beehive.text import some
 from modules.console.job.plan_fleet import absence
+from modules.console.job.plan_rules import kubeadm_order
 from modules.console.output import format_duration, table, wrapped
 from modules.rollout.plan.allocation import Share, allocate, choose
 from modules.rollout.plan.claims import claims, explain_conflict
@@ -89,6 +92,9 @@ def lines(expected: Preview, *, everything: bool = False, screen: int | None = N
     ]
     if reverting := _find_reverting(snapshot):
         head.append(f"These return to {template.version} before the stages, and keep their data: {some(reverting)}.")
+    ordered = (name for _, names in expected.stages for name in names)
+    if servers := [name for name in ordered if upgrades_control_plane(template, snapshot.observed.nodes[name])]:
+        head += kubeadm_order(servers)
     rows = [["STAGE", "NODES", "MAY FAIL", "THEN", "WHICH"]]
     for share, names in expected.stages:
         tolerated = tolerance(template.failure_tolerate).max_failures(len((*names, *share.members, *share.queued)))
@@ -131,6 +137,8 @@ def warnings(expected: Preview) -> list[str]:
         return [*found, "no node is selected, so the first stage will wait"]
     if newer := snapshot.find(NEWER):
         found.append(explain_newer(snapshot, newer))
+    due = tuple(name for _, names in expected.stages for name in names)
+    found += host_warnings(msgspec.structs.replace(snapshot.template, node_names=due), snapshot.observed.nodes)
     has_due = len(snapshot.find(DUE)) > len(_find_reverting(snapshot))
     for index, (share, names) in enumerate(expected.stages):
         name = share.stage.name

@@ -6,6 +6,7 @@ from itertools import chain, islice
 from typing import NamedTuple
 
 from beehive.api import noderollout as api
+from beehive.api.kubeadm import upgrades_control_plane
 from beehive.api.node import Node
 from beehive.api.noderollout import Stage, StageStatus
 from beehive.api.noderollout_validate import RESERVED_STAGES, percentage
@@ -86,8 +87,8 @@ def _queued_for(snapshot: Snapshot, name: str) -> str:
 def choose(snapshot: Snapshot, share: Share, limit: int | None = None) -> list[str]:
     """Return the candidates that the stage takes, or the first `limit` of them, in the order in which they start.
 
-    Nodes that it had before come first, and Nodes that are not Ready last. The stage's earlier nodes take part in the
-    spreading, so the order is the same however many jobs it is split into.
+    kubeadm's control plane comes first, then the nodes that it had before, and Nodes that are not Ready last. The
+    stage's earlier nodes take part in the spreading, so the order is the same however many jobs it is split into.
     """
     budget, nodes, seen = snapshot.template.disruption_budget, snapshot.observed.nodes, snapshot.nodes
     candidates = set(share.candidates)
@@ -99,6 +100,8 @@ def choose(snapshot: Snapshot, share: Share, limit: int | None = None) -> list[s
     taken: Iterable[str] = chain.from_iterable(spread(names, nodes, group_by, candidates) for names in groups)
     if former := {name for name in share.candidates if seen[name].record and _was_in(snapshot, name, share.stage)}:
         taken = sorted(taken, key=lambda name: name not in former)
+    if first := {name for name in share.candidates if upgrades_control_plane(snapshot.template, nodes[name])}:
+        taken = sorted(taken, key=lambda name: name not in first)
     return list(islice(taken, share.wanted if limit is None else min(limit, share.wanted)))
 
 

@@ -8,6 +8,7 @@ import msgspec
 from msgspec.structs import replace
 
 from beehive.api import noderollout as api
+from beehive.api.kubeadm import upgrades_control_plane
 from beehive.api.node import is_ready, ready_changed_at
 from beehive.api.noderollout import Failure, Stage, StageStatus
 from beehive.api.tolerance import tolerance
@@ -76,6 +77,8 @@ def advance(snapshot: Snapshot, row: StageStatus, share: Share) -> Step:
     row = count_nodes(snapshot, row, share)
     failed = snapshot.filter(share.members, FAILED) if row.failed else []
     tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(row.total)
+    if any(upgrades_control_plane(snapshot.template, snapshot.observed.nodes[name]) for name in failed):
+        tolerated = 0
     failure = find_failure(snapshot, stage.name, failed, tolerated, row.total)
     if failure := failure or (_fail_by_hand(snapshot, share) if row.failed + row.rolled_back > tolerated else None):
         return Step(reason=failure.reason, row=row, failure=failure)

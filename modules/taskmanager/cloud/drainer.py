@@ -7,6 +7,7 @@ import math
 from collections.abc import Container, Mapping, Sequence
 from dataclasses import dataclass
 
+from beehive.api.kubeadm import drain_of
 from beehive.api.nodeupgradejob import Drain, NodeEntry
 from beehive.environment import Environment
 from beehive.messages.drain import CheckDrainAccess, Evicted, EvictPod, ListNodePods, NodePod, NodePods
@@ -64,7 +65,7 @@ class Drainer:
 
     def check_access(self) -> Mapping[str, str]:
         """Check the permission for each new job that drains. Return the error or "" by UID, where known."""
-        uids = [uid for uid, state in self._cache.states.items() if needs_drain_access(state.job)]
+        uids = [uid for uid, state in self._cache.states.items() if needs_drain_access(state.job, self._cache.nodes)]
         self._check_at = {uid: self._check_at.get(uid, 0.0) for uid in uids}
         self._access = {uid: self._access[uid] for uid in uids if uid in self._access}
         for uid in uids:
@@ -186,7 +187,7 @@ class Drainer:
     def _assignment(self, node: str, owner: Owner) -> tuple[Drain, NodeEntry] | None:
         """Return the job's drain settings and the node's entry, or None if this node is not drained."""
         state = self._cache.states.get(owner.uid)
-        drain = state.job.spec.drain if state and owner.disruptive else None
+        drain = drain_of(state.job.spec, self._cache.nodes.get(node)) if state and owner.disruptive else None
         entry = state.entry(node) if state and drain else None
         return (drain, entry) if drain and entry else None
 

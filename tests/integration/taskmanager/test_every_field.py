@@ -612,6 +612,14 @@ def test_etcd_node_without_a_verdict_starts_only_if_quorum_loss_is_allowed(fleet
         fleet.server.kubectl("label", "node", "edge-1", "node-role.kubernetes.io/etcd-")
 
 
+@pytest.mark.exhaustive
+@covers("skipDrain")
+def test_job_that_skips_the_drain_runs_without_the_permission(fleet):
+    """`test_control_plane.py` has the default that it turns off, which only a kubeadm node has."""
+    fleet.create("undrained", skipDrain=True)
+    fleet.wait_for(SUCCESSFUL)
+
+
 def check_etcd_example(fleet, cluster, file, metadata, settings):
     """Check that a cloud with these settings reports the Node with this metadata as a voter of a real etcd."""
     client = cluster.client

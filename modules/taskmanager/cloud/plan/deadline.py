@@ -2,6 +2,7 @@
 
 import math
 
+from beehive.api.kubeadm import drain_of
 from beehive.api.node import is_ready, version_of
 from beehive.api.nodeupgradejob import (
     DEFAULT_TIMEOUT,
@@ -56,9 +57,10 @@ def expire(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
 
 def _failed_drain(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> NodeEntry | None:
     obstacle = context.updates.failed_drains.get((job.metadata.uid, entry.node_name, entry.attempt))
-    if obstacle is None or job.spec.drain is None or job.spec.abort or entry.action_flow:
+    drain = None if obstacle is None else drain_of(job.spec, context.nodes.get(entry.node_name))
+    if drain is None or job.spec.abort or entry.action_flow:
         return None
-    reason = codes.one_line(f"not drained within {job.spec.drain.timeout_seconds} s: {obstacle}")
+    reason = codes.one_line(f"not drained within {drain.timeout_seconds} s: {obstacle}")
     return moved(entry, context.now, FAILURE, codes.DRAIN_FAILED, reason)
 
 
@@ -74,7 +76,7 @@ def _expired(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Nod
     is_closed = not window_of(job, context.nodes.get(name), context.now).is_open
     is_needed = endangers_quorum(job, name, context.updates.quorum)
     is_cut_short = not entry.action_flow and (
-        is_closed or is_needed or (unprepared and job.spec.abort and bool(job.spec.drain))
+        is_closed or is_needed or (unprepared and job.spec.abort and bool(drain_of(job.spec, context.nodes.get(name))))
     )
     if not (is_cut_short and unprepared):
         at = max(at, deadline(entry, job.spec))

@@ -25,6 +25,7 @@ from beehive.api.version import is_newer, same
 from beehive.api.work import work_of
 from beehive.environment import rfc3339
 from modules.taskmanager import codes
+from modules.taskmanager.cloud.plan.control_plane import control_plane_in_order
 from modules.taskmanager.cloud.plan.cordon import is_cordoned_by_others
 from modules.taskmanager.cloud.plan.disruption import within_disruption_budget
 from modules.taskmanager.cloud.plan.entries import moved, since
@@ -93,7 +94,7 @@ def eligible(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Dec
         return ALLOW
     target = target_of(node, job.spec.target)
     is_current = is_ready(node) if target is None or target.shown_by_node else is_connected(node)
-    if job.spec.rollback is not None or not is_current:
+    if job.spec.rollback is not None or not is_current or (target and target.unfinished):
         return ALLOW
     version = running_version(node, job.spec.target)
     return _by_version(version[:_MAX_COMPARED_LENGTH], job.spec.version, job.spec.allow_downgrade)
@@ -152,6 +153,7 @@ GATES: tuple[Gate, ...] = (
     eligible,
     not_held,
     in_window,
+    control_plane_in_order,
     reachable,
     one_host,
     supports_rollback,
@@ -169,7 +171,7 @@ GATES: tuple[Gate, ...] = (
 """The gates in the order in which they run. Those after `eligible` may assume that the Node exists."""
 _FOR_RESTARTS = (one_etcd_node_at_a_time, keeps_etcd_quorum)
 """The gates that do not apply to an upgrade of the agent, which leaves the node's etcd member running."""
-_FOR_UPGRADES = (not_withdrawn, keeps_version_skew, prefetched)
+_FOR_UPGRADES = (control_plane_in_order, not_withdrawn, keeps_version_skew, prefetched)
 _FOR_DISRUPTIONS = (not_wanted_by_older_job, within_disruption_budget, *_FOR_RESTARTS)
 
 

@@ -13,7 +13,9 @@ from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
+from beehive.api.kubeadm import drain_of
 from beehive.api.limits import MAX_NODES
+from beehive.api.node import Node
 from beehive.api.nodeupgradejob import (
     COMPLETED,
     FAILURE,
@@ -49,6 +51,7 @@ from modules.taskmanager.cloud.plan.summary import Note, accepted, conditions, c
 from modules.taskmanager.cloud.plan.verification import verify
 
 _replace = msgspec.structs.replace
+_DRAINS_BY_DEFAULT = ", or set skipDrain; kubeadm nodes are drained when their minor version changes"
 Phase = Callable[[NodeUpgradeJob, PlanContext], JobStatus]
 
 
@@ -65,14 +68,16 @@ def _new(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     digests = context.updates.digests.get(job.metadata.uid)
     pod_access = context.updates.pod_access.get(job.metadata.uid)
     drain_access = context.updates.drain_access.get(job.metadata.uid)
-    unchecked = (needs_pod_access(job) and pod_access is None) or (needs_drain_access(job) and drain_access is None)
+    drains = needs_drain_access(job, context.nodes)
+    unchecked = (needs_pod_access(job) and pod_access is None) or (drains and drain_access is None)
     if unchecked or (registry_to_query(job) and digests is None):
         return job.status
     errors = problems(job.spec) or (
         [f"spec.imageDigestGatter.registryAPI: {digests}"] if isinstance(digests, str) else []
     )
     errors += [f"spec.verify.pods: {pod_access}"] if pod_access else []
-    errors += [f"spec.drain: {drain_access}"] if drain_access else []
+    if drain_access:
+        errors.append(f"spec.drain: {drain_access}{'' if job.spec.drain else _DRAINS_BY_DEFAULT}")
     names = () if errors else selected(job.spec, context.nodes)
     if len(names) > MAX_NODES:
         errors = [f"spec.labelSelector: {len(names)} nodes; a job has at most {MAX_NODES}; split it into several jobs"]
@@ -107,9 +112,11 @@ def needs_pod_access(job: NodeUpgradeJob) -> bool:
     return job.spec.verification().pods and begins(job) and not job.metadata.deletion_timestamp
 
 
-def needs_drain_access(job: NodeUpgradeJob) -> bool:
+def needs_drain_access(job: NodeUpgradeJob, nodes: Mapping[str, Node]) -> bool:
     """Return whether the job is new and drains, so that the permission to evict Pods must be checked first."""
-    return job.spec.drain is not None and begins(job) and not job.metadata.deletion_timestamp
+    if not begins(job) or job.metadata.deletion_timestamp:
+        return False
+    return bool(job.spec.drain) or any(drain_of(job.spec, nodes.get(name)) for name in selected(job.spec, nodes))
 
 
 def begins(job: NodeUpgradeJob) -> bool:

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from beehive.api.inventory import target_of
 from beehive.api.kinds import kind_of
+from beehive.api.kubeadm import NO_WAY_BACK, upgrades_control_plane
 from beehive.api.node import READY_PODS, Node, is_ready, ready_changed_at, version_of
 from beehive.api.nodeupgradejob import DEFAULT_TIMEOUT, FAILURE, IN_PROGRESS, SUCCESSFUL, NodeEntry, NodeUpgradeJob
 from beehive.api.version import image_tag
@@ -160,6 +161,8 @@ def _pod_problem(seen: Observation) -> Problem | None:
 def _failed(job: NodeUpgradeJob, entry: NodeEntry, cause: str, context: PlanContext) -> NodeEntry:
     if not kind_of(job).reversible:
         return _unhealthy(entry, cause, context)
+    if (node := context.nodes.get(entry.node_name)) and upgrades_control_plane(job.spec, node):
+        return _unhealthy(entry, f"{cause}; {NO_WAY_BACK}", context)
     if job.spec.rollback is not None:  # undoing it would return to the version that the operator wants to leave
         return _unhealthy(entry, f"the backup was restored, but {cause}", context)
     if entry.phase != IN_PROGRESS:

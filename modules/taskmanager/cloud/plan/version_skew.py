@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from typing import NamedTuple
 
 from beehive.api.inventory import target_of
+from beehive.api.kubeadm import runs_kubeadm
 from beehive.api.node import CONTROL_PLANE_LABEL, ETCD_LABEL, Node, version_of
 from beehive.api.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.version import is_distribution, numbers
@@ -65,12 +66,14 @@ def violation(spec: NodeUpgradeJobSpec, node: Node, servers: Mapping[str, str], 
     if step.new[0] != step.old[0] or abs(step.new[1] - step.old[1]) > 1:
         between = (step.old[0], step.old[1] + (1 if step.new > step.old else -1))
         return f"it runs {_text(step.old)}, and a minor version cannot be skipped; go to {_text(between)} first"
-    return _beyond_servers(step.new, node, servers, api_server) if step.new > step.old else ""
+    leads = is_control_plane(node) and (is_distribution(version_of(node)) or runs_kubeadm(spec, node))
+    return _beyond_servers(step.new, node, leads, servers, api_server) if step.new > step.old else ""
 
 
-def _beyond_servers(new: Minor, node: Node, servers: Mapping[str, str], api_server: str | None) -> str | None:
-    """Compare the new version with the oldest API server. A server that contains one may lead by a minor version."""
-    leads = is_control_plane(node) and is_distribution(version_of(node))
+def _beyond_servers(
+    new: Minor, node: Node, leads: bool, servers: Mapping[str, str], api_server: str | None
+) -> str | None:
+    """Compare the new version with the oldest API server. A node that upgrades its own `leads` by a minor version."""
     versions = {f"control-plane node {name}": version for name, version in servers.items()}
     if is_control_plane(node) and not leads:
         versions = {}

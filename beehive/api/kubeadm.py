@@ -1,0 +1,38 @@
+"""What follows for a job from a target that upgrades a whole kubeadm node, according to the Node's inventory."""
+
+from beehive.api.inventory import target_of
+from beehive.api.node import Node, version_of
+from beehive.api.nodeupgradejob import Drain, NodeUpgradeJobSpec
+from beehive.api.version import numbers
+from beehive.api.work import work_of
+
+KUBERNETES_TARGET = "kubernetes"
+"""The name of the preset that runs `kubeadm upgrade`."""
+NO_WAY_BACK = "a control plane is never rolled back, because Kubernetes and etcd support no downgrade"
+_DEFAULT_DRAIN = Drain()
+
+
+def runs_kubeadm(spec: NodeUpgradeJobSpec, node: Node) -> bool:
+    """Return whether the job runs `kubeadm upgrade` on the node."""
+    target = None if work_of(spec) else target_of(node, spec.target)
+    return target is not None and target.runs_kubeadm
+
+
+def upgrades_control_plane(spec: NodeUpgradeJobSpec, node: Node) -> bool:
+    """Return whether the job replaces the static Pods of the node's control plane."""
+    target = None if work_of(spec) else target_of(node, spec.target)
+    return target is not None and target.runs_kubeadm and target.control_plane
+
+
+def changes_minor(spec: NodeUpgradeJobSpec, node: Node) -> bool:
+    """Return whether the job takes the node's Kubernetes to another minor version."""
+    target = None if work_of(spec) else target_of(node, spec.target)
+    old, new = numbers(version_of(node)), numbers(spec.version_for(node.metadata.name))
+    return bool(target and target.kubernetes and old and new and old[:2] != new[:2])
+
+
+def drain_of(spec: NodeUpgradeJobSpec, node: Node | None) -> Drain | None:
+    """Return how the node is drained, or None if it is not. kubeadm's upgrade to another minor version needs it."""
+    if spec.drain or node is None or spec.skip_drain or spec.rollback:
+        return spec.drain
+    return _DEFAULT_DRAIN if runs_kubeadm(spec, node) and changes_minor(spec, node) else None

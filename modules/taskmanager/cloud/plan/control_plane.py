@@ -1,0 +1,86 @@
+"""The gate for a target that runs `kubeadm upgrade`.
+
+Control-plane nodes go one at a time, and nothing else of the job is decided meanwhile, because the API server may be
+away and the other Nodes may look offline. The host that finds the cluster's configuration at the old version runs
+`kubeadm upgrade apply`, and reports that as unfinished until it has succeeded. No other node starts before that, so
+exactly one host runs it, whichever leader or job asks. A control-plane node that fails halts its job.
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from beehive.api.inventory import target_of
+from beehive.api.kubeadm import NO_WAY_BACK, changes_minor, runs_kubeadm, upgrades_control_plane
+from beehive.api.node import version_of
+from beehive.api.nodeupgradejob import FAILURE, SKIPPED, UNKNOWN, NodeEntry, NodeUpgradeJob
+from beehive.api.version import is_newer, numbers
+from beehive.text import some
+from modules.taskmanager import codes
+from modules.taskmanager.cloud.plan.model import ALLOW, Decision, End, PlanContext, Wait
+
+_MAX_KUBELET_LAG = 3
+"""The number of minor versions by which a kubelet may be older than the API server."""
+
+
+class _ControlPlane(NamedTuple):
+    """The state of the control-plane nodes, as one job sees it."""
+
+    names: Sequence[str]
+    unfinished: dict[str, str]
+    """By node, the version of the upgrade that it has begun and not completed."""
+    failed: Sequence[str]
+    """Those that have failed in this job."""
+
+
+def control_plane_in_order(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Let a node start only while the control plane is whole and idle, or if it is the node that must complete it."""
+    name, node = entry.node_name, context.nodes[entry.node_name]
+    if not runs_kubeadm(job.spec, node):
+        return ALLOW
+    is_server = upgrades_control_plane(job.spec, node)
+    if job.spec.rollback is not None or is_newer(version_of(node), job.spec.version):
+        return End(SKIPPED, codes.CONTROL_PLANE_KEPT, NO_WAY_BACK) if is_server else ALLOW
+    state = context.once((_ControlPlane, job.metadata.uid), lambda: _observe(job, context))
+    if state.failed:
+        return End(SKIPPED, codes.BUDGET_EXCEEDED, f"not started, because control-plane node {state.failed[0]} failed")
+    if busy := [one for one in state.names if one in context.taken and context.taken[one].disrupts]:
+        return Wait(f"control-plane node {busy[0]} is in progress")
+    if state.unfinished and name not in state.unfinished:
+        return _after_unfinished(job, *next(iter(state.unfinished.items())), context)
+    if not (is_server and changes_minor(job.spec, node)) or job.spec.allow_version_skew:
+        return ALLOW
+    old = context.once((_too_old, job.spec.version), lambda: _too_old(job.spec.version, context))
+    reason = f"these kubelets would be more than {_MAX_KUBELET_LAG} minor versions behind: {some(old)}"
+    return End(SKIPPED, codes.VERSION_SKEW, codes.one_line(reason)) if old else ALLOW
+
+
+def _observe(job: NodeUpgradeJob, context: PlanContext) -> _ControlPlane:
+    servers = {name: node for name, node in context.nodes.items() if upgrades_control_plane(job.spec, node)}
+    targets = {name: target_of(node, job.spec.target) for name, node in servers.items()}
+    entries = context.merged.get(job.metadata.uid, ())
+    return _ControlPlane(
+        list(servers),
+        {name: target.unfinished for name, target in targets.items() if target and target.unfinished},
+        [one.node_name for one in entries if one.node_name in servers and _has_failed(one, job)],
+    )
+
+
+def _has_failed(entry: NodeEntry, job: NodeUpgradeJob) -> bool:
+    """Return whether the entry has failed, and is not about to be retried."""
+    return entry.phase in (FAILURE, UNKNOWN) and job.spec.retry <= job.status.observed_retry
+
+
+def _after_unfinished(job: NodeUpgradeJob, other: str, version: str, context: PlanContext) -> Wait | End:
+    """Wait for the node if this job will start it or has just done so, and otherwise skip."""
+    reason = f"control-plane node {other} has not finished its upgrade to {codes.clean_version(version)}"
+    entry = next((one for one in context.merged.get(job.metadata.uid, ()) if one.node_name == other), None)
+    if entry is not None and entry.phase != SKIPPED:
+        return Wait(reason)
+    return End(SKIPPED, codes.VERSION_SKEW, f"{reason}; repeat that first")
+
+
+def _too_old(version: str, context: PlanContext) -> list[str]:
+    """Return the Nodes whose kubelet is too old for this API server. EdgeCore embeds one, and its Node names it."""
+    wanted = numbers(version) or (0, 0, 0)
+    kubelets = {name: numbers(node.status.node_info.kubelet_version) for name, node in context.nodes.items()}
+    return [name for name, found in kubelets.items() if found and wanted[1] - found[1] > _MAX_KUBELET_LAG]
