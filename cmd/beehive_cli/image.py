@@ -1,25 +1,92 @@
-"""`beehive image delta`."""
+"""`beehive image build` and `beehive image delta`."""
 
 import asyncio
 import os
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
+from typing import Any
 
 import click
 
+from beehive.api import limits
+from beehive.api.validate import is_text
+from beehive.api.version import canonical, is_version
 from beehive.errors import RejectedError
+from modules.console.image.build import publish
 from modules.console.image.delta import DeltaMaker, StoredPatch
-from modules.console.image.repository import Location, opened
+from modules.console.image.release import place
+from modules.console.image.repository import Location, create_layout, opened
 from modules.console.output import serialized, table
 from modules.net.reference import parse_repository, tag_of, without_tag
 
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 
 
+def _registry_options(command: Any) -> Any:
+    options = (
+        click.option("--auth-file", type=_FILE, metavar="FILE",
+                     help="Registry logins; by default those of skopeo or Docker."),
+        click.option("--ca-file", type=_FILE, metavar="FILE", help="Further certificate authorities to trust."),
+        click.option("--plain-http", is_flag=True, help="Contact the registry without TLS."),
+    )  # fmt: skip
+    for option in reversed(options):
+        command = option(command)
+    return command
+
+
 @click.group()
 def image() -> None:
-    """Prepare images for hosts on thin links."""
+    """Publish a release as an image, and prepare it for hosts on thin links."""
+
+
+@image.command()
+@click.argument("files", nargs=-1, required=True, type=_FILE, metavar="FILE…")
+@click.option("--image", "name", required=True, metavar="REPOSITORY", help="Where to publish it, without a tag.")
+@click.option("--target", required=True, metavar="NAME", help="The target, such as kubelet, kubernetes or edgecore.")
+@click.option("--version", required=True, metavar="V", help="The release's version, which becomes the tag.")
+@click.option("--arch", "architecture", required=True, metavar="NAME", help="The files' architecture, such as arm64.")
+@click.option("--layout", type=click.Path(file_okay=False, path_type=Path), metavar="DIRECTORY",
+              help="Write to this OCI layout instead of the registry.")  # fmt: skip
+@click.option("--replace", is_flag=True, help="Replace other content that the tag has for this architecture.")
+@_registry_options
+def build(
+    files: tuple[Path, ...], name: str, target: str, version: str, architecture: str, layout: Path | None,
+    replace: bool, auth_file: Path | None, ca_file: Path | None, plain_http: bool,
+) -> None:  # fmt: skip
+    """Publish programs, or .deb or .rpm packages, as the image of a release, and print its digest.
+
+    It refuses a file of another version or architecture, and runs each program in a sandbox to learn its version.
+    Run it once for each architecture; the tag collects them all.
+
+    \b
+    beehive image build --image registry.example/kubelet --target kubelet --version v1.34.3 --arch amd64 kubelet
+    """
+    architecture = {"x86_64": "amd64", "aarch64": "arm64", "arm64/v8": "arm64"}.get(architecture, architecture)
+    if not is_version(version):
+        raise click.UsageError(f"{version!r} is not a version; write one like v1.34.3")
+    if not is_text(target, limits.TARGET, limits.MAX_LABEL_LENGTH):
+        raise click.UsageError(f"{target!r} is not the name of a target; write one like kubelet")
+    if not is_text(architecture, limits.ARCHITECTURE, limits.MAX_LABEL_LENGTH):
+        raise click.UsageError(f"{architecture!r} is not an architecture; write one like amd64")
+    if without_tag(name) != name:
+        raise click.UsageError(f"Write {without_tag(name)} without a tag or digest; --version names the tag.")
+    location = Location(
+        repository=parse_repository(name), layout=layout, plain_http=plain_http, ca_file=ca_file,
+        auth_file=auth_file or _logins(), names_in_full=True,
+    )  # fmt: skip
+    tag = tag_of(canonical(version))
+    placed = place(files, target, canonical(version), architecture, lambda text: click.echo(text, err=True))
+    if layout:
+        create_layout(layout)
+
+    async def store() -> tuple[str, list[str]]:
+        async with opened(location) as (images, writer):
+            return await publish(images, writer, tag, architecture, placed, replace=replace)
+
+    digest, architectures = asyncio.run(store())
+    click.echo(f"Published {name}:{tag} for {', '.join(architectures)}, with {', '.join(placed)}.", err=True)
+    click.echo(digest)
 
 
 @image.command()
@@ -33,10 +100,7 @@ def image() -> None:
               help="The program's path in the image, if it is not that of a preset; can be repeated.")  # fmt: skip
 @click.option("--arch", "architectures", multiple=True, metavar="NAME",
               help="Only this architecture, such as arm64; can be repeated.")  # fmt: skip
-@click.option("--auth-file", type=_FILE, metavar="FILE",
-              help="Registry logins; by default those of skopeo or Docker.")  # fmt: skip
-@click.option("--ca-file", type=_FILE, metavar="FILE", help="Further certificate authorities to trust.")
-@click.option("--plain-http", is_flag=True, help="Contact the registry without TLS.")
+@_registry_options
 @click.option("-o", "--output", type=click.Choice(["json", "yaml"]), help="Print machine-readable output.")
 def delta(
     name: str, origins: tuple[str, ...], version: str, layout: Path | None, paths: tuple[str, ...],

@@ -17,7 +17,7 @@ COMMANDS = {
     "job": ("job", "Create, watch and stop node upgrade jobs."),
     "node": ("node", "Show which nodes are connected, and what they run."),
     "rollout": ("rollout", "Bring nodes to a version in stages, and keep them there."),
-    "image": ("image", "Compute deltas between two versions of an image."),
+    "image": ("image", "Publish a release as an image, and compute deltas."),
     "ui": ("ui", "Serve a page that shows the fleet, its rollouts and jobs, and etcd."),
     "token": ("token", "Manage the tokens with which edge hosts join."),
     "edge": ("edge", "Install, join, inspect and control this edge host, or revoke a host's certificates."),

@@ -31,8 +31,8 @@ class Writer(Protocol):
     async def put_blob(self, blob: Descriptor, data: bytes) -> None:
         """Store a blob."""
 
-    async def put_manifest(self, tag: str, body: bytes) -> None:
-        """Store a manifest whose blobs are present, and point the tag at it."""
+    async def put_manifest(self, tag: str, body: bytes, media_type: str = MANIFEST) -> None:
+        """Store a manifest or an index whose parts are present, and point the tag at it, if there is one."""
 
 
 class Location(msgspec.Struct, frozen=True, kw_only=True):
@@ -43,11 +43,21 @@ class Location(msgspec.Struct, frozen=True, kw_only=True):
     plain_http: bool = False
     ca_file: Path | None = None
     auth_file: Path | None = None
+    names_in_full: bool = False
+    """Whether the repository's first image in a layout is named with the repository, and not by its tag alone."""
 
 
 def describe(media_type: str, data: bytes) -> Descriptor:
     """Return the descriptor of a blob."""
     return Descriptor(media_type, content_digest(data), len(data))
+
+
+def create_layout(directory: Path) -> None:
+    """Make an empty OCI layout, unless the directory already has content."""
+    if not directory.exists() or not any(directory.iterdir()):
+        (directory / "blobs/sha256").mkdir(parents=True)
+        (directory / "oci-layout").write_text('{"imageLayoutVersion":"1.0.0"}')
+        (directory / "index.json").write_text('{"schemaVersion":2,"manifests":[]}')
 
 
 @asynccontextmanager
@@ -57,7 +67,8 @@ async def opened(location: Location) -> AsyncIterator[tuple[Images, Writer]]:
     if location.layout:
         if not (location.layout / "index.json").is_file():
             raise RejectedError(f"{location.layout} is not an OCI layout, because it has no index.json.")
-        yield read_layout(location.layout, repository, limits), _LayoutWriter(location.layout, repository)
+        writer = _LayoutWriter(location.layout, repository, names_in_full=location.names_in_full)
+        yield read_layout(location.layout, repository, limits), writer
         return
     endpoint = registry.Endpoint(
         address=repository.address,
@@ -82,20 +93,22 @@ class _RegistryWriter:
         address = f"{upload}{'&' if '?' in upload else '?'}digest={blob.digest}"
         await self._client.send("PUT", address, data)
 
-    async def put_manifest(self, tag: str, body: bytes) -> None:
-        await self._client.send("PUT", f"manifests/{tag}", body, MANIFEST)
+    async def put_manifest(self, tag: str, body: bytes, media_type: str = MANIFEST) -> None:
+        await self._client.send("PUT", f"manifests/{tag or content_digest(body)}", body, media_type)
 
 
 class _LayoutWriter:
-    def __init__(self, directory: Path, repository: Repository) -> None:
-        self._directory, self._repository = directory, repository
+    def __init__(self, directory: Path, repository: Repository, *, names_in_full: bool) -> None:
+        self._directory, self._repository, self._names_in_full = directory, repository, names_in_full
 
     async def put_blob(self, blob: Descriptor, data: bytes) -> None:
         self._replace(self._directory / "blobs" / blob.digest.replace(":", "/"), data)
 
-    async def put_manifest(self, tag: str, body: bytes) -> None:
-        manifest = describe(MANIFEST, body)
+    async def put_manifest(self, tag: str, body: bytes, media_type: str = MANIFEST) -> None:
+        manifest = describe(media_type, body)
         await self.put_blob(manifest, body)
+        if not tag:
+            return
         lock = os.open(self._directory, os.O_RDONLY | os.O_DIRECTORY)
         try:
             fcntl.flock(lock, fcntl.LOCK_EX)
@@ -109,6 +122,8 @@ class _LayoutWriter:
         index = msgspec.json.decode(file.read_bytes())
         names = [name for entry in index["manifests"] for name in _names(entry)]
         prefix = next((one.rpartition(":")[0] for one in names if self._is_own(one)), "")
+        if not prefix and tag not in names and self._names_in_full:
+            prefix = self._repository.name
         name = f"{prefix}:{tag}" if prefix else tag
         entry = {"mediaType": manifest.media_type, "digest": manifest.digest, "size": manifest.size}
         others = [one for one in index["manifests"] if not {name, tag} & set(_names(one))]

@@ -48,6 +48,12 @@ def machine(header: bytes) -> Machine | None:
     return Machine(bits, order, number) if kind in _PROGRAM_TYPES else None
 
 
+def architecture_in(header: bytes) -> str | None:
+    """Return the OCI architecture, without a variant, or None if the file is not an ELF executable."""
+    found = machine(header)
+    return found and _name(found)
+
+
 def check_elf(header: bytes, path: str, architecture: str) -> None:
     """Raise RejectedError unless the header matches `architecture`, an OCI name such as `arm/v7`."""
     wanted = _MACHINES.get(architecture.partition("/")[0])

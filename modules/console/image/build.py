@@ -1,0 +1,91 @@
+"""Builds the image of one architecture from files, and adds it to the index that has the version as its tag."""
+
+import gzip
+import io
+import tarfile
+from collections.abc import Mapping
+from pathlib import Path
+
+import anyio.to_thread
+import msgspec
+
+from beehive.errors import RejectedError
+from modules.console.image.repository import Writer, describe
+from modules.net import oci
+from modules.net.reference import content_digest
+from modules.net.registry import ImageNotFoundError
+from modules.upgrader.images.images import Images
+from modules.upgrader.images.manifest import Descriptor, Index, read_document
+
+Json = dict[str, object]
+
+
+async def publish(
+    images: Images, writer: Writer, tag: str, architecture: str, files: Mapping[str, Path], *, replace: bool
+) -> tuple[str, list[str]]:
+    """Store the image beside the tag's other architectures. Return the index's digest and all its architectures.
+
+    The same files always give the same digest. Raise RejectedError if the tag already has other content for this
+    architecture, unless `replace` is set, because some hosts may have installed it.
+    """
+    name, _, variant = architecture.partition("/")
+    platform = {"architecture": name, "os": "linux", **({"variant": variant} if variant else {})}
+    layers = [await anyio.to_thread.run_sync(_layer, path, file) for path, file in sorted(files.items())]
+    config = msgspec.json.encode({**platform, "rootfs": {"type": "layers", "diff_ids": [one for _, one in layers]}})
+    blobs = [(describe(oci.CONFIG, config), config), *((describe(oci.GZIP_LAYER, data), data) for data, _ in layers)]
+    parts = [_reference(blob) for blob, _ in blobs]
+    manifest = _document(oci.MANIFEST, config=parts[0], layers=parts[1:])
+    entry = {**_reference(describe(oci.MANIFEST, manifest)), "platform": platform}
+    entries = await _read_entries(images, tag, replace=replace)
+    if architecture in entries and entries[architecture]["digest"] != entry["digest"] and not replace:
+        raise RejectedError(f"The tag {tag} already has another image for {architecture}. {_REPLACE}")
+    entries = dict(sorted({**entries, architecture: entry}.items()))
+    for blob, data in blobs:
+        await writer.put_blob(blob, data)
+    await writer.put_manifest("", manifest)
+    index = _document(oci.INDEX, manifests=list(entries.values()))
+    await writer.put_manifest(tag, index, oci.INDEX)
+    return content_digest(index), list(entries)
+
+
+_REPLACE = "Publish a new version, or pass --replace if no host has installed this one."
+
+
+async def _read_entries(images: Images, tag: str, *, replace: bool) -> dict[str, Json]:
+    """Return the entries of the tag's index by architecture."""
+    try:
+        document = read_document(*await images.document(tag))
+    except ImageNotFoundError:
+        return {}
+    if not isinstance(document, Index):
+        if replace:
+            return {}
+        raise RejectedError(f"The tag {tag} already has an image that was built in another way. {_REPLACE}")
+    entries: dict[str, Json] = {}
+    for one in document.manifests:
+        if (found := one.platform) and found.os == "linux":
+            platform = {key: value for key, value in msgspec.to_builtins(found).items() if value}
+            name = f"{found.architecture}/{found.variant}".rstrip("/").replace("arm64/v8", "arm64")
+            entries[name] = {**_reference(one), "platform": platform}
+    return entries
+
+
+def _layer(path: str, file: Path) -> tuple[bytes, str]:
+    """Return a compressed layer with this one file, and the digest of its uncompressed form.
+
+    A layer for each file lets a host download only what its target needs, and gives each program its own delta.
+    """
+    member = tarfile.TarInfo(path.lstrip("/"))
+    member.size, member.mode = file.stat().st_size, 0o644 if file.suffix in (".deb", ".rpm") else 0o755
+    plain = io.BytesIO()
+    with tarfile.open(fileobj=plain, mode="w") as archive, file.open("rb") as content:
+        archive.addfile(member, content)
+    return gzip.compress(plain.getvalue(), compresslevel=6, mtime=0), content_digest(plain.getvalue())
+
+
+def _reference(blob: Descriptor) -> Json:
+    return {"mediaType": blob.media_type, "digest": blob.digest, "size": blob.size}
+
+
+def _document(media_type: str, **fields: object) -> bytes:
+    return msgspec.json.encode({"schemaVersion": 2, "mediaType": media_type, **fields}, order="sorted")
