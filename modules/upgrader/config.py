@@ -16,7 +16,8 @@ from modules.net.reference import parse_tagged
 PRESET_NAMES = ("edgecore", "kubelet", "k3s", "k3s-agent", "rke2-server", "rke2-agent", "beehive")
 _TARGET_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 _REPOSITORIES = re.compile(r"(?:(?:[a-z0-9.*-]+|\[[0-9a-f:]+\])(?::[0-9*]+)?|[a-z0-9_-]+)(?:/[a-z0-9._*-]+)+")
-_ADDITIONS, _ADDED_TO_TARGETS = "targetAdditions", ("serverUrl", "images", "imagesDir", "configFields")
+_ADDITIONS = "targetAdditions"
+_ADDED_TO_TARGETS = ("serverUrl", "images", "imagesDir", "configFields", "hooks", "reboot")
 """The keadm of release 0.2.0 refuses these keys in `targets`, so a request has them in a section that it ignores."""
 _MIN_RATE = 1000
 _NAME_RULE = "use at most 63 lower-case letters, digits and '-'"
@@ -72,6 +73,33 @@ class Probing(Struct, frozen=True, kw_only=True, rename="camel"):
             yield "period", "must be above zero, such as 2s"
         if self.failure_threshold < 1:
             yield "failureThreshold", "must be at least 1"
+
+
+class Hook(Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
+    """A command that keadm runs as root at one point of an attempt. It may run again after a power cut."""
+
+    run: tuple[str, ...]
+    """The command as a list of arguments; no shell is used. `{version}`, `{executable}`, `{config}` and `{root}` are
+    substituted."""
+    timeout: Duration = Duration(300)
+    """How long the command may run before it is killed, which counts as a failure."""
+
+
+class Hooks(Struct, frozen=True, kw_only=True, rename="camel", forbid_unknown_fields=True):
+    """The target's hooks. Those of one list run in order, and the first failure ends the list."""
+
+    before_stop: tuple[Hook, ...] = ()
+    """Run while the service still runs. A failure ends the attempt with nothing changed, and exit code 75 defers it."""
+    after_install: tuple[Hook, ...] = ()
+    """Run when the new version is installed and has not been started. A failure rolls the host back."""
+    after_start: tuple[Hook, ...] = ()
+    """Run when the new version has passed its probes and its soak. A failure rolls the host back."""
+    after_rollback: tuple[Hook, ...] = ()
+    """Run when the earlier version runs again."""
+
+    def by_name(self) -> dict[str, tuple[Hook, ...]]:
+        """Return the lists by their names in the settings."""
+        return {field.encode_name: getattr(self, field.name) for field in msgspec.structs.fields(self)}
 
 
 class Target(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -137,6 +165,11 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     probes: tuple[Probe, ...] | None = None
     """Health checks, each with one of `http`, `tcp` and `command`. If unset, EdgeCore's `/healthz` and its connection
     to CloudCore are checked, or a kubelet's `/healthz`. `[]` turns probes off."""
+    hooks: Hooks = Hooks()
+    """Commands that run before the service is stopped, after the installation, after the start and after a rollback."""
+    reboot: Literal["Never", "IfRequired", "Always"] = "Never"
+    """Whether the host reboots after the installation. `IfRequired` follows `/run/reboot-required` and
+    `needs-restarting`."""
 
     def problems(self) -> Iterator[tuple[str, str]]:
         """Yield the invalid settings."""
@@ -176,6 +209,8 @@ class NamedTarget(Struct, frozen=True, kw_only=True, rename="camel", forbid_unkn
     control: str | None = None
     format: Literal["elf", "any"] | None = None
     probes: tuple[Probe, ...] | None = None
+    hooks: Hooks | None = None
+    reboot: Literal["Never", "IfRequired", "Always"] | None = None
 
 
 def _common_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
@@ -196,6 +231,12 @@ def _common_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
     for number, probe in enumerate(target.probes or (), 1):
         if problem := probe.problem():
             yield "probes", f"probe {number} {problem}"
+    for point, hooks in (target.hooks or Hooks()).by_name().items():
+        for number, hook in enumerate(hooks, 1):
+            if not (hook.run and hook.run[0]):
+                yield "hooks", f"{point} hook {number} has no command; write one like run: [/usr/local/bin/park]"
+            if hook.timeout <= 0:
+                yield "hooks", f"{point} hook {number} needs a timeout above zero, such as 2m"
 
 
 def target_problems(targets: Mapping[str, NamedTarget], known: tuple[str, ...] = ()) -> Iterator[tuple[str, str]]:
@@ -335,7 +376,7 @@ class Cloud(Settings, frozen=True, kw_only=True):
 class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     """The section `upgrader`."""
 
-    POSITIVE: ClassVar = ("start_timeout", "stop_timeout", "version_timeout")
+    POSITIVE: ClassVar = ("start_timeout", "stop_timeout", "version_timeout", "reboot_timeout")
 
     root: str = "/"
     """A prefix for every path of the host, so that a directory can simulate a host in the demo and in tests."""
@@ -378,6 +419,10 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     """How long a service may take to stop before it is killed, unless its unit raises `TimeoutStopSec`."""
     version_timeout: Duration = Duration(10)
     """How long a program may take to print its version, if it has to be run for that."""
+    allow_reboot: bool = False
+    """Whether `beehive node reboot` may reboot this host. A target's `reboot` does not depend on it."""
+    reboot_timeout: Duration = Duration(900)
+    """How long the host may be away for a reboot. That time is not counted as offline or against a job's timeout."""
 
     def problems(self) -> Iterator[tuple[str, str]]:
         """Yield the invalid targets."""
