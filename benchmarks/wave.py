@@ -3,7 +3,7 @@
 One job is used, or several concurrent jobs above 5,000 nodes. The results are written to `.bench/wave.json`.
 
 The edge nodes are simulated in a separate process. They use the real protocol over TLS and send four reports each, like
-real agents. Before its last report, each writes the new version to its Node, as a kubelet does. Each round starts a new
+real agents. In its last step, each writes the new version to its Node, as a kubelet does. Each round starts a new
 API server, cloud and fleet, and ends with the baseline in `wave_floor.py`. The goals are ratios to that baseline. Fleet
 sizes are interleaved, so that their CPU times are comparable.
 

@@ -7,7 +7,7 @@
 import asyncio
 from collections.abc import Callable, Iterable
 
-from beehive.api.node import Node
+from beehive.api.node import Node, version_of
 from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, SUCCESSFUL, NodeEntry, NodeUpgradeJob
 from beehive.environment import Environment
 from beehive.messages.fleet import NodeMessage
@@ -29,7 +29,7 @@ from modules.taskmanager.cloud.metrics import PENDING_REPORTS
 from modules.taskmanager.cloud.orphans import OrphanRecorder
 from modules.taskmanager.cloud.plan import PendingUpdates, Plan, Planner, Start
 from modules.taskmanager.cloud.plan.commands import start_task
-from modules.taskmanager.cloud.plan.gates import eligibility_changed
+from modules.taskmanager.cloud.plan.gates import eligibility_changed, only_version_changed
 from modules.taskmanager.cloud.plan.hold import needs_hold
 from modules.taskmanager.cloud.plan.reports import is_free
 from modules.taskmanager.cloud.pod_baseline import PodBaseline
@@ -199,10 +199,18 @@ class Reconciler:
         name = node.metadata.name
         before = self.cache.nodes.get(name)
         self.cache.adopt_node(node)
-        if before is None or eligibility_changed(before, self.cache.nodes[name]) or self._finalizers.waits:
+        now, owner = self.cache.nodes[name], self._preparations.owners.get(name)
+        if before and owner and version_of(before) != version_of(now):
+            self.verifier.shows_versions.add(owner.uid)
+        if before is None or self._finalizers.waits:
             self.timer.soon()
-        else:
+        elif not eligibility_changed(before, now):
             self._cordons.touch(name)
+        elif owner and owner.uid in self.cache.states and only_version_changed(before, now):
+            self._reconcile_when_writable(self.cache.states[owner.uid])  # Every upgrade causes this change.
+            self._cordons.touch(name)
+        else:
+            self.timer.soon()
 
     async def _written(self, state: JobState, result: StatusWritten | JobWritten) -> None:
         lost: list[JobState] = []

@@ -36,8 +36,10 @@ _MAX_OUTAGES = 256
 class _Subject:
     """One attempt that is being verified."""
 
-    def __init__(self, entry: NodeEntry) -> None:
+    def __init__(self, entry: NodeEntry, since: float) -> None:
         self.entry = entry
+        self.since = since
+        """When the observation began, on the event loop's clock."""
         self.observation = Observation()
         self.node_state: tuple[bool, str, str] | None = None
         """The Node's readiness, the time of its last transition, and its version, when they were last compared."""
@@ -63,6 +65,10 @@ class Verifier:
         self.outages: list[tuple[float, float]] = [(0.0, math.inf)]
         """The periods that do not count against a node, by the wall clock. The first is all time before this term,
         because a leader does not know for how long its predecessor could see the API server.
+        """
+        self.shows_versions: set[str] = set()
+        """The UIDs of the jobs in which a Node has changed its version. A Node of theirs that has not is probably only
+        behind its host's report, because the watch lags while the API server is busy, so its Lease is looked up later.
         """
         self._cache = cache
         self._requests = requests
@@ -94,6 +100,7 @@ class Verifier:
     def reconcile(self) -> dict[str, dict[str, Observation]]:
         """Start the lookups that are due. Return the observations by job UID and node."""
         current = set()
+        self.shows_versions &= self._cache.states.keys()
         for state in self._cache.states.values():
             for entry in state.after_success():
                 if entry.reason_code == codes.VERIFYING and not state.deleting:
@@ -114,7 +121,7 @@ class Verifier:
         name, node = entry.node_name, self._cache.nodes.get(entry.node_name)
         subject = self._subjects.get((state.uid, name))
         if subject is None or subject.entry.attempt != entry.attempt:
-            subject = self._subjects[state.uid, name] = _Subject(entry)
+            subject = self._subjects[state.uid, name] = _Subject(entry, self._timer.now)
         if (node_state := _state_of(node)) != subject.node_state:
             subject.node_state, subject.not_before = node_state, 0.0
             seen = subject.observation
@@ -122,8 +129,10 @@ class Verifier:
         problem = node_problem(state.job, entry, node, subject.observation.has_lease, subject.observation.is_renewed)
         if subject.busy or (problem.certain and not problem.polled if problem else not checked_pods(state.job, node)):
             return
-        if subject.not_before > self._timer.now:
-            self._timer.soon(subject.not_before)
+        is_patient = problem is not None and state.uid in self.shows_versions and not work_of(state.job.spec)
+        at = max(subject.not_before, subject.since + POLL_SECONDS if is_patient else 0.0)
+        if at > self._timer.now:
+            self._timer.soon(at)
             return
         subject.busy = True
         lease = GetLeaseRenewal(node=name) if work_of(state.job.spec) else GetNodeLease(node=name)

@@ -61,7 +61,7 @@ class Settings(Struct, frozen=True):
     records: str = ""
     """The path to which the records are written."""
     api_server: tuple[str, str, str] | None = None
-    """The URL, CA file and token file with which an upgraded node writes its version to its Node, as a kubelet does."""
+    """The URL, CA file and token file with which a node that takes `steps` writes its new version to its Node."""
 
 
 class ReceivedCommand(Struct, frozen=True):
@@ -245,10 +245,9 @@ class Edges:
     async def _work(self, key: tuple[str, str, int], order: StartTask) -> None:
         node, uid, attempt = key
         about: dict[str, Any] = {"job": order.job, "uid": uid, "attempt": attempt}
-        await (self._take_steps(node, about) if self.settings.steps else asyncio.sleep(self.settings.work))
+        steps = self.settings.steps
+        await (self._take_steps(node, about, order.spec.version) if steps else asyncio.sleep(self.settings.work))
         self.records.ended[node] = time.monotonic()
-        if self.kubelets and node not in self.settings.failing:
-            await show_version(self.kubelets, node, order.spec.version)
         if node in self.settings.silent:
             return
         make: Callable[..., TaskReport] = rolled_back if node in self.settings.failing else success
@@ -261,11 +260,13 @@ class Edges:
         self._unseen.setdefault(node, set()).add(key)
         await self._say(node, self._said[key])
 
-    async def _take_steps(self, node: str, about: dict[str, Any]) -> None:
+    async def _take_steps(self, node: str, about: dict[str, Any], version: str) -> None:
         flow, begun = success().results, time.monotonic()
         for done, step in enumerate(flow):
             versions = {"from_version": OLD, "to_version": OLD} if done else {}
             await self._say(node, a_report(done + 1, action=step.action, results=flow[:done], **versions, **about))
+            if self.kubelets and step is flow[-1]:  # A kubelet writes its status while its host still watches it.
+                await show_version(self.kubelets, node, version)
             await asyncio.sleep(begun + (done + 1) * self.settings.work / len(flow) - time.monotonic())
 
     def saw(self) -> Records:

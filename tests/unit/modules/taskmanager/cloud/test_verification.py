@@ -410,3 +410,18 @@ async def test_running_rollback_is_not_sent_again_to_an_old_agent(cluster):
         cluster.connect("a")
         await cluster.rest()
         assert (state(cluster), cluster.started()) == ("InProgress", ["a#1"])
+
+
+async def test_lease_is_looked_up_late_once_the_nodes_of_a_job_show_their_versions(environment):
+    cluster = Cluster(environment, "a", "b", "c")
+    cluster.connect("a", "b", "c")
+    async with cluster.planner():
+        cluster.apply("a", "b", "c", concurrency=3)
+        await cluster.until(lambda: len(cluster.started()) == 3, "all have started")
+        cluster.report_node("a", NEW)
+        for node in "abc":
+            await cluster.say(node, success(uid="uid-of-north"))
+        await cluster.rest(2)
+        cluster.report_node("b", NEW)  # Its watch event was behind its report. Nothing maintains the Node c.
+        await cluster.until(lambda: cluster.status().phase == "Completed", "all are verified", limit=10)
+        assert [request.node for request in cluster.peers.all_of(GetNodeLease)] == ["c"]
