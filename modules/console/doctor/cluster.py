@@ -80,11 +80,11 @@ class Cluster:
         return map(msgspec.json.Decoder(item).decode, self._lists[path, selector])
 
     async def workload(self, plural: str, name: str) -> Object | None:
-        """Return one of the chart's Deployments or DaemonSets, or None if it does not exist."""
+        """Return one of the chart's workloads, or None if it does not exist."""
         return await self.get(self.path(plural, name, "/apis/apps/v1"))
 
     async def pods(self, component: str) -> Iterator[Object]:
-        """Return the chart's Pods of `cloud`, `agent` or `etcd`."""
+        """Return the chart's Pods of `cloud`, `hub`, `nats`, `agent` or `etcd`."""
         selector = f"app.kubernetes.io/name=beehive,app.kubernetes.io/component={component}"
         return await self.items(self.path("pods"), Object, selector)
 

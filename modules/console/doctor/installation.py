@@ -97,6 +97,22 @@ async def cloud(cluster: Cluster, check: Check) -> list[Finding]:
     if version and version != cluster.version:
         text = f"this program is {cluster.version} and the cloud side is {version}, so some findings may not apply"
         found.append(check.warning(text, cluster.helm()))
+    return [*found, *await _separate_hubs(cluster, check)]
+
+
+async def _separate_hubs(cluster: Cluster, check: Check) -> list[Finding]:
+    """Check the Pods of the hubs and of NATS, if the chart runs them."""
+    found = []
+    for plural, component, what in (("deployments", "hub", "hubs"), ("statefulsets", "nats", "NATS servers")):
+        if workload := await cluster.workload(plural, f"beehive-{component}"):
+            wanted, ready = workload["spec"]["replicas"], at(workload, "status", "readyReplicas") or 0
+            text = f"{ready} of {wanted} {what} are ready"
+            if 0 < wanted <= ready:
+                found.append(check.ok(text))
+                continue
+            why = next(filter(None, map(why_not_ready, await cluster.pods(component))), "Pods are missing")
+            fix = cluster.kubectl(f"logs -l app.kubernetes.io/component={component}")
+            found.append((check.warning if ready else check.error)(f"{text}: {why}", fix))
     return found
 
 

@@ -175,6 +175,16 @@ def test_problems_of_the_fleet_are_named_and_bundled_without_secrets(installed, 
     assert bundle.stat().st_mode & 0o077 == 0
 
 
+def test_separate_hubs_that_are_not_ready(installed, doctor):
+    server, _, upgrade = installed
+    upgrade("hub.replicas=2")
+    set_status(server, "statefulset", "beehive-nats", {"replicas": 3, "readyReplicas": 2})
+    found = doctor(server)
+    upgrade()
+    assert starting(found, "error cloud: 0 of 2 hubs are ready").endswith("logs -l app.kubernetes.io/component=hub")
+    assert starting(found, "warning cloud: 2 of 3 NATS servers are ready")
+
+
 def test_broken_installation(installed, doctor):
     server, cloud, upgrade = installed
     upgrade("agent.config.edgehub.servers={localhost:1,127.0.0.2:1}", "webhook.enabled=true", "etcd.distribution=k3s")
