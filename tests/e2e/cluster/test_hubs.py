@@ -34,6 +34,13 @@ def routes(cluster, number):
     return len({route["remote_name"] for route in json.loads(page)["routes"]})
 
 
+def wait_for_question(cluster, job):
+    def is_waiting():
+        return cluster.entries(job).get("edge-7", {}).get("reasonCode") == "WaitingConfirmation"
+
+    wait_until(is_waiting, 300, "the host waits for its administrator", pause=1)
+
+
 def change_controller(cluster, change):
     """Make a change, and wait until it has replaced both controller Pods and all agents are connected."""
 
@@ -62,22 +69,21 @@ def test_controller_is_upgraded_during_a_job_and_no_agent_reconnects(cluster, wo
 
     job = {"target": "kubelet", "version": f"v{NEW}", "image": IMAGE, "nodeNames": ["edge-7"]}
     cluster.create_job("across", **job, requireConfirmation=True)
-
-    def is_waiting():
-        return cluster.entries("across").get("edge-7", {}).get("reasonCode") == "WaitingConfirmation"
-
-    wait_until(is_waiting, 300, "the host waits for its administrator", pause=1)
+    wait_for_question(cluster, "across")
     value = "config.taskmanager.cloud.offlineAfter=91s"
     change_controller(cluster, lambda: set_values(workstation, value, wait=False))
     cluster.nodes["edge-7"].type("beehive edge confirm")
     cluster.wait_for_job("across", "Completed")
     cluster.wait_for_node("edge-7", NEW)
     assert (connections(cluster), uids(cluster, "hub"), uids(cluster, "nats")) == before
-    record_property("transcript", workstation.type("beehive doctor"))
+    findings = workstation.type("beehive doctor")
+    assert all(text in findings for text in ("2 of 2 hubs are ready", "3 of 3 NATS servers are ready")), findings
 
     change_controller(cluster, lambda: set_values(workstation, "hub.replicas=0", wait=False))
     wait_until(lambda: versions(cluster).get("kubelet") == f"v{NEW}", 120, "the inventory follows", pause=1)
     workstation.type("beehive job rollback across --name back --yes")
+    wait_for_question(cluster, "back")
+    cluster.nodes["edge-7"].type("beehive edge confirm")
     cluster.wait_for_job("back", "Completed")
     cluster.wait_for_node("edge-7", OLD)
     wait_until(lambda: not uids(cluster, "hub") | uids(cluster, "nats"), 120, "the hubs and NATS are gone", pause=1)

@@ -1,4 +1,4 @@
-"""etcd, kube-apiserver, kube-controller-manager and kube-scheduler, with a CA for the nodes' credentials."""
+"""etcd, kube-apiserver, kube-controller-manager, kube-scheduler and CoreDNS, with a CA for the nodes' credentials."""
 
 import base64
 import json
@@ -8,7 +8,7 @@ from typing import Any
 import trustme
 
 from tests.support.cluster.network import GATEWAY, SERVICES, Network
-from tests.support.servers.build import ETCD, KUBE_APISERVER, KUBECTL, build, kubernetes
+from tests.support.servers.build import COREDNS, ETCD, KUBE_APISERVER, KUBECTL, build, kubernetes
 from tests.support.servers.keys import signing_key
 
 
@@ -23,7 +23,7 @@ class ControlPlane:
         self.kubeconfig = self.credentials("admin", "system:masters")
 
     def start(self) -> None:
-        """Start the four programs, and return when the API server is ready."""
+        """Start the programs, and return when the API server is ready."""
         directory, start = self._directory, self._network.start
         start("etcd", build(ETCD), f"--data-dir={directory / 'etcd'}", "--unsafe-no-fsync")
         serving, client, key = directory / "serving.pem", directory / "kubelet-client.pem", signing_key(directory)
@@ -49,6 +49,9 @@ class ControlPlane:
         )  # fmt: skip
         scheduler = self.credentials("system:kube-scheduler")
         start("kube-scheduler", build(kubernetes("kube-scheduler")), *alone, f"--kubeconfig={scheduler}")
+        names_in_cluster = f"kubernetes cluster.local {{\nkubeconfig {self.kubeconfig} test\n}}"
+        (directory / "Corefile").write_text(f". {{\nbind {GATEWAY}\n{names_in_cluster}\n}}\n")
+        start("coredns", build(COREDNS), "-conf", directory / "Corefile")
 
     def credentials(self, user: str, group: str = "system:authenticated") -> Path:
         """Write a self-contained kubeconfig with a client certificate, and return its path."""

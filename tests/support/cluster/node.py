@@ -7,7 +7,7 @@ import uuid
 from pathlib import Path
 
 from tests.support.cluster.control_plane import ControlPlane
-from tests.support.cluster.network import PODS, Namespace
+from tests.support.cluster.network import GATEWAY, PODS, Namespace
 from tests.support.cluster.registry import HOSTS_FILE
 from tests.support.hosts.machine import Machine
 from tests.support.servers.build import build, kubernetes
@@ -97,6 +97,8 @@ class Node:
             "apiVersion": "kubelet.config.k8s.io/v1beta1",
             "kind": "KubeletConfiguration",
             "authentication": {"x509": {"clientCAFile": "/etc/kubernetes/pki/ca.crt"}},
+            "clusterDNS": [GATEWAY],
+            "clusterDomain": "cluster.local",
             "evictionHard": {"memory.available": "50Mi"},
             "failCgroupV1": False,
             "failSwapOn": False,

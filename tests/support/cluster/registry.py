@@ -61,13 +61,15 @@ class Registry:
         finally:
             server.stop()
 
-    def push(self, name: str, layers: Sequence[Files], command: Sequence[str]) -> None:
+    def push(self, name: str, layers: Sequence[Files], command: Sequence[str], entrypoint: Sequence[str] = ()) -> None:
         """Publish an image as `repository:tag`. It can be pulled under each of the registry's names."""
-        self._copy(f"{GATEWAY}/{name}", layers, command)
+        self._copy(f"{GATEWAY}/{name}", layers, command, entrypoint=entrypoint)
 
-    def _copy(self, image: str, layers: Sequence[Files], command: Sequence[str], *options: str) -> None:
+    def _copy(
+        self, image: str, layers: Sequence[Files], command: Sequence[str], *options: str, entrypoint: Sequence[str] = ()
+    ) -> None:
         layout = OciLayout(Path(tempfile.mkdtemp(dir=self._directory)))
-        layout.add("it", layers, command=command)
+        layout.add("it", layers, command=command, entrypoint=entrypoint)
         done = self._network.run(
             "skopeo",
             "copy",

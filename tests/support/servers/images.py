@@ -30,9 +30,16 @@ class OciLayout:
         (directory / "blobs" / "sha256").mkdir(parents=True, exist_ok=True)
         (directory / "oci-layout").write_text('{"imageLayoutVersion": "1.0.0"}')
 
-    def add(self, tag: str, layers: Sequence[Files], architecture: str = "amd64", command: Sequence[str] = ()) -> str:
+    def add(
+        self,
+        tag: str,
+        layers: Sequence[Files],
+        architecture: str = "amd64",
+        command: Sequence[str] = (),
+        entrypoint: Sequence[str] = (),
+    ) -> str:
         """Add an image under ``tag``, and return the digest of its manifest."""
-        return self._name(tag, self._manifest(layers, architecture, command))
+        return self._name(tag, self._manifest(layers, architecture, command, entrypoint))
 
     def add_index(self, tag: str, images: Mapping[str, Sequence[Files]]) -> str:
         """Add a multi-architecture index under ``tag``, and return its digest. ``images`` has layers by
@@ -67,16 +74,19 @@ class OciLayout:
         )
         return str(descriptor["digest"])
 
-    def _manifest(self, layers: Sequence[Files], architecture: str, command: Sequence[str] = ()) -> dict[str, Any]:
+    def _manifest(
+        self, layers: Sequence[Files], architecture: str, command: Sequence[str] = (), entrypoint: Sequence[str] = ()
+    ) -> dict[str, Any]:
         tars = [_tar(files) for files in layers]
         packed = [
             self.blob(gzip.compress(tar, self._gzip_level, mtime=0), f"{_IMAGE}.layer.v1.tar+gzip") for tar in tars
         ]
         digests = [f"sha256:{hashlib.sha256(tar).hexdigest()}" for tar in tars]
+        runs = {key: list(words) for key, words in (("Cmd", command), ("Entrypoint", entrypoint)) if words}
         config = {
             "architecture": architecture,
             "os": "linux",
-            "config": {"Cmd": list(command), "Env": ["PATH=/usr/local/bin:/bin"]} if command else {},
+            "config": {**runs, "Env": ["PATH=/usr/local/bin:/bin"]} if runs else {},
             "rootfs": {"type": "layers", "diff_ids": digests},
         }
         described = self.blob(json.dumps(config).encode(), f"{_IMAGE}.config.v1+json")
