@@ -12,7 +12,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from beehive.module import ModuleSpec
+from beehive.module import Make, ModuleSpec
 from modules import (
     admission,
     bridge,
@@ -50,6 +50,11 @@ def arranged(settings: dict[str, Any]) -> Sequence[ModuleSpec]:
         return MODULES
     hub: cloudhub.Config = settings["cloudhub"]
     secrets = hub.secrets
-    access = bridge.Access((secrets.ca, secrets.server, secrets.tokens), (secrets.revoked,), hub.agent_account)
-    makers = {"bridge": functools.partial(bridge.make_controller, access=access), "cloudhub": cloudhub.make_lookups}
+    make_bridge = functools.partial(
+        bridge.make_controller,
+        writable_secrets=(secrets.ca, secrets.server, secrets.tokens),
+        read_only_secrets=(secrets.revoked,),
+        agent_account=hub.agent_account,
+    )
+    makers: dict[str, Make] = {"bridge": make_bridge, "cloudhub": cloudhub.make_lookups}
     return [replace(spec, cloud=makers.get(spec.name, spec.cloud)) for spec in MODULES]

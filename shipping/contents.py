@@ -26,7 +26,7 @@ _OPERATORS = ("ca", "demo", "doctor", "etcd", "image", "job", "node", "revocatio
 _CLOUD_CODE = (
     "modules.demo", "modules.ui", "modules.taskmanager.cloud", *(f"{name}.module" for name in _CLOUD_MODULES),
     *(f"modules.console.{name}" for name in ("etcd", "image", "job", "kube_client", "node", "rollout", "tokens")),
-    "modules.bridge.controller_side", "modules.bridge.hub_side",
+    "modules.bridge.access", "modules.bridge.controller_side", "modules.bridge.hub_side",
     "modules.cloudhub.lookups", "modules.cloudhub.separate",
     *(f"beehive_cli.{name}" for name in _OPERATORS),
 )  # fmt: skip

@@ -10,10 +10,9 @@ In each process it stands in for the modules of the other one. `docs/design/hub.
 from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.module import Module
-from modules.bridge.access import Access
 from modules.bridge.config import Config
 
-__all__ = ["Access", "Config", "make_controller", "make_hub"]
+__all__ = ["Config", "make_controller", "make_hub"]
 
 
 def make_hub(config: Config, world: Environment, journal: Journal) -> Module:
@@ -23,8 +22,12 @@ def make_hub(config: Config, world: Environment, journal: Journal) -> Module:
     return HubBridge(config, world)
 
 
-def make_controller(config: Config, world: Environment, journal: Journal, *, access: Access) -> Module:
-    """Create the bridge of a controller."""
+def make_controller(
+    config: Config, world: Environment, journal: Journal, *, writable_secrets: tuple[str, ...],
+    read_only_secrets: tuple[str, ...], agent_account: str,
+) -> Module:  # fmt: skip
+    """Create the bridge of a controller. The further arguments name the objects that hubs may use."""
+    from modules.bridge.access import Access  # noqa: PLC0415 - an agent must not pay for loading its messages
     from modules.bridge.controller_side import ControllerBridge  # noqa: PLC0415 - loads the NATS client
 
-    return ControllerBridge(config, world, access)
+    return ControllerBridge(config, world, Access(writable_secrets, read_only_secrets, agent_account))

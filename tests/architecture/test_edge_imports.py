@@ -13,6 +13,7 @@ FORBIDDEN = {
     "aetcd",
     "starlette",
     "uvicorn",
+    "nats",
     "picows",
     "prometheus_client",
     "rich",

@@ -19,7 +19,8 @@ from beehive.messages.uplink import CloudReached
 from modules.bridge import codec, controller_side, hub_side, roster
 from modules.cloudhub import node_registry, pki, revocations
 from modules.cloudhub.config import Mirror
-from modules.edgehub.join import join
+from modules.edgehub import identity
+from modules.edgehub.join import Through, join, renew
 from tests.support.hub import bridged
 from tests.support.hub.channel import anyio_backend, closed, forbidden
 from tests.support.hub.loopback import TASK, Hub, Secrets, edge, on_loopback, raw, report, until
@@ -143,6 +144,17 @@ async def test_token_revocation_and_ca_apply_to_every_hub(tmp_path):
         await both.hubs[0].revoke("edge-1")
         assert "revoked" in (await closed(sockets[1])).rcvd.reason
         assert "revoked" in await forbidden(raw(both.hubs[0].server, tmp_path / "edge-1"))
+
+
+async def test_renewal_does_not_escape_a_revocation_that_the_hub_has_missed(tmp_path):
+    async with site(tmp_path, hubs=1) as one:
+        (hub,), directory = one.hubs, tmp_path / "edge-a"
+        await hub.join("edge-a", directory)
+        await renew(directory, hub.url, Through(identity.load(directory)[1]))
+        book = revocations.Revocations().revoke("edge-a", Environment().now())
+        one.secrets.write("beehive-revoked", revocations.write(book))
+        with pytest.raises(RejectedError, match="revoked"):
+            await renew(directory, hub.url, Through(identity.load(directory)[1]))
 
 
 async def test_new_leader_learns_the_sessions_and_a_missed_revocation_takes_effect(tmp_path):

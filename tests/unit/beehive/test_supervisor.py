@@ -46,6 +46,21 @@ async def test_draining_is_published_on_stop() -> None:
     assert Plain.diary == ["one starts", "one takes Draining", "one ends"]
 
 
+async def test_no_module_stops_while_one_passes_its_work_on() -> None:
+    class Lingering(Plain):
+        async def drain(self) -> None:
+            await asyncio.sleep(40)
+            await harness.caller.send(Do(n=1))
+            await settle()
+
+    harness = Harness(("one", lambda: Lingering("one"), ()), ("two", lambda: Plain("two"), (Do,)))
+    running = harness.start()
+    await settle()
+    harness.stop.set()
+    await running
+    assert Plain.diary == ["one starts", "two starts", "two takes Do", "two ends", "one ends"]
+
+
 class Brittle(Plain):
     """A module that fails on any message with n == 13 and otherwise replies to Double."""
 

@@ -37,6 +37,15 @@ async def test_limit_is_for_all_nodes_together_and_none_waits_long(nodes):
     assert max(after - before for times in all_times for before, after in pairwise(times)) < 3
 
 
+@pytest.mark.virtual_time
+async def test_limit_is_for_all_hubs_together():
+    pacers = [Pacer(100_000, MirrorUsage()) for _ in range(4)]
+    for pacer in pacers:
+        pacer.share(4)
+    all_times = await asyncio.gather(*(transfer(pacer, 500_000) for pacer in pacers))
+    assert max(times[-1] - times[0] for times in all_times) == pytest.approx(20, abs=0.2)
+
+
 async def test_one_piece_at_most_is_sent_between_two_turns_of_another_task():
     usage = MirrorUsage()
     pacer = Pacer(0, usage)
