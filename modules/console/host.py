@@ -128,7 +128,9 @@ def _named(target: str) -> str:
 def _last(last: LastAttempt) -> str:
     when = rfc3339(last.at)
     reason = f": {last.reason}" if last.reason else ""
-    what = "configuration" if last.event == "ConfigUpdate" else f"{last.from_version} → {last.to_version}"
+    what = {"ConfigUpdate": "configuration", "Reboot": "reboot"}.get(
+        last.event, f"{last.from_version} → {last.to_version}"
+    )
     return (
         f"{_named(last.target)}{what}, {last.result}, {when[:10]} {when[11:16]} UTC, "
         f"{format_duration(last.seconds)}{reason}"

@@ -11,6 +11,7 @@ from beehive.api.inventory import TargetInfo
 from beehive.errors import UnavailableError
 from beehive.messages.host import HostDescribed
 from modules.upgrader import presets
+from modules.upgrader.host import reboots
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.hosts import Hosts
 from modules.upgrader.host.process_supervisor import start_ticks
@@ -21,6 +22,7 @@ from modules.upgrader.tool.record import all_records
 
 _RETRY_DELAY = 300.0
 """Seconds after which a program that reported no version is asked again, although nothing has changed."""
+_PACKAGE_DATABASES = ("/var/lib/rpm/rpmdb.sqlite", "/var/lib/rpm/Packages")
 
 
 class _Known(NamedTuple):
@@ -38,6 +40,7 @@ class Describer:
     def __init__(self, hosts: Hosts) -> None:
         self._hosts = hosts
         self._known: dict[str, _Known] = {}
+        self._reboot: tuple[object, bool] = None, False
 
     def describe(self) -> HostDescribed:
         """Return the current description. Blocks."""
@@ -47,7 +50,18 @@ class Describer:
             os=_distribution(),
             targets=tuple(_info(name, host, self.version(name, host)) for name, host in installed.items()),
             default_target=default if default in installed else "",
+            kernel=platform.release(),
+            reboot_pending=self._is_reboot_pending(),
+            allows_reboot=self._hosts.config.allow_reboot,
         )
+
+    def _is_reboot_pending(self) -> bool:
+        """`needs-restarting` takes seconds, so the question is asked again only after the packages have changed."""
+        layout = self._hosts.layout
+        signature = [_changed_at(layout.below(path)) for path in (reboots.FLAG, *_PACKAGE_DATABASES)]
+        if signature != self._reboot[0]:
+            self._reboot = signature, reboots.is_pending(layout)
+        return self._reboot[1]
 
     def version(self, name: str, host: Host) -> str:
         """Return the target's `verified_version`, or an empty string. Blocks."""
@@ -89,6 +103,7 @@ def _info(name: str, host: Host, version: str) -> TargetInfo:
         shown_by_node=bool(preset and preset.shown_by_node),
         kubernetes=bool(preset and preset.kubernetes),
         agent=kind == presets.BEEHIVE,
+        reboots=host.config.target.reboot != "Never",
         backups=tuple(list_versions(host.layout.backups)),
         installation=find_installation(changes),
         withdrawn=find_withdrawn(changes, version),

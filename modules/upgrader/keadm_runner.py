@@ -16,6 +16,7 @@ from modules.upgrader.host.lock import Busy, Holder, current_holder
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, checked_version
 from modules.upgrader.host.service import Status, ended
 from modules.upgrader.redaction import describe_error, log_excerpt, with_last_log_line
+from modules.upgrader.tool.deferral import forget_deferral, raise_if_deferred
 from modules.upgrader.tool.planning import last_backup, repair_command, restart_command
 from modules.upgrader.tool.record import Record, load_record, open_records
 from modules.upgrader.tool.request import Request, load_request, settings_of, write_request
@@ -183,6 +184,7 @@ class KeadmRunner:
     def _start(self) -> None:
         """Start the unit. A failed start is treated like an exit without a result, as keadm may have been killed."""
         self._start_error = ""
+        forget_deferral(self._host, self._task.uid, self._task.attempt)
         try:
             self._host.services.start(self._unit)
         except UnavailableError as error:
@@ -214,6 +216,9 @@ class KeadmRunner:
                 continue
             if result := self._result():  # keadm may have written the result just before it exited.
                 return result, status
+            raise_if_deferred(self._host, self._task.uid, self._task.attempt)
+            if await anyio.to_thread.run_sync(self._host.services.is_shutting_down):
+                continue  # keadm has not failed. The next boot starts it again.
             record = self._record()
             if status.exit_code == EXIT_BUSY and await self._is_held(changed=changed or record is not None):
                 continue

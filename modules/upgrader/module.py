@@ -9,7 +9,7 @@ import anyio.abc
 import anyio.to_thread
 
 from beehive.api.nodeupgradejob import ROLL_BACK
-from beehive.api.work import PULL, Pull
+from beehive.api.work import PULL, Pull, Reboot
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.message import Envelope
@@ -130,6 +130,8 @@ class Upgrader:
     def _observe(self, request: Inspect) -> ObservedState:
         if isinstance(request.work, Pull):  # The runtime stops a pull when the agent's connection closes.
             return _UNTOUCHED
+        if isinstance(request.work, Reboot):
+            return inspection.observe(self._hosts.whole(), request.uid, request.attempt, "", self._environment.now())
         try:
             host = self._hosts.of_attempt(request.target, request.uid, request.attempt)
         except NoSuchTargetError:  # keadm has not begun, so nothing was changed. The repeated step says why it ends.
@@ -214,6 +216,8 @@ class Upgrader:
             endpoint.publish(done)
 
     async def _host_of(self, task: Task) -> Host:
+        if isinstance(task.spec.work, Reboot):
+            return await anyio.to_thread.run_sync(self._hosts.whole)
         if known := self._hosts.known(task.spec.target):
             return known
         return await anyio.to_thread.run_sync(self._hosts.of_attempt, task.spec.target, task.uid, task.attempt)

@@ -116,7 +116,7 @@ def _last(host: Host) -> LastAttempt | None:
     return LastAttempt(
         job=record.plan.job,
         target=record.target,
-        event="ConfigUpdate" if record.plan.config else record.plan.event,
+        event=record.plan.action,
         from_version=record.plan.from_version,
         to_version=record.plan.to_version,
         result=_result(record),

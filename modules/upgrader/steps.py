@@ -14,17 +14,17 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION, Build
-from beehive.api.work import ConfigUpdate
+from beehive.api.work import ConfigUpdate, Reboot
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.host import AttemptResult, ConfirmationGiven, RunStep, StepDone, StepProgress, Waiting, WatchStep
 from beehive.observe import describe
 from beehive.text import shortened
-from modules.upgrader import checks, config_steps, confirmation, inspection, staging
+from modules.upgrader import checks, config_steps, confirmation, inspection, reboot_steps, staging
 from modules.upgrader.checks import CheckFailure
 from modules.upgrader.download import Download
-from modules.upgrader.host import preflight, resources
+from modules.upgrader.host import preflight, reboots, resources
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Busy, Holder, current_holder, held
@@ -33,11 +33,12 @@ from modules.upgrader.host.process import boot_id
 from modules.upgrader.keadm_runner import KeadmRunner, needs_image
 from modules.upgrader.redaction import MAX_REASON, sanitised
 from modules.upgrader.tool.config_planning import has_begun
+from modules.upgrader.tool.deferral import RETRY_SECONDS, DeferredError
 from modules.upgrader.tool.providers import check_provider, check_signable
 from modules.upgrader.tool.prune import prune_staged, sweep
 from modules.upgrader.tool.record import open_records
 from modules.upgrader.tool.request import load_request
-from modules.upgrader.tool.result import ROLLBACK_FAILED, ignored_probes
+from modules.upgrader.tool.result import HOOK_FAILED, REBOOT_FAILED, ROLLBACK_FAILED, ignored_probes
 
 Task: TypeAlias = RunStep | WatchStep
 STOPPABLE = (CHECK, WAITING_CONFIRMATION, BACK_UP)
@@ -61,6 +62,8 @@ class Outcome(Struct, frozen=True):
     log: tuple[str, ...] = ()
     build: Build | None = None
     changes: tuple[str, ...] = ()
+    wait_seconds: float = 0.0
+    """After a check, how long the attempt may be silent beyond the job's timeout. With Busy, when to ask again."""
 
 
 class Steps:
@@ -88,6 +91,7 @@ class Steps:
             ROLL_BACK: self._roll_back,
         }
         self._config_handlers = self._handlers | {CHECK: self._check_config, BACK_UP: self._back_up_config}
+        self._reboot_handlers = {CHECK: self._check_reboot, WAITING_CONFIRMATION: self._wait, UPGRADE: self._reboot}
 
     async def run(self, task: Task) -> StepDone:
         """Run a step, or detect that it has already completed, and return its result."""
@@ -107,14 +111,20 @@ class Steps:
             log=outcome.log,
             build=outcome.build,
             changes=outcome.changes,
+            wait_seconds=outcome.wait_seconds,
         )
 
     async def _outcome(self, task: Task) -> Outcome:
         try:
             attempt_key(task.uid, task.attempt)
             _version_of(task)
-            handler = (self._config_handlers if _is_config(task) else self._handlers).get(task.step)
+            handlers = self._config_handlers if _is_config(task) else self._handlers
+            handler = (self._reboot_handlers if _is_reboot(task) else handlers).get(task.step)
             outcome = await handler(task) if handler else _failed(f"{task.step[:32]!r} is not a step", task)
+            if outcome.ok and task.step == CHECK:
+                outcome = replace(outcome, wait_seconds=outcome.wait_seconds + self._silence(task))
+        except DeferredError as deferral:
+            outcome = Outcome(ok=False, code="Busy", reason=deferral.line, wait_seconds=RETRY_SECONDS)
         except Busy as error:
             outcome = Outcome(ok=False, code="Busy", reason=error.holder.describe(self._now()))
         except (RejectedError, UnavailableError) as error:
@@ -123,6 +133,15 @@ class Steps:
             where = f"{error.filename}: " if error.filename else ""
             outcome = _failed(f"{where}{error.strerror or error}", task)
         return outcome
+
+    def _silence(self, task: Task) -> float:
+        """Return how long the target's hooks and a reboot may take. Raises RejectedError if a reboot is impossible."""
+        config = self._host.config
+        seconds = sum(hook.timeout for hooks in config.target.hooks.by_name().values() for hook in hooks)
+        if not _is_reboot(task) and (_is_config(task) or config.target.reboot == "Never"):
+            return seconds
+        reboots.check_possible(config)
+        return seconds + config.reboot_timeout
 
     # ---- Check ----------------------------------------------------------------------------------------------------
 
@@ -275,6 +294,23 @@ class Steps:
             return Outcome()
         return Outcome(reason=await anyio.to_thread.run_sync(config_steps.back_up, host, key))
 
+    # ---- A reboot ---------------------------------------------------------------------------------------------------
+
+    async def _check_reboot(self, task: Task) -> Outcome:
+        host, work = self._host, task.spec.work
+        assert isinstance(work, Reboot)
+        if inspection.record_of(host, task.uid, task.attempt):  # The journal was lost. keadm has the outcome.
+            return Outcome()
+        await self._wait_for_keadm_exit()
+        await anyio.to_thread.run_sync(self._check_free, task)
+        await anyio.to_thread.run_sync(self._check_decided)
+        failure = await anyio.to_thread.run_sync(lambda: reboot_steps.check(host, if_required=work.if_required))
+        return Outcome(False, failure.code, failure.reason) if failure else Outcome()
+
+    async def _reboot(self, task: Task) -> Outcome:
+        outcome = _outcome_of(UPGRADE, await reboot_steps.RebootRunner(self._host, task, self._now).upgrade())
+        return outcome if outcome.ok or outcome.code == HOOK_FAILED else replace(outcome, code=REBOOT_FAILED)
+
     # ---- WaitingConfirmation --------------------------------------------------------------------------------------
 
     async def _wait(self, task: Task) -> Outcome:
@@ -286,7 +322,7 @@ class Steps:
             job=task.job,
             uid=task.uid,
             attempt=task.attempt,
-            version=_version_of(task) or "a new configuration",
+            version=_version_of(task) or ("a reboot" if _is_reboot(task) else "a new configuration"),
             since=self._now(),
             target=task.spec.target,
         )
@@ -362,6 +398,8 @@ class Steps:
         if outcome.code == ROLLBACK_FAILED or not (record and record.down):
             return outcome
         down = f"{self._host.service.name} was down for {record.down:.1f} s"
+        if record.reboot_from or record.rollback_reboot_from:
+            down = "the host was rebooted" + " twice" * bool(record.reboot_from and record.rollback_reboot_from)
         fetched = outcome.ok and task.step == UPGRADE and not (task.spec.rollback or task.spec.work)
         staged = staging.read_manifest(self._host.layout, task.spec.version) if fetched else None
         details = (outcome.reason, ignored_probes(record), record.snapshot, staged.fallback if staged else "")
@@ -374,9 +412,13 @@ def _is_config(task: Task) -> bool:
     return isinstance(task.spec.work, ConfigUpdate)
 
 
+def _is_reboot(task: Task) -> bool:
+    return isinstance(task.spec.work, Reboot)
+
+
 def _version_of(task: Task) -> str:
     """Return the version that the task installs, if it is an upgrade. Raises RejectedError if that is invalid."""
-    return "" if _is_config(task) else checked_version(task.spec.version)
+    return "" if task.spec.work else checked_version(task.spec.version)
 
 
 def _outcome_of(step: str, result: AttemptResult) -> Outcome:

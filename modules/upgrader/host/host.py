@@ -19,7 +19,7 @@ from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import unit_key
 from modules.upgrader.host.probes import Prober, ProbeSpec
-from modules.upgrader.host.process import ProcessServices, uptime
+from modules.upgrader.host.process import ProcessServices, boot_id, uptime
 from modules.upgrader.host.process_supervisor import start_ticks
 from modules.upgrader.host.service import Service, ServiceManager, Status
 from modules.upgrader.host.systemd import SystemdServices
@@ -51,6 +51,10 @@ class Host:
         self.layout = Layout(config)
         self.program = program_of(self.files, self.layout)
         self.service = Service(config.target.service, _start_command(config, self.layout))
+
+    def boot(self) -> str:
+        """Return the ID of the current boot."""
+        return boot_id()
 
     def is_installed(self) -> bool:
         """Return whether the target's program exists, or has a backup from which a rollback could restore it."""

@@ -18,7 +18,7 @@ class Hosts:
         self.targets = Targets(config)
         self.layout = Layout(config)
         """The layout of the files that all targets share."""
-        self._config = config
+        self.config = config
         self._hosts = {self.targets.own: own} if own else {}
 
     def get(self, name: str = "") -> Host:
@@ -36,7 +36,12 @@ class Hosts:
         """Return the default target's host, or that of `upgrader.target` if the default one is disabled."""
         with contextlib.suppress(NoSuchTargetError):
             return self.get()
-        return Host(self._config)
+        return Host(self.config)
+
+    def whole(self) -> Host:
+        """Return the host with the settings of all targets, for work that concerns the whole machine. Blocks."""
+        own = self._hosts.get(self.targets.own)
+        return Host(self.config, files=own.files, services=own.services) if own else Host(self.config)
 
     def of_attempt(self, name: str, uid: str, attempt: int) -> Host:
         """Like `get`, but an attempt that keadm has begun continues even if its target has been removed since."""

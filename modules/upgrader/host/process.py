@@ -139,6 +139,12 @@ class ProcessServices:
     def enable(self, service: Service, *, at_boot: bool) -> None:
         """Do nothing, as this manager starts nothing at boot."""
 
+    def reboot(self) -> None:
+        raise UnavailableError("a host without systemd cannot be rebooted")
+
+    def is_shutting_down(self) -> bool:
+        return False
+
     # ---- Helpers ----------------------------------------------------------------------------------------------------
 
     def _state_file(self, service: Service) -> Path:

@@ -108,6 +108,12 @@ class ServiceManager(Protocol):
     def enable(self, service: Service, *, at_boot: bool) -> None:
         """Enable or disable starting the service at boot."""
 
+    def reboot(self) -> None:
+        """Begin an orderly reboot of the host, and return."""
+
+    def is_shutting_down(self) -> bool:
+        """Return whether the host is going down, so that no service can be started."""
+
 
 def ended(status: Status) -> str:
     """Describe how the process exited, to follow a subject: `exited with code 1 after 0.3 s`."""

@@ -135,6 +135,15 @@ class SystemdServices:
             _run(("systemctl", "unmask", "--quiet", _unit(service)), _RELOAD_TIMEOUT)
         _run(("systemctl", "enable" if at_boot else "disable", "--quiet", _unit(service)), _RELOAD_TIMEOUT)
 
+    def reboot(self) -> None:
+        # The unit is what `systemctl reboot` starts, without asking logind, which may not run or may refuse.
+        _run(("systemctl", "start", "--no-block", "--job-mode=replace-irreversibly", "reboot.target"), _COMMAND_TIMEOUT)
+
+    def is_shutting_down(self) -> bool:
+        with contextlib.suppress(UnavailableError):
+            return _run(("systemctl", "show", "--property=SystemState"), _COMMAND_TIMEOUT).endswith("=stopping\n")
+        return False
+
     def _run_with_retry(self, service: Service, command: Sequence[str], timeout: float) -> None:
         """Run a systemctl command, and retry once if it failed without the service exiting: systemd may have lost
         it.

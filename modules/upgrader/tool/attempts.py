@@ -11,9 +11,11 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, unit_key
 from modules.upgrader.targets import NoSuchTargetError, Targets
 from modules.upgrader.tool import config_planning, logfile
+from modules.upgrader.tool.deferral import DeferredError
 from modules.upgrader.tool.executor import UpgradeExecutor
 from modules.upgrader.tool.planning import record_for
 from modules.upgrader.tool.prune import prune_versions
+from modules.upgrader.tool.reboot import RebootExecutor
 from modules.upgrader.tool.record import (
     Plan,
     Record,
@@ -37,7 +39,13 @@ def finish_interrupted(host: Host, *, excluding: str = "") -> None:
     for key, record in (unreported_records(host.layout) | open_records(host.layout)).items():
         if key != excluding:
             own = host_of(host, record)
-            finish(own, UpgradeExecutor(own, key, record))
+            with contextlib.suppress(DeferredError):  # That attempt has ended with nothing changed.
+                finish(own, executor_of(own, key, record))
+
+
+def executor_of(host: Host, key: str, record: Record) -> UpgradeExecutor | RebootExecutor:
+    """Return the executor for the record's kind of attempt."""
+    return (RebootExecutor if record.plan.reboot else UpgradeExecutor)(host, key, record)
 
 
 def host_of(host: Host, record: Record) -> Host:
@@ -72,10 +80,10 @@ def run_request(host: Host, request: Request) -> AttemptResult:
     key = attempt_key(request.uid, request.attempt)
     undo = request.undo and load_record(host.layout, key) is not None
     record = config_planning.record_for(host, request) if request.config else record_for(host, request)
-    return finish(host, UpgradeExecutor(host, key, record), undo=undo)
+    return finish(host, executor_of(host, key, record), undo=undo)
 
 
-def finish(host: Host, executor: UpgradeExecutor, *, undo: bool = False) -> AttemptResult:
+def finish(host: Host, executor: UpgradeExecutor | RebootExecutor, *, undo: bool = False) -> AttemptResult:
     """Run the executor, write the report file, and prune old records and versions.
 
     The report is written only once, because EdgeCore deletes the file after reading it.
@@ -102,6 +110,8 @@ def finish(host: Host, executor: UpgradeExecutor, *, undo: bool = False) -> Atte
 
 def _describe_plan(plan: Plan) -> str:
     origin = f"job {plan.job}, attempt {plan.attempt}" if plan.job else "manual"
+    if plan.reboot:
+        return f"Reboot, {origin}"
     if plan.config:
         return f"ConfigUpdate of {plan.config.location.path}, {origin}"
     return f"{plan.event} {plan.from_version} -> {plan.to_version}, {origin}"
@@ -109,5 +119,5 @@ def _describe_plan(plan: Plan) -> str:
 
 def _describe_result(result: AttemptResult) -> str:
     if result.step == "Upgrade":
-        return f"{result.to_version} is running"
+        return f"{result.to_version or 'the host'} is running"
     return f"{'rolled back' if result.ok else 'not rolled back'}: {result.reason or result.to_version}"

@@ -28,6 +28,7 @@ from modules.upgrader.redaction import describe_error, sanitised
 from modules.upgrader.status import decide
 from modules.upgrader.tool import dry_run, planning
 from modules.upgrader.tool.attempts import finish_interrupted, run_request
+from modules.upgrader.tool.deferral import DeferredError, note_deferral
 from modules.upgrader.tool.manual_rollback import replaced_backup
 from modules.upgrader.tool.prune import prune_staged
 from modules.upgrader.tool.record import Plan, load_record, save_record
@@ -35,7 +36,7 @@ from modules.upgrader.tool.reexec import is_called_by_target, run_in_unit
 from modules.upgrader.tool.report_file import report, write_report
 from modules.upgrader.tool.request import Request, read_request
 from modules.upgrader.tool.restore import describe_copy
-from modules.upgrader.tool.result import ignored_probes, rollback_to
+from modules.upgrader.tool.result import HOOK_FAILED, ignored_probes, rollback_to
 
 _HOOK_TIMEOUT = 600.0
 
@@ -155,6 +156,9 @@ def _by_request(host: Host, request: Request) -> int:
             with held(host.layout.lock, _holder("RollBack" if request.undo else "Upgrade", request)):
                 finish_interrupted(host, excluding=key)
                 result = run_request(host, request)
+        except DeferredError as deferral:
+            note_deferral(host, request.uid, request.attempt, deferral)
+            raise
         except OSError as error:
             if is_healthy(host):  # Restarting keadm would only stop the healthy service again.
                 raise
@@ -162,8 +166,9 @@ def _by_request(host: Host, request: Request) -> int:
             raise RuntimeFailedError(describe_error(error)) from error
     else:
         result = record.result  # Only the reporting remains.
-    if request.config:
-        print(result.reason or f"{host.service.name} runs with its new configuration.")
+    if request.config or request.reboot:
+        done = "The host has rebooted." if request.reboot else f"{host.service.name} runs with its new configuration."
+        print(result.reason or done)
         return EXIT_OK if result.step == "Upgrade" else EXIT_FAILED
     code = _print_result(result, host)
     if request.job:  # A manual attempt has no job to report to.
@@ -256,7 +261,7 @@ def _print_result(result: AttemptResult, host: Host, more: str = "") -> int:
     if result.ok and not result.reason:
         print(f"{name} is rolled back: {result.from_version} → {result.to_version}.{more}")
         return EXIT_OK
-    if result.ok:
+    if result.ok and result.code != HOOK_FAILED:
         print(f"Rolled back; {name} {result.to_version} is running again. {result.reason}", file=sys.stderr)
     else:
         print(result.reason, file=sys.stderr)

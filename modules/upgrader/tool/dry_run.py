@@ -1,6 +1,7 @@
 """Describes what a command would do, for `--dry-run`. Nothing is written, not even the lock file."""
 
 import asyncio
+import shlex
 import time
 from pathlib import Path
 
@@ -9,11 +10,12 @@ from msgspec.structs import replace
 from beehive.api.version import same
 from beehive.errors import RejectedError
 from modules.upgrader import checks
-from modules.upgrader.host import preflight
+from modules.upgrader.host import preflight, reboots
 from modules.upgrader.host.backup import load_backup, size_of_installed
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Busy, current_holder
+from modules.upgrader.tool.hooks import AFTER_INSTALL, AFTER_ROLLBACK, AFTER_START, BEFORE_STOP, command_of, hooks_of
 from modules.upgrader.tool.record import open_records
 from modules.upgrader.tool.restore import describe_copy, unrestored_copy
 
@@ -51,14 +53,22 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
     failure = checks.check_disk_space(staging.disk_space(host, version, image_size))
     if failure:
         raise RejectedError(failure.reason)
+    stop, change, start = _swapped(host, f"replace {_place(host)} with {version}")
     return [
         *_interrupted(host),
         staged,
         *(f"fetch {image.name}, which {version} needs" for image in further_images.missing(host, version)),
         f"save {installed}: {_size(host)} to {host.layout.backup(installed)}",
         *(["take a snapshot of the datastore, if it is on this host"] if host.config.target.snapshot else []),
-        *_swapped(host, f"replace {_place(host)} with {version}"),
+        *_hooks(host, BEFORE_STOP, version),
+        stop,
+        change,
+        *_hooks(host, AFTER_INSTALL, version),
+        *_reboot(host),
+        start,
+        *_hooks(host, AFTER_START, version),
         f"if any step fails, restore {installed} with its configuration, database and unit",
+        *_hooks(host, AFTER_ROLLBACK, installed),
     ]
 
 
@@ -79,11 +89,28 @@ def rollback(host: Host, to: str) -> list[str]:
     what = ", ".join(changed) or "nothing, because the host matches the backup"
     stop, change, start = _swapped(host, f"restore from {host.layout.backup(to)}: {what}")
     installed = host.installed_or_none()
+    before = [*_interrupted(host), *_hooks(host, BEFORE_STOP, to), stop]
+    after = [change, *_reboot(host), start, *_hooks(host, AFTER_ROLLBACK, to)]
     if not installed:  # The installed binary is broken, so it is not saved as a fallback.
-        return [*_interrupted(host), stop, change, start]
+        return [*before, *after]
     path = host.layout.replaced if same(installed, to) else host.layout.backup(installed)
     keep = f"save {installed}: {_size(host)} to {path}"
-    return [*_interrupted(host), stop, keep, change, start, f"if any step fails, restore {installed}"]
+    return [*before, keep, *after, f"if any step fails, restore {installed}"]
+
+
+def _hooks(host: Host, point: str, version: str) -> list[str]:
+    return [
+        f"run the {point} hook, for at most {hook.timeout:g} s: {shlex.join(command_of(host, hook, version))}"
+        for hook in hooks_of(host)[point]
+    ]
+
+
+def _reboot(host: Host) -> list[str]:
+    policy = host.config.target.reboot
+    if policy == "Never":
+        return []
+    reboots.check_possible(host.config)
+    return ["reboot the host" + (", if a reboot is pending by then" if policy == "IfRequired" else "")]
 
 
 def _below(host: Host, origin: str) -> Path:

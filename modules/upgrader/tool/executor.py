@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from beehive.api.limits import MAX_LOG_LINES
 from beehive.errors import BeehiveError, UnavailableError
 from beehive.messages.host import AttemptResult
+from modules.upgrader.host import reboots
 from modules.upgrader.host.boot_order import order_recovery
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.process import boot_id, uptime
@@ -20,13 +21,16 @@ from modules.upgrader.host.service import Service, Status
 from modules.upgrader.redaction import describe_error, log_excerpt, sanitised
 from modules.upgrader.tool.change import MANUAL_LIMIT, Change
 from modules.upgrader.tool.config_change import ConfigChange
+from modules.upgrader.tool.deferral import DeferredError
+from modules.upgrader.tool.hooks import AFTER_INSTALL, AFTER_ROLLBACK, AFTER_START, BEFORE_STOP, HookError, HookRunner
 from modules.upgrader.tool.manual_rollback import reverted, rollback_transition
 from modules.upgrader.tool.phases import TERMINAL, UNDO, Observed, Phase, Progress, after, first_rollback_phase, resume
 from modules.upgrader.tool.planning import restart_command
 from modules.upgrader.tool.program_change import ProgramChange
+from modules.upgrader.tool.reboot import reboot
 from modules.upgrader.tool.record import Record, numbered, save_record
 from modules.upgrader.tool.report_file import announced
-from modules.upgrader.tool.result import result_of, rollback_reason
+from modules.upgrader.tool.result import HOOK_FAILED, result_of, rollback_reason
 from modules.upgrader.tool.verify import baseline
 
 _log = logging.getLogger("beehive.tool")
@@ -45,6 +49,9 @@ class UpgradeExecutor:
         self.record = record
         self.now = now
         self.change: Change = ConfigChange(self) if record.plan.config else ProgramChange(self)
+        self.hooks = HookRunner(self, self._save_for_hook)
+        self._hook_error: HookError | None = None
+        self._is_applied = False  # True if an earlier run made the change, but its afterInstall hooks did not finish.
         self._restored = False  # True if everything was restored but the service does not start.
         self._phases: dict[Phase, Callable[[], None]] = {
             Phase.PREPARE: self._prepare,
@@ -61,7 +68,10 @@ class UpgradeExecutor:
         }
 
     def run(self, *, undo: bool = False) -> AttemptResult:
-        """Finish or roll back the attempt. Raises OSError only if its very first record cannot be written."""
+        """Finish or roll back the attempt.
+
+        Raises DeferredError, and OSError only if its very first record cannot be written.
+        """
         if self.record.result:
             return self._clean_up(self.record.result)
         self._resume(undo)
@@ -70,7 +80,11 @@ class UpgradeExecutor:
             if phase in TERMINAL:
                 self._end()
             else:
-                self._advance(phase, self._perform(phase))
+                problem = self._perform(phase)
+                if phase is Phase.PREPARE and self._hook_error:
+                    self._end_untouched(self._hook_error)
+                else:
+                    self._advance(phase, problem)
         return self._clean_up(self.record.result)
 
     # ---- Phase transitions ------------------------------------------------------------------------------------------
@@ -86,7 +100,15 @@ class UpgradeExecutor:
             save_record(self.files, self.layout, self.key, record)
         self.record = record
 
+    def _save_for_hook(self) -> None:
+        """A rollback runs its hooks even if the disk is full."""
+        if self.record.phase in UNDO | TERMINAL:
+            self._save_if_possible()
+        else:
+            self.save()
+
     def _resume(self, undo: bool) -> None:
+        self.hooks.interrupt()
         if self.record.phase is Phase.SWAP and (stuck := self.change.interrupt()):
             undo, self.record = True, replace(self.record, reason=self.record.reason or stuck)
         found = self._observe()
@@ -96,6 +118,7 @@ class UpgradeExecutor:
         phase, reason = resume(progress, found), self.record.reason
         if undo and not requested and phase not in UNDO | TERMINAL:  # `undo` adds nothing to a requested rollback.
             phase, reason = first_rollback_phase(progress, found), reason or "a rollback was requested"
+        phase = self._repeating_hooks(phase)
         if phase in UNDO and not reason:
             reason = rollback_reason(self.record, starts)
         record = numbered(self.layout, self.record)
@@ -105,6 +128,16 @@ class UpgradeExecutor:
             self._save_if_possible()
         else:
             self.save()
+
+    def _repeating_hooks(self, phase: Phase) -> Phase:
+        """Return an earlier phase to resume at, if hooks did not finish or their effect may be gone."""
+        if self.record.phase is Phase.SWAP and phase in (Phase.START, Phase.VERIFY) and self.hooks.has(AFTER_INSTALL):
+            self._is_applied = True
+            return Phase.SWAP
+        if phase is Phase.STOP and self.hooks.has(BEFORE_STOP) and self._is_up():  # It may have been started again.
+            self.record = replace(self.record, stopped_at=0.0)
+            return Phase.PREPARE
+        return phase
 
     def _observe(self) -> Observed:
         old, new = self.change.observe()
@@ -121,6 +154,8 @@ class UpgradeExecutor:
         _log.info("phase %s started", phase.value)
         try:
             self._phases[phase]()
+        except HookError as error:
+            problem, self._hook_error = error.reason, error
         except (BeehiveError, OSError) as error:
             problem = describe_error(error)
         except Exception as error:  # A bug in keadm must not leave the host between two versions.
@@ -181,15 +216,44 @@ class UpgradeExecutor:
         with contextlib.suppress(OSError):
             self.save()
 
-    def _end(self) -> None:
+    def _end_untouched(self, error: HookError) -> None:
+        """End an attempt whose `beforeStop` hook failed. Raises DeferredError if the hook asked for that."""
+        reason = f"{error.reason}; nothing was changed"
+        record = reverted(self.record, reason) if self.record.plan.event == "Rollback" else self.record
+        if error.deferral and not self._after_rollback():
+            with contextlib.suppress(OSError):
+                self.change.release()
+            self.files.remove(self.layout.saved_database(self.key))
+            for copy in self.layout.config_copies.glob(f"{self.key}.*"):
+                self.files.remove(copy)
+            self.files.remove(self.layout.record(self.key))
+            raise DeferredError(error.deferral)
+        self.record = replace(record, phase=Phase.ROLLED_BACK, reason=reason)
+        self._end(HOOK_FAILED)
+
+    def _after_rollback(self) -> HookError | None:
+        """Run the hooks unless neither a hook nor keadm has touched the service, and return their failure."""
+        try:
+            if self.record.prepared_by_hooks or self.record.stopped_at:
+                self.hooks.run(AFTER_ROLLBACK)
+        except HookError as error:
+            return error
+        return None
+
+    def _end(self, code: str = "") -> None:
         """Record the result. A success that cannot be recorded becomes a rollback, as nothing could prove it later."""
         repair = ""
         if self.record.phase is Phase.ROLLBACK_FAILED:
             self._start_dependents()
             repair = restart_command(self.host) if self._restored else self.change.repair_command()
+        elif self.record.phase is Phase.ROLLED_BACK and (failure := self._after_rollback()):
+            repair = failure.command
+            self.record = replace(self.record, phase=Phase.ROLLBACK_FAILED, rollback_error=failure.reason)
         result = result_of(self.record, self.host.installed_or_none(), self.host.running_or_none(), repair)
+        if code and result.ok:  # KubeEdge's report to the cloud would call it a rollback, so only the agent reports it.
+            result, self.record = replace(result, code=code), replace(self.record, acknowledged=True)
         result = replace(result, log=self._log_of(result))
-        self.record = replace(self.record, result=result, log=(), ended=self.now())
+        self.record = replace(self.record, result=result, log=(), hook_log=(), ended=self.now())
         with contextlib.suppress(OSError):
             self.change.release()
         for last in range(_SAVE_TRIES, 0, -1):
@@ -205,8 +269,14 @@ class UpgradeExecutor:
 
     def _log_of(self, result: AttemptResult) -> tuple[str, ...]:
         """Return the log that explains a failure. If the rollback failed too, half of it is the old version's."""
+        if result.ok and not result.code:
+            return ()
+        hooks = self.record.hook_log[-MAX_LOG_LINES // 2 :] if self.record.log else self.record.hook_log
+        return (*self._service_log(result), *hooks)[-MAX_LOG_LINES:]
+
+    def _service_log(self, result: AttemptResult) -> tuple[str, ...]:
         if result.ok:
-            return self.record.log if result.code else ()
+            return self.record.log
         half, latest = MAX_LOG_LINES // 2, log_excerpt(self._log_tail())
         if latest == self.record.log or not self.record.log:
             return latest
@@ -229,6 +299,12 @@ class UpgradeExecutor:
         was_running = was_running or self.host.current_or_none().running  # It may have been starting.
         local = [probe for probe in self.host.probes(self.host.services.status(self.host.service)) if probe.is_local]
         self.record = replace(self.record, was_healthy=was_running and set(local) <= set(probes))
+        if not plan.config and self.host.config.target.reboot != "Never":
+            reboots.check_possible(self.host.config)
+        if requested and (not self.record.was_healthy or (plan.job and not plan.as_upgrade)):
+            self._before_repair()
+        else:
+            self.hooks.run(BEFORE_STOP)
         self.change.before_stop()
         self.record = replace(self.record, probes=probes, ignored_probes=ignored)
 
@@ -276,6 +352,14 @@ class UpgradeExecutor:
         self.record = replace(self.record, last_run=self.host.services.stop(self._service()).run)
 
     def _swap(self) -> None:
+        if not self._is_applied:
+            self._apply()
+        if self.hooks.has(AFTER_INSTALL):
+            self._stop_service()
+            self.record = replace(self.record, data_untouched=False)
+            self.hooks.run(AFTER_INSTALL)
+
+    def _apply(self) -> None:
         self.change.check()
         status = self.host.services.status(self.host.service)
         if self.change.applies_while_running():
@@ -295,6 +379,12 @@ class UpgradeExecutor:
 
     def _start(self) -> None:
         self.announce()
+        try:
+            self._reboot_if_needed()
+        except (BeehiveError, OSError) as error:
+            if self.record.phase is Phase.START:
+                raise
+            self.record = replace(self.record, rollback_error=describe_error(error))  # The service must still start.
         services, service = self.host.services, self._service()
         status = services.status(service)
         is_old_run = status.active and status.run == self.record.last_run
@@ -307,10 +397,31 @@ class UpgradeExecutor:
             self.save()
         services.start(service)
 
+    def _reboot_if_needed(self) -> None:
+        """Reboot at most once on the way forward, and at most once on the way back."""
+        record, boot = self.record, self.host.boot()
+        forward = record.phase is Phase.START
+        asked_in = record.reboot_from if forward else record.rollback_reboot_from
+        if asked_in not in ("", boot) or record.plan.config:
+            return
+        if not asked_in:
+            installs = forward or record.plan.event == "Rollback"
+            has_booted_new = not forward and record.reboot_from not in ("", boot)
+            if not (has_booted_new or (installs and reboots.is_wanted(self.host.config))):
+                return
+            record = replace(record, reboot_from=boot) if forward else replace(record, rollback_reboot_from=boot)
+            # This reboot is no interruption, so the boot and the start that follow it must not be counted.
+            self.record = replace(record, boots=record.boots - 1, starts=record.starts - 1)
+            self.save()
+        reboot(self.host)
+
     def _verify_new(self) -> None:
         if not self.record.down:
             self._note_downtime()
         self.change.verify_new(self._start_dependents)
+        if self.hooks.has(AFTER_START):
+            self.record = replace(self.record, prepared_by_hooks=False)
+            self.hooks.run(AFTER_START)
 
     def _note_downtime(self) -> None:
         if self.record.stopped_at:
@@ -323,7 +434,16 @@ class UpgradeExecutor:
         """Stop the version that is being rolled back, after reading its log while it is still the latest."""
         if not self.record.log:
             self.record = replace(self.record, log=log_excerpt(self._log_tail()))
+        if self.hooks.has(BEFORE_STOP) and not self.record.prepared_by_hooks and self._is_up():
+            self._before_repair()
         self._stop()
+
+    def _before_repair(self) -> None:
+        """Run the `beforeStop` hooks, which cannot prevent the rollback of a version that has failed."""
+        try:
+            self.hooks.run(BEFORE_STOP)
+        except HookError as error:
+            _log.warning("%s; the rollback continues", error.reason)
 
     def _log_tail(self) -> list[str]:
         with contextlib.suppress(BeehiveError, OSError):

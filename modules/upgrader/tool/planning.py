@@ -27,6 +27,8 @@ _REVERT = "the cloud found the Node unhealthy"
 def record_for(host: Host, request: Request) -> Record:
     """Return the record from which keadm continues for a request. Raises RejectedError if a backup is unusable."""
     record = load_record(host.layout, attempt_key(request.uid, request.attempt))
+    if request.reboot:
+        return record or Record(plan=replace(_upgrade(request, ""), reboot=True))
     if record:
         return _reopened(host, record) if is_revert_pending(request, record) else record
     if request.revert:
@@ -121,6 +123,7 @@ def _rolling_back(host: Host, record: Record) -> Record:
         probes=record.probes,
         ignored_probes=record.ignored_probes,
         dependents=record.dependents,
+        reboot_from=record.reboot_from,
     )
 
 

@@ -5,12 +5,8 @@ as the built-in one.
 """
 
 import os
-import signal
-import subprocess
-import tempfile
 from collections.abc import Mapping
 from pathlib import Path
-from typing import IO
 
 from msgspec.structs import replace
 
@@ -24,17 +20,17 @@ from modules.upgrader.host.layout import KEADM as KEADM_NAME
 from modules.upgrader.host.lock import lent
 from modules.upgrader.host.names import attempt_key
 from modules.upgrader.host.preflight import host_view
-from modules.upgrader.host.service import COMMAND_ENVIRONMENT, signal_name
+from modules.upgrader.host.service import COMMAND_ENVIRONMENT
 from modules.upgrader.redaction import with_last_log_line
 from modules.upgrader.signing import requires_signature
 from modules.upgrader.staging import KEADM_IN_IMAGE, load_extracted
+from modules.upgrader.tool.external import placeholders, run_external
 from modules.upgrader.tool.record import Plan
 
 _KUBEEDGE = Provider(
     run=("{keadm}", "upgrade", "edge", "--force", "--toVersion", "{version}", "--image", "{image}"),
 )
 """The command line of KubeEdge's keadm. `--image` is omitted if the job names no image."""
-_TAIL = 16 * 1024
 
 
 def is_builtin(plan: Plan) -> bool:
@@ -63,7 +59,7 @@ def check_provider(host: Host, tool: str, version: str) -> None:
     if tool == KEADM:
         return
     provider = _provider(host, tool)
-    values = _placeholders(host, version, "")
+    values = placeholders(host, version, "")
     needed = [name for name in ("keadm", "program") if any(f"{{{name}}}" in argument for argument in provider.run)]
     if provider.image and "keadm" in needed:
         _check_keadm(host, tool, version)
@@ -100,7 +96,7 @@ def _run_provider(host: Host, plan: Plan) -> None:
     check_signable(host, plan.tool, plan.image)
     check_provider(host, plan.tool, plan.to_version)
     provider = _provider(host, plan.tool)
-    argv = argv_of(provider, _placeholders(host, plan.to_version, plan.image))
+    argv = argv_of(provider, placeholders(host, plan.to_version, plan.image))
     with lent(host.layout.lock):  # KubeEdge's keadm does not run while the lock file exists.
         _run(host, plan, argv, provider.timeout)
 
@@ -125,19 +121,6 @@ def filled(argument: str, values: Mapping[str, str]) -> str:
         name, closed, rest = part.partition("}")
         pieces.append(f"{values[name]}{rest}" if closed and name in values else f"{{{part}")
     return "".join(pieces)
-
-
-def _placeholders(host: Host, version: str, image: str) -> dict[str, str]:
-    layout = host.layout
-    return {
-        "version": version,
-        "image": image,
-        "keadm": str(layout.upgrade(version) / KEADM_NAME),
-        "program": str(layout.artefact(version)),
-        "executable": str(layout.executable),
-        "config": str(layout.config or ""),
-        "root": str(layout.root),
-    }
 
 
 def _check_keadm(host: Host, tool: str, version: str) -> None:
@@ -175,39 +158,11 @@ def _key(host: Host, plan: Plan) -> str:
 
 def _run(host: Host, plan: Plan, argv: tuple[str, ...], timeout: float) -> None:
     name = plan.tool
-    with tempfile.TemporaryFile() as output:
-        try:
-            child = subprocess.Popen(
-                argv,
-                stdin=subprocess.DEVNULL,
-                stdout=output,
-                stderr=subprocess.STDOUT,
-                cwd="/",
-                env=COMMAND_ENVIRONMENT | mark(_key(host, plan)),
-                process_group=0,
-            )
-        except OSError as error:
-            raise RejectedError(f"{name}: {argv[0]} cannot be run: {error.strerror}") from error
-        if how := _failure(child, timeout):
-            if remaining := kill_provider(host, plan):
-                how = f"{how}; {remaining}"
-            raise RejectedError(with_last_log_line(f"{name} {how}", _tail(output)))
-
-
-def _failure(child: "subprocess.Popen[bytes]", timeout: float) -> str:
-    """Wait for the provider, killing it on timeout. Describe the failure, or return an empty string on success."""
     try:
-        code = child.wait(timeout)
-    except subprocess.TimeoutExpired:
-        os.killpg(child.pid, signal.SIGKILL)
-        child.wait()
-        return f"timed out after {timeout:g} s"
-    if code < 0:
-        return f"was killed by {signal_name(-code)}"
-    return f"exited with code {code}" if code else ""
-
-
-def _tail(output: IO[bytes]) -> list[str]:
-    size = output.seek(0, os.SEEK_END)
-    output.seek(max(0, size - _TAIL))
-    return output.read().decode("utf-8", "replace").splitlines()[-20:]
+        _, how, output = run_external(argv, mark(_key(host, plan)), timeout)
+    except OSError as error:
+        raise RejectedError(f"{name}: {argv[0]} cannot be run: {error.strerror}") from error
+    if how:
+        if remaining := kill_provider(host, plan):
+            how = f"{how}; {remaining}"
+        raise RejectedError(with_last_log_line(f"{name} {how}", output))

@@ -56,11 +56,18 @@ class Plan(Struct, frozen=True, kw_only=True):
     """The rollout and release that the attempt belongs to."""
     config: ConfigPlan | None = None
     """The configuration update, if the attempt is one. Its versions are then both the one that runs."""
+    reboot: bool = False
+    """Whether the attempt only reboots the host. It then has no versions."""
+
+    @property
+    def action(self) -> str:
+        """Return what the attempt does: `Upgrade`, `Rollback`, `ConfigUpdate` or `Reboot`."""
+        return "Reboot" if self.reboot else "ConfigUpdate" if self.config else self.event
 
     @property
     def changes_program(self) -> bool:
         """Return whether this is an upgrade or its rollback, which are all that KubeEdge and older releases know."""
-        return self.config is None
+        return self.config is None and not self.reboot
 
     @property
     def is_posted(self) -> bool:
@@ -141,6 +148,20 @@ class Record(Struct, frozen=True, kw_only=True):
     restored: tuple[str, ...] = ()
     """The directory names of the backups that the rollback has tried to restore."""
     fallback: Fallback | None = None
+    hook: str = ""
+    """The point, such as `beforeStop`, whose hook was about to run when the record was written."""
+    hook_log: tuple[str, ...] = ()
+    """The last lines that the hooks have printed."""
+    prepared_by_hooks: bool = False
+    """Whether a `beforeStop` hook has succeeded, and no `afterStart` hook has begun to reverse its effect."""
+    reboot_from: str = ""
+    """The ID of the boot in which keadm asked for a reboot, or empty if it has not."""
+    rollback_reboot_from: str = ""
+    """The same for the one reboot of the rollback."""
+    healthy_targets: tuple[str, ...] = ()
+    """The targets that were healthy before a NodeRebootJob rebooted the host."""
+    prepared_targets: tuple[str, ...] = ()
+    """The targets of which a NodeRebootJob has run a `beforeStop` hook with success."""
 
 
 class _Wrapped(Struct, frozen=True):
@@ -218,7 +239,8 @@ def prune_records(files: Files, layout: Layout, keep: int) -> None:
     """Delete the records, copies and requests of all but the target's last `keep` finished attempts of each kind."""
     records = host_records(layout)
     forgotten: list[str] = []
-    for of_kind in (all_records(layout), config_records(layout)):
+    reboots = {key: record for key, record in records.items() if record.plan.reboot}
+    for of_kind in (all_records(layout), config_records(layout), reboots):
         ended = [key for key, record in of_kind.items() if record.result]
         forgotten += ended[: max(0, len(ended) - keep)]
     needed = {_unit(record) for key, record in records.items() if key not in forgotten}

@@ -25,8 +25,9 @@ from modules.upgrader.host.process import boot_id
 from modules.upgrader.host.service import Service, ServiceManager, Status
 from modules.upgrader.host.systemd import SystemdServices
 from modules.upgrader.inspection import unit_runs
-from modules.upgrader.tool.attempts import finish, finish_interrupted, host_of
+from modules.upgrader.tool.attempts import executor_of, finish, finish_interrupted, host_of
 from modules.upgrader.tool.executor import UpgradeExecutor
+from modules.upgrader.tool.hooks import AFTER_INSTALL
 from modules.upgrader.tool.manual_rollback import given_up
 from modules.upgrader.tool.phases import MAX_INTERRUPTIONS, Phase
 from modules.upgrader.tool.record import Record, open_records, unacknowledged, unreported_records
@@ -108,11 +109,12 @@ def _recover_all(host: Host, found: Mapping[str, Record]) -> int:
         _sweep(host)
         for key, record in found.items():
             with _collect_errors(problems):
-                BootExecutor(host, key, record).recover()
+                if not record.plan.reboot:  # That has changed nothing on the disk.
+                    BootExecutor(host, key, record).recover()
         for key, record in unreported_records(host.layout).items():
             with _collect_errors(problems):
                 own = host_of(host, record)
-                finish(own, UpgradeExecutor(own, key, record))
+                finish(own, executor_of(own, key, record))
     return EXIT_FAILED if problems else EXIT_OK
 
 
@@ -170,8 +172,13 @@ class BootExecutor(UpgradeExecutor):
         self.announce()  # systemd starts the service next, as part of the boot.
 
     def _must_wait(self) -> bool:
-        """Return whether the next phase needs a host that has booted."""
-        return self.record.phase is Phase.SWAP and not self.change.applies_at_boot()
+        """Return whether the next phase needs a host that has booted.
+
+        `afterInstall` may need other services too, but a new version that is installed must not start without it.
+        """
+        if self.record.phase is not Phase.SWAP or self._is_applied:
+            return False
+        return self.hooks.has(AFTER_INSTALL) or not self.change.applies_at_boot()
 
 
 class _StoppedServices:
@@ -181,6 +188,8 @@ class _StoppedServices:
         self.unit = services.unit
         self.reload = services.reload
         self.enable = services.enable
+        self.reboot = services.reboot
+        self.is_shutting_down = services.is_shutting_down
 
     def start(self, service: Service) -> None:
         """Do nothing, as the boot starts the service."""
@@ -223,7 +232,7 @@ def _keadm_restarts(host: Host) -> bool:
 def _roll_back(host: Host) -> None:
     for key, record in open_records(host.layout).items():
         own = _ignoring_order(host_of(host, record))
-        finish(own, UpgradeExecutor(own, key, given_up(record, _GAVE_UP)), undo=True)
+        finish(own, executor_of(own, key, given_up(record, _GAVE_UP)), undo=True)
 
 
 def _ignoring_order(host: Host) -> Host:

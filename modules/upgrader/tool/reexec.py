@@ -18,6 +18,7 @@ from modules.upgrader.host.service import ended
 from modules.upgrader.host.systemd import has_unit
 from modules.upgrader.targets import Targets
 from modules.upgrader.tool.attempts import run_attempt
+from modules.upgrader.tool.deferral import raise_if_deferred
 from modules.upgrader.tool.record import Plan, load_record
 from modules.upgrader.tool.request import Request, settings_of, write_request
 
@@ -55,6 +56,7 @@ def request_of(plan: Plan, config: Config) -> Request:
         image=plan.image,
         timeout=plan.timeout,
         config=plan.config,
+        reboot=plan.reboot,
         settings=settings_of(config),
     )
 
@@ -82,6 +84,8 @@ def _wait_for_result(host: Host, plan: Plan) -> AttemptResult:
         record = load_record(host.layout, key)
         if record and record.result and not status.active:
             return record.result
+        if not status.active:
+            raise_if_deferred(host, plan.uid, plan.attempt)
         if status.active or current_holder(host.layout.lock):
             alive = time.monotonic()
         if not status.active and status.exit_code == EXIT_BUSY and record is None:

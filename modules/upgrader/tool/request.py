@@ -42,6 +42,8 @@ class Request(Struct, frozen=True, kw_only=True):
     """The rollout and release that the attempt belongs to."""
     config: ConfigPlan | None = None
     """The configuration update, if the attempt is one."""
+    reboot: bool = False
+    """Whether the attempt only reboots the host."""
     settings: msgspec.Raw
     """The encoded `upgrader` settings."""
 
@@ -49,7 +51,7 @@ class Request(Struct, frozen=True, kw_only=True):
 def write_request(files: Files, layout: Layout, request: Request) -> None:
     """Write the request where keadm's unit reads it. Raises OSError."""
     files.directory(layout.requests)
-    data = encode_stored(request, wrap=request.config is not None)
+    data = encode_stored(request, wrap=request.config is not None or request.reboot)
     files.replace(layout.request(unit_key(request.uid, request.attempt)), data)
 
 

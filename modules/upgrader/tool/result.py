@@ -9,6 +9,7 @@ from modules.upgrader.tool.record import Fallback, Record
 
 ROLLED_BACK = "RolledBack"
 ROLLBACK_FAILED = "RollbackFailed"
+HOOK_FAILED, REBOOT_FAILED = "HookFailed", "RebootFailed"
 
 
 def result_of(record: Record, installed: str, running: str = "", repair: str = "") -> AttemptResult:

@@ -130,6 +130,7 @@ class MemoryServices:
         """Whether the running version passes its probes. One whose manner is `deaf` runs but never does."""
         self.dependent = ""
         """The state of a unit that requires the service: `running`, `stopped`, or empty if there is none."""
+        self.reboots = 0
         self._last = Status()
 
     def start(self, service: Service) -> None:
@@ -199,6 +200,16 @@ class MemoryServices:
         self._files._step(f"{'enable' if at_boot else 'disable'} {service.name}")
         self.enablement = "enabled" if at_boot else "disabled"
 
+    def reboot(self) -> None:
+        """End keadm and the service. The test then boots the host."""
+        self._files._step("reboot")
+        self.reboots += 1
+        self.running = ""
+        raise Killed("reboot")
+
+    def is_shutting_down(self) -> bool:
+        return False
+
 
 class MemoryHost(Host):
     """A host whose binary is a text file. The first word of the text is its version."""
@@ -234,6 +245,9 @@ class MemoryHost(Host):
         self.memory.root = root
         self.memory.executable, self.memory.database = self.layout.executable, data
         self.memory.boot()
+
+    def boot(self) -> str:
+        return f"boot {self.memory.reboots}"
 
     def installed(self) -> str:
         return self.layout.executable.read_text().split()[0]

@@ -222,7 +222,7 @@ def registrations() -> list[Row]:
 
 
 def _registered(hook: Mapping[str, Any]) -> str:
-    (rule,) = (one for one in hook["rules"] if "noderollouts" not in one["resources"])
+    (rule,) = (one for one in hook["rules"] if "nodeupgradejobs" in one["resources"])
     policy = hook.get("failurePolicy", "Fail")
     return f"{', '.join(rule['operations'])} of {', '.join(rule['apiVersions'])}; failure policy: {policy}"
 

@@ -1,0 +1,43 @@
+"""Tells whether this host needs a reboot, and whether Beehive can reboot it."""
+
+import contextlib
+import shutil
+import subprocess
+
+from beehive.errors import RejectedError
+from modules.upgrader.config import Config
+from modules.upgrader.host.layout import Layout
+from modules.upgrader.host.service import COMMAND_ENVIRONMENT
+
+FLAG = "/run/reboot-required"
+_TIMEOUT = 60.0
+
+
+def is_pending(layout: Layout) -> bool:
+    """Return whether the distribution asks for a reboot: Debian's family by a file, Red Hat's by a command."""
+    if layout.below(FLAG).exists():
+        return True
+    path = ":".join(str(layout.below(directory)) for directory in COMMAND_ENVIRONMENT["PATH"].split(":"))
+    if program := shutil.which("needs-restarting", path=path):
+        with contextlib.suppress(OSError, subprocess.TimeoutExpired):
+            done = subprocess.run(
+                (program, "-r"),
+                stdin=subprocess.DEVNULL,
+                capture_output=True,
+                env=COMMAND_ENVIRONMENT | {"LC_ALL": "C"},
+                timeout=_TIMEOUT,
+                check=False,
+            )
+            return done.returncode == 1 and b"Reboot is required" in done.stdout  # Its errors exit with 1 as well.
+    return False
+
+
+def is_wanted(config: Config) -> bool:
+    """Return whether the target's setting asks for a reboot now, after an installation."""
+    return config.target.reboot == "Always" or (config.target.reboot == "IfRequired" and is_pending(Layout(config)))
+
+
+def check_possible(config: Config) -> None:
+    """Raise RejectedError if nothing would finish the attempt after a reboot."""
+    if config.service_manager != "systemd":
+        raise RejectedError("a reboot needs systemd, but upgrader.serviceManager is process; turn reboots off here")

@@ -1,0 +1,67 @@
+"""Runs a command from the host's settings, such as a provider or a hook: as root, without a shell, within a timeout."""
+
+import os
+import signal
+import subprocess
+import tempfile
+from collections.abc import Mapping, Sequence
+from typing import IO, NamedTuple
+
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.layout import KEADM
+from modules.upgrader.host.service import COMMAND_ENVIRONMENT, signal_name
+
+_TAIL = 16 * 1024
+
+
+class Ended(NamedTuple):
+    """How a command ended."""
+
+    code: int | None
+    """The exit code, or None if the command timed out."""
+    failure: str
+    """How it failed, to follow its name, or an empty string if it succeeded."""
+    output: list[str]
+    """The last lines of its standard output and error."""
+
+
+def run_external(argv: Sequence[str], environment: Mapping[str, str], timeout: float) -> Ended:
+    """Run the command to its end, or kill its process group at the timeout. Raises OSError if it cannot be started."""
+    with tempfile.TemporaryFile() as output:
+        child = subprocess.Popen(
+            argv,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=subprocess.STDOUT,
+            cwd="/",
+            env={**COMMAND_ENVIRONMENT, **environment},
+            process_group=0,
+        )
+        try:
+            code = child.wait(timeout)
+        except subprocess.TimeoutExpired:
+            os.killpg(child.pid, signal.SIGKILL)
+            child.wait()
+            return Ended(None, f"timed out after {timeout:g} s", _tail(output))
+        failure = f"was killed by {signal_name(-code)}" if code < 0 else f"exited with code {code}" if code else ""
+        return Ended(code, failure, _tail(output))
+
+
+def _tail(output: IO[bytes]) -> list[str]:
+    size = output.seek(0, os.SEEK_END)
+    output.seek(max(0, size - _TAIL))
+    return output.read().decode("utf-8", "replace").splitlines()[-20:]
+
+
+def placeholders(host: Host, version: str, image: str) -> dict[str, str]:
+    """Return the values of the placeholders that a command may contain."""
+    layout = host.layout
+    return {
+        "version": version,
+        "image": image,
+        "keadm": str(layout.upgrade(version) / KEADM),
+        "program": str(layout.artefact(version)),
+        "executable": str(layout.executable),
+        "config": str(layout.config or ""),
+        "root": str(layout.root),
+    }
