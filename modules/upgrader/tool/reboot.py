@@ -57,6 +57,8 @@ class RebootExecutor:
             if self.record.reboot_from in ("", self.host.boot()):
                 return self._go_down(targets, give_up=undo or self.record.starts > MAX_INTERRUPTIONS)
             self._verify(targets)
+        except DeferredError:
+            raise
         except (BeehiveError, OSError) as error:
             return self._end(REBOOT_FAILED, describe_error(error))
         return self._end("", "")

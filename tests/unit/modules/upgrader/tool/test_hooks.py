@@ -120,7 +120,9 @@ def test_what_an_earlier_hook_prepared_is_reversed_if_a_later_one_defers(tmp_pat
 
 
 def test_failed_migration_is_rolled_back_with_its_data(tmp_path):
-    host = hooked(tmp_path, after_install="echo half > {root}/var/lib/kubeedge/edgecore.db; echo no such table; exit 75")
+    host = hooked(
+        tmp_path, after_install="echo half > {root}/var/lib/kubeedge/edgecore.db; echo no such table; exit 75"
+    )
     result = run(host)
     assert (result.code, "afterInstall: no such table" in result.log) == ("RolledBack", True)
     assert host.layout.database.read_text() == "data of the owner"
