@@ -114,6 +114,14 @@ class Machine:
             return False
         return self.say("systemctl", "is-system-running", "--wait").stdout.strip() in ("running", "degraded")
 
+    def until_it_reboots(self, seconds: float = 120.0) -> None:
+        """Wait until the host has gone down for a reboot. It stays down until `boot` is called."""
+        assert self._nspawn is not None
+        _until(lambda: self._nspawn.poll() is not None, "the host goes down", seconds, self._console)
+        assert self._nspawn.returncode == 133, "systemd-nspawn reports a reboot with this exit code"
+        self._leader = 0
+        self._kill()
+
     def _write_down(self) -> None:
         """Record the host's PIDs, so that a later session can stop it if this one is aborted."""
         assert self._nspawn is not None
