@@ -53,7 +53,12 @@ class Host:
         self.service = Service(config.target.service, _start_command(config, self.layout))
 
     def boot(self) -> str:
-        """Return the ID of the current boot."""
+        """Return the ID of the current boot, as the init process sees it.
+
+        A host that is a system container has an ID of its own, which a sandboxed unit's /proc does not show.
+        """
+        with contextlib.suppress(OSError):
+            return Path("/proc/1/root/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
         return boot_id()
 
     def is_installed(self) -> bool:

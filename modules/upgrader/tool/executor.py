@@ -27,7 +27,7 @@ from modules.upgrader.tool.manual_rollback import reverted, rollback_transition
 from modules.upgrader.tool.phases import TERMINAL, UNDO, Observed, Phase, Progress, after, first_rollback_phase, resume
 from modules.upgrader.tool.planning import restart_command
 from modules.upgrader.tool.program_change import ProgramChange
-from modules.upgrader.tool.reboot import reboot
+from modules.upgrader.tool.reboot import check_rebooted, reboot
 from modules.upgrader.tool.record import Record, numbered, save_record
 from modules.upgrader.tool.report_file import announced
 from modules.upgrader.tool.result import HOOK_FAILED, result_of, rollback_reason
@@ -401,19 +401,17 @@ class UpgradeExecutor:
         """Reboot at most once on the way forward, and at most once on the way back."""
         record, boot = self.record, self.host.boot()
         forward = record.phase is Phase.START
-        asked_in = record.reboot_from if forward else record.rollback_reboot_from
-        if asked_in not in ("", boot) or record.plan.config:
+        if asked_in := record.reboot_from if forward else record.rollback_reboot_from:
+            check_rebooted(self.host, asked_in)
             return
-        if not asked_in:
-            installs = forward or record.plan.event == "Rollback"
-            has_booted_new = not forward and record.reboot_from not in ("", boot)
-            if not (has_booted_new or (installs and reboots.is_wanted(self.host.config))):
-                return
+        installs = not record.plan.config and (forward or record.plan.event == "Rollback")
+        has_booted_new = not forward and record.reboot_from not in ("", boot)
+        if has_booted_new or (installs and reboots.is_wanted(self.host.config)):
             record = replace(record, reboot_from=boot) if forward else replace(record, rollback_reboot_from=boot)
             # This reboot is no interruption, so the boot and the start that follow it must not be counted.
             self.record = replace(record, boots=record.boots - 1, starts=record.starts - 1)
             self.save()
-        reboot(self.host)
+            reboot(self.host)
 
     def _verify_new(self) -> None:
         if not self.record.down:

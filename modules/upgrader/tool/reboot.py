@@ -33,6 +33,14 @@ def reboot(host: Host) -> NoReturn:
     raise UnavailableError(f"the host did not go down within {host.config.reboot_timeout:g} s (upgrader.rebootTimeout)")
 
 
+def check_rebooted(host: Host, asked_in: str) -> None:
+    """Raise UnavailableError if the boot ID is unchanged. Asking again instead could reboot the host in a loop."""
+    if host.boot() == asked_in:
+        if host.services.is_shutting_down():
+            time.sleep(host.config.reboot_timeout)
+        raise UnavailableError("keadm asked for a reboot, but the boot ID has not changed")
+
+
 class RebootExecutor:
     """One keadm run for a reboot of the whole host, with the hooks of all its targets. The caller holds the lock."""
 
@@ -72,6 +80,7 @@ class RebootExecutor:
 
     def _go_down(self, targets: dict[str, Host], *, give_up: bool) -> AttemptResult:
         try:
+            check_rebooted(self.host, self.record.reboot_from)
             if give_up:
                 raise RejectedError("keadm was interrupted repeatedly, and the host was not rebooted")
             healthy = tuple(name for name, host in targets.items() if host.is_healthy())

@@ -7,21 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from beehive.messages.tasks import TaskReport
-from tests.support.hosts.edge import NEW, OLD, UNIT, Edge
+from tests.support.hosts.edge import NEW, OLD, UNIT, Edge, final_word
 from tests.support.hosts.machine import wait_until
 from tests.support.servers.standins import Variant, standin
 
 Make = Callable[..., Edge]
 AGENT = "beehive-edge.service"
-
-
-def final_word(host: Edge) -> TaskReport:
-    """Wait for the attempt to end and return the agent's single final report."""
-    wait_until(lambda: host.agent().attempt is None, "the agent has its final word", 90, host.explain)
-    (kept,) = host.agent().finished
-    assert kept.report.final
-    return kept.report
 
 
 def owned(host: Edge) -> list[Path]:

@@ -9,15 +9,14 @@ import pytest
 
 from beehive.api.kinds import REBOOTS
 from modules.demo.cluster import Cluster
-from tests.e2e.hosts.test_agent import final_word
-from tests.support.hosts.edge import NEW, OLD
+from tests.support.hosts.edge import NEW, OLD, final_word
 from tests.support.hosts.machine import wait_until
 from tests.support.hosts.shipped import AGENT, Bare
 from tests.support.servers.shipped import edge_file
 from tests.support.servers.standins import Variant, edgecore, standin
 
 ADDRESS = "127.77.0.2"
-NOTE = 'echo "$UPGRADE_HOOK $(cat /proc/sys/kernel/random/boot_id)" >> /root/ran'
+NOTE = 'echo "$UPGRADE_HOOK $(cat /proc/1/root/proc/sys/kernel/random/boot_id)" >> /root/ran'
 PARK = "test -e /root/idle || { echo the shift ends at six; exit 75; }"
 
 

@@ -221,6 +221,7 @@ class MemoryHost(Host):
         database: str | None = "data of the owner",
         target: Target = FILE,
     ) -> None:
+        self.power_cuts = 0
         self.disk = KillableFiles()
         self.memory = MemoryServices(self.disk)
         config = Config(root=str(root), soak=Duration(0), start_timeout=Duration(1), probing=PROBING, target=target)
@@ -247,7 +248,7 @@ class MemoryHost(Host):
         self.memory.boot()
 
     def boot(self) -> str:
-        return f"boot {self.memory.reboots}"
+        return f"boot {self.memory.reboots + self.power_cuts}"
 
     def installed(self) -> str:
         return self.layout.executable.read_text().split()[0]

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from beehive.config import Duration
 from beehive.journal import Journal
-from beehive.messages.tasks import TaskSpec
+from beehive.messages.tasks import TaskReport, TaskSpec
 from modules.taskmanager.edge.module import RECORD
 from modules.taskmanager.edge.state import Attempt
 from modules.taskmanager.edge.state import Record as Kept
@@ -301,3 +301,11 @@ def _put(path: Path, text: str, mode: int) -> None:
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_text(text)
     path.chmod(mode)
+
+
+def final_word(host: Edge) -> TaskReport:
+    """Wait for the attempt to end and return the agent's single final report."""
+    wait_until(lambda: host.agent().attempt is None, "the agent has its final word", 90, host.explain)
+    (kept,) = host.agent().finished
+    assert kept.report.final
+    return kept.report

@@ -48,6 +48,8 @@ def ran(host):
 
 
 def boot(host):
+    if host.disk.steps[-1:] != ["reboot"]:
+        host.power_cuts += 1
     host.memory.running, host.disk.kill_before = "", -1
     at_boot(host)
     host.memory.boot()
@@ -237,6 +239,15 @@ def test_reboot_job_fails_if_a_target_does_not_return(tmp_path):
     result = reboot_job(host)
     assert (result.code, result.reason) == ("RebootFailed", "edgecore was healthy before the reboot and is not now")
     assert host.memory.reboots == 1
+
+
+@pytest.mark.parametrize(("attempt", "code"), [(run, "RolledBack"), (reboot_job, "RebootFailed")])
+def test_boot_id_that_never_changes_causes_no_loop(tmp_path, attempt, code):
+    host = hooked(tmp_path, reboot="Always")
+    host.boot = lambda: "the same"
+    result = attempt(host)
+    assert (result.code, host.memory.reboots, ran(host)[-1]) == (code, 1, f"afterRollback {OLD}")
+    assert "the boot ID has not changed" in result.reason
 
 
 def test_hook_defers_or_prevents_a_reboot_job(tmp_path):
