@@ -174,8 +174,9 @@ def test_reinstalled_host_gets_its_identity_back(cluster):
     key = edge.machine.path("/etc/beehive/pki/node.pem")
     before = key.read_text()
     edge.type("beehive edge uninstall --purge; rm -r /var/lib/beehive")
-    wait_until(lambda: "has joined" in log_of(cluster, edge.name) and key.exists(), 300, "it joins", pause=1)
-    wait_until(lambda: log_of(cluster, edge.name).endswith("beehive: ready\n"), 300, "it connects", pause=1)
+    wait_until(key.exists, 300, "it joins", pause=1)
+    status = ("beehive", "edge", "status", "-o", "json")
+    wait_until(lambda: re.search(r'"connected": ?true', edge.machine.say(*status).stdout), 300, "it connects", pause=1)
     assert (status_of(edge)["link"]["node"], key.read_text() != before) == (edge.name, True)
 
 

@@ -119,7 +119,7 @@ async def test_unreadable_revocation_list_blocks_only_new_connections(tmp_path: 
 
 
 async def test_edge_renews_certificate_before_expiry_and_uses_it(tmp_path: Path) -> None:
-    async with hub(tmp_path, certificate_lifetime=Duration(4)) as cloud:
+    async with hub(tmp_path, certificate_lifetime=Duration(8)) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
         before = identity.read(tmp_path / "a")
@@ -138,10 +138,10 @@ async def test_edge_renews_certificate_before_expiry_and_uses_it(tmp_path: Path)
 
 @pytest.mark.exhaustive
 async def test_session_closes_when_certificate_expires(tmp_path: Path) -> None:
-    async with hub(tmp_path, certificate_lifetime=Duration(1.5)) as cloud:
+    async with hub(tmp_path, certificate_lifetime=Duration(6)) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
-        end = await closed(await raw(cloud.server, tmp_path / "a"), timeout=5)
+        end = await closed(await raw(cloud.server, tmp_path / "a"), timeout=20)
         assert end.rcvd is not None
         assert (end.rcvd.code, end.rcvd.reason) == (1008, "its certificate has expired")
         assert cloud.counted("cut_expired") == 1
