@@ -13,11 +13,11 @@ from beehive.config import Duration, Settings, Source, text_of
 from beehive.errors import RejectedError
 from modules.net.reference import parse_tagged
 
-PRESET_NAMES = ("edgecore", "kubelet", "k3s", "k3s-agent", "rke2-server", "rke2-agent", "beehive")
+PRESET_NAMES = ("edgecore", "kubelet", "kubernetes", "k3s", "k3s-agent", "rke2-server", "rke2-agent", "beehive")
 _TARGET_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 _REPOSITORIES = re.compile(r"(?:(?:[a-z0-9.*-]+|\[[0-9a-f:]+\])(?::[0-9*]+)?|[a-z0-9_-]+)(?:/[a-z0-9._*-]+)+")
 _ADDITIONS = "targetAdditions"
-_ADDED_TO_TARGETS = ("serverUrl", "images", "imagesDir", "configFields", "hooks", "reboot")
+_ADDED_TO_TARGETS = ("serverUrl", "images", "imagesDir", "configFields", "patches", "hooks", "reboot")
 """The keadm of release 0.2.0 refuses these keys in `targets`, so a request has them in a section that it ignores."""
 _MIN_RATE = 1000
 _NAME_RULE = "use at most 63 lower-case letters, digits and '-'"
@@ -151,6 +151,9 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     """A command that saves the datastore before an upgrade, and must succeed. `{executable}`, `{dataDir}` and `{root}`
     are substituted. With `dataDir`, it runs only if that holds an etcd member; an SQLite datastore is copied
     instead."""
+    patches: str | None = None
+    """The directory that the preset `kubernetes` gives to `kubeadm upgrade --patches`. If unset, it is
+    `/etc/kubernetes/patches` if that exists. An empty string passes none."""
     service: str = "edgecore"
     """The name of the service, without `.service`."""
     start: tuple[str, ...] = ("{executable}", "--config", "{config}")
@@ -204,6 +207,7 @@ class NamedTarget(Struct, frozen=True, kw_only=True, rename="camel", forbid_unkn
     images: tuple[str, ...] | None = None
     images_dir: str | None = None
     snapshot: tuple[str, ...] | None = None
+    patches: str | None = None
     service: str | None = None
     start: tuple[str, ...] | None = None
     control: str | None = None
@@ -226,6 +230,8 @@ def _common_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
             yield "images", f"{image[:100]!r} is not an image with a tag; write one like registry.k8s.io/pause:3.10"
     if target.images_dir and not target.images_dir.startswith(("/", "{dataDir}")):
         yield "imagesDir", "must be an absolute path, such as /var/lib/rancher/rke2/agent/images"
+    if target.patches and not target.patches.startswith("/"):
+        yield "patches", "must be an absolute path, such as /etc/kubernetes/patches"
     if target.server_url and not target.server_url.startswith("https://"):
         yield "serverUrl", "must be a URL such as https://127.0.0.1:6443"
     for number, probe in enumerate(target.probes or (), 1):

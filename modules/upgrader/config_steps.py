@@ -29,7 +29,7 @@ def check(host: Host, spec: TaskSpec) -> tuple[tuple[str, ...], str]:
     config = plan_of(host, spec)
     check_host(host, config)
     changes = edit_of(host, config, host.current().version).changes
-    is_exposed = host.config.target.preset == presets.KUBELET and not config.location.is_drop_in
+    is_exposed = host.config.target.preset in presets.KUBELETS and not config.location.is_drop_in
     note = f"the kubelet has no --config-dir, so {config.location.path} is edited, which kubeadm upgrade overwrites"
     return changes, note if is_exposed else ""
 

@@ -11,7 +11,7 @@ from beehive.api.inventory import TargetInfo
 from beehive.errors import UnavailableError
 from beehive.messages.host import HostDescribed
 from modules.upgrader import presets
-from modules.upgrader.host import reboots
+from modules.upgrader.host import kubeadm, preflight, reboots
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.hosts import Hosts
 from modules.upgrader.host.process_supervisor import start_ticks
@@ -97,9 +97,15 @@ def _changed_at(path: Path) -> tuple[int, int] | None:
 def _info(name: str, host: Host, version: str) -> TargetInfo:
     kind = host.config.target.preset or presets.recognised(host.config.target)
     preset, changes = presets.PRESETS.get(kind), list_changes(all_records(host.layout).values())
+    layout = host.layout
+    begun = kubeadm.unfinished(layout, version) if layout.runs_kubeadm else None
     return TargetInfo(
         name=name,
-        version=version,
+        version=kubeadm.lagging(layout, version) or version,
+        runs_kubeadm=layout.runs_kubeadm,
+        under_kubeadm=bool(preflight.kubeadm_advice(host)),
+        control_plane=layout.runs_kubeadm and kubeadm.is_control_plane(layout),
+        unfinished=begun.version if begun else "",
         shown_by_node=bool(preset and preset.shown_by_node),
         kubernetes=bool(preset and preset.kubernetes),
         agent=kind == presets.BEEHIVE,

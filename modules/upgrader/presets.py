@@ -7,9 +7,13 @@ from pathlib import PurePosixPath
 
 from msgspec import Struct
 
+from beehive.api.kubeadm import KUBERNETES_TARGET
 from modules.upgrader.config import Images, Target
 
 EDGECORE, KUBELET, BEEHIVE = "edgecore", "kubelet", "beehive"
+KUBERNETES = KUBERNETES_TARGET
+KUBELETS = (KUBELET, KUBERNETES)
+"""The presets whose service is a kubelet."""
 RKE2_RUNTIME = "docker.io/rancher/rke2-runtime:{tag}"
 """The image from which RKE2 extracts containerd and the kubelet when it starts."""
 _LIB = "/usr/local/lib/beehive"
@@ -65,18 +69,21 @@ def _rancher(program: str, service: str, role: str, *, start_timeout: float, por
     )
 
 
+def _kubelet(*files: str) -> Preset:
+    target = Target(
+        service=KUBELET,
+        image_path="/usr/local/bin/kubelet",
+        config="/var/lib/kubelet/config.yaml",
+        files=("/var/lib/kubelet/kubeadm-flags.env", "/etc/default/kubelet", "/etc/sysconfig/kubelet", *files),
+        database="",
+    )
+    return Preset(target=target, executable="/usr/bin/kubelet")
+
+
 PRESETS = {
     EDGECORE: Preset(target=Target(), allow=Images().allow, kubernetes=False),
-    KUBELET: Preset(
-        target=Target(
-            service=KUBELET,
-            image_path="/usr/local/bin/kubelet",
-            config="/var/lib/kubelet/config.yaml",
-            files=("/var/lib/kubelet/kubeadm-flags.env", "/etc/default/kubelet", "/etc/sysconfig/kubelet"),
-            database="",
-        ),
-        executable="/usr/bin/kubelet",
-    ),
+    KUBELET: _kubelet(),
+    KUBERNETES: _kubelet("/var/lib/kubelet/instance-config.yaml", "/etc/kubernetes/kubelet.conf"),
     "k3s": _rancher("k3s", "k3s", "server", start_timeout=300, port=6443),
     "k3s-agent": _rancher("k3s", "k3s-agent", "agent", start_timeout=300, port=6443),
     "rke2-server": _rancher("rke2", "rke2-server", "server", start_timeout=900, port=9345),

@@ -3,7 +3,7 @@
 import contextlib
 import logging
 from collections.abc import Callable, Sequence
-from pathlib import Path
+from pathlib import Path, PurePosixPath
 
 import anyio.to_thread
 import msgspec
@@ -16,9 +16,9 @@ from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader import checks, hub_mirror, signing
 from modules.upgrader.checks import CheckFailure, DiskSpace
 from modules.upgrader.config import Config, Images
-from modules.upgrader.host import resources
+from modules.upgrader.host import kubeadm, preflight, resources
 from modules.upgrader.host.backup import size_of_data, size_of_installed
-from modules.upgrader.host.files import Files
+from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.keadm import is_upstream_keadm
 from modules.upgrader.host.layout import KEADM, MANIFEST, Layout
@@ -74,6 +74,8 @@ class Extracted(Struct, frozen=True):
     """The image's signatures, with which it is checked again without a network."""
     fallback: str = ""
     """Why the image's delta was not used, if it has one."""
+    companions: dict[str, str] = {}
+    """The digests of the programs that are installed together with the binary, by name."""
 
 
 def image_request(image: str, version: str, pins: dict[str, str] | None) -> ImageRequest:
@@ -168,16 +170,25 @@ async def stage(host: Host, request: ImageRequest, access: Access | None = None)
         index_digest=fetched.image.index_digest,
         evidence=fetched.image.evidence,
         fallback=fetched.delta.text if fetched.delta and fetched.delta.result != "applied" else "",
+        companions={file.to.name: file.sha256 for file in fetched.files if file.to.name in _companions(layout)},
     )
     await anyio.to_thread.run_sync(_save, host.files, temporary, extracted)
     await anyio.to_thread.run_sync(_commit, host.files, temporary, directory)
     return extracted
 
 
+def _companions(layout: Layout) -> tuple[str, ...]:
+    return kubeadm.COMPANIONS if layout.runs_kubeadm else ()
+
+
+def _installed_companions(layout: Layout) -> list[Path]:
+    return list(kubeadm.companions(layout).values()) if layout.runs_kubeadm else []
+
+
 def _delta_bases(layout: Layout) -> list[Path]:
     """Return the files that may have come from an older image: the program, and each copy of the image's keadm."""
     keadms = [layout.keadm] if layout.is_kubeedge else []
-    return [layout.executable, *keadms, *layout.upgrades.glob(f"[!.]*/{KEADM}")]
+    return [layout.executable, *_installed_companions(layout), *keadms, *layout.upgrades.glob(f"[!.]*/{KEADM}")]
 
 
 def _save(files: Files, directory: Path, extracted: Extracted) -> None:
@@ -193,7 +204,9 @@ def _commit(files: Files, temporary: Path, directory: Path) -> None:
 def _wanted(host: Host, program: Path) -> tuple[WantedFile, ...]:
     target, layout = host.config.target, host.layout
     if layout.link is None:
-        return (WantedFile(path=target.image_path, to=program, mode=0o755, policy=target.format),)
+        beside = {PurePosixPath(target.image_path).with_name(name): name for name in _companions(layout)}
+        places = {target.image_path: program, **{str(path): program.with_name(name) for path, name in beside.items()}}
+        return tuple(WantedFile(path=path, to=to, mode=0o755, policy=target.format) for path, to in places.items())
     inside = layout.executable.relative_to(layout.link)
     started = WantedFile(path=f"{target.image_path}/{inside}", to=program / inside, mode=0o755, policy=target.format)
     return started, WantedFile(path=target.image_path, to=program, policy="any", directory=True)
@@ -213,6 +226,10 @@ def check_program(host: Host, version: str) -> None:
     output = version_of(host.layout.started(version), host.config.version_timeout)
     if not same(output, version):
         raise RejectedError(f"The program in the image reports version {output}, not {version}")
+    for name in _companions(host.layout):
+        if not same(output := version_of(host.layout.upgrade(version) / name, host.config.version_timeout), version):
+            raise RejectedError(f"The {name} in the image reports version {output}, not {version}")
+    preflight.check_flags(host, host.layout.started(version))
 
 
 def check_signature(images: Images, image: str, staged: Extracted) -> None:
@@ -238,7 +255,8 @@ def load_extracted(layout: Layout, version: str) -> Extracted | None:
         return None
     program = program_of(Files(), layout)
     intact = same(extracted.version, version) and program.digest_of(layout.artefact(version)) == extracted.program
-    return extracted if intact else None
+    beside = {name: digest_of(layout.upgrade(version) / name) for name in _companions(layout)}
+    return extracted if intact and beside == extracted.companions else None
 
 
 def extracted_digests(layout: Layout) -> set[str]:
@@ -298,7 +316,8 @@ def disk_space(host: Host, version: str, image: int) -> list[DiskSpace]:
     image = max(0, image - downloaded(host.layout.download(version)))
     layout, reserve = host.layout, host.config.limits.reserve_bytes
     keadm = layout.keadm.stat().st_size if layout.is_kubeedge and is_upstream_keadm(layout.keadm) else 0
-    needs = {"backup": size_of_installed(layout), "program": times * (host.program.size() + keadm)}
+    beside = sum(path.stat().st_size for path in _installed_companions(layout))
+    needs = {"backup": size_of_installed(layout) + beside, "program": times * (host.program.size() + keadm + beside)}
     # One copy is taken after the old version stops, and a temporary one is needed to restore it.
     database = 2 * size_of_data(layout)
     spaces = []

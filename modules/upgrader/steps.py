@@ -9,6 +9,7 @@ from collections.abc import Awaitable, Callable
 from typing import TypeAlias
 
 import anyio
+import anyio.from_thread
 import anyio.to_thread
 from msgspec import Struct
 from msgspec.structs import replace
@@ -24,21 +25,28 @@ from beehive.text import shortened
 from modules.upgrader import checks, config_steps, confirmation, inspection, reboot_steps, staging
 from modules.upgrader.checks import CheckFailure
 from modules.upgrader.download import Download
-from modules.upgrader.host import preflight, reboots, resources
+from modules.upgrader.host import kubeadm, preflight, reboots, resources
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Busy, Holder, current_holder, held
 from modules.upgrader.host.names import attempt_key, checked_version
 from modules.upgrader.host.process import boot_id
 from modules.upgrader.keadm_runner import KeadmRunner, needs_image
-from modules.upgrader.redaction import MAX_REASON, sanitised
+from modules.upgrader.kubeadm.commands import ExplainedError, Kubeadm
+from modules.upgrader.redaction import MAX_REASON, log_excerpt, sanitised
 from modules.upgrader.tool.config_planning import has_begun
 from modules.upgrader.tool.deferral import RETRY_SECONDS, DeferredError
 from modules.upgrader.tool.providers import check_provider, check_signable
 from modules.upgrader.tool.prune import prune_staged, sweep
 from modules.upgrader.tool.record import open_records
 from modules.upgrader.tool.request import load_request
-from modules.upgrader.tool.result import HOOK_FAILED, REBOOT_FAILED, ROLLBACK_FAILED, ignored_probes
+from modules.upgrader.tool.result import (
+    CONTROL_PLANE_HALTED,
+    HOOK_FAILED,
+    REBOOT_FAILED,
+    ROLLBACK_FAILED,
+    ignored_probes,
+)
 
 Task: TypeAlias = RunStep | WatchStep
 STOPPABLE = (CHECK, WAITING_CONFIRMATION, BACK_UP)
@@ -127,6 +135,8 @@ class Steps:
             outcome = Outcome(ok=False, code="Busy", reason=deferral.line, wait_seconds=RETRY_SECONDS)
         except Busy as error:
             outcome = Outcome(ok=False, code="Busy", reason=error.holder.describe(self._now()))
+        except ExplainedError as error:
+            outcome = replace(_failed(error.reason, task), log=log_excerpt(error.lines))
         except (RejectedError, UnavailableError) as error:
             outcome = _failed(error.reason, task)
         except OSError as error:
@@ -167,7 +177,25 @@ class Steps:
             return Outcome(False, failure.code, failure.reason, current, version)
         has_image = not spec.rollback and needs_image(host, spec.upgrade_tool)
         build = await anyio.to_thread.run_sync(staging.read_build, host.layout, version) if has_image else None
-        return Outcome(from_version=current, to_version=version, build=build)
+        silence = await anyio.to_thread.run_sync(self._check_kubeadm, task) if host.layout.runs_kubeadm else 0.0
+        note = preflight.kubeadm_advice(host)
+        return Outcome(reason=note, from_version=current, to_version=version, build=build, wait_seconds=silence)
+
+    def _check_kubeadm(self, task: Task) -> float:
+        """Check a kubeadm node, and return for how long its upgrade may keep it silent."""
+        from modules.upgrader.kubeadm import check as kubeadm_check  # noqa: PLC0415 - loads grpclib
+
+        def report(text: str) -> None:
+            progress = StepProgress(uid=task.uid, attempt=task.attempt, step=task.step, text=sanitised(text))
+            anyio.from_thread.run_sync(self._publish, progress)
+
+        host, spec = self._host, task.spec
+        if spec.rollback:
+            return 0.0
+        kubeadm_check.check_host(host, spec.upgrade_tool)
+        if not spec.require_confirmation:  # Nothing from the image runs as root before that. keadm checks again.
+            kubeadm_check.check_upgrade(Kubeadm(host, spec.version, host.layout.upgrade(spec.version)), report)
+        return kubeadm_check.silence(host)
 
     async def _prefetch(self, task: Task) -> Outcome:
         """Stage the image as `Check` would. A host that `Check` would skip has nothing to download."""
@@ -203,7 +231,8 @@ class Steps:
         if failure or not current.version:
             return current.version, failure
         downgrade = spec.allow_downgrade or spec.rollback
-        skip = checks.check_version(current.version, spec.version, allow_downgrade=downgrade, running=current.running)
+        running = current.running and not kubeadm.lagging(host.layout, spec.version)
+        skip = checks.check_version(current.version, spec.version, allow_downgrade=downgrade, running=running)
         if skip:
             self._check_decided()
         return current.version, skip
@@ -395,7 +424,7 @@ class Steps:
         """Append the ignored probes, why a delta was not used, and the downtime to the reason."""
         record = inspection.record_of(self._host, task.uid, task.attempt)
         # A service that is still down has no final downtime.
-        if outcome.code == ROLLBACK_FAILED or not (record and record.down):
+        if outcome.code in (ROLLBACK_FAILED, CONTROL_PLANE_HALTED) or not (record and record.down):
             return outcome
         down = f"{self._host.service.name} was down for {record.down:.1f} s"
         if record.reboot_from or record.rollback_reboot_from:
@@ -403,7 +432,7 @@ class Steps:
         fetched = outcome.ok and task.step == UPGRADE and not (task.spec.rollback or task.spec.work)
         staged = staging.read_manifest(self._host.layout, task.spec.version) if fetched else None
         details = (outcome.reason, ignored_probes(record), record.snapshot, staged.fallback if staged else "")
-        why = "; ".join(filter(None, details))
+        why = "; ".join(filter(None, (*details, "" if task.spec.work else preflight.kubeadm_advice(self._host))))
         why = shortened(sanitised(why), MAX_REASON - len(down) - 2)
         return replace(outcome, reason=f"{why}; {down}" if why else down)
 

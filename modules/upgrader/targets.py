@@ -20,6 +20,7 @@ from modules.upgrader.config import Config, NamedTarget, Target, target_problems
 from modules.upgrader.host.layout import Layout
 
 _log = logging.getLogger(__name__)
+_USUAL_KUBELET = presets.PRESETS[presets.KUBERNETES].executable
 _NO_PRESET = presets.Preset(target=Target(image_path="", config="", database=""))
 
 
@@ -48,7 +49,21 @@ def load_enabled(config: Config) -> dict[str, NamedTarget]:
         return {}
     source = configuration.Source(str(path), configuration.read_file(path))
     enabled: _Enabled = configuration.load({"upgrader": _Enabled}, source)["upgrader"]
-    return enabled.targets
+    return _with_executable(enabled.targets, _USUAL_KUBELET, None)
+
+
+def as_stored(entries: dict[str, NamedTarget]) -> dict[str, NamedTarget]:
+    """Return the entries for the installer's file.
+
+    Release 0.2.0 lacks the preset `kubernetes`, and would ignore the whole file unless that entry names a program.
+    """
+    return _with_executable(entries, None, _USUAL_KUBELET)
+
+
+def _with_executable(entries: dict[str, NamedTarget], old: str | None, new: str | None) -> dict[str, NamedTarget]:
+    entry = entries.get(presets.KUBERNETES)
+    is_meant = entry is not None and entry.executable == old
+    return entries | {presets.KUBERNETES: replace(entry, executable=new)} if entry and is_meant else entries
 
 
 def name_of(target: Target) -> str:

@@ -98,7 +98,8 @@ def _other_files(location: Location) -> list[Path]:
 
 
 def _kind(host: Host) -> str:
-    return host.config.target.preset or presets.recognised(host.config.target)
+    kind = host.config.target.preset or presets.recognised(host.config.target)
+    return presets.KUBELET if kind in presets.KUBELETS else kind
 
 
 def _is_rancher(kind: str) -> bool:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from beehive.errors import UnavailableError
 from modules.upgrader import presets
 from modules.upgrader.config import Config, Target
+from modules.upgrader.host import kubeadm
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.probes import CONNECTED, HTTP, LEASE, ProbeSpec, spec_of
 from modules.upgrader.host.rancher import Options, flag
@@ -68,6 +69,10 @@ def _of_preset(config: Config, services: ServiceManager) -> Target:
     names = ("--config", "-c") if preset.data_dir else ("--config",)
     if target.config == preset.target.config and (path := flag(unit.argv, *names)).startswith("/"):
         target = replace(target, config=path)
+    if layout.runs_kubeadm:  # As `files`, kubeadm and kubectl are backed up and restored with the kubelet.
+        found = kubeadm.companions(Layout(replace(config, target=target))).values()
+        programs = (f"/{one.relative_to(layout.root)}" for one in found if one.is_relative_to(layout.root))
+        target = replace(target, files=tuple(dict.fromkeys((*target.files, *programs))))
     return _of_rancher(target, preset, layout, unit) if preset.data_dir else target
 
 

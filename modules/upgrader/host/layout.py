@@ -22,6 +22,7 @@ class Layout:
         self.home = self.etc / "targets" / checked_name(self.target) if self.target else self.etc
         # Only EdgeCore may find a report at KubeEdge's path, and only its backups include KubeEdge's keadm.
         self.is_kubeedge = not self.target or config.target.preset == "edgecore"
+        self.runs_kubeadm = config.target.preset == "kubernetes"
         self.report = (self.etc if self.is_kubeedge else self.home) / "upgrade_report.json"
         self.lock = self.etc / "idempotency_record"
         self.backups = self.home / "backup"

@@ -33,15 +33,15 @@ _FOUND = re.compile(
 
 
 class _Query(NamedTuple):
-    """The argument that makes a program print its version, and the part of the output that holds it."""
+    """The arguments that make a program print its version, and the part of the output that holds it."""
 
-    argument: str
+    arguments: tuple[str, ...]
     pattern: re.Pattern[str]
     config: bytes = b""
     """Content of a read-only file that is passed as `--config`."""
 
 
-_VERSION_FLAG = _Query("--version", re.compile(r".+", re.DOTALL))
+_VERSION_FLAG = _Query(("--version",), re.compile(r".+", re.DOTALL))
 _INERT_EDGECORE = b"""
 database: {dataSource: /dev/null}
 modules:
@@ -54,9 +54,14 @@ modules:
 _QUERIES = {
     # For a build with -trimpath. EdgeCore logs its version once it has read a valid configuration, and the sandbox's
     # user may be unable to read the host's. It then exits because it cannot write its version into that file.
-    buildinfo.EDGECORE: _Query("--version", re.compile(r"(?:\] Version:|^KubeEdge) .*", re.MULTILINE), _INERT_EDGECORE),
-    buildinfo.KEADM: _Query("version", re.compile(r'GitVersion:"[^"]*"')),
+    buildinfo.EDGECORE: _Query(
+        ("--version",), re.compile(r"(?:\] Version:|^KubeEdge) .*", re.MULTILINE), _INERT_EDGECORE
+    ),
+    buildinfo.KEADM: _Query(("version",), re.compile(r'GitVersion:"[^"]*"')),
+    "k8s.io/kubernetes/cmd/kubeadm": _Query(("version", "--output=short"), re.compile(r"^v.*", re.MULTILINE)),
+    "k8s.io/kubernetes/cmd/kubectl": _Query(("version", "--client"), re.compile(r"Client Version: .*")),
 }
+_REJECTED_FLAG = re.compile(r"unknown (?:shorthand )?flag: [^\s\"]+|invalid argument .* for \S+ flag")
 
 
 def version_in(output: str) -> str:
@@ -87,6 +92,14 @@ def version_of_running(pid: int, target: Target, executable: Path, timeout: floa
     except OSError as error:
         raise RejectedError(f"{executable.name} (pid {pid}) cannot be inspected: {error.strerror}") from error
     return _version(descriptor, executable.name, timeout)
+
+
+def rejected_flag(program: Path, flags: Sequence[str], timeout: float) -> str:
+    """Return a kubelet's complaint about these flags, or "". It parses them all before it prints its version."""
+    with program.open("rb") as file:
+        query = _VERSION_FLAG._replace(arguments=("--version", *flags))
+        found = _REJECTED_FLAG.search(_output(file.fileno(), program.name, query, timeout)[0])
+    return found[0] if found else ""
 
 
 def runs_from(pid: int, target: Target, executable: Path, copies: Sequence[str] = ()) -> bool:
@@ -124,10 +137,22 @@ def _version(descriptor: int, name: str, timeout: float) -> str:
 
 
 def _query(descriptor: int, name: str, query: _Query, timeout: float) -> str:
+    output, code = _output(descriptor, name, query, timeout)
+    command, part = f"{name} {query.arguments[0]}", query.pattern.search(output)
+    found = version_in(part[0]) if part else ""
+    if not found and code is None:
+        raise RejectedError(f"{command} timed out after {timeout:g} s")
+    if not found:
+        raise RejectedError(f"{command} exited with code {code} and printed no version")
+    return found
+
+
+def _output(descriptor: int, name: str, query: _Query, timeout: float) -> tuple[str, int | None]:
+    """Run the program in the sandbox. Return its output, and its exit code unless it has timed out."""
     from modules.upgrader.host.sandbox import confinement  # noqa: PLC0415 - a release of EdgeCore needs no ctypes
 
-    user, command = _PROBE_UID if os.geteuid() == 0 else None, f"{name} {query.argument}"
-    argv, descriptors = [name, query.argument], [descriptor]
+    user, command = _PROBE_UID if os.geteuid() == 0 else None, f"{name} {query.arguments[0]}"
+    argv, descriptors = [name, *query.arguments], [descriptor]
     with confinement() as confine, contextlib.ExitStack() as opened:
         if query.config:
             descriptors.append(opened.enter_context(_sealed_file(query.config)))
@@ -137,13 +162,7 @@ def _query(descriptor: int, name: str, query: _Query, timeout: float) -> str:
         output, in_time = _read(child, time.monotonic() + timeout)
     finally:
         _end(child, command, user)
-    part = query.pattern.search(output)
-    found = version_in(part[0]) if part else ""
-    if not found and not in_time:
-        raise RejectedError(f"{command} timed out after {timeout:g} s")
-    if not found:
-        raise RejectedError(f"{command} exited with code {child.returncode} and printed no version")
-    return found
+    return output, child.returncode if in_time else None
 
 
 @contextlib.contextmanager

@@ -83,7 +83,7 @@ def _of(kind: str, host: Host, running: Sequence[str]) -> Endpoint:
         argv = (*host.services.unit(host.service).argv, *running)
     if kind == presets.EDGECORE:
         given, default = [_setting(layout, [layout.config], path) for path in _OF_EDGECORE], _CONTAINERD
-    elif kind == presets.KUBELET:
+    elif kind in presets.KUBELETS:
         main, drop_ins = flag(argv, "--config"), flag(argv, "--config-dir")
         files = [layout.below(main) if main else layout.config]
         files += sorted(layout.below(drop_ins).rglob("*.conf")) if drop_ins else []

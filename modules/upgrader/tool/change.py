@@ -9,6 +9,7 @@ import errno
 from collections.abc import Callable
 from typing import Protocol
 
+from beehive.messages.host import AttemptResult
 from modules.upgrader.host.host import Host
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.record import Plan, Record
@@ -132,6 +133,10 @@ class Change(abc.ABC):
     @abc.abstractmethod
     def release(self) -> None:
         """Remove temporary files, before the result is recorded."""
+
+    def conclude(self, result: AttemptResult) -> AttemptResult:
+        """Return the result to record, which differs if the rollback has deliberately left something in place."""
+        return result
 
     def clean_up(self, *, restored: bool) -> None:
         """Delete what the result has made unnecessary. `restored` means that only the start of the service failed."""

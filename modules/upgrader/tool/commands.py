@@ -18,7 +18,7 @@ from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE, BeehiveError, Rejec
 from beehive.messages.host import AttemptResult, GiveConfirmation
 from modules.upgrader import checks
 from modules.upgrader.config import Config
-from modules.upgrader.host import preflight
+from modules.upgrader.host import kubeadm, preflight
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Holder, Lock, held
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, checked_version
@@ -194,7 +194,7 @@ def _upgrade_manually(host: Host, arguments: argparse.Namespace, version: str, l
         preflight.check_service(host)
         current = host.current()
         installed = current.version
-        if current.running and same(installed, version):
+        if current.running and same(installed, version) and not kubeadm.lagging(host.layout, version):
             print(f"{host.service.name} is already at {version}; nothing to do.")
             write_report(host.files, host.layout, report("Upgrade", installed, version))
             return EXIT_OK
@@ -265,6 +265,8 @@ def _print_result(result: AttemptResult, host: Host, more: str = "") -> int:
         print(f"Rolled back; {name} {result.to_version} is running again. {result.reason}", file=sys.stderr)
     else:
         print(result.reason, file=sys.stderr)
+    if host.layout.runs_kubeadm and result.log:  # The reason has room for only one of kubeadm's findings.
+        print(*result.log, sep="\n", file=sys.stderr)
     return EXIT_FAILED
 
 

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from beehive.api.version import same
 from beehive.errors import RejectedError
 from modules.upgrader import checks
-from modules.upgrader.host import preflight, reboots
+from modules.upgrader.host import kubeadm, preflight, reboots
 from modules.upgrader.host.backup import load_backup, size_of_installed
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
@@ -38,7 +38,8 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
     preflight.check_service(host)
     current = host.current()
     installed = current.version
-    if current.running and same(installed, version) and not open_records(host.layout):
+    is_done = same(installed, version) and not kubeadm.lagging(host.layout, version)
+    if current.running and is_done and not open_records(host.layout):
         return [f"{host.service.name} is already at {version}: nothing to do"]
     preflight.check_replaceable(host)
     request = staging.image_request(image, version, None)
@@ -47,6 +48,7 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
     found = asyncio.run(staging.find(host, request))
     if isinstance(found, staging.Extracted):
         staged, image_size = f"use the program already staged from {found.image}", 0
+        preflight.check_flags(host, host.layout.started(version))
     else:
         staged = f"fetch {found.reference} from {found.source}: {found.size / _MB:.1f} MB"
         image_size = found.size
@@ -55,12 +57,14 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
         raise RejectedError(failure.reason)
     stop, change, start = _swapped(host, f"replace {_place(host)} with {version}")
     return [
+        *(f"warning: {advice}" for advice in [preflight.kubeadm_advice(host)] if advice),
         *_interrupted(host),
         staged,
         *(f"fetch {image.name}, which {version} needs" for image in further_images.missing(host, version)),
         f"save {installed}: {_size(host)} to {host.layout.backup(installed)}",
         *(["take a snapshot of the datastore, if it is on this host"] if host.config.target.snapshot else []),
         *_hooks(host, BEFORE_STOP, version),
+        *_kubeadm(host),
         stop,
         change,
         *_hooks(host, AFTER_INSTALL, version),
@@ -111,6 +115,20 @@ def _reboot(host: Host) -> list[str]:
         return []
     reboots.check_possible(host.config)
     return ["reboot the host" + (", if a reboot is pending by then" if policy == "IfRequired" else "")]
+
+
+def _kubeadm(host: Host) -> list[str]:
+    if not host.layout.runs_kubeadm:
+        return []
+    check = "check the cluster's version, and that kubeadm would overwrite no edit"
+    if not kubeadm.is_control_plane(host.layout):
+        return [check, "run kubeadm upgrade node, and replace kubeadm and kubectl"]
+    return [
+        check,
+        "pull the control plane's images, and save its certificates, its manifests and a snapshot of a local etcd",
+        "run kubeadm upgrade apply, or kubeadm upgrade node if another host has done that; this cannot be undone",
+        "replace kubeadm and kubectl",
+    ]
 
 
 def _below(host: Host, origin: str) -> Path:

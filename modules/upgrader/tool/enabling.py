@@ -12,12 +12,13 @@ from beehive.config import Duration
 from beehive.errors import EXIT_OK, EXIT_USAGE, RejectedError, UnavailableError
 from modules.upgrader import presets
 from modules.upgrader.config import Config, NamedTarget
+from modules.upgrader.host import kubeadm
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.hosts import Hosts
 from modules.upgrader.host.names import KEADM_COMMAND
 from modules.upgrader.host.service import Service
-from modules.upgrader.targets import Targets, enabled_file, load_enabled
+from modules.upgrader.targets import Targets, as_stored, enabled_file, load_enabled
 
 _HEAD = f"""\
 # The targets that were found on this host. `{KEADM_COMMAND} targets --detect` and the installer write this file.
@@ -65,6 +66,7 @@ def detected(config: Config) -> list[str]:
     """
     host = Host(config)
     found = [name for name, preset in presets.PRESETS.items() if _is_in_use(host, preset.target.service)]
+    found = [name for name in found if name != presets.KUBERNETES or kubeadm.is_managed(host.layout)]
     return list(dict.fromkeys((*found, presets.BEEHIVE)))
 
 
@@ -96,7 +98,7 @@ def _with_allowed(
 def _save(config: Config, entries: dict[str, NamedTarget]) -> None:
     if not config.targets_file:
         raise RejectedError("upgrader.targetsFile is empty, so the targets cannot be saved")
-    plain = msgspec.json.decode(msgspec.json.encode(entries, enc_hook=Duration.formatted))
+    plain = msgspec.json.decode(msgspec.json.encode(as_stored(entries), enc_hook=Duration.formatted))
     path, files = enabled_file(config), Files()
     files.directory(path.parent)
     files.replace(path, (_HEAD + yaml.safe_dump({"upgrader": {"targets": plain}})).encode())

@@ -48,7 +48,7 @@ class UpgradeExecutor:
         self.key = key
         self.record = record
         self.now = now
-        self.change: Change = ConfigChange(self) if record.plan.config else ProgramChange(self)
+        self.change: Change = _change_of(self)
         self.hooks = HookRunner(self, self._save_for_hook)
         self._hook_error: HookError | None = None
         self._is_applied = False  # True if an earlier run made the change, but its afterInstall hooks did not finish.
@@ -252,7 +252,7 @@ class UpgradeExecutor:
         result = result_of(self.record, self.host.installed_or_none(), self.host.running_or_none(), repair)
         if code and result.ok:  # KubeEdge's report to the cloud would call it a rollback, so only the agent reports it.
             result, self.record = replace(result, code=code), replace(self.record, acknowledged=True)
-        result = replace(result, log=self._log_of(result))
+        result = self.change.conclude(replace(result, log=self._log_of(result)))
         self.record = replace(self.record, result=result, log=(), hook_log=(), ended=self.now())
         with contextlib.suppress(OSError):
             self.change.release()
@@ -451,6 +451,16 @@ class UpgradeExecutor:
     def _verify_old(self) -> None:
         self._note_downtime()
         self.change.verify_old(self._start_dependents)
+
+
+def _change_of(attempt: UpgradeExecutor) -> Change:
+    if attempt.record.plan.config:
+        return ConfigChange(attempt)
+    if attempt.layout.runs_kubeadm:
+        from modules.upgrader.kubeadm.change import KubeadmChange  # noqa: PLC0415 - loads a gRPC client
+
+        return KubeadmChange(attempt)
+    return ProgramChange(attempt)
 
 
 def _unwritable(error: OSError) -> str:

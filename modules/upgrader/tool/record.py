@@ -190,7 +190,7 @@ def load_record(layout: Layout, key: str) -> Record | None:
 def save_record(files: Files, layout: Layout, key: str, record: Record) -> None:
     """Replace the record atomically and durably. Raises OSError."""
     files.directory(layout.records)
-    data = encode_stored(record, wrap=not record.plan.changes_program, number=record.number)
+    data = encode_stored(record, wrap=layout.runs_kubeadm or not record.plan.changes_program, number=record.number)
     files.replace(layout.record(key), msgspec.json.format(data, indent=1) + b"\n")
 
 

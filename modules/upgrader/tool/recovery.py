@@ -249,7 +249,7 @@ def launch_keadm(host: Host, record: Record) -> None:
     plan, own = record.plan, host_of(host, record)
     try:
         if load_request(host.layout, plan.uid, plan.attempt) is None:
-            write_request(host.files, host.layout, request_of(plan, own.config))
+            write_request(host.files, own.layout, request_of(plan, own.config))
         own.services.launch(own.tool_unit(plan.uid, plan.attempt))
     except (BeehiveError, OSError) as error:
         print(f"keadm cannot be restarted: {error}", file=sys.stderr)

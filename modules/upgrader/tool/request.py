@@ -51,7 +51,7 @@ class Request(Struct, frozen=True, kw_only=True):
 def write_request(files: Files, layout: Layout, request: Request) -> None:
     """Write the request where keadm's unit reads it. Raises OSError."""
     files.directory(layout.requests)
-    data = encode_stored(request, wrap=request.config is not None or request.reboot)
+    data = encode_stored(request, wrap=layout.runs_kubeadm or request.config is not None or request.reboot)
     files.replace(layout.request(unit_key(request.uid, request.attempt)), data)
 
 

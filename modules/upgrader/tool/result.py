@@ -9,6 +9,7 @@ from modules.upgrader.tool.record import Fallback, Record
 
 ROLLED_BACK = "RolledBack"
 ROLLBACK_FAILED = "RollbackFailed"
+CONTROL_PLANE_HALTED = "ControlPlaneHalted"
 HOOK_FAILED, REBOOT_FAILED = "HookFailed", "RebootFailed"
 
 

@@ -70,7 +70,7 @@ class Packaged:
 
 def kubernetes(name: str, version: str = "1.34.3") -> Packaged:
     """Describe a Kubernetes program from conda-forge, such as ``kubelet`` or ``kube-apiserver``."""
-    part = {"kubectl": "client", "kubelet": "node", "kube-proxy": "node"}.get(name, "server")
+    part = {"kubectl": "client", "kubeadm": "node", "kubelet": "node", "kube-proxy": "node"}.get(name, "server")
     return Packaged(name, f"kubernetes-{part}", version)
 
 

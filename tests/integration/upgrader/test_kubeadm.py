@@ -1,0 +1,181 @@
+"""The preset `kubernetes` on a host in a directory, with the real kubeadm's files, a real etcd and a real kubelet."""
+
+import hashlib
+import io
+from argparse import Namespace
+
+import pytest
+import yaml
+from msgspec.structs import replace
+
+from beehive.errors import RejectedError
+from modules.upgrader.config import NamedTarget
+from modules.upgrader.host import preflight
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.hosts import Hosts
+from modules.upgrader.host.version_probe import version_of
+from modules.upgrader.inventory import Describer
+from modules.upgrader.kubeadm.check import version_problem
+from modules.upgrader.kubeadm.etcd import write_snapshot
+from modules.upgrader.targets import Targets, enabled_file, load_enabled
+from modules.upgrader.tool import dry_run, enabling
+from tests.support.fakes.peers import alone
+from tests.support.servers.build import build, kubernetes
+from tests.support.servers.etcd import EtcdCluster
+from tests.support.upgrader.driver import done, upgrader
+from tests.support.upgrader.kubeadm import API_SERVER, CONFIG, FLAGS, IMAGE, NEW, OLD, OLD_FLAGS, KubeadmHost
+
+SPEC = {"version": NEW, "image": IMAGE}
+BACKUP = "etc/kubeedge/targets/kubernetes/control-plane"
+
+
+@pytest.fixture(scope="module")
+def etcd(tmp_path_factory):
+    cluster = EtcdCluster.started(tmp_path_factory.mktemp("etcd"), size=1)
+    yield cluster
+    cluster.remove()
+
+
+@pytest.fixture
+def server(tmp_path, etcd):
+    yield (host := KubeadmHost(tmp_path / "host", etcd))
+    host.end()
+
+
+@pytest.fixture
+def worker(tmp_path):
+    yield (host := KubeadmHost(tmp_path / "host"))
+    host.end()
+
+
+async def upgrade(host, attempt=0):
+    """Run the steps until one fails, and return the last result."""
+    async with alone(upgrader(host)) as peers:
+        for step in ("Check", "BackUp", "Upgrade"):
+            if not (ended := await done(peers, step, attempt=attempt, **SPEC)).ok:
+                break
+            assert step != "Check" or ended.wait_seconds > 0
+    return ended
+
+
+def reported(host):
+    (target,) = Describer(Hosts(host.config)).describe().targets
+    return target
+
+
+async def test_failed_apply_halts_and_a_retry_repeats_it_although_the_cluster_has_the_version(server):
+    server.write("mishap", f"rm {API_SERVER}; echo 'error: no add-on' >&2; exit 1")
+    ended = await upgrade(server)
+    assert (ended.ok, ended.code) == (False, "ControlPlaneHalted"), ended
+    assert ended.reason.endswith(f'"error: no add-on"; API server {OLD}, kubelet {OLD}; fix the cause, then retry')
+    assert (server.versions(), server.read(FLAGS), reported(server).unfinished) == ({OLD}, OLD_FLAGS, NEW)
+    snapshot = (server.root / BACKUP / "etcd.db").read_bytes()
+    assert hashlib.sha256(snapshot[:-32]).digest() == snapshot[-32:]
+    taken = (server.root / BACKUP / "etcd.db").stat().st_mtime_ns
+
+    server.write("mishap", "")
+    assert (ended := await upgrade(server, attempt=1)).ok, ended
+    assert server.commands() == ["plan", "plan", "apply", "apply"]
+    assert server.read("commands").endswith(f"--patches={server.root}/etc/kubernetes/patches\n")
+    target = reported(server)
+    assert (server.versions(), target.version, target.control_plane, target.unfinished) == ({NEW}, NEW, True, "")
+    assert (server.root / BACKUP / "etcd.db").stat().st_mtime_ns == taken
+    assert OLD in server.read(f"{BACKUP}/{API_SERVER}")
+
+
+async def test_later_control_plane_keeps_its_new_pods_when_its_kubelet_fails(server):
+    server.record_version(NEW)
+    server.write(f"broken-{NEW}", "")
+    ended = await upgrade(server)
+    assert (ended.code, server.commands(), server.runs()) == ("ControlPlaneHalted", ["node"], OLD), ended
+    assert f"API server {NEW}, kubelet {OLD}" in ended.reason
+
+
+async def test_killed_keadm_repairs_what_kubeadm_left_and_repeats_the_command(server):
+    key = "etc/kubernetes/pki/etcd/healthcheck-client.key"
+    before = server.read(key)
+    server.write("mishap", f"rm mishap {API_SERVER}; : > {CONFIG}; echo half > {key}; kill -9 $PPID; sleep 600")
+    assert (ended := await upgrade(server)).ok, ended
+    assert server.commands()[-2:] == ["apply", "apply"]
+    assert (NEW in server.read(API_SERVER), "maxPods" in server.read(CONFIG), server.read(key)) == (True, True, before)
+
+
+async def test_edits_are_shown_and_patches_are_no_edits(server):
+    server.write(CONFIG, server.read(CONFIG) + "podPidsLimit: 77\n")
+    pod = yaml.safe_load(server.read(API_SERVER))
+    command = pod["spec"]["containers"][0]["command"]
+    command[command.index("--allow-privileged=true")] = "--audit-log-path=/audit"
+    server.write(API_SERVER, yaml.safe_dump(pod))
+    ended = await upgrade(server)
+    assert (ended.step, ended.code, server.commands()) == ("Check", "CheckFailed", [])
+    assert ended.log == (
+        "kube-apiserver.yaml has spec.containers[kube-apiserver].command: --audit-log-path=/audit",
+        "kube-apiserver.yaml lacks spec.containers[kube-apiserver].command: --allow-privileged=true",
+        "config.yaml has podPidsLimit: 77",
+    ), ended
+
+
+async def test_worker_waits_for_the_control_plane_and_rolls_back_whole(worker):
+    assert (await upgrade(worker)).reason == f"the control plane is at {OLD}; upgrade its nodes to {NEW} first"
+    worker.record_version(NEW)
+    worker.write(f"broken-{NEW}", "")
+    ended = await upgrade(worker, attempt=1)
+    assert (ended.code, worker.commands()) == ("RolledBack", ["node"]), ended
+    assert (worker.versions(), worker.runs(), worker.read(FLAGS)) == ({OLD}, OLD, OLD_FLAGS)
+
+
+def of_kubelet(host):
+    entry = NamedTarget(allow=(IMAGE,), format="any", start=("{executable}",))
+    return Host(Targets(replace(host.config, targets={"kubelet": entry})).settings("kubelet"))
+
+
+def test_real_kubelet_names_the_flag_that_it_rejects(worker, monkeypatch):
+    def check(host, *flags):
+        monkeypatch.setattr(host, "command_line", lambda _: ("kubelet", "--config=/missing", *flags, ""))
+        preflight.check_flags(host, build(kubernetes("kubelet")))
+
+    check(worker.host, "--v=2")
+    with pytest.raises(
+        RejectedError, match=r"would not start: unknown flag: --network-plugin; correct that in kubelet"
+    ):
+        check(worker.host, "--network-plugin=cni")
+    with pytest.raises(RejectedError, match=r"--network-plugin; .*target kubernetes, which runs kubeadm upgrade"):
+        check(of_kubelet(worker), "--network-plugin=cni")
+
+
+def test_dry_runs_name_kubeadm(worker):
+    assert "target kubernetes, which runs kubeadm upgrade" in dry_run.upgrade(of_kubelet(worker), NEW, IMAGE, "")[0]
+    assert "run kubeadm upgrade node, and replace kubeadm and kubectl" in dry_run.upgrade(worker.host, NEW, IMAGE, "")
+
+
+def test_preset_is_detected_only_under_kubeadm_and_stored_so_that_earlier_releases_can_read_it(worker):
+    worker.write("etc/systemd/system/multi-user.target.wants/kubelet.service", "")
+    enabling.command(Namespace(detect=True, allow=[], quiet=True), worker.config)
+    assert load_enabled(worker.config)["kubernetes"] == NamedTarget()
+    assert "executable" in yaml.safe_load(enabled_file(worker.config).read_text())["upgrader"]["targets"]["kubernetes"]
+    (worker.root / FLAGS).unlink()
+    assert enabling.detected(worker.config) == ["kubelet", "beehive"]
+
+
+@pytest.mark.parametrize("name", ["kubeadm", "kubectl"])
+def test_real_programs_report_their_versions_in_the_sandbox(name):
+    assert version_of(build(kubernetes(name)), 60) == NEW
+
+
+@pytest.mark.parametrize(
+    ("wanted", "cluster", "api_server", "problem"),
+    [
+        ("v1.35.0", OLD, OLD, "cannot skip a minor version; upgrade to v1.34 before"),
+        ("v1.35.0", NEW, OLD, "cannot skip a minor version"),
+        (OLD, NEW, OLD, "never rolled back"),
+        (NEW, "stable", OLD, "set it to the version that runs"),
+    ],
+)
+def test_versions_that_a_control_plane_refuses(wanted, cluster, api_server, problem):
+    assert problem in version_problem(wanted, cluster, api_server)
+
+
+@pytest.mark.parametrize("lines", [[], [b'{"result": {"blob": "AAAA"}}'], [b'{"error": {"message": "no leader"}}']])
+def test_incomplete_snapshot_is_refused(lines):
+    with pytest.raises(ValueError, match=r"incomplete|no leader"):
+        write_snapshot(lines, io.BytesIO())
