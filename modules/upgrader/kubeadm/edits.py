@@ -60,7 +60,8 @@ def _facts(value: object, path: str = "") -> Iterator[str]:
 
 def _of_kubelet(tool: Kubeadm) -> Iterator[str]:
     settings = tool.config_map("kubelet-config", "kubelet")
-    cluster = tool.cluster | {"kubernetesVersion": tool.version}
+    # kubeadm would take a worker's CA certificate, which has no key, for an incomplete external CA.
+    cluster = tool.cluster | {"kubernetesVersion": tool.version, "certificatesDir": "/nonexistent"}
     generated = _generate(tool, tool.program, [("kubelet-start",)], cluster, settings)
     yield from _compare(tool.layout.below(_KUBELET), generated)
 

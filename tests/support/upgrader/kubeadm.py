@@ -9,6 +9,7 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import trustme
 import yaml
 
 from beehive.config import Duration
@@ -62,6 +63,8 @@ class KubeadmHost(EdgeHost):
         self.write(FLAGS, OLD_FLAGS)
         self.write("etc/kubernetes/patches/kubeletconfiguration.json", '{"maxPods": 50}')
         self._generate(etcd)
+        if not etcd:
+            self.write("etc/kubernetes/pki/ca.crt", trustme.CA().cert_pem.bytes().decode())
         self.host.services.start(self.host.service)
 
     def _script(self, name: str, version: str) -> str:
@@ -76,8 +79,14 @@ class KubeadmHost(EdgeHost):
             shutil.copy(etcd.client.key, authority.with_name("healthcheck-client.key"))
             address = {"name": "listen-client-urls", "value": etcd.members[0].client_url}
             self._cluster["etcd"] = {"local": {"extraArgs": [address]}}
+        else:
+            self._cluster["certificatesDir"] = str(self.root / "etc/kubernetes/pki")
         self.record_version(OLD)
-        kubelet = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
+        kubelet = {
+            "apiVersion": "kubelet.config.k8s.io/v1beta1",
+            "kind": "KubeletConfiguration",
+            "authentication": {"x509": {"clientCAFile": "/etc/kubernetes/pki/ca.crt"}},
+        }
         self.write("cluster/kubelet-config", json.dumps({"data": {"kubelet": json.dumps(kubelet)}}))
         own = {
             "apiVersion": _API,
