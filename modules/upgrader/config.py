@@ -17,8 +17,12 @@ PRESET_NAMES = ("edgecore", "kubelet", "kubernetes", "k3s", "k3s-agent", "rke2-s
 _TARGET_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 _REPOSITORIES = re.compile(r"(?:(?:[a-z0-9.*-]+|\[[0-9a-f:]+\])(?::[0-9*]+)?|[a-z0-9_-]+)(?:/[a-z0-9._*-]+)+")
 _ADDITIONS = "targetAdditions"
-_ADDED_TO_TARGETS = ("serverUrl", "images", "imagesDir", "configFields", "patches", "hooks", "reboot")
+_ADDED_TO_TARGETS = (
+    *("serverUrl", "images", "imagesDir", "configFields", "patches", "hooks", "reboot"),
+    *("install", "packages", "requireRollbackPackages"),
+)
 """The keadm of release 0.2.0 refuses these keys in `targets`, so a request has them in a section that it ignores."""
+_PACKAGE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._+-]*(?<!-)")
 _MIN_RATE = 1000
 _NAME_RULE = "use at most 63 lower-case letters, digits and '-'"
 
@@ -116,6 +120,14 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     runs_from: tuple[str, ...] = ()
     """Path patterns from which the process may run instead, for programs that unpack themselves, such as
     `/var/lib/rancher/k3s/data/*/bin/k3s`. The running copy is then identified by its `--version`."""
+    install: Literal["file", "package"] = "file"
+    """`file` replaces the program with the one in the job's image. `package` installs `packages` with apt or dnf."""
+    packages: tuple[str, ...] = ()
+    """The packages that are installed at the job's version, such as `[kubelet, kubectl]`. One must own `executable`.
+    If empty, it is the package with the program's name."""
+    require_rollback_packages: bool = True
+    """Whether the check fails if the installed packages' files cannot be had. If `false`, a failed upgrade then puts
+    back only the program's file."""
     link: str = ""
     """A symlink to the installed directory, such as `/usr/local/lib/beehive/current`. The whole directory is then
     replaced, `executable` is below the link, and other versions are kept next to it. If empty, the program is one
@@ -195,6 +207,9 @@ class NamedTarget(Struct, frozen=True, kw_only=True, rename="camel", forbid_unkn
     stop_timeout: Duration | None = None
     executable: str | None = None
     runs_from: tuple[str, ...] | None = None
+    install: Literal["file", "package"] | None = None
+    packages: tuple[str, ...] | None = None
+    require_rollback_packages: bool | None = None
     link: str | None = None
     tool_link: str | None = None
     image_path: str | None = None
@@ -217,7 +232,16 @@ class NamedTarget(Struct, frozen=True, kw_only=True, rename="camel", forbid_unkn
     reboot: Literal["Never", "IfRequired", "Always"] | None = None
 
 
+def _package_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
+    for name in target.packages or ():
+        if not _PACKAGE_NAME.fullmatch(name):
+            yield "packages", f"{name[:100]!r} is not a package's name; write one like kubelet, without a version"
+    if target.install == "package" and target.link:
+        yield "install", "package cannot be combined with `link`, because the package manager places the files"
+
+
 def _common_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
+    yield from _package_problems(target)
     if target.preset and target.preset not in PRESET_NAMES:
         yield "preset", f"{target.preset!r} is not one of {', '.join(PRESET_NAMES)}"
     for path in target.files or ():

@@ -16,6 +16,7 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.hosts import Hosts
 from modules.upgrader.host.process_supervisor import start_ticks
 from modules.upgrader.images import host_architecture
+from modules.upgrader.packages.ownership import foreign_owner
 from modules.upgrader.tool.provenance import find_installation, find_withdrawn, list_changes
 from modules.upgrader.tool.prune import list_versions
 from modules.upgrader.tool.record import all_records
@@ -40,6 +41,7 @@ class Describer:
     def __init__(self, hosts: Hosts) -> None:
         self._hosts = hosts
         self._known: dict[str, _Known] = {}
+        self._owners: dict[str, tuple[object, str]] = {}
         self._reboot: tuple[object, bool] = None, False
 
     def describe(self) -> HostDescribed:
@@ -48,7 +50,9 @@ class Describer:
         return HostDescribed(
             architecture=host_architecture(),
             os=_distribution(),
-            targets=tuple(_info(name, host, self.version(name, host)) for name, host in installed.items()),
+            targets=tuple(
+                _info(name, host, self.version(name, host), self._owner(name, host)) for name, host in installed.items()
+            ),
             default_target=default if default in installed else "",
             kernel=platform.release(),
             reboot_pending=self._is_reboot_pending(),
@@ -62,6 +66,13 @@ class Describer:
         if signature != self._reboot[0]:
             self._reboot = signature, reboots.is_pending(layout)
         return self._reboot[1]
+
+    def _owner(self, name: str, host: Host) -> str:
+        """The package managers are asked again only after the program's file has changed."""
+        signature = host.layout.executable, _changed_at(host.layout.executable)
+        if name not in self._owners or self._owners[name][0] != signature:
+            self._owners[name] = signature, foreign_owner(host)
+        return self._owners[name][1]
 
     def version(self, name: str, host: Host) -> str:
         """Return the target's `verified_version`, or an empty string. Blocks."""
@@ -94,7 +105,7 @@ def _changed_at(path: Path) -> tuple[int, int] | None:
     return None
 
 
-def _info(name: str, host: Host, version: str) -> TargetInfo:
+def _info(name: str, host: Host, version: str, package: str) -> TargetInfo:
     kind = host.config.target.preset or presets.recognised(host.config.target)
     preset, changes = presets.PRESETS.get(kind), list_changes(all_records(host.layout).values())
     layout = host.layout
@@ -110,6 +121,7 @@ def _info(name: str, host: Host, version: str) -> TargetInfo:
         kubernetes=bool(preset and preset.kubernetes),
         agent=kind == presets.BEEHIVE,
         reboots=host.config.target.reboot != "Never",
+        package=package,
         backups=tuple(list_versions(host.layout.backups)),
         installation=find_installation(changes),
         withdrawn=find_withdrawn(changes, version),

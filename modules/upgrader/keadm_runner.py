@@ -9,6 +9,7 @@ import anyio.to_thread
 from beehive.api.version import same
 from beehive.errors import EXIT_BUSY, RejectedError, UnavailableError
 from beehive.messages.host import AttemptResult, RunStep, WatchStep
+from beehive.messages.tasks import TaskSpec
 from modules.upgrader import inspection, staging
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.host import Host
@@ -31,10 +32,10 @@ _MAX_STARTS = 3
 """Starts of the unit before keadm is considered unable to run. The service manager's own restarts are additional."""
 
 
-def needs_image(host: Host, tool: str) -> bool:
-    """Return whether the provider needs the job's image. Some providers obtain the binary themselves."""
-    provider = host.config.providers.get(tool)
-    return provider is None or provider.image
+def needs_image(host: Host, spec: TaskSpec) -> bool:
+    """Return whether the job's image is needed. Some providers obtain the binary themselves, as do apt and dnf."""
+    provider = host.config.providers.get(spec.upgrade_tool)
+    return (provider is None or provider.image) and staging.uses_image(host, spec.image)
 
 
 class KeadmRunner:
@@ -107,13 +108,13 @@ class KeadmRunner:
             load_backup(self._host.layout, self._version)
             return current or self._version, ""
         extracted = staging.load_extracted(self._host.layout, self._version)
-        if extracted is None and needs_image(self._host, self._task.spec.upgrade_tool):
+        if extracted is None and needs_image(self._host, self._task.spec):
             raise RejectedError("the staged program is missing or damaged (run the check again)")
-        if extracted and needs_image(self._host, self._task.spec.upgrade_tool):  # A key may have been withdrawn.
+        if extracted and needs_image(self._host, self._task.spec):  # A key may have been withdrawn.
             staging.check_signature(self._host.config.images, self._task.spec.image, extracted)
         if not current:
             raise RejectedError("the installed program reports no version (run the check again)")
-        return current, extracted.program if extracted else ""
+        return current, extracted.program if extracted and not self._host.layout.packages else ""
 
     def _request_rollback(self) -> AttemptResult | None:
         if self._resume(undo=True):
@@ -179,6 +180,7 @@ class KeadmRunner:
             tool=self._task.spec.upgrade_tool,
             image=self._task.spec.image,
             origin=self._task.spec.origin,
+            packages=self._host.layout.packages,
             settings=settings_of(self._host.config),
         )
         write_request(self._host.files, self._host.layout, request)

@@ -10,7 +10,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import Build
+from beehive.api.nodeupgradejob import DEFAULT_IMAGE, Build
 from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader import checks, hub_mirror, signing
@@ -23,8 +23,7 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.keadm import is_upstream_keadm
 from modules.upgrader.host.layout import KEADM, MANIFEST, Layout
 from modules.upgrader.host.sequence import next_number
-from modules.upgrader.host.target import program_of
-from modules.upgrader.host.tree import walk
+from modules.upgrader.host.tree import digest_of_tree, walk
 from modules.upgrader.host.version_probe import version_of
 from modules.upgrader.images import (
     Access,
@@ -52,6 +51,7 @@ from modules.upgrader.images.request import Evidence
 from modules.upgrader.images.signatures import SignatureError, check_signed
 
 KEADM_IN_IMAGE = "/usr/local/bin/keadm"
+PACKAGES_IN_IMAGE = "/packages"
 _log = logging.getLogger(__name__)
 
 
@@ -76,6 +76,11 @@ class Extracted(Struct, frozen=True):
     """Why the image's delta was not used, if it has one."""
     companions: dict[str, str] = {}
     """The digests of the programs that are installed together with the binary, by name."""
+
+
+def uses_image(host: Host, image: str) -> bool:
+    """Return whether a job with this image needs it. Without one of its own, packages come from the repositories."""
+    return not host.layout.packages or image not in ("", DEFAULT_IMAGE)
 
 
 def image_request(image: str, version: str, pins: dict[str, str] | None) -> ImageRequest:
@@ -163,7 +168,7 @@ async def stage(host: Host, request: ImageRequest, access: Access | None = None)
         version=request.version,
         image=fetched.image.reference,
         manifest_digest=fetched.image.manifest_digest,
-        program=await anyio.to_thread.run_sync(host.program.digest_of, program),
+        program=await anyio.to_thread.run_sync(_digest, layout, program),
         size=sum(file.size for file in fetched.files if file.to == program or program in file.to.parents),
         keadm=next((file.sha256 for file in fetched.files if file.to == keadm), ""),
         number=next_number(layout.upgrades.glob(f"[!.]*/{MANIFEST}")),
@@ -178,11 +183,15 @@ async def stage(host: Host, request: ImageRequest, access: Access | None = None)
 
 
 def _companions(layout: Layout) -> tuple[str, ...]:
-    return kubeadm.COMPANIONS if layout.runs_kubeadm else ()
+    return kubeadm.COMPANIONS if layout.runs_kubeadm and not layout.packages else ()
 
 
 def _installed_companions(layout: Layout) -> list[Path]:
     return list(kubeadm.companions(layout).values()) if layout.runs_kubeadm else []
+
+
+def _digest(layout: Layout, artefact: Path) -> str:
+    return digest_of_tree(artefact) if layout.link or layout.packages else digest_of(artefact)
 
 
 def _delta_bases(layout: Layout) -> list[Path]:
@@ -203,6 +212,8 @@ def _commit(files: Files, temporary: Path, directory: Path) -> None:
 
 def _wanted(host: Host, program: Path) -> tuple[WantedFile, ...]:
     target, layout = host.config.target, host.layout
+    if layout.packages:
+        return (WantedFile(path=PACKAGES_IN_IMAGE, to=program, policy="any", directory=True),)
     if layout.link is None:
         beside = {PurePosixPath(target.image_path).with_name(name): name for name in _companions(layout)}
         places = {target.image_path: program, **{str(path): program.with_name(name) for path, name in beside.items()}}
@@ -253,8 +264,7 @@ def load_extracted(layout: Layout, version: str) -> Extracted | None:
     extracted = read_manifest(layout, version)
     if extracted is None:
         return None
-    program = program_of(Files(), layout)
-    intact = same(extracted.version, version) and program.digest_of(layout.artefact(version)) == extracted.program
+    intact = same(extracted.version, version) and _digest(layout, layout.artefact(version)) == extracted.program
     beside = {name: digest_of(layout.upgrade(version) / name) for name in _companions(layout)}
     return extracted if intact and beside == extracted.companions else None
 
@@ -366,7 +376,8 @@ async def ensure_staged(
     elif found != await anyio.to_thread.run_sync(read_manifest, host.layout, request.version):
         await anyio.to_thread.run_sync(_save, host.files, host.layout.upgrade(request.version), found)
     _check_bound(found, request, builds)
-    await anyio.to_thread.run_sync(check_program, host, request.version)
+    if not host.layout.packages:
+        await anyio.to_thread.run_sync(check_program, host, request.version)
     return found
 
 

@@ -33,6 +33,7 @@ from modules.upgrader.host.names import attempt_key, checked_version
 from modules.upgrader.host.process import boot_id
 from modules.upgrader.keadm_runner import KeadmRunner, needs_image
 from modules.upgrader.kubeadm.commands import ExplainedError, Kubeadm
+from modules.upgrader.packages.ownership import ownership_note
 from modules.upgrader.redaction import MAX_REASON, log_excerpt, sanitised
 from modules.upgrader.tool.config_planning import has_begun
 from modules.upgrader.tool.deferral import RETRY_SECONDS, DeferredError
@@ -175,10 +176,11 @@ class Steps:
             failure = await self._stage(task, version)
         if failure:
             return Outcome(False, failure.code, failure.reason, current, version)
-        has_image = not spec.rollback and needs_image(host, spec.upgrade_tool)
+        note = await self._check_packages(task, current)
+        has_image = not spec.rollback and needs_image(host, spec)
         build = await anyio.to_thread.run_sync(staging.read_build, host.layout, version) if has_image else None
         silence = await anyio.to_thread.run_sync(self._check_kubeadm, task) if host.layout.runs_kubeadm else 0.0
-        note = preflight.kubeadm_advice(host)
+        note = "; ".join(filter(None, (preflight.kubeadm_advice(host), note)))
         return Outcome(reason=note, from_version=current, to_version=version, build=build, wait_seconds=silence)
 
     def _check_kubeadm(self, task: Task) -> float:
@@ -207,6 +209,8 @@ class Steps:
         if failure is None:
             await anyio.to_thread.run_sync(self._clean_up, task, current or version)
             failure = await self._stage(task, version)
+        if failure is None:
+            await self._check_packages(task, current)
         is_done = failure is None or failure.code in checks.SKIP_CODES
         return Outcome(ok=is_done, reason=failure.reason if failure else "")
 
@@ -292,12 +296,21 @@ class Steps:
         await anyio.to_thread.run_sync(preflight.check_replaceable, host)
         check_signable(host, spec.upgrade_tool, spec.image)
         download = Download(host, spec.timeout_seconds, report, self._downloaded)
-        if needs_image(host, spec.upgrade_tool):
+        if needs_image(host, spec):
             staged = await download.run(staging.image_request(spec.image, version, spec.digests), spec.builds)
             if isinstance(staged, CheckFailure):
                 return staged
         await anyio.to_thread.run_sync(check_provider, host, spec.upgrade_tool, version)
         return await download.run_further(version)
+
+    async def _check_packages(self, task: Task, current: str) -> str:
+        """Download the target's packages. Return a warning about them, or about a package that owns the program."""
+        if not self._host.layout.packages:
+            return await anyio.to_thread.run_sync(ownership_note, self._host)
+        from modules.upgrader.packages import steps  # noqa: PLC0415 - few hosts need it
+
+        self._publish(StepProgress(uid=task.uid, attempt=task.attempt, step=task.step, text="downloading packages"))
+        return await steps.fetch(self._host, task.spec, current)
 
     # ---- Check and BackUp of a configuration update -----------------------------------------------------------------
 

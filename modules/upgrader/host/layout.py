@@ -16,6 +16,7 @@ class Layout:
 
     def __init__(self, config: Config) -> None:
         self.root = Path(config.root)
+        self.is_simulated = self.root != Path("/")
         self.etc = self.below("/etc/kubeedge")
         # The name under which the target's files and records are kept. It is empty for those in KubeEdge's layout.
         self.target = config.target.name
@@ -39,6 +40,9 @@ class Layout:
         self.runs_from = tuple(str(self.below(pattern)) for pattern in patterns)
         images_dir = config.target.images_dir.replace("{dataDir}", config.target.data_dir)
         self.images_dir = self.below(images_dir) if images_dir else None
+        # The packages that install the program, or none if it is replaced as a file.
+        named = config.target.packages or (self.executable.name,)
+        self.packages = named if config.target.install == "package" else ()
         self.file_patterns = config.target.files
         self.keadm = self.below("/usr/local/bin/keadm")
         self.link = self.below(config.target.link) if config.target.link else None
@@ -52,6 +56,7 @@ class Layout:
         self.records = self.state / "records"
         self.requests = self.state / "requests"
         self.config_copies = self.state / "config-backups"
+        self.package_store = self.state / "packages"
         self.confirmations = self.state / "owner"
         self.downloads = (self.state / "targets" / self.target if self.target else self.state) / "downloads"
         self.identity = self.below(config.cloud.identity)
@@ -71,7 +76,7 @@ class Layout:
         return self.upgrades / checked_version(version)
 
     def artefact(self, version: str) -> Path:
-        """Return the staged binary of a version, which is a file or a directory."""
+        """Return the staged binary of a version, which is a file or a directory, or the directory of its packages."""
         return self.upgrade(version) / self.program
 
     def download(self, version: str) -> Path:

@@ -24,10 +24,12 @@ from modules.upgrader.host.lock import Holder, Lock, held
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, checked_version
 from modules.upgrader.host.process import boot_id
 from modules.upgrader.inspection import is_healthy
+from modules.upgrader.packages.ownership import ownership_note
 from modules.upgrader.redaction import describe_error, sanitised
 from modules.upgrader.status import decide
 from modules.upgrader.tool import dry_run, planning
 from modules.upgrader.tool.attempts import finish_interrupted, run_request
+from modules.upgrader.tool.change import MANUAL_LIMIT
 from modules.upgrader.tool.deferral import DeferredError, note_deferral
 from modules.upgrader.tool.manual_rollback import replaced_backup
 from modules.upgrader.tool.prune import prune_staged
@@ -131,9 +133,9 @@ def control(arguments: argparse.Namespace, config: Config | None) -> int:
 
 
 def _default_image(host: Host) -> str:
-    """Return KubeEdge's image, or for a named target the one repository that it allows."""
+    """Return KubeEdge's image, which for packages means none, or the one repository that a named target allows."""
     allowed = host.config.images.allow
-    if not host.layout.target:
+    if not host.layout.target or host.layout.packages:
         return DEFAULT_IMAGE
     if len(allowed) != 1 or "*" in allowed[0]:
         raise RejectedError(f"Specify the image of target {host.layout.target} with --image REPOSITORY")
@@ -202,6 +204,7 @@ def _upgrade_manually(host: Host, arguments: argparse.Namespace, version: str, l
         preflight.check_replaceable(host)
         prune_staged(host, installed, version)
         digest = asyncio.run(_stage(host, version, arguments.image, arguments.image_digest))
+        digest = _check_packages(host, installed, version, digest)
     except (BeehiveError, OSError) as error:
         write_report(host.files, host.layout, report("Upgrade", installed, version, sanitised(str(error))))
         raise
@@ -216,12 +219,33 @@ async def _stage(host: Host, version: str, image: str, pin: str) -> str:
 
     request = staging.image_request(image, version, None)
     access = replace(staging.access_of(host.config), use_hub=False)
-    staged = await staging.ensure_staged(host, replace(request, pin=check_digest(pin) if pin else ""), access)
-    if isinstance(staged, checks.CheckFailure):
-        raise RejectedError(staged.reason)
+    digest = ""
+    if staging.uses_image(host, image):
+        staged = await staging.ensure_staged(host, replace(request, pin=check_digest(pin) if pin else ""), access)
+        if isinstance(staged, checks.CheckFailure):
+            raise RejectedError(staged.reason)
+        digest = staged.program
+    elif pin:
+        raise RejectedError("--image-digest needs the image that has the packages; add --image REPOSITORY")
     if failure := await further_images.stage(host, version, access):
         raise RejectedError(failure.reason)
-    return staged.program
+    return digest
+
+
+def _check_packages(host: Host, installed: str, version: str, digest: str) -> str:
+    """Download the target's packages, or warn that a package owns its program. Return the new program's digest."""
+    from modules.upgrader.packages import target  # noqa: PLC0415 - loads the image client
+
+    if not host.layout.packages:
+        if note := ownership_note(host):
+            print(f"Warning: {note}.", file=sys.stderr)
+        return digest
+    packages = target.check_target(host, MANUAL_LIMIT)
+    transaction = target.fetch_upgrade(host, packages, installed, version, from_image=bool(digest))
+    print(f"Downloaded {', '.join(str(one.package) for one in transaction.install) or 'no package'}.")
+    if note := target.warning(transaction):
+        print(f"Warning: {note}.", file=sys.stderr)
+    return ""  # It is known only after the installation.
 
 
 def _confirmed(host: Host, version: str) -> bool:

@@ -15,6 +15,8 @@ from modules.upgrader.host.backup import load_backup, size_of_installed
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Busy, current_holder
+from modules.upgrader.packages.ownership import ownership_note
+from modules.upgrader.tool.change import MANUAL_LIMIT
 from modules.upgrader.tool.hooks import AFTER_INSTALL, AFTER_ROLLBACK, AFTER_START, BEFORE_STOP, command_of, hooks_of
 from modules.upgrader.tool.record import open_records
 from modules.upgrader.tool.restore import describe_copy, unrestored_copy
@@ -32,7 +34,7 @@ def backup(host: Host) -> list[str]:
 def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
     """Return the steps of an upgrade, or raise its precondition errors. The image is resolved but not fetched."""
     from modules.upgrader import further_images, staging  # noqa: PLC0415 - loads the image client
-    from modules.upgrader.images import check_digest  # noqa: PLC0415
+    from modules.upgrader.packages import target  # noqa: PLC0415
 
     _check_free(host)
     preflight.check_service(host)
@@ -42,24 +44,17 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
     if current.running and is_done and not open_records(host.layout):
         return [f"{host.service.name} is already at {version}: nothing to do"]
     preflight.check_replaceable(host)
-    request = staging.image_request(image, version, None)
-    request = replace(request, pin=check_digest(pin) if pin else "")
-    staging.check_policy(host.config.images, request, host.layout.target)
-    found = asyncio.run(staging.find(host, request))
-    if isinstance(found, staging.Extracted):
-        staged, image_size = f"use the program already staged from {found.image}", 0
-        preflight.check_flags(host, host.layout.started(version))
-    else:
-        staged = f"fetch {found.reference} from {found.source}: {found.size / _MB:.1f} MB"
-        image_size = found.size
+    staged, image_size = _staging(host, version, image, pin)
     failure = checks.check_disk_space(staging.disk_space(host, version, image_size))
     if failure:
         raise RejectedError(failure.reason)
-    stop, change, start = _swapped(host, f"replace {_place(host)} with {version}")
+    if host.layout.packages:
+        target.check_target(host, MANUAL_LIMIT)
+    stop, change, start = _swapped(host, _installs(host, version) or f"replace {_place(host)} with {version}")
     return [
-        *(f"warning: {advice}" for advice in [preflight.kubeadm_advice(host)] if advice),
+        *(f"warning: {advice}" for advice in (preflight.kubeadm_advice(host), ownership_note(host)) if advice),
         *_interrupted(host),
-        staged,
+        *staged,
         *(f"fetch {image.name}, which {version} needs" for image in further_images.missing(host, version)),
         f"save {installed}: {_size(host)} to {host.layout.backup(installed)}",
         *(["take a snapshot of the datastore, if it is on this host"] if host.config.target.snapshot else []),
@@ -74,6 +69,29 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
         f"if any step fails, restore {installed} with its configuration, database and unit",
         *_hooks(host, AFTER_ROLLBACK, installed),
     ]
+
+
+def _staging(host: Host, version: str, image: str, pin: str) -> tuple[list[str], int]:
+    """Return the steps that obtain the new version, and the bytes of the image that are still to be fetched."""
+    from modules.upgrader import staging  # noqa: PLC0415 - loads the image client
+    from modules.upgrader.images import check_digest  # noqa: PLC0415
+
+    if not staging.uses_image(host, image):
+        return [f"download the packages of {version} and of the installed version from this host's repositories"], 0
+    request = staging.image_request(image, version, None)
+    request = replace(request, pin=check_digest(pin) if pin else "")
+    staging.check_policy(host.config.images, request, host.layout.target)
+    found = asyncio.run(staging.find(host, request))
+    if isinstance(found, staging.Extracted):
+        if not host.layout.packages:
+            preflight.check_flags(host, host.layout.started(version))
+        return [f"use the program already staged from {found.image}"], 0
+    return [f"fetch {found.reference} from {found.source}: {found.size / _MB:.1f} MB"], found.size
+
+
+def _installs(host: Host, version: str) -> str:
+    names = ", ".join(host.layout.packages)
+    return names and f"install {version} of the packages {names}, with the dependencies that they need"
 
 
 def rollback(host: Host, to: str) -> list[str]:
@@ -94,7 +112,7 @@ def rollback(host: Host, to: str) -> list[str]:
     stop, change, start = _swapped(host, f"restore from {host.layout.backup(to)}: {what}")
     installed = host.installed_or_none()
     before = [*_interrupted(host), *_hooks(host, BEFORE_STOP, to), stop]
-    after = [change, *_reboot(host), start, *_hooks(host, AFTER_ROLLBACK, to)]
+    after = [*filter(None, (_installs(host, to), change)), *_reboot(host), start, *_hooks(host, AFTER_ROLLBACK, to)]
     if not installed:  # The installed binary is broken, so it is not saved as a fallback.
         return [*before, *after]
     path = host.layout.replaced if same(installed, to) else host.layout.backup(installed)

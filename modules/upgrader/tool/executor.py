@@ -460,6 +460,10 @@ def _change_of(attempt: UpgradeExecutor) -> Change:
         from modules.upgrader.kubeadm.change import KubeadmChange  # noqa: PLC0415 - loads a gRPC client
 
         return KubeadmChange(attempt)
+    if attempt.record.plan.packages:
+        from modules.upgrader.packages.change import PackageChange  # noqa: PLC0415 - few hosts need it
+
+        return PackageChange(attempt)
     return ProgramChange(attempt)
 
 

@@ -41,6 +41,8 @@ def is_pointless(layout: Layout, record: Record) -> bool:
 
 def fall_back(host: Host, record: Record, problem: str) -> Record | None:
     """Return the record changed to restore the next backup, or None if nothing is left to try."""
+    if record.plan.packages:  # The program of an older backup would not be the one in the package database.
+        return None
     first = record.fallback.first if record.fallback else record.plan
     error = record.fallback.error if record.fallback else problem
     tried = (*record.restored, first_backup(host.layout, first).name)

@@ -78,6 +78,7 @@ def _upgrade(request: Request, old_digest: str) -> Plan:
         backup=request.from_version,
         timeout=request.timeout,
         origin=request.origin,
+        packages=request.packages,
     )
 
 
@@ -157,6 +158,7 @@ def manual_upgrade(host: Host, uid: str, from_version: str, to_version: str, dig
         old_digest=old,
         new_digest=digest,
         backup=from_version,
+        packages=host.layout.packages,
     )
 
 
@@ -174,6 +176,7 @@ def rollback(host: Host, uid: str, from_version: str, backup: str, *, job: str =
         old_digest=program.sha256,
         new_digest=host.program.digest(),
         backup=backup,
+        packages=host.layout.packages,
     )
 
 

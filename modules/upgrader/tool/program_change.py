@@ -3,6 +3,7 @@
 import contextlib
 import logging
 from collections.abc import Callable
+from pathlib import Path
 
 from msgspec.structs import replace
 
@@ -72,7 +73,11 @@ class ProgramChange(Change):
         if not (plan.job and self._is_saved()):
             self.host.back_up(plan.from_version, attempt=key if plan.job else "")
         if is_builtin(plan):
-            self.host.program.prepare(self.layout.artefact(plan.to_version), plan.to_version, like_installed=True)
+            self.prepare_program(self.layout.artefact(plan.to_version), plan.to_version, like_installed=True)
+
+    def prepare_program(self, source: Path, version: str, *, like_installed: bool) -> None:
+        """Copy the program next to its place."""
+        self.host.program.prepare(source, version, like_installed=like_installed)
 
     def _prepare_rollback(self) -> None:
         plan, program = self.plan, self.host.program
@@ -80,7 +85,7 @@ class ProgramChange(Change):
         preflight.check_rollback(self.host, backup.executable.sha256)
         if program.digest() != backup.executable.sha256:
             source = self.layout.backup(plan.backup) / backup.executable.name
-            program.prepare(source, plan.backup, like_installed=False)
+            self.prepare_program(source, plan.backup, like_installed=False)
         if same(self.host.installed_or_none(), plan.from_version):
             precopy_program(self.files, self.layout)
         else:  # The installed binary is broken and cannot be a fallback.
@@ -155,6 +160,10 @@ class ProgramChange(Change):
             self.record = replace(self.record, kept=True)
 
     def restore(self) -> None:
+        self.restore_backup(with_program=True)
+
+    def restore_backup(self, *, with_program: bool) -> None:
+        """Restore the backup, with the attempt's newer copy of the database."""
         key = self.attempt.key
         name, saved = backup_to_restore(self.layout, self.record).name, self.layout.saved_database(key)
         self.record = replace(self.record, restored=tuple(dict.fromkeys((*self.record.restored, name))))
@@ -162,7 +171,7 @@ class ProgramChange(Change):
             with contextlib.suppress(BeehiveError, OSError):  # Older data are about to replace these.
                 copy_database(self.files, self.layout.database, saved)
         self.record = adopt_database_copy(self.files, self.layout, key, self.record)
-        self.making_space(lambda: restore(self.host, self.record, saved))
+        self.making_space(lambda: restore(self.host, self.record, saved, with_program=with_program))
 
     def verify_old(self, on_active: Callable[[], None]) -> None:
         plan, probes = self.plan, self.record.probes

@@ -56,6 +56,8 @@ class Plan(Struct, frozen=True, kw_only=True):
     """The rollout and release that the attempt belongs to."""
     config: ConfigPlan | None = None
     """The configuration update, if the attempt is one. Its versions are then both the one that runs."""
+    packages: tuple[str, ...] = ()
+    """The packages that install the program, or none if it is replaced as a file."""
     reboot: bool = False
     """Whether the attempt only reboots the host. It then has no versions."""
 
@@ -190,7 +192,8 @@ def load_record(layout: Layout, key: str) -> Record | None:
 def save_record(files: Files, layout: Layout, key: str, record: Record) -> None:
     """Replace the record atomically and durably. Raises OSError."""
     files.directory(layout.records)
-    data = encode_stored(record, wrap=layout.runs_kubeadm or not record.plan.changes_program, number=record.number)
+    wrap = layout.runs_kubeadm or not record.plan.changes_program or bool(record.plan.packages)
+    data = encode_stored(record, wrap=wrap, number=record.number)
     files.replace(layout.record(key), msgspec.json.format(data, indent=1) + b"\n")
 
 

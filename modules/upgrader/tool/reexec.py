@@ -56,6 +56,7 @@ def request_of(plan: Plan, config: Config) -> Request:
         image=plan.image,
         timeout=plan.timeout,
         config=plan.config,
+        packages=plan.packages,
         reboot=plan.reboot,
         settings=settings_of(config),
     )

@@ -42,6 +42,8 @@ class Request(Struct, frozen=True, kw_only=True):
     """The rollout and release that the attempt belongs to."""
     config: ConfigPlan | None = None
     """The configuration update, if the attempt is one."""
+    packages: tuple[str, ...] = ()
+    """The packages that install the program, or none if it is replaced as a file."""
     reboot: bool = False
     """Whether the attempt only reboots the host."""
     settings: msgspec.Raw
@@ -51,7 +53,8 @@ class Request(Struct, frozen=True, kw_only=True):
 def write_request(files: Files, layout: Layout, request: Request) -> None:
     """Write the request where keadm's unit reads it. Raises OSError."""
     files.directory(layout.requests)
-    data = encode_stored(request, wrap=layout.runs_kubeadm or request.config is not None or request.reboot)
+    wrap = layout.runs_kubeadm or request.config is not None or request.reboot or bool(request.packages)
+    data = encode_stored(request, wrap=wrap)
     files.replace(layout.request(unit_key(request.uid, request.attempt)), data)
 
 

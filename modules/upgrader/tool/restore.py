@@ -25,7 +25,7 @@ from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.record import Plan, Record, all_records
 
 
-def restore(host: Host, record: Record, saved: Path) -> None:
+def restore(host: Host, record: Record, saved: Path, *, with_program: bool = True) -> None:
     """Restore the backup while the service is stopped. `saved` is the attempt's newer database copy, if it exists.
 
     Raises RejectedError, UnavailableError or OSError.
@@ -34,7 +34,7 @@ def restore(host: Host, record: Record, saved: Path) -> None:
     path = backup_to_restore(layout, record)
     backup = load_backup(layout, plan.backup, path)
     program, config, tool = backup.executable, backup.file("config"), backup.file("tool")
-    if host.program.digest() != program.sha256:
+    if with_program and host.program.digest() != program.sha256:
         host.program.swap(path / program.name, plan.backup, like_installed=False)
     if config and layout.config and digest_of(origin := layout.below(config.origin)) != config.sha256:
         files.directory(origin.parent)

@@ -132,8 +132,8 @@ def test_success_at_another_version_is_rolled_back() -> None:
 def test_reports_before_the_upgrade_show_the_old_version() -> None:
     failed = report(play(start(), done(CHECK, ok=False, reason="no", from_version="v1.22.0", to_version="v1.23.0")))
     assert (failed.from_version, failed.to_version) == ("v1.22.0", "v1.22.0")
-    checked = report(play(start(), done(CHECK, reason="fine", from_version="v1.22.0", to_version="v1.23.0")))
-    assert (checked.to_version, checked.results[0].reason) == ("v1.22.0", "")
+    checked = report(play(start(), done(CHECK, reason="warning", from_version="v1.22.0", to_version="v1.23.0")))
+    assert (checked.to_version, checked.results[0].reason) == ("v1.22.0", "warning")
 
 
 def test_rollback_that_finds_a_verified_upgrade_succeeds() -> None:

@@ -1,0 +1,125 @@
+"""Runs the package managers' commands, without a terminal and with a time limit."""
+
+import contextlib
+import logging
+import os
+import signal
+import subprocess
+import time
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+
+from msgspec import Struct
+
+from beehive.errors import UnavailableError
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.service import COMMAND_ENVIRONMENT, Service
+from modules.upgrader.redaction import log_excerpt
+
+_log = logging.getLogger("beehive.tool")
+_UNIT = Service("beehive-packages")
+_ENVIRONMENT = COMMAND_ENVIRONMENT | {"LC_ALL": "C.UTF-8"}
+_RECORDED = 'umask 022; "$@" >"$0/output" 2>&1; echo $? >"$0/code"'
+"""Keeps the result in files, because systemd drops its clients when a package makes it re-execute."""
+_POLL = 0.2
+_STOP_MARGIN = 120.0
+
+
+class Output(Struct, frozen=True):
+    """The result of a command."""
+
+    code: int
+    text: str
+    errors: str = ""
+
+    @property
+    def lines(self) -> list[str]:
+        """Return the lines of both streams."""
+        return [*self.text.splitlines(), *self.errors.splitlines()]
+
+
+class Commands:
+    """The runner of one operation's commands. `checkpoint` is called while one runs, and raises to cancel it."""
+
+    def __init__(self, host: Host, timeout: float, checkpoint: Callable[[], None] = lambda: None) -> None:
+        self.timeout = timeout
+        self._host = host
+        self._checkpoint = checkpoint
+
+    def run(
+        self, *argv: str | Path, cwd: Path = Path("/"), stdin: str = "", environment: Mapping[str, str] | None = None
+    ) -> Output:
+        """Run a command that runs no package's scripts. Raises UnavailableError at the time limit, or OSError."""
+        pipe, deadline = subprocess.PIPE, time.monotonic() + self.timeout
+        with subprocess.Popen(
+            argv, stdin=pipe, stdout=pipe, stderr=pipe, cwd=cwd, env=_ENVIRONMENT | dict(environment or {}),
+            encoding="utf-8", errors="replace", start_new_session=True, umask=0o022,
+        ) as child:  # fmt: skip
+            try:
+                unsent: str | None = stdin
+                while time.monotonic() < deadline:
+                    with contextlib.suppress(subprocess.TimeoutExpired):
+                        text, errors = child.communicate(unsent, _POLL)
+                        return Output(child.returncode, text, errors)
+                    unsent = None
+                    self._checkpoint()
+            finally:
+                if child.returncode is None:
+                    os.killpg(child.pid, signal.SIGKILL)
+        raise self._timed_out(argv)
+
+    def change(self, argv: Sequence[str | Path], environment: Mapping[str, str]) -> Output:
+        """Run a command that runs packages' scripts, and log its output. Raises UnavailableError or OSError.
+
+        Under systemd it has a unit of its own. The scripts then have none of the restrictions of keadm's unit, and a
+        keadm that is killed does not take them with it.
+        """
+        if self._host.config.service_manager == "systemd":
+            output = self._in_unit(argv, environment)
+        else:
+            output = self.run(*argv, environment=environment)
+        for line in log_excerpt(output.lines):
+            _log.info("%s: %s", argv[0], line)
+        return output
+
+    def _in_unit(self, argv: Sequence[str | Path], environment: Mapping[str, str]) -> Output:
+        self.wait_for_unit()
+        directory = self._host.layout.package_store
+        for name in ("output", "code"):
+            (directory / name).unlink(missing_ok=True)
+        variables = {**_ENVIRONMENT, **environment}
+        if "/beehive-recover.service" in Path("/proc/self/cgroup").read_text(encoding="utf-8"):
+            variables["SYSTEMD_OFFLINE"] = "1"  # A script that starts the service would wait for this very unit.
+        started = Commands(self._host, self.timeout + _STOP_MARGIN).run(
+            "systemd-run", "--quiet", "--collect", f"--unit={_UNIT.name}", "--description=Beehive installs packages",
+            "--property=Type=oneshot", f"--property=TimeoutStartSec={self.timeout:.0f}",
+            *(f"--setenv={name}={value}" for name, value in variables.items()),
+            "/bin/sh", "-c", _RECORDED, directory, *argv,
+        )  # fmt: skip
+        self.wait_for_unit()
+        if not (directory / "output").exists():
+            raise UnavailableError(f"{argv[0]} cannot be started: {started.errors.strip()}")
+        text = (directory / "output").read_text(encoding="utf-8", errors="replace")
+        with contextlib.suppress(FileNotFoundError, ValueError):
+            return Output(int((directory / "code").read_text(encoding="ascii")), text)
+        raise UnavailableError(f"{argv[0]} was killed, or did not end within {self.timeout:g} s")
+
+    def wait_for_unit(self) -> None:
+        """Wait for the command that a killed keadm has left running."""
+        if self._host.config.service_manager == "systemd":
+            self.wait(lambda: not self._host.services.status(_UNIT).active, f"{_UNIT.name}.service is still running")
+
+    def wait(self, is_free: Callable[[], bool], problem: str) -> None:
+        """Wait until `is_free` returns True. Raises UnavailableError with the problem at the time limit."""
+        deadline = time.monotonic() + self.timeout
+        if is_free():
+            return
+        _log.info("waiting: %s", problem)
+        while not is_free():
+            if time.monotonic() > deadline:
+                raise UnavailableError(f"{problem} after {self.timeout:g} s")
+            self._checkpoint()
+            time.sleep(_POLL)
+
+    def _timed_out(self, argv: Sequence[str | Path]) -> UnavailableError:
+        return UnavailableError(f"{argv[0]} did not end within {self.timeout:g} s; raise the job's timeoutSeconds")

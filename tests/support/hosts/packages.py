@@ -1,0 +1,242 @@
+"""A booted host whose service `broker` comes from real debs or rpms, and a local repository with further versions.
+
+The packages are built and installed inside the host, so no command here can reach this machine's package database.
+"""
+
+import abc
+import json
+import shutil
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from tests.support.hosts.edge import OLD, Edge
+from tests.support.hosts.forge import HostFactory
+from tests.support.hosts.machine import copy_image, wait_until
+from tests.support.hosts.root import PACKAGES, base_image
+from tests.support.servers.standins import Variant, standin
+
+PROGRAM, CONFIG, LIBRARY = "/usr/bin/broker", "/etc/broker.conf", "/usr/share/libbroker/version"
+REPOSITORY, IMAGES = "/srv/repository", "/var/lib/beehive/images"
+PAUSE, PAUSED = "/srv/pause", "/run/paused"
+"""If the first file exists, a package's script removes it, creates the second, and waits forever."""
+SCRIPTS_LOG = "/srv/scripts.log"
+_UNIT = f"[Service]\nExecStart={PROGRAM} --state=/var/lib/broker\n[Install]\nWantedBy=multi-user.target\n"
+_WAIT = f"if [ -e {PAUSE} ]; then rm {PAUSE}; sync -f /srv; touch {PAUSED}; sleep 1000; fi\n"
+_START = (
+    f'echo "$(umask) $(grep NoNewPrivs /proc/self/status | cut -f2)" >> {SCRIPTS_LOG}\n'
+    "systemctl daemon-reload\nsystemctl enable --quiet broker\nsystemctl restart broker\n"
+)
+
+
+class PackageHost(abc.ABC):
+    """The host. `broker` needs the same version of `libbroker`, and its script restarts the service."""
+
+    suffix: str
+
+    def __init__(self, forge: HostFactory, image: Path | None = None) -> None:
+        self.edge = Edge(forge.machine(image))
+        self.machine = self.edge.machine
+        self.edge.install(standin(OLD))
+        self.machine.path("/etc/systemd/system/multi-user.target.wants/edgecore.service").unlink()
+        self.machine.path(REPOSITORY).mkdir()
+        self.machine.options.append("--private-network")
+        self.configure()
+
+    def configure(self, **target: Any) -> None:
+        """Write the host's settings, with these values for the target."""
+        broker = {"executable": PROGRAM, "install": "package", "allow": ["registry.example/broker"], **target}
+        images = {"registry": False, "layout": IMAGES}
+        upgrader = {"soak": "1s", "images": images, "defaultTarget": "broker", "targets": {"broker": broker}}
+        settings = {"upgrader": upgrader, "runtime": {"admin": {"enable": False}}}
+        self.machine.path("/etc/beehive/edge.yaml").write_text(json.dumps(settings))
+
+    def shell(self, script: str) -> str:
+        """Run a script in the host, which must succeed."""
+        return self.machine.run("sh", "-ec", script, timeout=300)
+
+    def keadm(self, *arguments: str) -> tuple[int, str]:
+        """Run keadm in the host, and return its exit code and output."""
+        done = self.machine.say("beehive", "keadm", *arguments, timeout=300)
+        return done.returncode, done.stdout + done.stderr
+
+    def upgrade(self, version: str, *more: str) -> tuple[int, str]:
+        """Upgrade by hand."""
+        return self.keadm("upgrade", "edge", "--force", "--toVersion", version, *more)
+
+    def publish(self, version: str, variant: Variant = Variant.GOOD, **relations: str) -> None:
+        """Add both packages of a version to the repository. `relations` are `replaces` and `needs` of `broker`."""
+        number = version.removeprefix("v")
+        files: dict[str, str | Path] = {PROGRAM: standin(version, variant), CONFIG: f"default of {number}\n"}
+        self.build("libbroker", number, {LIBRARY: number})
+        self.build("broker", number, {**files, "/usr/lib/systemd/system/broker.service": _UNIT}, **relations)
+
+    def build(self, name: str, number: str, files: Mapping[str, str | Path], **relations: str) -> None:
+        """Add one package to the repository."""
+        tree = self.machine.path("/srv/tree")
+        shutil.rmtree(tree, ignore_errors=True)
+        for place, content in files.items():
+            path = tree / place.lstrip("/")
+            path.parent.mkdir(parents=True, exist_ok=True)
+            if isinstance(content, str):
+                path.write_text(content)
+            else:
+                shutil.copy(content, path)
+        self._pack(name, number, list(files), relations)
+
+    def files(self, version: str) -> list[Path]:
+        """Return the repository's files of a version."""
+        return sorted(self.machine.path(REPOSITORY).glob(f"*[-_]{version.removeprefix('v')}-*{self.suffix}"))
+
+    def withdraw(self, version: str) -> None:
+        """Remove a version from the repository."""
+        for file in self.files(version):
+            file.unlink()
+        self.index()
+
+    def running(self) -> str:
+        """Return the version of the service's process."""
+        pid = self.machine.show("broker.service", "MainPID")["MainPID"]
+        return self.shell(f"cp /proc/{pid}/exe /tmp/running; /tmp/running --version").split()[-1]
+
+    def state(self) -> set[str]:
+        """Return every version that the process, the files and the package database show, after verifying the files."""
+        assert self.damaged() == []
+        library = self.machine.path(LIBRARY).read_text()
+        return {self.running(), f"v{library}", *(f"v{one.partition('-')[0]}" for one in self.versions())}
+
+    def wait_until_paused(self) -> None:
+        """Wait until a package's script waits."""
+        wait_until(lambda: not self.machine.say("test", "-e", PAUSED).returncode, "a script waits", 200, self.explain)
+
+    def explain(self) -> str:
+        """Return the journal, for a failure message."""
+        return self.machine.journal("-u", "beehive*", "-u", "broker")
+
+    @abc.abstractmethod
+    def _pack(self, name: str, number: str, files: list[str], relations: Mapping[str, str]) -> None: ...
+
+    @abc.abstractmethod
+    def index(self) -> None:
+        """Write the repository's index, and make it the host's only source."""
+
+    @abc.abstractmethod
+    def install(self, name: str, version: str) -> None:
+        """Install a package as an administrator would."""
+
+    @abc.abstractmethod
+    def hold(self) -> None:
+        """Keep both packages from being upgraded."""
+
+    @abc.abstractmethod
+    def is_held(self) -> bool:
+        """Return whether both are still held."""
+
+    @abc.abstractmethod
+    def versions(self) -> list[str]:
+        """Return the database's versions of both packages."""
+
+    @abc.abstractmethod
+    def damaged(self) -> list[str]:
+        """Return the package manager's complaints, apart from an edited configuration file."""
+
+
+class DebHost(PackageHost):
+    """A host with apt."""
+
+    suffix, lock = ".deb", "/var/lib/dpkg/lock-frontend"
+
+    def _pack(self, name: str, number: str, files: list[str], relations: Mapping[str, str]) -> None:
+        control = self.machine.path("/srv/tree/DEBIAN")
+        control.mkdir()
+        fields = f"Package: {name}\nVersion: {number}-1\nArchitecture: all\nMaintainer: nobody\nDescription: a test\n"
+        if CONFIG in files:
+            fields += f"Depends: {', '.join(filter(None, (f'libbroker (= {number}-1)', relations.get('needs'))))}\n"
+            (control / "conffiles").write_text(f"{CONFIG}\n")
+            # The old version's postrm runs when the new files are in place and the database does not know it yet.
+            for script, text in (("postrm", _WAIT), ("postinst", _START)):
+                (control / script).write_text(f"#!/bin/sh -e\n{text}")
+                (control / script).chmod(0o755)
+        if other := relations.get("replaces"):
+            fields += f"Conflicts: {other}\nReplaces: {other}\n"
+        (control / "control").write_text(fields)
+        self.shell(f"chmod 755 /srv/tree/DEBIAN; dpkg-deb -Znone --build /srv/tree {REPOSITORY}")
+
+    def index(self) -> None:
+        self.shell(
+            f"echo 'deb [trusted=yes] file:{REPOSITORY} ./' > /etc/apt/sources.list; cd {REPOSITORY}; "
+            'for f in *.deb; do dpkg-deb -f $f; echo "Filename: ./$f"; echo "Size: $(stat -c %s $f)"; '
+            'echo "SHA256: $(sha256sum < $f | cut -c-64)"; echo; done > Packages'
+        )
+
+    def install(self, name: str, version: str) -> None:
+        self.shell(f"apt-get update; apt-get install -y {name}={version.removeprefix('v')}-1")
+
+    def hold(self) -> None:
+        self.shell("apt-mark hold broker libbroker")
+
+    def is_held(self) -> bool:
+        return self.shell("apt-mark showhold").split() == ["broker", "libbroker"]
+
+    def versions(self) -> list[str]:
+        return self.shell("dpkg-query -W -f '${Version} ' broker libbroker").split()
+
+    def damaged(self) -> list[str]:
+        found = self.machine.say("sh", "-c", "dpkg --audit; dpkg --verify broker libbroker; ls /var/lib/dpkg/updates")
+        return [line for line in (found.stdout + found.stderr).splitlines() if CONFIG not in line]
+
+
+class RpmHost(PackageHost):
+    """A host with Debian's builds of rpm and dnf."""
+
+    suffix, lock = ".rpm", "/var/lib/rpm/.rpm.lock"
+
+    def __init__(self, forge: HostFactory) -> None:
+        image = forge.directory / "rpm.img"
+        copy_image(base_image((*PACKAGES, "rpm", "dnf", "createrepo-c"), "1280M"), image)
+        super().__init__(forge, image)
+        settings = {
+            "/etc/rpm/macros": "%_dbpath /var/lib/rpm\n",  # Debian's default is in the home directory.
+            "/etc/dnf/vars/releasever": "12\n",
+            "/etc/yum.repos.d/local.repo": f"[local]\nname=local\nbaseurl=file://{REPOSITORY}\ngpgcheck=0\n",
+        }
+        for place, text in settings.items():
+            self.machine.path(place).parent.mkdir(parents=True, exist_ok=True)
+            self.machine.path(place).write_text(text)
+
+    def _pack(self, name: str, number: str, files: list[str], relations: Mapping[str, str]) -> None:
+        spec = f"Name: {name}\nVersion: {number}\nRelease: 1\nSummary: a test\nLicense: MIT\nAutoReqProv: no\n"
+        scripts = ""
+        if CONFIG in files:
+            spec += f"Requires: libbroker = {number}-1 {relations.get('needs', '')}\n"
+            # The old version's preun runs when the database has both versions.
+            scripts = f"%preun\n{_WAIT}%posttrans\n{_START}"
+        elif name == "libbroker":
+            spec += "Provides: /bin/sh\n"  # The host's own programs are not in rpm's database.
+        if other := relations.get("replaces"):
+            spec += f"Obsoletes: {other}\n"
+        listed = "".join(f"%config {file}\n" if file == CONFIG else f"{file}\n" for file in files)
+        spec += f"%description\na test\n%install\ncp -a /srv/tree/. %{{buildroot}}\n{scripts}%files\n{listed}"
+        self.machine.path("/srv/package.spec").write_text(spec)
+        macros = (f"_rpmdir {REPOSITORY}", "_rpmfilename %%{NAME}-%%{VERSION}-1.rpm", "__os_install_post %{nil}")
+        macros += ("_binary_payload w0.ufdio", "_build_id_links none")
+        self.machine.run("rpmbuild", "-bb", *(f"--define={one}" for one in macros), "/srv/package.spec", timeout=300)
+
+    def index(self) -> None:
+        self.shell(f"createrepo_c {REPOSITORY}")
+
+    def install(self, name: str, version: str) -> None:
+        self.shell(f"dnf -y --refresh install {name}-{version.removeprefix('v')}")
+
+    def hold(self) -> None:
+        self.shell("echo 'exclude=broker libbroker' >> /etc/yum.repos.d/local.repo")
+
+    def is_held(self) -> bool:
+        return "broker" not in self.shell("dnf -q --refresh repoquery")
+
+    def versions(self) -> list[str]:
+        return self.shell("rpm -q --qf '%{EVR} ' broker libbroker").split()
+
+    def damaged(self) -> list[str]:
+        found = self.machine.say("rpm", "--verify", "broker", "libbroker")
+        return [line for line in (found.stdout + found.stderr).splitlines() if CONFIG not in line]
