@@ -69,13 +69,14 @@ def _rancher(program: str, service: str, role: str, *, start_timeout: float, por
     )
 
 
-def _kubelet(*files: str) -> Preset:
+def _kubelet(*files: str, packages: tuple[str, ...] = ()) -> Preset:
     target = Target(
         service=KUBELET,
         image_path="/usr/local/bin/kubelet",
         config="/var/lib/kubelet/config.yaml",
         files=("/var/lib/kubelet/kubeadm-flags.env", "/etc/default/kubelet", "/etc/sysconfig/kubelet", *files),
         database="",
+        packages=packages,
     )
     return Preset(target=target, executable="/usr/bin/kubelet")
 
@@ -83,7 +84,11 @@ def _kubelet(*files: str) -> Preset:
 PRESETS = {
     EDGECORE: Preset(target=Target(), allow=Images().allow, kubernetes=False),
     KUBELET: _kubelet(),
-    KUBERNETES: _kubelet("/var/lib/kubelet/instance-config.yaml", "/etc/kubernetes/kubelet.conf"),
+    KUBERNETES: _kubelet(
+        "/var/lib/kubelet/instance-config.yaml",
+        "/etc/kubernetes/kubelet.conf",
+        packages=(KUBELET, "kubeadm", "kubectl"),
+    ),
     "k3s": _rancher("k3s", "k3s", "server", start_timeout=300, port=6443),
     "k3s-agent": _rancher("k3s", "k3s-agent", "agent", start_timeout=300, port=6443),
     "rke2-server": _rancher("rke2", "rke2-server", "server", start_timeout=900, port=9345),

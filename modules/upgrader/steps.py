@@ -179,25 +179,27 @@ class Steps:
         note = await self._check_packages(task, current)
         has_image = not spec.rollback and needs_image(host, spec)
         build = await anyio.to_thread.run_sync(staging.read_build, host.layout, version) if has_image else None
-        silence = await anyio.to_thread.run_sync(self._check_kubeadm, task) if host.layout.runs_kubeadm else 0.0
+        silence = await anyio.to_thread.run_sync(self._check_kubeadm, task, current)
         note = "; ".join(filter(None, (preflight.kubeadm_advice(host), note)))
         return Outcome(reason=note, from_version=current, to_version=version, build=build, wait_seconds=silence)
 
-    def _check_kubeadm(self, task: Task) -> float:
+    def _check_kubeadm(self, task: Task, current: str) -> float:
         """Check a kubeadm node, and return for how long its upgrade may keep it silent."""
-        from modules.upgrader.kubeadm import check as kubeadm_check  # noqa: PLC0415 - loads grpclib
+        host, spec = self._host, task.spec
+        if spec.rollback or not host.layout.runs_kubeadm:
+            return 0.0
+        from modules.upgrader.kubeadm import check, packages  # noqa: PLC0415 - loads grpclib
 
         def report(text: str) -> None:
             progress = StepProgress(uid=task.uid, attempt=task.attempt, step=task.step, text=sanitised(text))
             anyio.from_thread.run_sync(self._publish, progress)
 
-        host, spec = self._host, task.spec
-        if spec.rollback:
-            return 0.0
-        kubeadm_check.check_host(host, spec.upgrade_tool)
+        check.check_host(host, spec.upgrade_tool)
+        staged = host.layout.upgrade(spec.version)
+        programs = packages.unpack(host, current, spec.version) if host.layout.packages else staged
         if not spec.require_confirmation:  # Nothing from the image runs as root before that. keadm checks again.
-            kubeadm_check.check_upgrade(Kubeadm(host, spec.version, host.layout.upgrade(spec.version)), report)
-        return kubeadm_check.silence(host)
+            check.check_upgrade(Kubeadm(host, spec.version, programs), report)
+        return check.silence(host)
 
     async def _prefetch(self, task: Task) -> Outcome:
         """Stage the image as `Check` would. A host that `Check` would skip has nothing to download."""

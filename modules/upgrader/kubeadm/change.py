@@ -7,6 +7,7 @@ static Pods stay as kubeadm has left them, and the result says that the upgrade 
 import contextlib
 import logging
 from collections.abc import Callable
+from pathlib import Path
 
 import msgspec
 from msgspec.structs import replace
@@ -18,6 +19,7 @@ from beehive.messages.host import AttemptResult
 from beehive.text import shortened
 from modules.upgrader.host import kubeadm
 from modules.upgrader.host.kill import kill_leftovers, mark
+from modules.upgrader.host.process import boot_id, uptime
 from modules.upgrader.kubeadm.check import check_host, check_upgrade
 from modules.upgrader.kubeadm.commands import ExplainedError, Kubeadm
 from modules.upgrader.kubeadm.copies import Copies
@@ -37,11 +39,24 @@ class KubeadmChange(ProgramChange):
 
     def __init__(self, attempt: Attempt) -> None:
         super().__init__(attempt)
-        self._copies = Copies(self.files, self.layout)
+        self._copies = Copies(self.files, self.layout, attempt.key)
         self._mark = f"{attempt.key}:{self.layout.root}"
 
     def _tool(self) -> Kubeadm:
-        return Kubeadm(self.host, self.plan.to_version, self.layout.upgrade(self.plan.to_version))
+        return Kubeadm(self.host, self.plan.to_version, self._programs())
+
+    def _programs(self) -> Path:
+        """Return the directory with the new kubeadm and kubectl."""
+        return self.layout.upgrade(self.plan.to_version)
+
+    def _provide_programs(self) -> None:
+        """Require that this directory has the programs that were checked."""
+        if load_extracted(self.layout, self.plan.to_version) is None:
+            raise RejectedError("the staged kubeadm is not the one that was checked; start the upgrade again")
+
+    def _install_companions(self) -> None:
+        for name, path in kubeadm.companions(self.layout).items():
+            self.files.install(self._programs() / name, path, path)
 
     def interrupt(self) -> str:
         try:
@@ -61,15 +76,11 @@ class KubeadmChange(ProgramChange):
     # ---- Forward ----------------------------------------------------------------------------------------------------
 
     def prepare(self) -> None:
-        if self.record.starts == 1 and not self.record.boots:
-            self._copies.forget()
-        if (
-            self._copies.is_remembered()
-        ):  # The phase is repeated for its hooks, and kubeadm has changed the files since.
+        if self._copies.is_remembered():  # The phase is repeated for its hooks, and kubeadm has already run.
             return
         if self.plan.event == "Upgrade":
             check_host(self.host, self.plan.tool)
-            self.check()
+            self._provide_programs()
             tool = self._tool()
             if self.record.boots:
                 tool.wait_for_api()
@@ -85,8 +96,7 @@ class KubeadmChange(ProgramChange):
 
     def check(self) -> None:
         super().check()
-        if load_extracted(self.layout, self.plan.to_version) is None:
-            raise RejectedError("the staged kubeadm is not the one that was checked; start the upgrade again")
+        self._provide_programs()
 
     def apply(self) -> None:
         tool = self._tool()
@@ -102,9 +112,8 @@ class KubeadmChange(ProgramChange):
             self._copies.repair()
             self._copies.sync()
         note = "; ".join(filter(None, (f"ran {tool.command}", self.record.snapshot)))
-        self.record = replace(self.record, snapshot=note)
-        for name, path in kubeadm.companions(self.layout).items():
-            self.files.install(self.layout.upgrade(self.plan.to_version) / name, path, path)
+        self.record = replace(self.record, snapshot=note, stopped_at=uptime(), stopped_boot=boot_id())
+        self._install_companions()
         super().apply()
 
     def _explained(self, action: Callable[[], None]) -> None:

@@ -25,12 +25,12 @@ _PATTERNS = (
 class Copies:
     """The two copies of a host's files."""
 
-    def __init__(self, files: Files, layout: Layout) -> None:
+    def __init__(self, files: Files, layout: Layout, key: str) -> None:
         self._files, self._layout = files, layout
         self.backup = layout.home / "control-plane"
         """The state before the control plane's last upgrade began, with the snapshot. A retry leaves it alone."""
-        self._latest = layout.home / "before-kubeadm"
-        """The state before the current run of kubeadm."""
+        self._latest = layout.home / "before-kubeadm" / key
+        """The state before the latest run of kubeadm in the attempt `key`."""
         self._synced: dict[Path, tuple[int, int]] = {}
 
     def back_up(self) -> str:
@@ -49,8 +49,8 @@ class Copies:
         return self._latest.is_dir()
 
     def forget(self) -> None:
-        """Delete what `remember` has saved."""
-        self._files.remove_tree(self._latest)
+        """Delete what `remember` has saved, for any attempt."""
+        self._files.remove_tree(self._latest.parent)
 
     def _save(self, directory: Path, *, with_snapshot: bool) -> None:
         files, temporary = self._files, directory.with_name(f".{directory.name}.new")

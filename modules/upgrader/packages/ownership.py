@@ -35,9 +35,10 @@ def ownership_note(host: Host) -> str:
     """Return the warning for a program that Beehive would replace without its package manager, or an empty string."""
     owner = foreign_owner(host)
     setting = f"upgrader.targets.{host.layout.target}" if host.layout.target else "upgrader.target"
+    names = ", ".join(dict.fromkeys((owner, *host.config.target.packages)))
     return owner and (
         f"{host.layout.executable} belongs to the package {owner}, whose next version will overwrite it; set "
-        f"`install: package` and `packages: [{owner}]` in {setting}"
+        f"`install: package` and `packages: [{names}]` in {setting}"
     )
 
 

@@ -456,6 +456,10 @@ class UpgradeExecutor:
 def _change_of(attempt: UpgradeExecutor) -> Change:
     if attempt.record.plan.config:
         return ConfigChange(attempt)
+    if attempt.layout.runs_kubeadm and attempt.record.plan.packages:
+        from modules.upgrader.kubeadm.packages import KubeadmPackageChange  # noqa: PLC0415 - few hosts need it
+
+        return KubeadmPackageChange(attempt)
     if attempt.layout.runs_kubeadm:
         from modules.upgrader.kubeadm.change import KubeadmChange  # noqa: PLC0415 - loads a gRPC client
 

@@ -1,0 +1,79 @@
+"""Upgrades a kubeadm node from packages.
+
+The checks and `kubeadm upgrade` run from a copy of the packages' programs. The package manager then installs all
+packages in one transaction, so nothing is installed unless kubeadm has succeeded.
+"""
+
+import contextlib
+import shutil
+import subprocess
+import tarfile
+from pathlib import Path, PurePosixPath
+
+from beehive.errors import RejectedError
+from modules.upgrader.host import kubeadm, preflight
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.service import COMMAND_ENVIRONMENT
+from modules.upgrader.kubeadm.change import KubeadmChange
+from modules.upgrader.packages.change import PackageChange
+from modules.upgrader.packages.store import Store
+from modules.upgrader.packages.target import transaction_name
+
+_PROGRAMS = ("kubelet", *kubeadm.COMPANIONS)
+_TO_TAR = {".deb": ("dpkg-deb", "--fsys-tarfile", "/dev/stdin"), ".rpm": ("rpm2archive", "-")}
+
+
+def unpack(host: Host, old: str, new: str) -> Path:
+    """Copy the programs out of the downloaded packages, and return their directory. Raises RejectedError or OSError."""
+    store, directory = Store(host.files, host.layout.package_store), _directory(host)
+    transaction = store.load(transaction_name(host, old, new))
+    host.files.remove_tree(directory)
+    host.files.directory(directory)
+    for stored in transaction.install if transaction else ():
+        if stored.package.name in host.layout.packages and store.is_intact(stored):
+            _extract(store.path(stored), directory)
+    if missing := [name for name in _PROGRAMS if not (directory / name).is_file()]:
+        raise RejectedError(f"the downloaded packages of {new} have no {missing[0]}; add it to the target's `packages`")
+    preflight.check_flags(host, directory / "kubelet")
+    return directory
+
+
+def _directory(host: Host) -> Path:
+    return host.layout.home / "unpacked"
+
+
+def _extract(package: Path, directory: Path) -> None:
+    command = _TO_TAR[package.suffix]
+    with (
+        package.open("rb") as file,
+        subprocess.Popen(command, stdin=file, stdout=subprocess.PIPE, env=COMMAND_ENVIRONMENT) as child,
+    ):
+        try:
+            with tarfile.open(fileobj=child.stdout, mode="r|*") as archive:
+                for member in archive:
+                    path = PurePosixPath(member.name)
+                    is_program = member.isfile() and path.name in _PROGRAMS and path.parent.name in ("bin", "sbin")
+                    if is_program and (content := archive.extractfile(member)):
+                        with (directory / path.name).open("wb") as copy:
+                            shutil.copyfileobj(content, copy)
+                        (directory / path.name).chmod(0o755)
+        except tarfile.TarError as error:
+            raise RejectedError(f"{command[0]} cannot unpack {package}: {error}") from None
+
+
+class KubeadmPackageChange(KubeadmChange, PackageChange):
+    """Runs kubeadm as its first base class does, and installs and restores as the second does."""
+
+    def _programs(self) -> Path:
+        return _directory(self.host)
+
+    def _provide_programs(self) -> None:
+        unpack(self.host, self.plan.from_version, self.plan.to_version)
+
+    def _install_companions(self) -> None:
+        """Do nothing, as they are among the packages."""
+
+    def clean_up(self, *, restored: bool) -> None:
+        super().clean_up(restored=restored)
+        with contextlib.suppress(OSError):
+            self.files.remove_tree(self._programs())
