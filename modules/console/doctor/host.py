@@ -179,7 +179,7 @@ class HostDoctor:
                     f"{name} {current.version} is installed, but {unit} does not run it steadily",
                     f"systemctl status {unit}",
                 )
-            elif not host.config.images.allow:
+            elif not (host.config.images.allow or host.layout.packages):  # Packages may come from repositories.
                 yield check.warning(
                     f"{name} {current.version} has no allowed image", f"beehive keadm targets --allow {name}=REPOSITORY"
                 )

@@ -35,8 +35,11 @@ _SIMULATE = (
     *("--allow-downgrades", "--ignore-hold", "--allow-change-held-packages"),
 )
 _INSTALLS = re.compile(r"^Inst (\S+) (?:\[\S+\] )?\((\S+) ", re.MULTILINE)
+_NEEDS_EXACTLY = re.compile(r"Depends: (\S+) \(= (\S+)\) but ")
 _REMOVES = re.compile(r"^(?:Remv|Purg) (\S+)", re.MULTILINE)
 _CAUSE = re.compile(r"^ \S+ : .*|^E: .*|^W: Failed to fetch .*")
+_CONTROL = 'dpkg-deb --ctrl-tarfile "$0" | tar --extract --to-stdout --no-anchored control'
+"""`dpkg-deb --show` unpacks files with their owners, which the agent's sandbox does not allow."""
 _STATUS = "${Package}\t${Architecture}\t${Version}\t${Status}\n"
 
 
@@ -63,8 +66,12 @@ class Apt:
         return found
 
     def describe(self, file: Path) -> Package | None:
-        output = self._commands.run("dpkg-deb", "--show", "--showformat=${Package} ${Architecture} ${Version}", file)
-        name, architecture, version = _checked(output).split()
+        control = self._commands.run("sh", "-c", _CONTROL, file).text
+        fields = dict(re.findall(r"^(Package|Architecture|Version): *(\S+)", control, re.MULTILINE))
+        try:
+            name, architecture, version = fields["Package"], fields["Architecture"], fields["Version"]
+        except KeyError:
+            raise RejectedError(f"{file} is not a Debian package, or is damaged") from None
         is_usable = architecture in ("all", *self._architectures)
         return Package(self._name(name, architecture), version) if is_usable else None
 
@@ -90,7 +97,14 @@ class Apt:
             options = [*self._options(online=False), *(f"--with-source={file}" for file in offered.values())]
             source, hint = "the image's /packages", ""
         wanted = [choose(name, version, self._versions(name, options), source, hint) for name in names]
-        output = self._commands.run("apt-get", *options, *_SIMULATE, *(f"{one.name}={one.version}" for one in wanted))
+        while True:  # apt considers only the newest version of a dependency, unless it is given another.
+            specs = (f"{one.name}={one.version}" for one in wanted)
+            output = self._commands.run("apt-get", *options, *_SIMULATE, *specs)
+            named = {one.name for one in wanted}
+            exact = {name: needed for name, needed in _NEEDS_EXACTLY.findall(output.text) if name not in named}
+            if not (output.code and exact):
+                break
+            wanted += [Package(*one) for one in exact.items()]
         return list(dict.fromkeys((*(Package(*found) for found in _INSTALLS.findall(_checked(output))), *wanted)))
 
     def download(self, package: Package) -> Path:

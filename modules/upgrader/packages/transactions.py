@@ -54,7 +54,7 @@ class Packages:
                 # A package that is already installed is installed again if possible, as its files may have changed.
                 is_there = installed.get(package.name, Installed("")).version == package.version
                 with contextlib.suppress(*((UnavailableError,) if is_there else ())):
-                    install.append(self._obtain(package, offered or {}))
+                    install.append(self._obtain(package, offered or {}, is_installed=is_there))
             return self._complete(name, install, (), offered or {}, require_previous=require_previous)
 
     def fetch_earlier(self, name: str, version: str, *, require_previous: bool = True) -> Transaction:
@@ -72,13 +72,14 @@ class Packages:
         own = (file for file in files if file.suffix == self._manager.suffix)
         return {package: file for file in own if (package := self._manager.describe(file))}
 
-    def _obtain(self, package: Package, offered: Mapping[Package, Path]) -> Stored:
+    def _obtain(self, package: Package, offered: Mapping[Package, Path], *, is_installed: bool) -> Stored:
+        """The package manager's cache counts only for what is installed, as it also keeps files that were refused."""
         if package in offered:
             return self._store.add(package, offered[package])
         if stored := self._store.find(package):
             return stored
         with contextlib.suppress(RejectedError):  # A file in the cache may be damaged.
-            if cached := self._describe(self._manager.cached(package)).get(package):
+            if is_installed and (cached := self._describe(self._manager.cached(package)).get(package)):
                 return self._store.add(package, cached)
         return self._store.add(package, self._manager.download(package))
 
@@ -97,7 +98,7 @@ class Packages:
         names = (*(one.package.name for one in install), *remove)
         for package in (Package(one, installed[one].version) for one in names if one in installed):
             try:
-                previous.append(self._obtain(package, offered))
+                previous.append(self._obtain(package, offered, is_installed=True))
             except UnavailableError as error:
                 if require_previous:
                     raise RejectedError(

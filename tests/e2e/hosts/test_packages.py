@@ -1,5 +1,7 @@
 """Targets with `install: package`, on booted hosts with real apt and dpkg, or real dnf and rpm."""
 
+import functools
+import re
 import uuid
 
 import pytest
@@ -11,13 +13,26 @@ from beehive.messages.tasks import TaskSpec
 from modules.taskmanager.edge.module import RECORD
 from modules.taskmanager.edge.state import Attempt
 from modules.taskmanager.edge.state import Record as Kept
-from tests.support.hosts.edge import NEW, OLD
+from tests.support.hosts.edge import NEW, OLD, PYTHON
 from tests.support.hosts.machine import wait_until
-from tests.support.hosts.packages import CONFIG, PAUSE, PROGRAM, SCRIPTS_LOG, DebHost
-from tests.support.servers.standins import Variant
+from tests.support.hosts.packages import (
+    CONFIG,
+    FAIL,
+    IMAGES,
+    PAUSE,
+    PAUSED,
+    PROGRAM,
+    REPOSITORY,
+    SCRIPTS_LOG,
+    DebHost,
+    RpmHost,
+)
+from tests.support.servers.images import OciLayout
+from tests.support.servers.standins import Variant, standin
 
 BAD, AGENT, IMAGE = "v1.24.0", "beehive-edge.service", "registry.example/broker"
 EDITED = "edited by the administrator\n"
+BOTH = pytest.mark.parametrize("host", [DebHost, RpmHost], indirect=True)
 pytestmark = pytest.mark.timeout(1200)
 
 
@@ -61,7 +76,7 @@ def assert_at(host, version):
     assert host.machine.path(CONFIG).read_text() == EDITED
 
 
-@pytest.mark.parametrize("host", [DebHost], indirect=True)
+@pytest.mark.parametrize("host", [DebHost, pytest.param(RpmHost, marks=pytest.mark.exhaustive)], indirect=True)
 def test_held_packages_survive_a_power_cut_an_upgrade_and_a_bad_version(host):
     host.machine.path(PAUSE).touch()
     host.machine.sync()
@@ -90,3 +105,147 @@ def test_held_packages_survive_a_power_cut_an_upgrade_and_a_bad_version(host):
     assert results(host)["Upgrade"].status == "True", host.explain()
     assert_at(host, OLD)
     assert set(host.machine.path(SCRIPTS_LOG).read_text().splitlines()) == {"0022 0"}, "scripts run unrestricted"
+
+
+@BOTH
+@pytest.mark.exhaustive
+def test_packages_come_from_the_image_and_a_rollback_removes_what_they_added(host):
+    host.build("extra", "1.23.0", {"/usr/share/extra": ""})
+    host.build("unrelated", "1.23.0", {"/usr/share/unrelated": ""})
+    host.publish(NEW, needs="extra")
+    files = {f"/packages/{file.name}": file.read_bytes() for file in (*host.files(OLD), *host.files(NEW))}
+    OciLayout(host.machine.path(IMAGES)).add(NEW, [files])
+    host.shell("rm -r /srv/repository/*")
+
+    give_job(host, NEW, image="registry.example/other")
+    assert "does not allow images" in results(host)["Check"].reason
+    give_job(host, NEW, image=IMAGE)
+    done = results(host)
+    assert [one.status for one in done.values()] == ["True"] * 3, done
+    assert host.state() == {NEW}
+    assert host.machine.path("/usr/share/extra").exists()
+    assert not host.machine.path("/usr/share/unrelated").exists()
+
+    assert f"install {OLD} of the packages broker" in host.keadm("rollback", "edge", "--dry-run")[1]
+    code, said = host.keadm("rollback", "edge")
+    assert code == 0, said
+    assert host.state() == {OLD}
+    assert not host.machine.path("/usr/share/extra").exists()
+
+
+@BOTH
+@pytest.mark.exhaustive
+def test_unsafe_plans_are_refused_before_the_stop(host):
+    host.build("bystander", "1.0.0", {"/usr/share/bystander": ""})
+    host.publish(BAD, Variant.CRASHING, replaces="bystander")
+    host.index()
+    host.install("bystander", "v1.0.0")
+    pid = host.machine.show("broker.service", "MainPID")
+
+    def refusal(version):
+        code, said = host.upgrade(version)
+        assert code != 0
+        assert host.machine.show("broker.service", "MainPID") == pid
+        return said
+
+    assert "would remove bystander" in refusal(BAD)
+    assert "No package broker of v1.99.0 is in this host's repositories; found: 1.24.0-1" in refusal("v1.99.0")
+    host.configure(packages=["libbroker"])
+    assert "belongs to the package broker, so installing libbroker would not replace it" in refusal(NEW)
+    host.configure()
+    host.publish(BAD, Variant.CRASHING)
+    host.withdraw(OLD)
+    assert "requireRollbackPackages" in refusal(NEW)
+
+    host.configure(requireRollbackPackages=False)
+    code, said = host.upgrade(BAD)
+    assert (code, "only the program was put back" in said) == (1, True), said
+    assert host.running() == OLD
+
+
+@BOTH
+@pytest.mark.exhaustive
+def test_upgrade_waits_for_the_lock_and_outlives_a_killed_keadm(host):
+    script = f"import fcntl, time; f = open({host.lock!r}, 'w'); fcntl.lockf(f, fcntl.LOCK_EX); time.sleep(1000)"
+    host.machine.run("systemd-run", "--unit=other", PYTHON, "-c", script)
+    pid = host.machine.show("broker.service", "MainPID")
+    host.machine.path(PAUSE).touch()
+    give_job(host, NEW)
+    log = host.machine.path("/var/log/kubeedge")
+    wait_until(
+        lambda: any("another package manager holds" in file.read_text() for file in log.glob("*.log")),
+        "keadm waits for the lock", 200, host.explain,
+    )  # fmt: skip
+    assert host.machine.show("broker.service", "MainPID") == pid
+
+    host.machine.run("systemctl", "stop", "other")
+    host.wait_until_paused()
+    host.machine.kill_main("beehive-tool@*")
+    host.machine.run("rm", PAUSED)
+    assert results(host)["RollBack"].status == "True", host.explain()
+    assert_at(host, OLD)
+
+
+@BOTH
+@pytest.mark.exhaustive
+def test_replacing_the_file_of_a_package_is_reported_and_still_works(host):
+    host.configure(install="file")
+    OciLayout(host.machine.path(IMAGES)).add(NEW, [{PROGRAM: standin(NEW)}])
+    note = "belongs to the package broker, whose next version will overwrite it; set `install: package`"
+    assert note in host.upgrade(NEW, "--dry-run")[1]
+    describe = (
+        "import sys; from modules.upgrader import config, inventory; from modules.upgrader.host.hosts import Hosts; "
+        f"settings = config.Config(targets={{'broker': config.NamedTarget(executable={PROGRAM!r})}}); "
+        "print({one.name: one.package for one in inventory.Describer(Hosts(settings)).describe().targets})"
+    )
+    assert host.machine.run(PYTHON, "-c", describe).strip() == "{'edgecore': '', 'broker': 'broker'}"
+    give_job(host, NEW, image=IMAGE)
+    done = results(host)
+    assert note in done["Check"].reason
+    assert (done["Upgrade"].status, host.running()) == ("True", NEW)
+
+
+@pytest.mark.parametrize(
+    "host", [functools.partial(DebHost, with_tools=True), RpmHost], ids=["Deb", "Rpm"], indirect=True
+)
+@pytest.mark.exhaustive
+def test_only_a_signed_repository_is_used(host):
+    host.serve_with_key()
+    give_job(host, NEW)
+    done = results(host)
+    assert list(done) == ["Check"]
+    assert re.search("Release file|GPG check FAILED", done["Check"].reason), done
+    host.sign()
+    give_job(host, NEW)
+    done = results(host)
+    assert (done["Check"].reason, done["Upgrade"].status) == ("", "True"), done
+    assert_at(host, NEW)
+
+
+@BOTH
+@pytest.mark.exhaustive
+def test_failed_script_and_failed_hook_are_rolled_back(host):
+    host.machine.path(FAIL).touch()
+    code, said = host.upgrade(NEW)
+    assert (code, "Rolled back" in said, "script" in said) == (1, True, True), said
+    assert_at(host, OLD)
+
+    hook = "echo $(systemctl is-active broker) $({executable} --version) > /srv/hook; exit 1"
+    host.configure(hooks={"afterInstall": [{"run": ["sh", "-c", hook]}]})
+    assert host.upgrade(NEW)[0] == 1
+    seen = host.machine.path("/srv/hook").read_text().split()
+    assert (seen[0], seen[-1]) == ("inactive", NEW), "the package's script had started the service"
+    assert_at(host, OLD)
+
+
+@pytest.mark.parametrize("host", [DebHost], indirect=True)
+@pytest.mark.exhaustive
+def test_package_that_is_changed_by_hand_after_the_check_stops_the_attempt(host):
+    give_job(host, NEW, require_confirmation=True)
+    wait_until(lambda: host.edge.agent().attempt.step == "WaitingConfirmation", "the check ends", 200, host.explain)
+    host.build("libbroker", "1.22.5", {"/usr/share/libbroker/version": "1.22.5"})
+    host.machine.run("dpkg", "--install", *(f"{REPOSITORY}/{file.name}" for file in host.files("v1.22.5")))
+    pid = host.machine.show("broker.service", "MainPID")
+    assert host.keadm("ctl", "confirm")[0] == 0
+    assert "libbroker was changed after the check" in results(host)["Upgrade"].reason
+    assert (host.machine.show("broker.service", "MainPID"), host.versions()) == (pid, ["1.22.0-1", "1.22.5-1"])

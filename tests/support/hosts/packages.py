@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from tests.support.hosts.edge import OLD, Edge
+from tests.support.hosts.edge import OLD, PYTHON, Edge
 from tests.support.hosts.forge import HostFactory
 from tests.support.hosts.machine import copy_image, wait_until
 from tests.support.hosts.root import PACKAGES, base_image
@@ -19,10 +19,16 @@ from tests.support.servers.standins import Variant, standin
 PROGRAM, CONFIG, LIBRARY = "/usr/bin/broker", "/etc/broker.conf", "/usr/share/libbroker/version"
 REPOSITORY, IMAGES = "/srv/repository", "/var/lib/beehive/images"
 PAUSE, PAUSED = "/srv/pause", "/run/paused"
-"""If the first file exists, a package's script removes it, creates the second, and waits forever."""
+"""If the first file exists, a package's script removes it, creates the second, and waits until that is gone."""
+FAIL = "/srv/fail"
+"""If this file exists, a package's script removes it and fails."""
 SCRIPTS_LOG = "/srv/scripts.log"
 _UNIT = f"[Service]\nExecStart={PROGRAM} --state=/var/lib/broker\n[Install]\nWantedBy=multi-user.target\n"
-_WAIT = f"if [ -e {PAUSE} ]; then rm {PAUSE}; sync -f /srv; touch {PAUSED}; sleep 1000; fi\n"
+_WAIT = (
+    f"if [ -e {PAUSE} ]; then rm {PAUSE}; sync -f /srv; touch {PAUSED}; fi\nwhile [ -e {PAUSED} ]; do sleep 0.2; done\n"
+)
+_FAIL = f"if [ -e {FAIL} ]; then rm {FAIL}; echo 'the script refuses'; exit 1; fi\n"
+_KEY, _URL = "/etc/repository.asc", "http://127.0.0.1:8080"
 _START = (
     f'echo "$(umask) $(grep NoNewPrivs /proc/self/status | cut -f2)" >> {SCRIPTS_LOG}\n'
     "systemctl daemon-reload\nsystemctl enable --quiet broker\nsystemctl restart broker\n"
@@ -34,7 +40,11 @@ class PackageHost(abc.ABC):
 
     suffix: str
 
-    def __init__(self, forge: HostFactory, image: Path | None = None) -> None:
+    def __init__(self, forge: HostFactory, *, with_tools: bool = False) -> None:
+        """Create the host without booting it. `with_tools` adds rpm, dnf and GnuPG."""
+        image = forge.directory / "tools.img" if with_tools else None
+        if image:
+            copy_image(base_image((*PACKAGES, "rpm", "dnf", "createrepo-c"), "1280M"), image)
         self.edge = Edge(forge.machine(image))
         self.machine = self.edge.machine
         self.edge.install(standin(OLD))
@@ -109,6 +119,24 @@ class PackageHost(abc.ABC):
         """Wait until a package's script waits."""
         wait_until(lambda: not self.machine.say("test", "-e", PAUSED).returncode, "a script waits", 200, self.explain)
 
+    def serve_with_key(self) -> None:
+        """Serve the repository on the host's own loopback address, and require signatures by a new key."""
+        self.shell(
+            "gpg -q --batch --passphrase '' --quick-generate-key repository rsa2048 sign never 2>/dev/null; "
+            f"gpg --armor --export > {_KEY}; chmod 644 {_KEY}; "
+            f"systemd-run {PYTHON} -m http.server -b 127.0.0.1 -d {REPOSITORY} 8080"
+        )
+        probe = f"import urllib.request; urllib.request.urlopen('{_URL}')"
+        wait_until(lambda: not self.machine.say(PYTHON, "-c", probe).returncode, "the repository answers", 120)
+        self._require_signatures()
+
+    @abc.abstractmethod
+    def _require_signatures(self) -> None: ...
+
+    @abc.abstractmethod
+    def sign(self) -> None:
+        """Sign the repository with the key."""
+
     def explain(self) -> str:
         """Return the journal, for a failure message."""
         return self.machine.journal("-u", "beehive*", "-u", "broker")
@@ -151,10 +179,11 @@ class DebHost(PackageHost):
         control.mkdir()
         fields = f"Package: {name}\nVersion: {number}-1\nArchitecture: all\nMaintainer: nobody\nDescription: a test\n"
         if CONFIG in files:
-            fields += f"Depends: {', '.join(filter(None, (f'libbroker (= {number}-1)', relations.get('needs'))))}\n"
+            fields += f"Depends: libbroker (= {number}-1)\n"
+            fields += f"Pre-Depends: {relations['needs']}\n" if "needs" in relations else ""
             (control / "conffiles").write_text(f"{CONFIG}\n")
             # The old version's postrm runs when the new files are in place and the database does not know it yet.
-            for script, text in (("postrm", _WAIT), ("postinst", _START)):
+            for script, text in (("postrm", _WAIT), ("postinst", _FAIL + _START)):
                 (control / script).write_text(f"#!/bin/sh -e\n{text}")
                 (control / script).chmod(0o755)
         if other := relations.get("replaces"):
@@ -167,6 +196,15 @@ class DebHost(PackageHost):
             f"echo 'deb [trusted=yes] file:{REPOSITORY} ./' > /etc/apt/sources.list; cd {REPOSITORY}; "
             'for f in *.deb; do dpkg-deb -f $f; echo "Filename: ./$f"; echo "Size: $(stat -c %s $f)"; '
             'echo "SHA256: $(sha256sum < $f | cut -c-64)"; echo; done > Packages'
+        )
+
+    def _require_signatures(self) -> None:
+        self.shell(f"echo 'deb [signed-by={_KEY}] {_URL} ./' > /etc/apt/sources.list")
+
+    def sign(self) -> None:
+        self.shell(
+            f'cd {REPOSITORY}; printf "Date: %s\\nSHA256:\\n %s %s Packages\\n" "$(date -Ru)" '
+            "$(sha256sum < Packages | cut -c-64) $(stat -c %s Packages) | gpg --clearsign > InRelease"
         )
 
     def install(self, name: str, version: str) -> None:
@@ -192,9 +230,7 @@ class RpmHost(PackageHost):
     suffix, lock = ".rpm", "/var/lib/rpm/.rpm.lock"
 
     def __init__(self, forge: HostFactory) -> None:
-        image = forge.directory / "rpm.img"
-        copy_image(base_image((*PACKAGES, "rpm", "dnf", "createrepo-c"), "1280M"), image)
-        super().__init__(forge, image)
+        super().__init__(forge, with_tools=True)
         settings = {
             "/etc/rpm/macros": "%_dbpath /var/lib/rpm\n",  # Debian's default is in the home directory.
             "/etc/dnf/vars/releasever": "12\n",
@@ -210,7 +246,7 @@ class RpmHost(PackageHost):
         if CONFIG in files:
             spec += f"Requires: libbroker = {number}-1 {relations.get('needs', '')}\n"
             # The old version's preun runs when the database has both versions.
-            scripts = f"%preun\n{_WAIT}%posttrans\n{_START}"
+            scripts = f"%pre\n{_FAIL}%preun\n{_WAIT}%posttrans\n{_START}"
         elif name == "libbroker":
             spec += "Provides: /bin/sh\n"  # The host's own programs are not in rpm's database.
         if other := relations.get("replaces"):
@@ -224,6 +260,14 @@ class RpmHost(PackageHost):
 
     def index(self) -> None:
         self.shell(f"createrepo_c {REPOSITORY}")
+
+    def _require_signatures(self) -> None:
+        changes = f"s,file://.*,{_URL},; s,gpgcheck=0,gpgcheck=1,"
+        self.shell(f"rpm --import {_KEY}; sed -i '{changes}' /etc/yum.repos.d/local.repo")
+
+    def sign(self) -> None:
+        self.shell(f"rpmsign -D '_gpg_name repository' -D '__gpg /usr/bin/gpg' --addsign {REPOSITORY}/*.rpm")
+        self.index()
 
     def install(self, name: str, version: str) -> None:
         self.shell(f"dnf -y --refresh install {name}-{version.removeprefix('v')}")
