@@ -2,12 +2,16 @@
 
 import contextlib
 import functools
+import io
 import re
+import subprocess
+import tarfile
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from beehive.errors import RejectedError, UnavailableError
+from modules.upgrader.host.service import COMMAND_ENVIRONMENT
 from modules.upgrader.packages import locks
 from modules.upgrader.packages.commands import Commands, Output
 from modules.upgrader.packages.model import Installed, Package, choose
@@ -38,8 +42,6 @@ _INSTALLS = re.compile(r"^Inst (\S+) (?:\[\S+\] )?\((\S+) ", re.MULTILINE)
 _NEEDS_EXACTLY = re.compile(r"Depends: (\S+) \(= (\S+)\) but ")
 _REMOVES = re.compile(r"^(?:Remv|Purg) (\S+)", re.MULTILINE)
 _CAUSE = re.compile(r"^ \S+ : .*|^E: .*|^W: Failed to fetch .*")
-_CONTROL = 'dpkg-deb --ctrl-tarfile "$0" | tar --extract --to-stdout --no-anchored control'
-"""`dpkg-deb --show` unpacks files with their owners, which the agent's sandbox does not allow."""
 _STATUS = "${Package}\t${Architecture}\t${Version}\t${Status}\n"
 
 
@@ -66,7 +68,7 @@ class Apt:
         return found
 
     def describe(self, file: Path) -> Package | None:
-        control = self._commands.run("sh", "-c", _CONTROL, file).text
+        control = _control(file, self._commands.timeout)
         fields = dict(re.findall(r"^(Package|Architecture|Version): *(\S+)", control, re.MULTILINE))
         try:
             name, architecture, version = fields["Package"], fields["Architecture"], fields["Version"]
@@ -174,6 +176,22 @@ class Apt:
 
     def repair(self) -> None:
         self._commands.change((*_DPKG, "--configure", "--pending"), _UNATTENDED)
+
+
+def _control(file: Path, timeout: float) -> str:
+    """Return a deb's control file, or nothing. `dpkg-deb --show` changes owners, which the agent's sandbox forbids."""
+    command = ("dpkg-deb", "--ctrl-tarfile", str(file))
+    with contextlib.suppress(subprocess.SubprocessError, tarfile.TarError):
+        done = subprocess.run(command, capture_output=True, env=COMMAND_ENVIRONMENT, timeout=timeout, check=True)
+        with tarfile.open(fileobj=io.BytesIO(done.stdout), mode="r:") as archive:
+            for member in archive:
+                if (
+                    member.name in ("control", "./control")
+                    and member.isfile()
+                    and (text := archive.extractfile(member))
+                ):
+                    return text.read().decode(errors="replace")
+    return ""
 
 
 def _checked(output: Output) -> str:

@@ -19,8 +19,6 @@ from modules.upgrader.redaction import log_excerpt
 _log = logging.getLogger("beehive.tool")
 _UNIT = Service("beehive-packages")
 _ENVIRONMENT = COMMAND_ENVIRONMENT | {"LC_ALL": "C.UTF-8"}
-_RECORDED = 'umask 022; "$@" >"$0/output" 2>&1; echo $? >"$0/code"'
-"""Keeps the result in files, because systemd drops its clients when a package makes it re-execute."""
 _POLL = 0.2
 _STOP_MARGIN = 120.0
 
@@ -84,25 +82,27 @@ class Commands:
 
     def _in_unit(self, argv: Sequence[str | Path], environment: Mapping[str, str]) -> Output:
         self.wait_for_unit()
-        directory = self._host.layout.package_store
-        for name in ("output", "code"):
-            (directory / name).unlink(missing_ok=True)
+        services, log = self._host.services, self._host.layout.package_store / "output"
+        services.forget(_UNIT)
+        log.unlink(missing_ok=True)
         variables = {**_ENVIRONMENT, **environment}
         if "/beehive-recover.service" in Path("/proc/self/cgroup").read_text(encoding="utf-8"):
             variables["SYSTEMD_OFFLINE"] = "1"  # A script that starts the service would wait for this very unit.
         started = Commands(self._host, self.timeout + _STOP_MARGIN).run(
-            "systemd-run", "--quiet", "--collect", f"--unit={_UNIT.name}", "--description=Beehive installs packages",
+            "systemd-run", "--quiet", f"--unit={_UNIT.name}", "--description=Beehive installs packages",
             "--property=Type=oneshot", f"--property=TimeoutStartSec={self.timeout:.0f}",
             *(f"--setenv={name}={value}" for name, value in variables.items()),
-            "/bin/sh", "-c", _RECORDED, directory, *argv,
+            f"--property=StandardOutput=file:{log}", "--", *argv,
         )  # fmt: skip
+        # The result is read from the unit, because systemd drops its clients when a package makes it re-execute.
         self.wait_for_unit()
-        if not (directory / "output").exists():
+        status = services.status(_UNIT)  # Only a unit that has failed is still loaded.
+        services.forget(_UNIT)
+        if not log.exists():
             raise UnavailableError(f"{argv[0]} cannot be started: {started.errors.strip()}")
-        text = (directory / "output").read_text(encoding="utf-8", errors="replace")
-        with contextlib.suppress(FileNotFoundError, ValueError):
-            return Output(int((directory / "code").read_text(encoding="ascii")), text)
-        raise UnavailableError(f"{argv[0]} was killed, or did not end within {self.timeout:g} s")
+        if status.signal:
+            raise UnavailableError(f"{argv[0]} was killed, or did not end within {self.timeout:g} s")
+        return Output(status.exit_code or 0, log.read_text(encoding="utf-8", errors="replace"))
 
     def wait_for_unit(self) -> None:
         """Wait for the command that a killed keadm has left running."""
