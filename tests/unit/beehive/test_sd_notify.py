@@ -74,7 +74,7 @@ async def test_blocked_loop_stops_watchdog_messages(channel: socket.socket, tmp_
 
 @pytest.mark.long
 async def test_failed_start_sends_no_ready(channel: socket.socket, tmp_path: Path) -> None:
-    async with process("broken", channel, tmp_path) as ended:
+    async with process("broken", channel, tmp_path, watchdog="600000000") as ended:
         assert await ended.wait() == 70
     with pytest.raises(BlockingIOError):
         channel.recv(100)
