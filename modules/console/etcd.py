@@ -21,6 +21,8 @@ from modules.informer.responses import error_message, succeeded
 HEADER = ("NODE", "MEMBER", "ROLE", "VOTER", "LAG", "DB", "WHY")
 _PROBE = re.compile(r"failed to check etcd member status: https?://\S+ ")
 
+NO_REPORT = "has no report yet"
+
 
 class _ConfigMap(Struct, frozen=True):
     data: dict[str, str] | None = None
@@ -61,7 +63,7 @@ def read(body: bytes, where: str) -> Report:
     report = _decoded(body, where)
     if report is None:
         raise RejectedError(
-            f"ConfigMap {where} has no report yet; set the chart value etcd.distribution, or run the cloud with "
+            f"ConfigMap {where} {NO_REPORT}; set the chart value etcd.distribution, or run the cloud with "
             "etcdmanager.endpoints set"
         )
     return report

@@ -45,7 +45,7 @@ class Event(Struct, frozen=True, rename="camel"):
     message: str = ""
     type: str = "Normal"
     count: int = 1
-    last_timestamp: str = ""
+    last_timestamp: str | None = ""
 
 
 class Line(NamedTuple):
@@ -105,11 +105,11 @@ def _of_events(job: NodeUpgradeJob, events: Iterable[Event]) -> Iterator[Line]:
         level = "WARN" if event.type == "Warning" else "INFO"
         again = f" (x{event.count})" if event.count > 1 else ""
         if subject.uid == meta.uid:
-            yield Line(event.last_timestamp, level, meta.name, f"{event.reason}: {event.message}{again}")
+            yield Line(event.last_timestamp or "", level, meta.name, f"{event.reason}: {event.message}{again}")
         elif subject.kind == "Node" and event.reason == started and event.message.startswith(prefix):
             what = f"started{again}: {event.message[len(prefix) :]}"
             if not is_older(event.last_timestamp, meta.creation_timestamp):
-                yield Line(event.last_timestamp, level, subject.name, what)
+                yield Line(event.last_timestamp or "", level, subject.name, what)
 
 
 def is_older(one: str | None, other: str | None) -> bool:

@@ -6,8 +6,10 @@ from collections.abc import Container, Iterable, Mapping
 from msgspec import Struct
 
 from beehive.api.inventory import Inventory, connection_of, inventory_of, running_version
+from beehive.api.kinds import reference
 from beehive.api.node import Node, hold_of, is_ready
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, NodeUpgradeJob
+from beehive.api.work import summary_of, work_of
 from modules.console.view import message_of
 from modules.taskmanager.codes import clean_version, one_line
 
@@ -63,8 +65,9 @@ def entries_by_node(jobs: Iterable[NodeUpgradeJob], names: Container[str] | None
             if (names is None or entry.node_name in names) and not (ended and entry.phase in (PENDING, IN_PROGRESS)):
                 found[entry.node_name].append(
                     JobEntry(
-                        job=job.metadata.name, target=job.spec.target or "", from_version=entry.historic_version,
-                        version=job.spec.version_for(entry.node_name), phase=entry.phase,
+                        job=reference(job), target=job.spec.target or "", from_version=entry.historic_version,
+                        version=summary_of(job.spec) if work_of(job.spec) else job.spec.version_for(entry.node_name),
+                        phase=entry.phase,
                         reason_code=entry.reason_code, message=message_of(entry, job), since=entry.since,
                     )
                 )  # fmt: skip

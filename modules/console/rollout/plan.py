@@ -83,6 +83,27 @@ def plain(expected: Preview) -> dict[str, Any]:
 def lines(expected: Preview, *, everything: bool = False, screen: int | None = None) -> list[str]:
     """Format the preview. `everything` names all nodes."""
     snapshot, template = expected.snapshot, expected.snapshot.template
+    rows = [["STAGE", "NODES", "MAY FAIL", "THEN", "WHICH"]]
+    for share, names in expected.stages:
+        tolerated = tolerance(template.failure_tolerate).max_failures(len((*names, *share.members, *share.queued)))
+        which = ", ".join(names) if everything else some(names)
+        rows.append([share.stage.name, f"{len(names):,}", f"{tolerated:,}", gates(share.stage), which or "-"])
+    body = (
+        table(rows, screen=screen)
+        if expected.stages
+        else [f"All stages have passed. To catch up: {some(snapshot.find(DUE)) or 'none'}"]
+    )
+    return [
+        *wrapped(headlines(expected), screen),
+        "",
+        *body,
+        *wrapped((f"Warning: {one}" for one in warnings(expected)), screen),
+    ]
+
+
+def headlines(expected: Preview) -> list[str]:
+    """Return the sentences above the table of stages."""
+    snapshot, template = expected.snapshot, expected.snapshot.template
     failure = "rolls back" if snapshot.rollout.spec.on_failure == api.ROLL_BACK else "halts"
     head = [
         f"Rollout {snapshot.rollout.metadata.name} to {template.version}, revision {snapshot.status.revision}: "
@@ -95,17 +116,19 @@ def lines(expected: Preview, *, everything: bool = False, screen: int | None = N
     ordered = (name for _, names in expected.stages for name in names)
     if servers := [name for name in ordered if upgrades_control_plane(template, snapshot.observed.nodes[name])]:
         head += kubeadm_order(servers)
-    rows = [["STAGE", "NODES", "MAY FAIL", "THEN", "WHICH"]]
-    for share, names in expected.stages:
-        tolerated = tolerance(template.failure_tolerate).max_failures(len((*names, *share.members, *share.queued)))
-        which = ", ".join(names) if everything else some(names)
-        rows.append([share.stage.name, f"{len(names):,}", f"{tolerated:,}", gates(share.stage), which or "-"])
-    body = (
-        table(rows, screen=screen)
-        if expected.stages
-        else [f"All stages have passed. To catch up: {some(snapshot.find(DUE)) or 'none'}"]
-    )
-    return [*wrapped(head, screen), "", *body, *wrapped((f"Warning: {one}" for one in warnings(expected)), screen)]
+    return head
+
+
+def released_by_approval(expected: Preview) -> list[str]:
+    """Say which nodes an approval of the current stage lets start: those of the stages up to the next approval."""
+    found = []
+    for share, names in expected.stages[1:]:
+        found.append(
+            f"Stage {share.stage.name} will upgrade {count_of(len(names))}: {some(names, limit=20) or 'none'}."
+        )
+        if share.stage.approval == api.MANUAL:
+            return [*found, "The rollout then waits for another approval."]
+    return found or ["No stage follows, so the rollout is then complete."]
 
 
 def _find_reverting(snapshot: Snapshot) -> list[str]:

@@ -40,7 +40,8 @@ def headline(rollout: NodeRollout) -> str:
         return f"{start} has not started this template. If that lasts, check that Beehive's cloud side is running."
     counts = (
         (status.in_progress, "in progress"),
-        (status.pending, "pending"),
+        (count_returned(rollout), "rolled back"),
+        (status.pending - count_returned(rollout), "not started" if status.failure else "pending"),
         (status.failed, "failed"),
         (status.changed_by_hand, "changed by hand"),
         (status.held_nodes, "held"),
@@ -50,6 +51,25 @@ def headline(rollout: NodeRollout) -> str:
     attempt = f", attempt {status.attempt}" if status.attempt > 1 else ""
     updated = f"{status.updated:,} of {status.total:,} updated"
     return f"{start} (revision {status.revision}{attempt}) is {status.phase}: {updated}{more}."
+
+
+def count_returned(rollout: NodeRollout) -> int:
+    """Count the nodes that the rollout has rolled back. The status has them as pending, because a retry takes them."""
+    status = rollout.status
+    rolled_back = sum(row.rolled_back for row in status.stages or ())
+    return max(0, min(status.pending, rolled_back - status.changed_by_hand))
+
+
+def stage_phase(rollout: NodeRollout, row: StageStatus) -> str:
+    """Return the stage's present state. The stored phase says only how far it once came."""
+    failure = rollout.status.failure
+    if failure is None or row.phase == api.FAILED:
+        return row.phase
+    if row.rolled_back and not row.upgraded:
+        return api.ROLLED_BACK
+    if failure.roll_back and row.upgraded:
+        return api.ROLLING_BACK if rollout.status.phase == api.ROLLING_BACK else "NotRolledBack"
+    return row.phase if row.phase == api.PASSED else "Stopped"
 
 
 def waiting(rollout: NodeRollout, now: float) -> str:
@@ -86,7 +106,7 @@ def _stage_table(rollout: NodeRollout, now: float, screen: int | None) -> list[s
     rows += [
         [
             row.name,
-            row.phase,
+            stage_phase(rollout, row),
             f"{_done(row):,}/{row.total:,}",
             f"{row.failed:,}",
             f"{row.skipped:,}",

@@ -41,7 +41,8 @@ def decide(rollout: NodeRollout, jobs: Collection[NodeUpgradeJob], claim: Claim,
         step = _stop(snapshot, status.failure)
     step = _wait_for_other_jobs(snapshot, step)
     rows = (stage.count_nodes(snapshot, row, share) for row, share in zip(status.stages or (), shares, strict=True))
-    status, prefetch_job, unneeded = plan_prefetch(snapshot, replace(status, stages=tuple(rows)), shares)
+    status = replace(status, stages=tuple(rows))
+    status, prefetch_job, unneeded = plan_prefetch(snapshot, _recount_failure(snapshot, status, shares), shares)
     return Decision(
         status=summary.summarise(snapshot, status, step),
         changes=tuple(_change_jobs(snapshot, step)),
@@ -117,6 +118,18 @@ def _complete_failure(snapshot: Snapshot, failure: Failure) -> Failure:
     return replace(
         failure, message=summary.one_line(failure.message), roll_back=wanted and failure.reason in _ROLLED_BACK_FOR
     )
+
+
+def _recount_failure(snapshot: Snapshot, status: RolloutStatus, shares: Sequence[Share]) -> RolloutStatus:
+    """Keep the number of failed nodes in the failure's message current. Those in progress may fail after the first."""
+    failure = status.failure
+    if failure is None or failure.reason != model.TOO_MANY_FAILURES:
+        return status
+    for row, share in zip(status.stages or (), shares, strict=True):
+        if row.name == failure.stage and (found := stage.check_failures(snapshot, row, share)[0]):
+            message = summary.one_line(found.message) if found.reason == failure.reason else failure.message
+            return replace(status, failure=replace(failure, message=message))
+    return status
 
 
 def _stop(snapshot: Snapshot, failure: Failure) -> Step:

@@ -75,11 +75,7 @@ def advance(snapshot: Snapshot, row: StageStatus, share: Share) -> Step:
             name=row.name, phase=api.UPGRADING, start_time=row.start_time or rfc3339(snapshot.observed.now)
         )
     row = count_nodes(snapshot, row, share)
-    failed = snapshot.filter(share.members, FAILED) if row.failed else []
-    tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(row.total)
-    if any(upgrades_control_plane(snapshot.template, snapshot.observed.nodes[name]) for name in failed):
-        tolerated = 0
-    failure = find_failure(snapshot, stage.name, failed, tolerated, row.total)
+    failure, tolerated = check_failures(snapshot, row, share)
     if failure := failure or (_fail_by_hand(snapshot, share) if row.failed + row.rolled_back > tolerated else None):
         return Step(reason=failure.reason, row=row, failure=failure)
     open_jobs, jobs = snapshot.find_open_jobs(stage.name), None
@@ -101,6 +97,15 @@ def advance(snapshot: Snapshot, row: StageStatus, share: Share) -> Step:
     return replace(
         step, stage=jobs.stage, queued=jobs.queued, tolerated=jobs.tolerated, create=jobs.create, wake_at=wake_at
     )
+
+
+def check_failures(snapshot: Snapshot, row: StageStatus, share: Share) -> tuple[Failure | None, int]:
+    """Return the failure that the stage's nodes or jobs amount to, if any, and how many nodes may fail."""
+    failed = snapshot.filter(share.members, FAILED) if row.failed else []
+    tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(row.total)
+    if any(upgrades_control_plane(snapshot.template, snapshot.observed.nodes[name]) for name in failed):
+        tolerated = 0
+    return find_failure(snapshot, row.name, failed, tolerated, row.total), tolerated
 
 
 def check_passed(snapshot: Snapshot, share: Share) -> Failure | None:

@@ -17,7 +17,7 @@ from modules.registry import MODULES
 from tests import TOP
 from tests.support.docgen.pages import declared, names
 
-PAPERS = sorted([*(TOP / "docs").glob("*.md"), TOP / "README.md"])
+PAPERS = sorted([*(TOP / "docs").glob("*.md"), *(TOP / "docs/guides").glob("*.md"), TOP / "README.md"])
 TEXTS = {path.name: path.read_text(encoding="utf-8") for path in PAPERS}
 _SPAN = re.compile(r"(?<!`)`([^`]+)`(?!`)")
 _FENCE = re.compile(r"^```[a-z]*\n(.*?)^```", re.MULTILINE | re.DOTALL)

@@ -196,7 +196,7 @@ def test_description_gives_the_cause_as_plain_text_and_what_to_do():
     sim.run()
     lines = render.described(sim.rollout, list(sim.jobs.values()), sim.now, everything=False, screen=None)
     assert lines[:2] == [
-        f"Rollout north to {NEW} (revision 1) is Failed: 1 of 5 updated, 4 pending.",
+        f"Rollout north to {NEW} (revision 1) is Failed: 1 of 5 updated, 4 not started.",
         '  canary failed: check errors returned errors{a=" [2J[red] "}',
     ]
     assert lines[2].endswith("beehive rollout retry north")

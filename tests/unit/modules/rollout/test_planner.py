@@ -139,6 +139,19 @@ def test_jobs_of_a_stage_share_its_failure_tolerance():
     assert sim.conditions() == {"Stalled"}
 
 
+def test_failure_message_counts_the_nodes_that_fail_after_the_first():
+    sim = fleet(4)
+    sim.slow, sim.failing = set(sim.nodes), set(sim.nodes)
+    sim.apply(template={"concurrency": 2, "failureTolerate": "0"})
+    sim.run()
+    messages = []
+    for started in list(sim.started):
+        sim.slow.discard(started.node)
+        sim.run()
+        messages.append(sim.status.failure.message.partition(",")[0])
+    assert messages == ["1 of 4 nodes failed", "2 of 4 nodes failed"]
+
+
 def test_failure_in_one_job_stops_the_others_before_the_rollout_reacts():
     sim = fleet(4)
     sim.slow = set(sim.nodes)
