@@ -1,7 +1,6 @@
 """`beehive demo --ui`: a staged rollout of a release that two hosts cannot run, behind the fleet page."""
 
 import re
-import time
 from collections.abc import Callable
 
 from beehive.api import noderollout as api
@@ -35,7 +34,7 @@ _ROLLOUT = {
 }
 
 
-def run_page(runner: ScenarioRunner, tell: Callable[[str], None]) -> None:
+def run_page(runner: ScenarioRunner, tell: Callable[[str], None], *, keep: bool) -> None:
     """Start the page and the rollout, and keep each Node's version current, as a kubelet would, until interrupted."""
     cluster = runner.cluster
     for name, site in _SITES.items():
@@ -47,13 +46,9 @@ def run_page(runner: ScenarioRunner, tell: Callable[[str], None]) -> None:
         assert address is not None
         cluster.create_rollout(JOB, _ROLLOUT)
         tell(f" Open {address[1]}/rollouts/{JOB}{address[2]}")
+        if keep:
+            tell(f" Inspect it with: kubectl --kubeconfig {cluster.directory}/kubeconfig get nro,nuj -o wide")
         tell(" Approve the canary there once it has soaked. Press Ctrl-C to stop the demo.")
-        shown: dict[str, str] = {}
-        while True:
-            for name, host in runner.hosts.items():
-                if (version := host.reported_version()) and version != shown.get(name):
-                    cluster.set_version(name, version)
-                    shown[name] = version
-            time.sleep(1)
+        runner.report_versions()
     finally:
         page.end()

@@ -40,11 +40,11 @@ def run(scenario_name: str, *, as_json: bool, keep: bool, ui: bool = False) -> i
             runner.set_up()
             if ui:
                 with contextlib.suppress(KeyboardInterrupt, SystemExit):
-                    page.run_page(runner, lambda text: _print(text, quiet=False))
+                    page.run_page(runner, lambda text: _print(text, quiet=False), keep=keep)
                 return 0
             good = (_run_rollout if scenario.staged else _run_job)(scenario_name, runner, as_json)
             if keep:
-                _keep_running(directory, "nro,nuj" if scenario.staged else f"{runner.kind.short_name} {JOB}")
+                _keep_running(runner, directory, "nro,nuj" if scenario.staged else f"{runner.kind.short_name} {JOB}")
         finally:
             runner.end()
     return 0 if good else 1
@@ -124,12 +124,12 @@ def _next_scenarios(name: str) -> list[str]:
     return names[after : after + 2]
 
 
-def _keep_running(directory: Path, objects: str) -> None:
+def _keep_running(runner: ScenarioRunner, directory: Path, objects: str) -> None:
     """Keep the demo running until Ctrl-C."""
     with contextlib.suppress(KeyboardInterrupt, SystemExit):
         print(f"\n Still running. Inspect it with: kubectl --kubeconfig {directory}/kubeconfig get {objects} -o wide")
         print(" Press Ctrl-C to stop it.", flush=True)
-        signal.pause()
+        runner.report_versions()
 
 
 @contextlib.contextmanager

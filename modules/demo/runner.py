@@ -167,6 +167,16 @@ class ScenarioRunner:
 
         wait_until(all_open, 10, "The uncordon of all nodes")
 
+    def report_versions(self) -> None:
+        """Keep each Node's version current, as its kubelet would, until interrupted."""
+        shown: dict[str, str] = {}
+        while True:
+            for name, host in self.hosts.items():
+                if (version := host.reported_version()) and version != shown.get(name):
+                    self.cluster.set_version(name, version)
+                    shown[name] = version
+            time.sleep(1)
+
     def end(self) -> None:
         """Stop all processes on all hosts."""
         for host in self.hosts.values():

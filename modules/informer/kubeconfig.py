@@ -25,6 +25,8 @@ class Selection(Struct, frozen=True):
 
     cluster: dict[str, Any]
     user: dict[str, Any]
+    cluster_name: str = ""
+    user_name: str = ""
 
     def document(self) -> dict[str, Any]:
         """Return a kubeconfig that holds only this context."""
@@ -104,7 +106,10 @@ def select(paths: Sequence[Path], context: str) -> Selection | None:
 
     chosen = named("context", context)
     return Selection(
-        named("cluster", chosen.get("cluster")), named("user", chosen["user"]) if chosen.get("user") else {}
+        named("cluster", chosen.get("cluster")),
+        named("user", chosen["user"]) if chosen.get("user") else {},
+        str(chosen.get("cluster")),
+        str(chosen.get("user") or ""),
     )
 
 

@@ -4,6 +4,7 @@ import anyio
 import msgspec
 from msgspec import Struct
 
+from beehive.api.kinds import CONFIG_UPDATES
 from beehive.errors import UnavailableError
 from modules.informer.client import Client
 from modules.informer.responses import succeeded
@@ -53,4 +54,6 @@ class Access:
                 return ""
         except (UnavailableError, msgspec.MsgspecError):
             return ""
-        return f"Your account may not {permission.verb} {permission.resource}. The role beehive-operator allows it."
+        role = {"nodes": "", CONFIG_UPDATES.plural: "beehive-configurer"}.get(permission.resource, "beehive-operator")
+        advice = f" The role {role} allows it." if role else ""
+        return f"Your account may not {permission.verb} {permission.resource}.{advice}"

@@ -9,18 +9,26 @@ from msgspec import Struct
 
 from beehive.api import noderollout
 from beehive.api.kinds import kind_of, reference
+from beehive.api.node import Node, hold_of
 from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.work import summary_of
 from beehive.errors import RejectedError
+from beehive.text import some
 from modules.console.job import actions as job_actions
 from modules.console.job import rollback
 from modules.console.job.build import job_of
+from modules.console.job.client import Jobs
+from modules.console.node import hold as holds
+from modules.console.node.client import change_node
 from modules.console.resource import Patch
 from modules.console.rollout import actions as rollout_actions
+from modules.console.rollout import plan as rollout_plan
 from modules.console.rollout.client import Rollouts
-from modules.console.rollout.plan import Cluster, snapshot_of
+from modules.console.rollout.plan import snapshot_of
+from modules.informer.client import Client
 from modules.taskmanager.codes import nodes
+from modules.ui import new_rollout
 from modules.ui.access import Permission
 from modules.ui.cluster import Snapshot
 
@@ -28,15 +36,18 @@ from modules.ui.cluster import Snapshot
 class Request(Struct, frozen=True, kw_only=True):
     """An action that the page asks about, or has confirmed."""
 
-    kind: Literal["job", "rollout"]
+    kind: Literal["job", "rollout", "node", "new-rollout"]
     name: str
     action: str
     confirmed: str = ""
     """The `Action.state` that the operator saw. Without it, nothing is changed."""
+    reason: str = ""
+    """Why a node is held."""
+    form: new_rollout.Form = new_rollout.Form()
 
 
 class Action(NamedTuple):
-    """Something that can be done to a job or a rollout in its present state."""
+    """Something that can be done to a job, a rollout or a node in its present state."""
 
     name: str
     label: str
@@ -45,28 +56,65 @@ class Action(NamedTuple):
     """What must not have changed between the question and the confirmation."""
     describe: Callable[[], list[str]]
     """Returns what the action would touch. Raises RejectedError if it is not possible."""
-    perform: Callable[[Rollouts], Awaitable[str]]
+    perform: Callable[[Client], Awaitable[str]]
     """Makes the change, and returns the path of the view that shows its result."""
     is_dangerous: bool = False
 
 
 def find(request: Request, snapshot: Snapshot, now: float) -> Action:
     """Return the requested action. Raise RejectedError if it is not on offer, or if its object has changed."""
-    found = next(
-        (one for one in offered(request.kind, request.name, snapshot, now) if one.name == request.action), None
-    )
+    choices = offered(request.kind, request.name, snapshot, now, request)
+    found = next((one for one in choices if one.name == request.action), None)
     if found is None or request.confirmed not in ("", found.state):
         raise _changed(request.kind)
     return found
 
 
-def offered(kind: str, name: str, snapshot: Snapshot, now: float) -> list[Action]:
-    """Return the actions that make sense for this job or rollout now."""
+def offered(kind: str, name: str, snapshot: Snapshot, now: float, request: Request | None = None) -> list[Action]:
+    """Return the actions that make sense for this object now. `request` has what the operator has typed."""
     if kind == "job" and (job := snapshot.job(name)):
         return list(_of_job(job, snapshot))
     if kind == "rollout" and name in snapshot.rollouts:
         return list(_of_rollout(snapshot.rollouts[name], snapshot, now))
-    return []
+    if kind == "node" and name in snapshot.nodes:
+        return [_of_node(snapshot.nodes[name], request.reason if request else "")]
+    return [_create(request.form if request else new_rollout.Form(), snapshot, now)] if kind == "new-rollout" else []
+
+
+def _of_node(node: Node, reason: str) -> Action:
+    name, is_held = node.metadata.name, hold_of(node) is not None
+
+    def change(current: Node) -> Patch:
+        if current.metadata.uid != node.metadata.uid:
+            raise _changed("node")
+        return holds.release(current) if is_held else holds.hold(current, holds.check_reason(reason))
+
+    async def perform(client: Client) -> str:
+        await change_node(client, name, change, dry=False)
+        return f"/nodes/{name}"
+
+    action = "release" if is_held else "hold"
+    effect = (
+        f"Rollouts will upgrade {name} again. A job that has skipped it needs a retry."
+        if is_held
+        else f"No job or rollout will start {name}, not even a rollback. A task that has begun will finish."
+    )
+    may_patch = Permission("patch", "", "nodes", name)
+    return Action(action, action.capitalize(), may_patch, node.metadata.uid, lambda: [effect], perform)
+
+
+def _create(form: new_rollout.Form, snapshot: Snapshot, now: float) -> Action:
+    def describe() -> list[str]:
+        expected = new_rollout.preview(form, snapshot, now)
+        first = next((f"It begins at once, with {some(names)}." for _, names in expected.stages if names), "")
+        return list(filter(None, (*rollout_plan.headlines(expected), first)))
+
+    async def perform(client: Client) -> str:
+        created = await Rollouts(client).create(new_rollout.manifest_of(form))
+        return f"/rollouts/{created.rollout.metadata.name}"
+
+    may_create = Permission("create", noderollout.GROUP, noderollout.PLURAL)
+    return Action("create", "Create the rollout", may_create, "new", describe, perform)
 
 
 def _of_job(job: NodeUpgradeJob, snapshot: Snapshot) -> Iterator[Action]:
@@ -104,14 +152,14 @@ def _of_job(job: NodeUpgradeJob, snapshot: Snapshot) -> Iterator[Action]:
 
 def _patch_job(
     seen: NodeUpgradeJob, change: Callable[[NodeUpgradeJob], job_actions.Change]
-) -> Callable[[Rollouts], Awaitable[str]]:
+) -> Callable[[Client], Awaitable[str]]:
     def guarded(job: NodeUpgradeJob) -> job_actions.Change:
         if job.metadata.uid != seen.metadata.uid:
             raise _changed("job")
         return change(job)
 
-    async def perform(client: Rollouts) -> str:
-        await client.jobs.change(f"{seen.kind}/{seen.metadata.name}", guarded)
+    async def perform(client: Client) -> str:
+        await Jobs(client).change(f"{seen.kind}/{seen.metadata.name}", guarded)
         return _path_of(seen)
 
     return perform
@@ -125,8 +173,8 @@ def _rollback(job: NodeUpgradeJob, selection: rollback.Selection) -> Action:
     def describe() -> list[str]:
         return rollback.describe(job, selection, job_of(rollback.manifest(job, selection, "", {})).spec.concurrency)
 
-    async def perform(client: Rollouts) -> str:
-        created = await client.jobs.create(rollback.manifest(job, selection, "", {}))
+    async def perform(client: Client) -> str:
+        created = await Jobs(client).create(rollback.manifest(job, selection, "", {}))
         return _path_of(created.job)
 
     may_create = Permission("create", kind_of(job).group, kind_of(job).plural)
@@ -139,18 +187,20 @@ def _of_rollout(rollout: NodeRollout, snapshot: Snapshot, now: float) -> Iterato
     may_patch = Permission("patch", noderollout.GROUP, noderollout.PLURAL, name)
 
     def would_undo() -> list[str]:
-        cluster = Cluster(list(snapshot.rollouts.values()), list(snapshot.jobs.values()), snapshot.nodes)
-        return rollout_actions.would_undo(snapshot_of(rollout, cluster, now))
+        return rollout_actions.would_undo(snapshot_of(rollout, snapshot.for_rollouts(), now))
+
+    def would_approve() -> list[str]:
+        released = rollout_plan.released_by_approval(rollout_plan.preview(rollout, snapshot.for_rollouts(), now))
+        return [f"This approves stage {status.stage} of revision {status.revision}.", *released]
 
     def approve(current: NodeRollout) -> Patch:
         awaited = current.status.phase == noderollout.AWAITING_APPROVAL
         return rollout_actions.approve(current, current.status.stage) if awaited else {}
 
     continues = f"Rollout {name} will continue to {version} with {nodes(status.pending)}, stage by stage."
-    approved = [f"This approves stage {status.stage} of revision {status.revision}.", continues]
     suspended = [f"Rollout {name} will start no node until it is resumed.", _finishing(status.in_progress)]
     choices: tuple[tuple[str, str, Callable[[NodeRollout], Patch], Callable[[], list[str]]], ...] = (
-        ("approve", f"Approve {status.stage}", approve, lambda: approved),
+        ("approve", f"Approve {status.stage}", approve, would_approve),
         ("suspend", "Suspend", rollout_actions.suspend, lambda: suspended),
         ("resume", "Resume", rollout_actions.resume, lambda: [continues]),
         ("retry", "Retry", rollout_actions.retry, lambda: rollout_actions.would_retry(rollout)),
@@ -173,14 +223,14 @@ def _state_of(rollout: NodeRollout) -> str:
     return f"{rollout.metadata.uid}/{noderollout.request_value(rollout.status)}/{rollout.status.stage}"
 
 
-def _patch_rollout(seen: NodeRollout, change: Callable[[NodeRollout], Patch]) -> Callable[[Rollouts], Awaitable[str]]:
+def _patch_rollout(seen: NodeRollout, change: Callable[[NodeRollout], Patch]) -> Callable[[Client], Awaitable[str]]:
     def guarded(rollout: NodeRollout) -> Patch:
         if _state_of(rollout) != _state_of(seen):
             raise _changed("rollout")
         return change(rollout)
 
-    async def perform(client: Rollouts) -> str:
-        await client.change(seen.metadata.name, guarded)
+    async def perform(client: Client) -> str:
+        await Rollouts(client).change(seen.metadata.name, guarded)
         return f"/rollouts/{seen.metadata.name}"
 
     return perform

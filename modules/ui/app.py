@@ -13,24 +13,28 @@ from starlette.routing import Route
 
 from beehive.environment import Environment
 from beehive.errors import BeehiveError
-from modules.console.rollout.client import Rollouts
 from modules.informer.client import Client
-from modules.ui import actions
+from modules.ui import actions, new_rollout
 from modules.ui.access import Access
 from modules.ui.cluster import ClusterView, Snapshot
+from modules.ui.events import Events
+from modules.ui.identity import Identity
 from modules.ui.views import Parts, View
 from modules.ui.views.etcd import etcd_view
 from modules.ui.views.fleet import Fleet
 from modules.ui.views.jobs import entry_view, job_list, job_view
-from modules.ui.views.rollouts import rollout_list, rollout_view
+from modules.ui.views.nodes import node_view
+from modules.ui.views.rollouts import new_rollout_view, rollout_list, rollout_view
 
-_PAGES = ("/", "/rollouts", "/rollouts/{name}", "/jobs", "/jobs/{name:path}", "/etcd")
+_PAGES = ("/", "/rollouts", "/rollouts/{name}", "/jobs", "/new-rollout", "/jobs/{name:path}", "/nodes/{name}", "/etcd")
 _MEDIA_TYPES = {".html": "text/html", ".js": "text/javascript", ".css": "text/css", ".svg": "image/svg+xml"}
 _KINDS = {
     "fleet": ("Nodes", "NodeUpgradeJobs"), "jobs": ("NodeUpgradeJobs",), "job": ("NodeUpgradeJobs", "Nodes"),
     "rollouts": ("NodeRollouts",), "rollout": ("NodeRollouts", "NodeUpgradeJobs"),
+    "node": ("Nodes", "NodeUpgradeJobs"), "new-rollout": ("Nodes", "NodeRollouts"),
 }  # fmt: skip
 """The kinds that each view shows, the essential one first."""
+_WITH_EVENTS = {"rollout": "NodeRollout", "node": "Node"}
 _REFRESH_SECONDS = 5.0
 """The longest pause between two updates. Sentences contain durations, and the page takes silence for a lost server."""
 _MIN_PAUSE, _PAUSE_FACTOR = 0.2, 4.0
@@ -46,7 +50,11 @@ def changes(before: Parts, after: Parts) -> bytes:
 class Page:
     """The handlers of the routes. `guard.Guard` must wrap the application."""
 
-    def __init__(self, client: Client, cluster: ClusterView, environment: Environment, *, read_only: bool) -> None:
+    def __init__(
+        self, client: Client, cluster: ClusterView, identity: Identity, environment: Environment, *, read_only: bool
+    ) -> None:
+        self._identity = identity
+        self._events = Events(client)
         self._client = client
         self._cluster = cluster
         self._environment = environment
@@ -55,7 +63,8 @@ class Page:
         self._files = {one.name: one.read_bytes() for one in (files(__package__) / "static").iterdir()}
         self._views: Mapping[str, View] = {
             "fleet": Fleet(), "jobs": job_list, "job": job_view, "entry": entry_view,
-            "rollouts": rollout_list, "rollout": rollout_view, "etcd": etcd_view,
+            "rollouts": rollout_list, "rollout": rollout_view, "etcd": etcd_view, "node": node_view,
+            "new-rollout": new_rollout_view,
         }  # fmt: skip
         self._is_closed = False
 
@@ -68,6 +77,7 @@ class Page:
         """Return the ASGI application. A read-only one has no route that changes anything."""
         routes = [Route(path, self._file) for path in (*_PAGES, "/static/{file}")]
         routes.append(Route("/api/views/{view}", self._stream))
+        routes.append(Route("/api/plans", self._plan, methods=["POST"]))
         if not self._read_only:
             routes.append(Route("/api/actions", self._act, methods=["POST"]))
         return Starlette(routes=routes)
@@ -89,10 +99,13 @@ class Page:
         sent: Parts = {}
         while not self._is_closed:
             changed, snapshot = self._cluster.next_change(), self._cluster.snapshot()
-            buttons = await self._buttons(view, parameters.get("name", ""), snapshot)
+            name = parameters.get("name", "")
+            buttons = await self._buttons(view, name, snapshot)
+            has_events = view in _WITH_EVENTS and not snapshot.outage
+            events = await self._events.of(_WITH_EVENTS[view], name) if has_events else sent.get("events")
             began = anyio.current_time()
             parts = self._views[view](snapshot, parameters, self._environment.now())
-            parts |= {"cluster": self._state(view, snapshot), "actions": buttons}
+            parts |= {"cluster": self._state(view, snapshot), "actions": buttons, "events": events}
             update, sent = changes(sent, parts), parts
             took = anyio.current_time() - began
             yield update
@@ -104,6 +117,7 @@ class Page:
         kinds = _KINDS.get(view, ())
         return {
             "where": self._client.where,
+            "identity": self._identity,
             "readOnly": self._read_only,
             "outage": snapshot.outage,
             "staleSince": snapshot.stale_since,
@@ -126,6 +140,14 @@ class Page:
             for one in actions.offered(view, name, snapshot, self._environment.now())
         ]
 
+    async def _plan(self, request: Request) -> Response:
+        """Preview the rollout that a form describes."""
+        try:
+            form = msgspec.json.decode(await request.body(), type=new_rollout.Form)
+            return JSONResponse(new_rollout.plan_of(form, self._cluster.snapshot(), self._environment.now()))
+        except (msgspec.MsgspecError, BeehiveError) as error:
+            return JSONResponse({"error": str(error)}, 400)
+
     async def _act(self, request: Request) -> Response:
         """Describe an action or, once it is confirmed, perform it."""
         try:
@@ -135,7 +157,9 @@ class Page:
         try:
             action = actions.find(wanted, self._cluster.snapshot(), self._environment.now())
             if not wanted.confirmed:
-                return JSONResponse({"lines": action.describe(), "state": action.state})
-            return JSONResponse({"path": await action.perform(Rollouts(self._client))})
+                return JSONResponse(
+                    {"lines": action.describe(), "state": action.state, "identity": msgspec.to_builtins(self._identity)}
+                )
+            return JSONResponse({"path": await action.perform(self._client)})
         except BeehiveError as error:
             return JSONResponse({"error": str(error)}, 409)

@@ -14,6 +14,7 @@ from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import Environment, rfc3339
 from beehive.errors import BeehiveError, UnavailableError
 from modules.console import etcd
+from modules.console.rollout.plan import Cluster
 from modules.etcdmanager.report import Report
 from modules.informer.client import Client
 from modules.informer.config import Config
@@ -50,6 +51,13 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     def job(self, name: str) -> NodeUpgradeJob | None:
         """Return the job of any kind with this `reference`."""
         return self.jobs.get(name) or self.other_jobs.get(name)
+
+    def all_jobs(self) -> dict[str, NodeUpgradeJob]:
+        return {**self.jobs, **self.other_jobs}
+
+    def for_rollouts(self) -> Cluster:
+        """Return the objects on which a rollout's plan depends."""
+        return Cluster(list(self.rollouts.values()), list(self.jobs.values()), self.nodes)
 
 
 class ClusterView:

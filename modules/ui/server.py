@@ -15,6 +15,7 @@ from modules.informer.config import Config
 from modules.ui.app import Page
 from modules.ui.cluster import ClusterView
 from modules.ui.guard import Guard
+from modules.ui.identity import identify
 
 _LOOPBACK = "127.0.0.1"
 
@@ -43,7 +44,7 @@ async def serve(api: Config, report: str, port: int, announce: Callable[[str], N
     async with reached(api) as client:
         await client.get("/version")  # a mistake in the kubeconfig is reported here rather than on the page
         cluster = ClusterView(client, api, report, environment)
-        page = Page(client, cluster, environment, read_only=read_only)
+        page = Page(client, cluster, await identify(client, api), environment, read_only=read_only)
         with _listener(port) as listener:
             port = listener.getsockname()[1]
             config = uvicorn.Config(

@@ -1,8 +1,9 @@
-// The buttons of a job or a rollout, and the dialog that says what an action will touch and asks first.
+// The buttons of a job, a rollout or a node, and the dialog that says what an action will touch and asks first.
 
-import { act } from "./api.js";
+import { post } from "./api.js";
 import { h, prose, region } from "./dom.js";
 
+const act = (request) => post("/api/actions", request);
 const dialog = document.getElementById("confirmation");
 
 export function actionBar(kind, { name, navigate }) {
@@ -18,28 +19,31 @@ export function actionBar(kind, { name, navigate }) {
   }, { class: "actions" });
 }
 
-async function confirm(request, { label, isDangerous }, navigate) {
+export async function confirm(request, { label, isDangerous }, navigate) {
   const show = (content, ...buttons) => {
     const close = h("button", { click: () => dialog.close() }, buttons.length ? "Cancel" : "Close");
-    const title = h("h2", { id: "confirmation-title" }, `${label}: ${request.kind} ${request.name}`);
+    const title = h("h2", { id: "confirmation-title" }, `${label}${request.form ? "" : `: ${request.kind}`} ${request.name}`);
     dialog.replaceChildren(title, ...content, h("div", { class: "actions" }, close, buttons));
     if (!dialog.open) dialog.showModal();
     close.focus();
   };
-  const fail = (error) => show([h("p", { class: "notice", role: "alert" }, prose(error.message))]);
+  const fail = (error) => show([h("p", { class: "notice lines", role: "alert" }, prose(error.message))]);
   try {
-    const { lines, state } = await act(request);
+    const { lines, state, identity } = await act(request);
+    const reason = request.action === "hold" && h("input", { maxlength: 200, placeholder: "optional" });
     const perform = async (event) => {
       event.target.disabled = true;
       try {
-        const { path } = await act({ ...request, confirmed: state });
+        const { path } = await act({ ...request, confirmed: state, reason: reason ? reason.value : "" });
         dialog.close();
         if (path !== location.pathname) navigate(path);
       } catch (error) {
         fail(error);
       }
     };
-    show(lines.map((line) => h("p", {}, line)), h("button", { class: isDangerous ? "danger" : "primary", click: perform }, label));
+    const where = h("p", { class: "where" }, "In cluster ", h("b", {}, identity.cluster), ", as ", h("b", {}, identity.user));
+    const content = [where, ...lines.map((line) => h("p", {}, prose(line))), ...(reason ? [h("label", {}, "Reason", reason)] : [])];
+    show(content, h("button", { class: isDangerous ? "danger" : "primary", click: perform }, label));
   } catch (error) {
     fail(error);
   }

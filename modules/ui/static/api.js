@@ -19,8 +19,8 @@ async function request(path, options) {
   throw Object.assign(new Error(error ?? `The request failed with status ${response.status}.`), { isRefusal: true });
 }
 
-export async function act(body) {
-  return (await request("/api/actions", { method: "POST", body: JSON.stringify(body) })).json();
+export async function post(path, body) {
+  return (await request(path, { method: "POST", body: JSON.stringify(body) })).json();
 }
 
 // Follows a view until `signal` aborts, and reconnects whenever the stream ends.

@@ -37,7 +37,7 @@ const STATES = {
   good: ["✓", "Successful", "Completed", "Passed", "Ready", "Connected", "Healthy", "Approved"],
   bad: ["✕", "Failure", "Failed", "Invalid", "NotReady", "Disconnected", "Unhealthy"],
   busy: ["▶", "InProgress", "Progressing", "Upgrading", "CatchingUp", "Soaking", "Running", "Init"],
-  warn: ["!", "Unknown", "AwaitingApproval", "Suspended", "RollingBack", "RolledBack", "Unavailable", "Stale"],
+  warn: ["!", "Unknown", "AwaitingApproval", "Suspended", "RollingBack", "RolledBack", "NotRolledBack", "Unavailable", "Stale", "Held"],
   skip: ["–", "Skipped", "Stopped"],
 };
 
@@ -90,21 +90,67 @@ function relative(element) {
   return element;
 }
 
-export const tick = () => document.querySelectorAll("time").forEach(relative);
+export const tick = () => document.querySelectorAll("time:not(.absolute)").forEach(relative);
 
-// Beehive's own advice marks commands with backticks.
-export const prose = (text) => text.split("`").map((part, index) => (index % 2 ? h("code", {}, part) : part));
+const TIMESTAMP = /(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ)/;
+export const localTime = (at) => new Date(at).toLocaleString([], { dateStyle: "medium", timeStyle: "short" });
+const withLocalTimes = (text) => text.split(TIMESTAMP).map((part, index) =>
+  (index % 2 ? h("time", { class: "absolute", datetime: part, title: part }, localTime(part)) : part));
 
-export function table(headings, rows) {
+// Beehive's own messages mark commands with backticks, and give times in UTC.
+export const prose = (text) => text.split("`").map((part, index) => (index % 2 ? h("code", {}, part) : withLocalTimes(part)));
+
+// With `sorting`, the headings are buttons. Its `by` is a heading, after a minus sign if the order is reversed.
+export function table(headings, rows, sorting) {
   const cells = (row) => row.map((cell, index) => h("td", { "data-label": headings[index] }, h("div", {}, cell)));
-  return h("table", {},
-    h("thead", {}, h("tr", {}, headings.map((text) => h("th", { scope: "col" }, text)))),
+  const heading = (text) => {
+    const order = sorting?.by === text ? "ascending" : sorting?.by === `-${text}` && "descending";
+    const click = () => sorting.change(order === "ascending" ? `-${text}` : text);
+    return h("th", { scope: "col", "aria-sort": order }, sorting ? h("button", { click }, text) : text);
+  };
+  return h("table", { class: sorting && "sortable" },
+    h("thead", {}, h("tr", {}, headings.map(heading))),
     h("tbody", {}, rows.map((row) => h("tr", {}, cells(row)))));
+}
+
+export const compare = new Intl.Collator("en", { numeric: true }).compare;
+
+// A table that is sorted here. `columns` maps each heading to the functions for a row's cell and its sort key.
+export function sortedTable(columns, rows, sorting) {
+  const key = (columns[sorting.by.replace(/^-/, "")] ?? Object.values(columns)[0])[1];
+  const ordered = rows.toSorted((one, other) => compare(key(one), key(other)) || compare(one.name, other.name));
+  if (sorting.by.startsWith("-")) ordered.reverse();
+  return table(Object.keys(columns), ordered.map((row) => Object.values(columns).map(([cell]) => cell(row))), sorting.change && sorting);
+}
+
+// A search field whose text is kept in the address.
+export function searchField(name, label, placeholder, setParameters) {
+  let timer;
+  const input = h("input", { type: "search", placeholder, spellcheck: "false", autocapitalize: "none" });
+  input.addEventListener("input", () => {
+    clearTimeout(timer);
+    timer = setTimeout(() => input.isConnected && setParameters({ [name]: input.value, page: "" }), 200);
+  });
+  const follow = (search) => input !== document.activeElement && (input.value = search.get(name) ?? "");
+  return Object.assign(h("label", {}, label, input), { follow });
+}
+
+export function eventList(events) {
+  if (!events) return null;
+  if (typeof events === "string") return card("Events", h("p", { class: "muted" }, `They cannot be read: ${events}`));
+  if (!events.length) return card("Events", h("p", { class: "muted" }, "There are none. Kubernetes deletes them after an hour."));
+  return card("Events", table(["When", "Reason", "Message"], events.map((one) => [
+    time(one.lastTimestamp), badge(one.type === "Warning" ? "Unknown" : "None", words(one.reason)),
+    [prose(one.message), one.count > 1 && ` (${one.count} times)`],
+  ])));
 }
 
 export const card = (title, ...content) => h("section", { class: "card" }, title && h("h2", {}, title), content);
 export const empty = (title, advice) => h("div", { class: "card empty" }, h("h2", {}, title), h("p", {}, prose(advice)));
 export const link = (kind, name) => h("a", { href: `/${kind}/${encodeURIComponent(name)}` }, name);
+export const entryLink = (job, node) => h("a", { href: `/jobs/${encodeURIComponent(job)}?${new URLSearchParams({ node })}` }, job);
+export const nodeLinks = (names, count) => [
+  names.map((name, index) => [index > 0 && ", ", link("nodes", name)]), count > names.length && ` and ${number(count - names.length)} more`];
 export const stat = (value, label) => h("div", { class: "card stat" }, h("b", {}, value), label);
 
 export function withPrefix(parts, prefix) {

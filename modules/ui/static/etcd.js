@@ -4,11 +4,12 @@ import { badge, card, empty, h, number, region, stat, table, time } from "./dom.
 
 export function etcd() {
   const content = region(draw);
-  const update = (parts) => content.show(parts.get("report"), parts.get("stale"), parts.get("missing"));
+  const update = (parts) => content.show(parts.get("report"), parts.get("stale"), parts.get("missing"), parts.get("isOff"));
   return { title: "etcd", elements: [h("h1", {}, "etcd"), content], streams: () => ({ etcd: { parameters: {}, update } }) };
 }
 
-function draw(report, isStale, missing) {
+function draw(report, isStale, missing, isOff) {
+  if (isOff) return empty("Beehive does not observe etcd here", "That is fine if no job upgrades an etcd node, as on a managed cluster. Otherwise set the chart value `etcd.distribution`, so that such a node starts only when the quorum can spare it.");
   if (!report) return empty("There is no etcd report", `${missing}. On a server, \`beehive etcd status --direct\` asks etcd itself.`);
   const [answer, ...reason] = report.mayGoDown.split(": ");
   const verdict = isStale ? [badge("Stale", "Unknown"), " The report is stale. On a server, run ", h("code", {}, "beehive etcd status --direct"), "."]

@@ -1,45 +1,49 @@
-// The fleet: counts, versions by target, and a searchable list of nodes.
+// The fleet: what needs attention, versions by target, and a list of nodes that can be searched, filtered and sorted.
 
-import { badge, card, empty, h, number, region, stat, sum, table, time } from "./dom.js";
+import { badge, card, empty, entryLink, h, link, number, prose, region, searchField, sum, table, time } from "./dom.js";
+
+const STATES = {
+  failed: ["failed", "bad"], offline: ["offline", "bad"], notReady: ["not Ready", "bad"],
+  expiring: ["certificates end within 30 days", "warn"], held: ["held", "skip"],
+};
 
 export function fleet({ setParameters }) {
-  const counts = region(drawCounts, { class: "stats" });
+  let state = "", sort = "";
+  const attention = region(drawAttention);
+  const counts = region((...data) => drawCounts(setParameters, ...data), { class: "stats filters-by-state", role: "group", "aria-label": "Nodes by state" });
   const versions = region(drawVersions, { class: "columns" });
   const list = region((...data) => drawList(setParameters, ...data));
-  const inputs = {};
-  const field = (name, label, placeholder) => {
-    let timer;
-    const input = () => {
-      clearTimeout(timer);
-      timer = setTimeout(() => inputs[name].isConnected && setParameters({ [name]: inputs[name].value, page: "" }), 200);
-    };
-    inputs[name] = h("input", { type: "search", placeholder, spellcheck: "false", autocapitalize: "none", input });
-    return h("label", {}, label, inputs[name]);
-  };
-  const filters = h("div", { class: "filters", role: "search" },
-    field("q", "Search", "Name or version"), field("labels", "Labels", "region=north,gpu"));
+  const fields = [searchField("q", "Search", "Name or version", setParameters), searchField("labels", "Labels", "region=north,gpu", setParameters)];
   const update = (parts) => {
-    counts.show(parts.get("counts"));
+    attention.show(parts.get("attention"));
+    counts.show(parts.get("counts"), state);
     versions.show(parts.get("versions"));
-    list.show(parts.get("list"), parts.get("list").names.map((name) => parts.get(`node:${name}`)), parts.get("counts").all);
+    list.show(parts.get("list"), parts.get("list").names.map((name) => parts.get(`node:${name}`)), parts.get("counts").all, sort);
   };
   return {
     title: "Fleet",
-    elements: [h("div", { class: "heading" }, h("h1", {}, "Fleet"), filters), counts, versions, list],
+    elements: [h("div", { class: "heading" }, h("h1", {}, "Fleet"), h("div", { class: "filters", role: "search" }, fields)), attention, counts, versions, list],
     streams(search) {
-      for (const [name, input] of Object.entries(inputs)) {
-        if (input !== document.activeElement) input.value = search.get(name) ?? "";
-      }
+      for (const field of fields) field.follow(search);
+      [state, sort] = [search.get("state") ?? "", search.get("sort") ?? "Node"];
       return { fleet: { parameters: Object.fromEntries(search), update } };
     },
   };
 }
 
-function drawCounts({ all, selected, connected, disconnected, ready }) {
-  return all > 0 && [
-    stat(number(selected), selected === all ? "nodes" : `of ${number(all)} nodes match`),
-    stat(number(connected), ["connected", disconnected > 0 && h("div", {}, `${number(disconnected)} disconnected`)]),
-    stat(number(ready), ["Ready", ready < selected && h("div", {}, `${number(selected - ready)} not Ready`)]),
+function drawAttention(items) {
+  return items.length > 0 && card("Needs attention", h("ul", { class: "attention" }, items.map(({ view, name, state, text }) =>
+    h("li", {}, h("span", {}, badge(state)), h("b", {}, view === "jobs" ? "Job " : "Rollout ", link(view, name)), h("span", {}, prose(text))))));
+}
+
+function drawCounts(setParameters, counts, chosen) {
+  const filter = (state, count, label, tone) => h("button", {
+    class: `card stat ${count > 0 && tone ? tone : ""}`, "aria-pressed": String(state === chosen),
+    click: () => setParameters({ state: state === chosen ? "" : state, page: "" }),
+  }, h("b", {}, number(count)), " ", label);
+  return counts.all > 0 && [
+    filter("", counts.selected, counts.selected === counts.all ? "nodes" : `of ${number(counts.all)} nodes match`),
+    Object.entries(STATES).map(([state, [label, tone]]) => filter(state, counts[state], label, tone)),
   ];
 }
 
@@ -54,27 +58,29 @@ function drawVersions(targets) {
   });
 }
 
-function drawList(setParameters, { page, pages, problem }, nodes, all) {
+function drawList(setParameters, { page, pages, problem }, nodes, all, sort) {
   if (problem) return h("p", { class: "notice" }, problem);
-  if (!all) return empty("No nodes are visible", "Create a token with `beehive token create`, and install the agent on a host with it.");
-  if (!nodes.length) return empty("No node matches", "Change the search or the labels. `kubectl get nodes --show-labels` lists the labels.");
+  if (!all) return empty("No nodes are visible", "Set the chart value `agent.enabled`, or install the agent on a host by hand.");
+  if (!nodes.length) return empty("No node matches", "Change the search, the labels or the state. `kubectl get nodes --show-labels` lists the labels.");
   const turn = (label, to) => h("button", { disabled: to < 1 || to > pages, click: () => setParameters({ page: to }) }, label);
   return card("Nodes",
-    table(["Node", "Agent", "Node status", "Targets", "Current job", "Last result"], nodes.map(row)),
+    table(["Node", "Agent", "Node status", "Targets", "Current job", "Last result"], nodes.map(row),
+      { by: sort, change: (by) => setParameters({ sort: by, page: "" }) }),
     pages > 1 && h("div", { class: "pager" }, turn("Previous", page - 1), `Page ${page} of ${number(pages)}`, turn("Next", page + 1)));
 }
 
+export function agentBadge(node) {
+  if (node.connected === null) return badge("None", "Never connected");
+  return node.connected ? badge("Connected") : [badge("Disconnected", "Offline"), h("small", {}, time(node.connectedChanged))];
+}
+
 function row(node) {
-  const entry = (one) => one ? [
-    badge(one.phase),
-    h("small", {}, h("a", { href: `/jobs/${encodeURIComponent(one.job)}?node=${encodeURIComponent(node.name)}` }, one.job)),
-  ] : "–";
-  const agent = node.connected === null ? badge("None", "Never connected")
-    : node.connected ? badge("Connected") : [badge("Disconnected"), h("small", {}, time(node.connectedChanged))];
+  const entry = (one) => one ? [badge(one.phase), h("small", {}, entryLink(one.job, node.name))] : "–";
+  const notes = [node.cordoned && "cordoned", node.hold !== null && "held", node.rebootPending && "reboot pending"].filter(Boolean);
   return [
-    h("b", {}, node.name),
-    agent,
-    [badge(node.ready ? "Ready" : "NotReady"), node.cordoned && h("small", {}, "cordoned")],
+    h("b", {}, link("nodes", node.name)),
+    agentBadge(node),
+    [badge(node.ready ? "Ready" : "NotReady"), notes.length > 0 && h("small", {}, notes.join(", "))],
     Object.keys(node.targets).length ? Object.entries(node.targets).map(([name, version]) => h("div", {}, h("span", { class: "muted" }, name), ` ${version}`)) : "–",
     entry(node.currentJob),
     entry(node.lastResult),

@@ -2,14 +2,14 @@
 
 import { actionBar } from "./actions.js";
 import { badge, card, empty, h, link, number, prose, region, sum, time, words } from "./dom.js";
-import { jobProgress, release } from "./jobs.js";
+import { jobProgress } from "./jobs.js";
 import { nodeMap } from "./map.js";
 
 export function job(context) {
   const { name, setParameters } = context;
   const title = region((one) => [
     h("h1", {}, name, " ", one && badge(one.phase)),
-    one && h("p", { class: "muted" }, `Job for ${release(one)}`, one.rollout && [", managed by rollout ", link("rollouts", one.rollout)]),
+    one && h("p", { class: "muted" }, one.title, one.rollout && [", managed by rollout ", link("rollouts", one.rollout)]),
   ]);
   const actions = actionBar("job", context);
   const summary = region(drawSummary);
@@ -82,7 +82,7 @@ function drawCauses(causes, group) {
     h("div", { class: "cause" },
       h("h3", {}, badge("Failure", `${words(code)}: ${number(count)}`)),
       h("p", {}, nodes.map((node, index) => [index > 0 && ", ", open(node)]), count > nodes.length && ` and ${number(count - nodes.length)} more`),
-      h("p", {}, `${nodes[0]}: ${message}`),
+      h("p", {}, `${nodes[0]}: `, prose(message)),
       h("p", { class: "muted" }, prose(remedy)))));
 }
 
@@ -92,9 +92,9 @@ function drawEntry(node, entry) {
   const steps = entry.steps.map((step) => h("li", {},
     badge(step.status === "True" ? "Passed" : "Failed", words(step.action)), " ", h("span", { class: "muted" }, time(step.time)),
     step.reason && h("small", {}, step.reason)));
-  return card(node,
+  return card(link("nodes", node),
     h("p", {}, badge(entry.phase), " ", h("span", { class: "muted" }, time(entry.since))),
-    h("p", { id: "message" }, entry.why),
+    h("p", { id: "message" }, prose(entry.why)),
     entry.before !== "-" && h("p", { class: "muted" }, `It had ${entry.before}`, entry.running !== "-" && ` and runs ${entry.running}`, "."),
     entry.details.length > 0 && h("ul", { id: "details" }, entry.details.map((line) => h("li", {}, h("code", {}, line)))),
     h("ol", { class: "steps" }, steps, entry.phase === "InProgress" && h("li", {}, badge("Running", words(entry.step)))),

@@ -6,14 +6,17 @@ import { etcd } from "./etcd.js";
 import { fleet } from "./fleet.js";
 import { job } from "./job.js";
 import { jobs } from "./jobs.js";
+import { newRollout } from "./new-rollout.js";
+import { node } from "./node.js";
 import { rollout, rollouts } from "./rollouts.js";
 
-const VIEWS = { "": [fleet], rollouts: [rollouts, rollout], jobs: [jobs, job], etcd: [etcd] };
+const VIEWS = { "": [fleet], rollouts: [rollouts, rollout], "new-rollout": [newRollout], jobs: [jobs, job], nodes: [fleet, node], etcd: [etcd] };
+const TABS = { nodes: "", "new-rollout": "rollouts" };
 const main = document.getElementById("view");
 const banner = region(drawBanner);
 const connection = region(drawConnection);
 const streams = new Map();
-let shown = {};
+let shown = {}, identity;
 
 function drawBanner(cluster, loss) {
   const notice = (title, ...text) => h("p", { class: "notice" }, h("strong", {}, title), " ", text);
@@ -27,7 +30,11 @@ function drawBanner(cluster, loss) {
 
 function drawConnection(cluster, loss) {
   const state = loss || cluster.outage ? badge("Stale") : badge("Connected", "Live");
-  return h("span", { title: cluster.where }, cluster.readOnly && h("span", { class: "muted" }, "Read-only "), state);
+  identity = cluster.identity ?? identity;
+  return [
+    identity && h("span", { id: "identity", title: cluster.where }, h("b", {}, identity.cluster), h("small", {}, identity.user)),
+    cluster.readOnly && h("span", { class: "muted" }, "Read-only"), state,
+  ];
 }
 
 function showState(cluster, loss = "") {
@@ -68,7 +75,7 @@ function route() {
     main.replaceChildren(...view.elements);
     document.title = `${view.title} · Beehive`;
     for (const anchor of document.querySelectorAll("nav a")) {
-      anchor.ariaCurrent = anchor.pathname === `/${section}` ? "page" : null;
+      anchor.ariaCurrent = anchor.pathname === `/${TABS[section] ?? section}` ? "page" : null;
     }
     if (shown.path) main.focus({ preventScroll: true });
     shown = { path: location.pathname, view };

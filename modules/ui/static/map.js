@@ -1,10 +1,10 @@
 // A cell for each node of a job. An update touches only the cells that changed, and the map is a single tab stop.
 
-import { badge, h, look, number, words } from "./dom.js";
+import { badge, compare, h, look, number, words } from "./dom.js";
 
 const PREFIX = "cell:";
 const PHASES = ["Successful", "Failure", "Unknown", "InProgress", "Skipped", "Pending"];
-const byName = new Intl.Collator("en", { numeric: true }).compare;
+const MAX_NAMED = 40;
 
 export function nodeMap(onSelect) {
   const cells = new Map();
@@ -15,6 +15,8 @@ export function nodeMap(onSelect) {
     focusin: (event) => setTabStop(event.target),
   });
   let ordered = [], drawnFrom, selected, tabStop;
+
+  const isNamed = () => cells.size <= MAX_NAMED;
 
   function setTabStop(cell) {
     if (tabStop) tabStop.tabIndex = -1;
@@ -35,18 +37,20 @@ export function nodeMap(onSelect) {
     const cell = cells.get(name) ?? h("button", { "data-node": name, tabindex: -1 });
     const { tone, symbol } = look(phase);
     const hasMoved = cell.group !== group;
-    Object.assign(cell, { group, className: tone, textContent: symbol, title: `${name}: ${words(phase)}` });
+    Object.assign(cell, { group, className: tone, symbol, textContent: isNamed() ? `${symbol} ${name}` : symbol, title: `${name}: ${words(phase)}` });
     cell.ariaLabel = cell.title;
     cells.set(name, cell);
     return hasMoved;
   }
 
   function arrange() {
-    const sorted = [...cells.keys()].sort(byName).map((name) => cells.get(name));
+    const sorted = [...cells.keys()].sort(compare).map((name) => cells.get(name));
     const members = new Map();
     for (const cell of sorted) members.get(cell.group)?.push(cell) ?? members.set(cell.group, [cell]);
-    const names = [...members.keys()].sort((one, other) => (one === null) - (other === null) || byName(one, other));
+    const names = [...members.keys()].sort((one, other) => (one === null) - (other === null) || compare(one, other));
     const isGrouped = names.some((name) => name !== null);
+    for (const [name, cell] of cells) cell.textContent = isNamed() ? `${cell.symbol} ${name}` : cell.symbol;
+    groups.classList.toggle("named", isNamed());
     groups.classList.toggle("dense", cells.size > 300);
     groups.replaceChildren(...names.map((name) => h("div", {},
       isGrouped && h("small", {}, `${name ?? "without the label"} (${number(members.get(name).length)})`),

@@ -1,26 +1,33 @@
 // The list of rollouts, and one rollout as a pipeline of stages.
 
 import { actionBar } from "./actions.js";
-import { badge, card, duration, empty, h, link, look, number, progress, region, table, time, withPrefix } from "./dom.js";
-import { jobTable, release } from "./jobs.js";
+import { badge, card, duration, empty, eventList, h, link, localTime, look, number, progress, prose, region, sortedTable, time, withPrefix } from "./dom.js";
+import { jobTable } from "./jobs.js";
 
 const OUTCOMES = { Successful: "at the version", Failure: "failed" };
+const release = ({ target, version }) => [target, version].filter(Boolean).join(" ");
+const COLUMNS = {
+  Rollout: [(one) => link("rollouts", one.name), (one) => one.name],
+  Version: [release, release],
+  Phase: [(one) => badge(one.phase), (one) => one.phase],
+  Nodes: [(one) => progress(one.counts, OUTCOMES), (one) => one.counts.Failure],
+  Status: [(one) => prose(one.waiting || "–"), (one) => one.waiting],
+};
 
-export function rollouts() {
-  const list = region((rows) => rows.length ? card("", rolloutTable(rows))
-    : empty("No rollouts yet", "Create one with `beehive rollout create north --version v1.23.0 --selector region=north`."));
+export function rollouts({ setParameters }) {
+  let rows, sort;
+  const list = region((all, by) => all.length ? card("", sortedTable(COLUMNS, all, { by, change: (next) => setParameters({ sort: next }) }))
+    : empty("No rollouts yet", "Start one with New rollout, or with `beehive rollout create north --version v1.23.0 --selector region=north`."));
+  const update = (parts) => list.show(rows = withPrefix(parts, "rollout:"), sort);
   return {
     title: "Rollouts",
-    elements: [h("h1", {}, "Rollouts"), list],
-    streams: () => ({ rollouts: { parameters: {}, update: (parts) => list.show(withPrefix(parts, "rollout:")) } }),
+    elements: [h("div", { class: "heading" }, h("h1", {}, "Rollouts"), h("a", { class: "button", href: "/new-rollout" }, "New rollout")), list],
+    streams(search) {
+      sort = search.get("sort") ?? "Rollout";
+      if (rows) list.show(rows, sort);
+      return { rollouts: { parameters: {}, update } };
+    },
   };
-}
-
-function rolloutTable(rows) {
-  const byName = rows.toSorted((one, other) => one.name.localeCompare(other.name));
-  return table(["Rollout", "Version", "Phase", "Nodes", "Status"], byName.map((one) => [
-    link("rollouts", one.name), release(one), badge(one.phase), progress(one.counts, OUTCOMES), one.waiting || "–",
-  ]));
 }
 
 export function rollout(context) {
@@ -32,7 +39,13 @@ export function rollout(context) {
   const summary = region(drawSummary);
   const stages = region((rows) => rows && h("ol", { class: "pipeline", "aria-label": "Stages" }, rows.map(drawStage)));
   const jobs = region((rows) => rows.length > 0 && card("Jobs", jobTable(rows)));
+  const events = region(eventList);
+  const yaml = h("pre", { tabindex: 0 });
+  const spec = h("details", { class: "card", hidden: true }, h("summary", {}, "Spec"), yaml);
   const update = (parts) => {
+    spec.hidden = !parts.has("spec");
+    if (yaml.textContent !== parts.get("spec")) yaml.textContent = parts.get("spec");
+    events.show(parts.get("rollout") && parts.get("events"));
     title.show(parts.get("rollout"));
     actions.show(parts.get("actions"));
     summary.show(parts.get("rollout"), parts.get("notes"), parts.get("window"));
@@ -41,7 +54,7 @@ export function rollout(context) {
   };
   return {
     title: `Rollout ${context.name}`,
-    elements: [h("div", { class: "heading" }, title, actions), summary, stages, jobs],
+    elements: [h("div", { class: "heading" }, title, actions), summary, stages, jobs, spec, events],
     streams: () => ({ rollout: { parameters: { name: context.name }, update } }),
   };
 }
@@ -49,21 +62,22 @@ export function rollout(context) {
 function drawSummary(one, notes, window) {
   if (!one) return empty("There is no such rollout", "It may have been deleted. The Rollouts view lists the others.");
   return card("",
-    one.waiting && h("p", { class: "lead" }, one.waiting),
-    notes.map((note) => h("p", {}, note)),
+    one.waiting && h("p", { class: "lead" }, prose(one.waiting)),
+    notes.map((note) => h("p", {}, prose(note))),
     window && h("p", {}, drawWindow(window)),
     progress(one.counts, OUTCOMES));
 }
 
 function drawWindow({ open, next, closes }) {
-  const at = (moment) => [time(moment), ` (${new Date(moment).toLocaleString([], { dateStyle: "medium", timeStyle: "short" })})`];
+  const at = (moment) => [time(moment), ` (${localTime(moment)})`];
   if (open) return ["A maintenance window is open", closes && [" and closes ", at(closes)], "."];
   return next ? ["The next maintenance window opens ", at(next), "."] : "No maintenance window will open.";
 }
 
 function drawStage(stage, index) {
   const line = (label, ...content) => h("li", {}, h("span", { class: "muted" }, label), h("span", {}, content));
-  const approval = stage.isApproved ? badge("Approved") : stage.phase === "AwaitingApproval" ? badge("AwaitingApproval", "Needed now") : "manual";
+  const approval = stage.isApproved ? [badge("Approved"), stage.approvedBy && ` by ${stage.approvedBy}`]
+    : stage.phase === "AwaitingApproval" ? badge("AwaitingApproval", "Needed now") : "manual";
   return h("li", { class: `card stage ${look(stage.phase).tone}` },
     h("div", { class: "heading" }, h("h2", {}, `${index + 1}. ${stage.name}`), badge(stage.phase)),
     progress(stage.counts),

@@ -1,7 +1,8 @@
-"""The fleet view: counts, versions by target, and one page of the nodes that match a search."""
+"""The fleet view: what needs attention, versions by target, and one page of the nodes that match a search."""
 
 from collections import Counter, defaultdict
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
+from typing import Any
 
 import msgspec
 
@@ -9,13 +10,16 @@ from beehive.api.node import Node, version_of
 from beehive.api.nodeupgradejob import LabelSelector
 from beehive.api.selection import matches
 from beehive.api.version import numbers
+from beehive.environment import rfc3339
 from modules.console.job import build
 from modules.console.node.summary import NodeSummary, entries_by_node, summary
 from modules.ui.cluster import Snapshot
 from modules.ui.views import Parts
+from modules.ui.views.attention import Failures, waiting_objects
 
 PAGE_SIZE = 50
 _MAX_VERSIONS = 8
+_EXPIRY_WARNING_SECONDS = 30 * 86400
 _NO_INVENTORY = "Nodes without an inventory"
 
 
@@ -24,8 +28,9 @@ class Fleet:
 
     def __init__(self) -> None:
         self._summaries: dict[str, tuple[Node, NodeSummary]] = {}
+        self._failures = Failures()
 
-    def __call__(self, snapshot: Snapshot, parameters: Mapping[str, str], _now: float) -> Parts:
+    def __call__(self, snapshot: Snapshot, parameters: Mapping[str, str], now: float) -> Parts:
         former = self._summaries
         self._summaries = {
             name: known if (known := former.get(name)) and known[0] is node else (node, summary(node, {}))
@@ -35,18 +40,22 @@ class Fleet:
             selected, problem = self._selected(parameters), ""
         except ValueError as error:
             selected, problem = [], f"Labels: {error}."
+        failures = self._failures(snapshot)
+        states = _states([one for _, one in selected], failures, now)
+        counts = {
+            "all": len(snapshot.nodes),
+            "selected": len(selected),
+            **{key: len(one) for key, one in states.items()},
+        }
+        if (wanted := states.get(parameters.get("state", ""))) is not None:
+            selected = [pair for pair in selected if pair[1].name in wanted]
         pages = max(1, -(-len(selected) // PAGE_SIZE))
         page = min(pages, max(1, int(text))) if (text := parameters.get("page", "")[:9]).isdecimal() else 1
-        names = sorted(one.name for _, one in selected)[(page - 1) * PAGE_SIZE : page * PAGE_SIZE]
-        entries = entries_by_node(snapshot.jobs.values(), set(names))
+        names = _sorted(selected, parameters.get("sort", ""), snapshot)[(page - 1) * PAGE_SIZE : page * PAGE_SIZE]
+        entries = entries_by_node(snapshot.all_jobs().values(), set(names))
         return {
-            "counts": {
-                "all": len(snapshot.nodes),
-                "selected": len(selected),
-                "connected": sum(bool(one.connected) for _, one in selected),
-                "disconnected": sum(one.connected is False for _, one in selected),
-                "ready": sum(one.ready for _, one in selected),
-            },
+            "attention": list(waiting_objects(snapshot, failures, now)),
+            "counts": counts,
             "versions": _versions(selected),
             "list": {"names": names, "page": page, "pages": pages, "problem": problem},
             **{f"node:{name}": summary(snapshot.nodes[name], entries) for name in names},
@@ -61,6 +70,39 @@ class Fleet:
         if text := parameters.get("q", "").strip().lower():
             found = [(node, one) for node, one in found if text in " ".join((one.name, *one.targets.values())).lower()]
         return found
+
+
+def _states(nodes: list[NodeSummary], failures: Mapping[str, str], now: float) -> dict[str, set[str]]:
+    """Return the nodes in each state that the view counts and can be filtered by."""
+    soon = rfc3339(now + _EXPIRY_WARNING_SECONDS)
+    return {
+        "failed": {one.name for one in nodes if one.name in failures},
+        "offline": {one.name for one in nodes if one.connected is False},
+        "notReady": {one.name for one in nodes if not one.ready},
+        "expiring": {one.name for one in nodes if one.certificate_ends and one.certificate_ends < soon},
+        "held": {one.name for one in nodes if one.hold is not None},
+    }
+
+
+_SORT_KEYS: Mapping[str, Callable[[NodeSummary], Any]] = {
+    "Agent": lambda one: (one.connected is not False, one.connected is not None, one.connected_changed or ""),
+    "Node status": lambda one: (one.ready, not one.cordoned),
+    "Targets": lambda one: numbers(one.targets.get(one.default_target) or min(one.targets.values(), default="")) or (),
+    "Current job": lambda one: (one.current_job is None, one.current_job.phase if one.current_job else ""),
+    "Last result": lambda one: (one.last_result is None, one.last_result.phase if one.last_result else ""),
+}
+
+
+def _sorted(selected: list[tuple[Node, NodeSummary]], sort: str, snapshot: Snapshot) -> list[str]:
+    """Return the names in the order of a column, reversed if `-` precedes its heading, and otherwise by name."""
+    column, nodes = sort.removeprefix("-"), [one for _, one in selected]
+    if column in ("Current job", "Last result"):
+        entries = entries_by_node(snapshot.all_jobs().values())
+        nodes = [summary(node, entries) for node, _ in selected]
+    nodes.sort(key=lambda one: one.name)
+    if key := _SORT_KEYS.get(column):
+        nodes.sort(key=key)
+    return [one.name for one in (reversed(nodes) if sort.startswith("-") else nodes)]
 
 
 def _versions(selected: list[tuple[Node, NodeSummary]]) -> list[dict[str, object]]:

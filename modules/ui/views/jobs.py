@@ -4,7 +4,7 @@ import bisect
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 
-from beehive.api.kinds import reference
+from beehive.api.kinds import kind_of, reference
 from beehive.api.noderollout import ROLLOUT_LABEL, STAGE_LABEL
 from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, PENDING, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
 from beehive.api.work import summary_of
@@ -28,9 +28,7 @@ def job_row(job: NodeUpgradeJob) -> dict[str, object]:
         "name": reference(job),
         "kind": job.kind,
         "outcome": outcome_of(job),
-        "version": summary_of(job.spec),
-        "target": job.spec.target,
-        "isRollback": job.spec.rollback is not None,
+        "title": _title(job),
         "phase": "Suspended" if job.spec.suspend and not explain.ended(job) else status.phase or "New",
         "created": job.metadata.creation_timestamp,
         "rollout": labels.get(ROLLOUT_LABEL),
@@ -42,9 +40,19 @@ def job_row(job: NodeUpgradeJob) -> dict[str, object]:
     }  # fmt: skip
 
 
+def _title(job: NodeUpgradeJob) -> str:
+    """Say what the job does, as in `Upgrade of kubelet to v1.34.3`."""
+    spec, kind = job.spec, kind_of(job)
+    verb, what = "Rollback" if spec.rollback else kind.change, summary_of(spec)
+    if kind.work:
+        return f"{verb} of {what}{f' for {spec.target}' if spec.target else ''}"
+    what = "previous versions" if spec.rollback and spec.rollback.node_versions else what
+    return f"{verb}{f' of {spec.target}' if spec.target else ''} to {what}"
+
+
 def job_list(snapshot: Snapshot, _parameters: Mapping[str, str], _now: float) -> Parts:
     """Return a row for each job."""
-    return {f"job:{name}": job_row(job) for name, job in (*snapshot.jobs.items(), *snapshot.other_jobs.items())}
+    return {f"job:{name}": job_row(job) for name, job in snapshot.all_jobs().items()}
 
 
 def job_view(snapshot: Snapshot, parameters: Mapping[str, str], now: float) -> Parts:

@@ -2,14 +2,17 @@
 
 from collections.abc import Mapping
 
+import msgspec
+
 from beehive.api import noderollout as api
+from beehive.api.inventory import inventory_of
 from beehive.api.meta import condition
 from beehive.api.noderollout import Check, NodeRollout, Stage, StageStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.selection import selected
 from beehive.environment import rfc3339
 from modules.console.job.plan_rules import WindowPreview, window_preview
-from modules.console.output import parse_time
+from modules.console.output import parse_time, serialized
 from modules.console.rollout import render
 from modules.console.rollout.actions import advice
 from modules.rollout.plan.jobs import owned_jobs
@@ -20,7 +23,7 @@ from modules.ui.views.jobs import job_row
 
 
 def _row(rollout: NodeRollout, now: float) -> dict[str, object]:
-    status = rollout.status
+    status, returned = rollout.status, render.count_returned(rollout)
     return {
         "name": rollout.metadata.name,
         "version": rollout.spec.template.version,
@@ -29,15 +32,19 @@ def _row(rollout: NodeRollout, now: float) -> dict[str, object]:
         "stage": status.stage,
         "revision": status.revision,
         "created": rollout.metadata.creation_timestamp,
-        "waiting": _waiting(rollout, now),
+        "waiting": waiting_sentence(rollout, now),
         "counts": {
             "Successful": status.updated, "Failure": status.failed, "InProgress": status.in_progress,
-            "Skipped": status.skipped, "Pending": status.pending,
+            "RolledBack": returned, "Skipped": status.skipped, _unstarted(rollout): status.pending - returned,
         },
     }  # fmt: skip
 
 
-def _waiting(rollout: NodeRollout, now: float) -> str:
+def _unstarted(rollout: NodeRollout) -> str:
+    return "NotStarted" if rollout.status.failure else "Pending"
+
+
+def waiting_sentence(rollout: NodeRollout, now: float) -> str:
     """Return what the rollout waits for as a sentence. The status begins it with a stage's name, or in lower case."""
     if rollout.status.phase == api.AWAITING_APPROVAL:
         return f"Stage {rollout.status.stage} is waiting for an approval."
@@ -63,10 +70,17 @@ def rollout_view(snapshot: Snapshot, parameters: Mapping[str, str], now: float) 
     return {
         "rollout": _row(rollout, now),
         "notes": list(filter(None, (conflict.message if conflict else "", advice(rollout)))),
+        "spec": serialized(msgspec.to_builtins(rollout.spec), "yaml"),
         "window": _window(rollout, snapshot, now),
         "stages": [_stage(rollout, stage, row) for stage, row in stages],
         **{f"job:{one.job.metadata.name}": job_row(one.job) for one in owned_jobs(rollout, snapshot.jobs.values())},
     }
+
+
+def new_rollout_view(snapshot: Snapshot, _parameters: Mapping[str, str], _now: float) -> Parts:
+    """Return the targets that the form offers."""
+    inventories = filter(None, map(inventory_of, snapshot.nodes.values()))
+    return {"targets": sorted({target.name for inventory in inventories for target in inventory.targets})}
 
 
 def _window(rollout: NodeRollout, snapshot: Snapshot, now: float) -> WindowPreview | None:
@@ -80,11 +94,17 @@ def _window(rollout: NodeRollout, snapshot: Snapshot, now: float) -> WindowPrevi
 
 def _stage(rollout: NodeRollout, stage: Stage, row: StageStatus) -> dict[str, object]:
     began = parse_time(row.soak_start_time)
-    rest = max(0, row.total - row.upgraded - row.failed - row.skipped)
+    rest = max(0, row.total - row.upgraded - row.failed - row.skipped - row.rolled_back)
     return {
         "name": stage.name,
-        "phase": row.phase,
-        "counts": {"Successful": row.upgraded, "Failure": row.failed, "Skipped": row.skipped, "Pending": rest},
+        "phase": render.stage_phase(rollout, row),
+        "counts": {
+            "Successful": row.upgraded,
+            "Failure": row.failed,
+            "RolledBack": row.rolled_back,
+            "Skipped": row.skipped,
+            _unstarted(rollout): rest,
+        },
         "unhealthy": row.unhealthy,
         "prefetched": row.prefetched,
         "soakSeconds": stage.soak_seconds,
@@ -95,6 +115,7 @@ def _stage(rollout: NodeRollout, stage: Stage, row: StageStatus) -> dict[str, ob
         ],
         "needsApproval": stage.approval == api.MANUAL,
         "isApproved": api.is_approved(rollout, rollout.status, stage.name),
+        "approvedBy": row.approved_by,
     }
 
 

@@ -93,6 +93,7 @@ def test_rollout_is_followed_live_and_approved_by_keyboard(browser, ui, fleet):
         fleet.server.apply({**kind, "metadata": {"name": "north"}, "spec": spec})
         page.get_by_role("button", name="Approve canary").press("Enter")
         expect(page.get_by_role("dialog")).to_contain_text("This approves stage canary of revision 1.")
+        expect(page.get_by_role("dialog")).to_contain_text("Stage rest will upgrade 1 node: edge-2.")
         assert fleet.hosts["edge-2"].starts() == [OLD]
         page.keyboard.press("Tab")
         page.keyboard.press("Enter")
@@ -101,6 +102,75 @@ def test_rollout_is_followed_live_and_approved_by_keyboard(browser, ui, fleet):
         assert [host.starts()[-1] for host in fleet.hosts.values()] == [NEW, NEW]
         page.set_viewport_size(PHONE)
         assert page.evaluate("document.documentElement.scrollWidth") <= PHONE["width"]
+
+
+def test_rolled_back_rollout_shows_the_present_state_as_the_command_does(browser, ui, fleet):
+    """It continues the rollout of the test above."""
+    with opened(browser, ui.address("/rollouts/north")) as page:
+        user = fleet.server.kubectl("auth", "whoami", "-o", "jsonpath={.status.userInfo.username}")
+        expect(page.locator("#identity")).to_contain_text(user)
+        page.get_by_role("button", name="Roll back").click()
+        expect(page.get_by_role("dialog").locator(".where")).to_contain_text(f"as {user}")
+        page.get_by_role("dialog").get_by_role("button", name="Roll back").click()
+        expect(page.get_by_role("heading", level=1)).to_contain_text("Rolled back")
+        expect(page.locator(".stage .badge").first).to_have_text("!Rolled back")
+        expect(page.locator(".stage .progress")).to_have_text(["1 rolled back", "1 rolled back"])
+        expect(page.locator(".card .progress").first).to_have_text("2 rolled back")
+        expect(page.locator("main")).to_contain_text(f"Rollback to {OLD}")
+        described = beehive("rollout", "describe", "north", "--kubeconfig", str(fleet.server.kubeconfig)).stdout
+        assert "is RolledBack: 0 of 2 updated, 2 rolled back." in described
+        assert "Passed" not in described
+        page.get_by_text("Spec", exact=True).click()
+        expect(page.locator("details pre")).to_contain_text("approval: Manual")
+        expect(page.locator("section", has=page.get_by_role("heading", name="Events"))).to_contain_text("canary")
+        page.get_by_role("link", name="Fleet").click()
+        expect(page.locator(".attention")).to_contain_text("Rollout north")
+    fleet.server.kubectl("delete", "noderollout", "north")
+
+
+def test_node_is_held_from_its_page_and_each_count_is_a_filter(browser, ui, fleet):
+    with opened(browser, ui.address("/")) as page:
+        page.get_by_role("button", name="Node", exact=True).click()
+        expect(page.locator("tbody tr b")).to_have_text(["edge-2", "edge-1"])
+        page.get_by_role("link", name="edge-2").click()
+        expect(page.locator("main")).to_contain_text("site=oslo")
+        expect(page.locator("main")).to_contain_text("Can return to")
+        page.get_by_role("button", name="Hold").click()
+        page.get_by_label("Reason").fill(MARKUP)
+        page.get_by_role("dialog").get_by_role("button", name="Hold").click()
+        expect(page.locator("dl")).to_contain_text(MARKUP)
+        page.get_by_role("link", name="Fleet").click()
+        page.get_by_role("button", name="1 held").click()
+        expect(page.locator("tbody tr b")).to_have_text(["edge-2"])
+        page.get_by_role("link", name="edge-2").click()
+        page.get_by_role("button", name="Release").click()
+        page.get_by_role("dialog").get_by_role("button", name="Release").click()
+        expect(page.get_by_role("button", name="Hold")).to_be_visible()
+        assert "beehive/hold" not in fleet.node("edge-2")["metadata"]["annotations"]
+
+
+def test_rollout_is_planned_copied_and_created_from_the_form(browser, ui, fleet):
+    with opened(browser, ui.address("/rollouts"), permissions=["clipboard-read", "clipboard-write"]) as page:
+        page.get_by_role("link", name="New rollout").click()
+        page.get_by_label("Name").fill("south")
+        page.get_by_label("Target").select_option("edgecore")
+        page.get_by_label("Version").fill("latest")
+        page.get_by_role("button", name="Show the plan").click()
+        expect(page.locator("main .notice")).to_contain_text("latest")
+        page.get_by_label("Version").fill("v1.40.0")
+        page.get_by_label("Only labels").first.fill("site in (nowhere)")
+        page.get_by_role("button", name="Show the plan").click()
+        expect(page.locator("tbody tr").last).to_contain_text("edge-1")
+        expect(page.locator("main .notice").last).to_contain_text("stage canary has no node to upgrade")
+        page.get_by_role("button", name="Copy the YAML").click()
+        expect(page.get_by_role("button", name="Copied")).to_be_visible()
+        fleet.server.kubectl(
+            "apply", "--dry-run=server", "-f", "-", stdin=page.evaluate("navigator.clipboard.readText()")
+        )
+        page.get_by_role("button", name="Create the rollout").click()
+        page.get_by_role("dialog").get_by_role("button", name="Create the rollout").click()
+        expect(page.locator("main")).to_contain_text("Rollout to edgecore v1.40.0")
+    fleet.server.kubectl("delete", "noderollout", "south")
 
 
 def test_markup_from_a_node_stays_text(browser, ui, fleet):
@@ -128,6 +198,8 @@ def test_other_kinds_appear_once_their_crd_is_installed(browser, ui, fleet):
     kind = {"apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "ImagePrePullJob"}
     fleet.server.apply({**kind, "metadata": {"name": "warm"}, "spec": spec})
     with opened(browser, ui.address("/jobs")) as page:
+        page.get_by_label("Search").fill("NGINX")
+        expect(page.locator("tbody tr")).to_have_count(1)
         page.get_by_role("link", name="ippj/warm").click()
         page.reload()
         expect(page.locator("main")).to_contain_text("beehive job resume ippj/warm")

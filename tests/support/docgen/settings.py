@@ -30,6 +30,18 @@ section's prefix or closely resembles a setting.
 
 `make docs` generates this page from the code.
 """
+_COMMON = {
+    "On hosts, in `/etc/beehive/edge.yaml` or below the chart value `agent.config`": (
+        "edgehub.servers", "edgehub.proxy", "upgrader.targets", "upgrader.defaultTarget", "upgrader.images.allow",
+        "upgrader.images.mirrors", "upgrader.images.authFile", "upgrader.images.caFile", "upgrader.images.signatures",
+        "upgrader.images.maxBytesPerSecond", "upgrader.target.probes", "upgrader.target.configFields", "upgrader.soak",
+        "upgrader.probing.timeout",
+    ),
+    "In the cloud, below the chart value `config`": (
+        "taskmanager.cloud.offlineAfter", "cloudhub.certificateLifetime", "rollout.prometheus.url", "digests.hosts",
+        "runtime.logLevel", "runtime.logFormat",
+    ),
+}  # fmt: skip
 _FORMER = """
 ## Former names
 
@@ -43,7 +55,11 @@ the former names, so keep them in the file of a host whose agent may still be ro
 
 def page(sections: Mapping[str, type[Struct]]) -> str:
     """Return the text of the page. Raise KeyError with the setting's name if one has no docstring."""
-    parts = [_INTRODUCTION]
+    parts = [_INTRODUCTION, "## Common settings\n\nMost installations change no others."]
+    known = {path: rest for name, kind in sections.items() for path, *rest in _leaves(kind, name)}
+    for place, paths in _COMMON.items():
+        parts += [f"\n{place}:\n", "| Setting | Default | Meaning |", "|---|---|---|"]
+        parts += [f"| `{path}` | {' | '.join(known[path])} |" for path in paths]
     for name, kind in sections.items():
         names = {path: variable for variable, path in environment_names(kind, name).items()}
         rows = [f"| `{path}` | `{names[path]}` | {default} | {text} |" for path, default, text in _leaves(kind, name)]

@@ -42,6 +42,25 @@ def test_fleet_is_searched_and_paged():
     assert (found["counts"]["selected"], found["versions"][0]["versions"]) == (10, [(NEW, 5), (OLD, 5)])
 
 
+def test_failed_node_needs_attention_until_a_later_job_succeeds_there():
+    nodes = {name: a_node(name) for name in "ab"}
+    snapshot = snapshot_of(nodes, an_entry("a", "Failure"), an_entry("b", "Successful"), phase="Failure")
+    parts = Fleet()(snapshot, {"state": "failed"}, START)
+    assert (parts["counts"]["failed"], parts["list"]["names"]) == (1, ["a"])
+    assert [(one["name"], one["state"]) for one in parts["attention"]] == [("north", "Failed")]
+    entries = (an_entry("a", "Successful", since=rfc3339(START + 60)),)
+    later = with_status(a_job("a", name="later"), JobStatus(phase="Completed", node_status=entries))
+    parts = Fleet()(replace(snapshot, jobs={**snapshot.jobs, "later": later}), {}, START)
+    assert (parts["counts"]["failed"], parts["attention"]) == (0, [])
+
+
+def test_fleet_is_sorted_by_a_column():
+    nodes = {"a": a_node("a"), "b": a_node("b", ready=False), "c": a_node("c")}
+    snapshot = snapshot_of(nodes, an_entry("c", "Failure"))
+    orders = [Fleet()(snapshot, {"sort": by}, START)["list"]["names"] for by in ("Node status", "Last result", "-Node")]
+    assert list(map("".join, orders)) == ["bac", "cab", "cba"]
+
+
 def test_failures_are_grouped_by_cause_and_progress_accumulates():
     outcomes = [("Successful", ""), ("Failure", "RolledBack"), ("Unknown", "TimedOut"), ("Failure", "RolledBack")]
     entries = [

@@ -1,0 +1,42 @@
+"""Type the `console` blocks of a guide, and compare what the commands print with what the guide shows."""
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+from tests import TOP
+from tests.support.servers.build import KUBECTL
+
+_BLOCK = re.compile(r"^```console\n(.*?)^```", re.MULTILINE | re.DOTALL)
+_VARYING = re.compile(r"(?<![\w.-])(?:[0-9.]+[smh])+\b|(?<=-)[0-9a-f]{5}\b")
+"""Durations, and the hash in a job's name."""
+
+
+def _comparable(text):
+    return [" ".join(_VARYING.sub("?", line).split()) for line in text.strip().splitlines()]
+
+
+def type_guide(name, directory, kubeconfig, *, rewrite=False):
+    """Run each command in `directory`. With `rewrite`, put the output into the guide instead of comparing it."""
+    page = TOP / "docs/guides" / name
+    path = f"{KUBECTL.path().parent}:{Path(sys.executable).parent}:/usr/bin:/bin"
+    environment = {**os.environ, "PATH": path, "KUBECONFIG": str(kubeconfig), "HOME": str(directory)}
+
+    def type_block(block):
+        typed = ""
+        for command, shown in re.findall(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", block[1], re.MULTILINE):
+            done = subprocess.run(
+                ["bash", "-o", "pipefail", "-c", command], cwd=directory, env=environment, stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=400, check=False,
+            )  # fmt: skip
+            assert done.returncode == 0, f"{command}\n{done.stdout}"
+            assert rewrite or _comparable(done.stdout) == _comparable(shown), f"{command}\n{done.stdout}"
+            typed += f"$ {command}\n{done.stdout}"
+        return f"```console\n{typed}```"
+
+    text, blocks = _BLOCK.subn(type_block, page.read_text())
+    assert blocks
+    if rewrite:
+        page.write_text(text)
