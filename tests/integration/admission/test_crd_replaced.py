@@ -24,7 +24,7 @@ DOCUMENTS = {
     "docs/upgrading-beehive.md": ".",
     f"{CHART}/templates/NOTES.txt": CHART,
     "docs/beside-kubeedge.md": ".",
-    "README.md": ".",
+    "docs/guides/by-hand.md": ".",
 }
 """Each document with the directory in which its command is typed."""
 

@@ -38,7 +38,7 @@ def copy_as_documented(registry, directory, name):
     settings = directory / ".config/containers/registries.conf"
     settings.parent.mkdir(parents=True)
     settings.write_text(f'[[registry]]\nlocation = "{registry.address}"\ninsecure = true\n')
-    script = blocks("delivery.md", "Air-gapped clusters")[0]
+    script = blocks("guides/air-gapped.md", "Carry a release in")[0]
     script = script.replace("registry.example/kubelet", name).replace("v1.34.3", NEW)
     environment = {"HOME": str(directory), "PATH": "/usr/bin:/bin"}
     subprocess.run(["bash", "-euo", "pipefail", "-c", script], cwd=directory, env=environment, check=True, timeout=200)

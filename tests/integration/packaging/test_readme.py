@@ -1,4 +1,4 @@
-"""Run the README's "By hand" section as written, in a network namespace because it uses the fixed ports."""
+"""Run the guide "Run everything by hand" as written, in a network namespace because it uses the fixed ports."""
 
 import contextlib
 import ctypes
@@ -46,7 +46,7 @@ def server(own_network, _programs, tmp_path_factory):
 
 
 def end_program(directory):
-    """Stop the sample program that the README's commands started, and its `sleep`."""
+    """Stop the sample program that the guide's commands started, and its `sleep`."""
     for process in Path("/proc").glob("[0-9]*"):
         with contextlib.suppress(OSError):
             words = (process / "cmdline").read_text().split("\0")
@@ -56,7 +56,7 @@ def end_program(directory):
 
 @pytest.mark.timeout(300)
 def test_by_hand_works_as_written(server, tmp_path):
-    (section,) = re.findall(r"^## By hand\n(.*?)^## ", (TOP / "README.md").read_text(), re.MULTILINE | re.DOTALL)
+    section = (TOP / "docs/guides/by-hand.md").read_text()
     *steps, clean_up = re.findall(r"^```\w*\n(.*?)^```", section, re.MULTILINE | re.DOTALL)
     environment = {
         "PATH": f"{KUBECTL.path().parent}:/usr/bin:/bin", "HOME": str(tmp_path), "TMPDIR": str(tmp_path),

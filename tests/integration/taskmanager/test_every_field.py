@@ -1,5 +1,7 @@
 """Every spec field and every file in configs/examples runs through real cloud and agent processes.
 
+The example of a rollout is typed by `tests/integration/guides`.
+
 The processes load configs/cloud.yaml and configs/edge.yaml. The `--set` flags below are all that differs: addresses and
 directories, the service manager (these hosts are directories), load limits (the test machine is busy) and two waits.
 """
@@ -281,7 +283,7 @@ def fleet(shared, request):
 
 
 def test_every_field_and_every_example_is_covered():
-    wanted = {str(path.relative_to(EXAMPLES)) for path in EXAMPLES.rglob("*") if path.is_file()}
+    wanted = {str(path.relative_to(EXAMPLES)) for path in EXAMPLES.rglob("*") if path.is_file() and path.parent.name != "rollouts"}
     for version in crd()["spec"]["versions"]:
         spec = version["schema"]["openAPIV3Schema"]["properties"]["spec"]
         wanted |= {f"{version['name']} {leaf}" for leaf in leaves_of(spec)}

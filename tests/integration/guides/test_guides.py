@@ -1,0 +1,45 @@
+"""The guides that need no whole cluster, typed against a real API server, a cloud and two agents.
+
+`pytest tests/integration/guides --rewrite` puts the commands' present output into the guides.
+"""
+
+import threading
+
+import pytest
+
+from modules.demo.hosts import CONFIG
+from tests import TOP
+from tests.support.fleet import NEW, OLD, assert_runs
+from tests.support.guides import type_guide
+
+pytestmark = pytest.mark.timeout(900)
+
+
+def report_versions(fleet, stop):
+    """Keep each Node's version current, as its EdgeCore would."""
+    shown = dict.fromkeys(fleet.hosts, OLD)
+    while not stop.wait(0.2):
+        for name, host in fleet.hosts.items():
+            if (version := host.starts()[-1]) != shown[name]:
+                fleet.set_node_status(name, version)
+                shown[name] = version
+
+
+def test_upgrade_undo_and_change_a_setting(fleet, tmp_path, pytestconfig):
+    fleet.server.kubectl("apply", "--server-side", "--force-conflicts", "-f", str(TOP / "configs/crd"))
+    fleet.push(NEW)
+    hosts = [fleet.add_host(name, schema=0) for name in ("edge-1", "edge-2")]
+    manifest = (TOP / "configs/examples/rollouts/north.yaml").read_text()
+    manifest = manifest.replace("registry.example", fleet.registry.address).replace("600", "2")
+    (tmp_path / "north.yaml").write_text(manifest)
+    stop = threading.Event()
+    kubelets = threading.Thread(target=report_versions, args=(fleet, stop))
+    kubelets.start()
+    try:
+        for guide in ("kubeedge-fleet.md", "undo.md", "change-a-setting.md"):
+            type_guide(guide, tmp_path, fleet.server.kubeconfig, rewrite=pytestconfig.getoption("--rewrite"))
+    finally:
+        stop.set()
+        kubelets.join()
+    assert_runs(hosts[0], OLD, [OLD, NEW, OLD, OLD])
+    assert ["heartbeat: 30" in (host.directory / CONFIG).read_text() for host in hosts] == [True, False]
