@@ -15,7 +15,7 @@ import msgspec
 from beehive.api import noderollout
 from beehive.api.crd import crd
 from beehive.api.kind_crd import kind_crd
-from beehive.api.kinds import CONFIG_UPDATES, UPGRADES, JobKind, decode_job
+from beehive.api.kinds import CONFIG_UPDATES, REBOOTS, UPGRADES, JobKind, decode_job
 from beehive.api.noderollout import NodeRollout
 from beehive.api.noderollout_crd import rollout_crd
 from beehive.api.nodeupgradejob import API_VERSION, NodeUpgradeJob
@@ -36,9 +36,10 @@ class Cluster:
         self.directory = directory
         self.token = secrets.token_urlsafe(24)
         self._write("token", self.token)
-        self._write("crd.json", json.dumps(crd()))
-        self._write("rollout-crd.json", json.dumps(rollout_crd()))
-        self._write("config-crd.json", json.dumps(kind_crd(CONFIG_UPDATES)))
+        definitions = (crd(), rollout_crd(), *(kind_crd(kind) for kind in (CONFIG_UPDATES, REBOOTS)))
+        self._crds = [directory / f"crd-{number}.json" for number in range(len(definitions))]
+        for path, definition in zip(self._crds, definitions, strict=True):
+            self._write(path.name, json.dumps(definition))
         self.ca, key = directory / "api.crt", directory / "api.key"
         write_certificate(self.ca, key)
         headers = {"Authorization": f"Bearer {self.token}"}
@@ -57,8 +58,7 @@ class Cluster:
     def _start_api(self) -> Child:
         arguments = (
             sys.executable, "-m", "modules.demo.apiserver", "--port", "0", "--namespace", NAMESPACE,
-            "--token-file", str(self.directory / "token"), "--crd", str(self.directory / "crd.json"),
-            "--crd", str(self.directory / "rollout-crd.json"), "--crd", str(self.directory / "config-crd.json"),
+            "--token-file", str(self.directory / "token"), *(f"--crd={path}" for path in self._crds),
             "--certificate", str(self.ca), "--key", str(self.directory / "api.key"),
         )  # fmt: skip
         return Child("the API server", arguments, self.directory / "apiserver.log")

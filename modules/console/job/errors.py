@@ -15,7 +15,7 @@ def error_for(reply: Reply, verb: str, what: str, where: str, kind: JobKind = UP
             f"{_capital(error_message(reply))}. Ask the cluster administrator for this permission, "
             "or try --context NAME."
         )
-    if reply.status == 404 and status.reason != "NotFound":
+    if reply.status == 404 and (status.reason != "NotFound" or verb == "create"):
         return RejectedError(
             f"{where} has no {kind.name}s{'' if kind.work else ': Beehive is not installed there'}. "
             f"To install the CRD, run: {kind.crd_command} | kubectl apply -f -"

@@ -121,6 +121,7 @@ def test_invalid_spec_is_rejected_locally(wrong: dict[str, Any], said: str) -> N
         (Reply(403, b'{"message":"denied by policy"}'), "create", "refused to create north: denied by policy"),
         (Reply(404, b"404 page not found"), "list", "Beehive is not installed there"),
         (Reply(404, b'{"reason":"NotFound"}'), "get", "There is no job north. To list the jobs, run: beehive job list"),
+        (Reply(404, b'{"reason":"NotFound"}'), "create", "To install the CRD, run"),
         (Reply(409, b'{"reason":"AlreadyExists"}'), "create", "Job north already exists"),
         (Reply(422, b'{"details":{"causes":[{"field":"spec.version","message":"no"},{"message":"one-of"}]}}'), "create",
          "Job north is invalid:\n* spec.version: no\n* one-of"),
