@@ -283,7 +283,11 @@ def fleet(shared, request):
 
 
 def test_every_field_and_every_example_is_covered():
-    wanted = {str(path.relative_to(EXAMPLES)) for path in EXAMPLES.rglob("*") if path.is_file() and path.parent.name != "rollouts"}
+    wanted = {
+        str(path.relative_to(EXAMPLES))
+        for path in EXAMPLES.rglob("*")
+        if path.is_file() and path.parent.name != "rollouts"
+    }
     for version in crd()["spec"]["versions"]:
         spec = version["schema"]["openAPIV3Schema"]["properties"]["spec"]
         wanted |= {f"{version['name']} {leaf}" for leaf in leaves_of(spec)}
