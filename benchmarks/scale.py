@@ -46,7 +46,7 @@ def main(counts: Iterable[int]) -> None:
     found = {count: measured(count) for count in sorted(counts)}
     few, many = min(found), max(found)
     small, large = found[few], found[many]
-    rows = [(name, *(f"{one[name]:,.4g}" for one in found.values())) for name in small]
+    rows = [(name, *(f"{one[name]:,.2f}".removesuffix(".00") for one in found.values())) for name in small]
     print(table(("", *(f"{count:,} nodes" for count in found)), rows))
     goals = [
         ("memory per connection, hub over single process", large[PER_CONNECTION] / large[SINGLE], 1.2),

@@ -23,7 +23,7 @@ from modules.informer.responses import Reply, error_message, succeeded
 
 _PATH = f"/api/v1/namespaces/{NAMESPACE}/events"
 _MAX_QUEUED = 24_000
-"""The queue limit, which allows two Events per node in the largest supported fleet of 10,000 nodes."""
+"""The queue limit, which allows two Events per node for more than 10,000 nodes that are upgraded at once."""
 _YIELD_INTERVAL, _MAX_YIELDS = 0.05, 20
 """The interval in seconds and the number of times that a batch waits for more urgent writes. It is then written
 regardless, so that Events still appear under load.
