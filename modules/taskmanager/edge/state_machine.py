@@ -176,7 +176,7 @@ def _prepared(record: Record, attempt: Attempt, done: StepDone, now: Moment, pol
     if done.code == codes.BUSY:
         return _host_busy(record, attempt, done)
     good = done.ok or done.code in _NOT_FAILURES
-    has_note = done.ok and done.step == CHECK and attempt.spec.work is None  # an upgrade's check only ever warns
+    has_note = done.ok and done.step == CHECK  # The reason of a check that has passed is a warning.
     attempt = with_result(attempt, done.step, good, done.reason if has_note or not good else "", now)
     following = (FLOW if kind_of_work(attempt.spec.work).disrupts else PULL_FLOW)[done.step][0]
     if done.code in _NOT_FAILURES or not good:

@@ -1,4 +1,4 @@
-"""Hooks and reboots on booted systemd hosts. The fleet test installs the shipped agent and uses the real cloud."""
+"""Hooks and reboots on booted systemd hosts. The exhaustive tests use the shipped agent and a real cloud."""
 
 import json
 import platform
@@ -11,6 +11,7 @@ from beehive.api.kinds import REBOOTS
 from modules.demo.cluster import Cluster
 from tests.support.hosts.edge import NEW, OLD, final_word
 from tests.support.hosts.machine import wait_until
+from tests.support.hosts.packages import IMAGES, PROGRAM, REPOSITORY, DebHost
 from tests.support.hosts.shipped import AGENT, Bare
 from tests.support.servers.shipped import edge_file
 from tests.support.servers.standins import Variant, edgecore, standin
@@ -162,7 +163,40 @@ def test_nodes_reboot_one_at_a_time_and_one_that_does_not_return_stops_the_rest(
     until("kernel", "edge-1", "Successful")
     second.machine.until_it_reboots(240)
     wait_until(lambda: cluster.job("kernel", REBOOTS).status.phase == "Failure", "the job fails", 240)
-    assert "edge-2" in beehive("job", "status", "reboot/kernel", *kubeconfig)
+    assert "edge-2" in beehive("job", "describe", "nrj/kernel", *kubeconfig)
     assert platform.release() in beehive("node", "describe", "edge-3", *kubeconfig)
     assert entry("kernel", "edge-2").phase in ("Failure", "Unknown")
     assert third.machine.run("cat", "/proc/sys/kernel/random/boot_id") == boot
+
+
+@pytest.mark.exhaustive
+@pytest.mark.timeout(1800)
+def test_job_parks_the_host_installs_packages_from_a_built_image_and_reboots(cluster, joined):
+    image = "registry.example/broker"
+    broker = {"executable": PROGRAM, "install": "package", "allow": [image], "reboot": "Always", "hooks": hooks(PARK)}
+    host = joined("edge-1", {"soak": "1s", "images": {"layout": IMAGES}, "targets": {"broker": broker}})
+    packages = DebHost.on(host)
+    for version in (OLD, NEW):
+        packages.publish(version)
+    packages.index()
+    packages.install("broker", OLD)
+    files = [str(file) for version in (OLD, NEW) for file in packages.files(version)]
+    release = ("--image", image, "--target", "broker", "--version", NEW)
+    beehive("image", "build", *release, "--arch", "amd64", "--layout", str(host.machine.path(IMAGES)), *files)
+    packages.shell(f"rm {REPOSITORY}/*")
+    wait_until(lambda: "broker" in str(cluster.node("edge-1")["metadata"]), "the inventory has the target", 60)
+
+    kubeconfig = ("--kubeconfig", str(cluster.directory / "kubeconfig"))
+    beehive("job", "create", "broker", *release, "--nodes", "edge-1", "--yes", *kubeconfig)
+
+    def described():
+        return beehive("job", "describe", "broker", *kubeconfig)
+
+    wait_until(lambda: "the shift ends at six" in described(), "the hook defers the job", 120, described)
+    assert packages.state() == {OLD}
+    host.machine.path("/root/idle").touch()
+    host.machine.until_it_reboots(240)
+    host.machine.boot()
+    wait_until(lambda: cluster.job("broker").status.phase == "Completed", "the job completes", 240, described)
+    assert cluster.job("broker").status.successful == 1
+    assert (packages.state(), ran(host)) == ({NEW}, [("beforeStop", 0), ("afterInstall", 0), ("afterStart", 1)])

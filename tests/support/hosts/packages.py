@@ -53,6 +53,14 @@ class PackageHost(abc.ABC):
         self.machine.options.append("--private-network")
         self.configure()
 
+    @classmethod
+    def on(cls, edge: Edge) -> "PackageHost":
+        """Return the package operations for a host that exists already."""
+        made = cls.__new__(cls)
+        made.edge, made.machine = edge, edge.machine
+        made.machine.path(REPOSITORY).mkdir()
+        return made
+
     def configure(self, **target: Any) -> None:
         """Write the host's settings, with these values for the target."""
         broker = {"executable": PROGRAM, "install": "package", "allow": ["registry.example/broker"], **target}

@@ -74,3 +74,9 @@ def test_deferred_attempt_can_be_started_again():
     deferred = play(start(), done(CHECK), done(BACK_UP), done(UPGRADE, False, code="Busy", wait_seconds=60.0))
     assert (report(deferred).code, report(deferred).wait_seconds, report(deferred).final) == ("Busy", 60.0, False)
     assert ran(play(start(), record=deferred.record)) == [CHECK]
+
+
+def test_warning_of_a_passed_check_is_reported():
+    assert (
+        report(play(UPDATE, done(CHECK, reason="kubeadm overwrites it"))).results[0].reason == "kubeadm overwrites it"
+    )
