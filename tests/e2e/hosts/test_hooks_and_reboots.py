@@ -148,7 +148,7 @@ def test_nodes_reboot_one_at_a_time_and_one_that_does_not_return_stops_the_rest(
 
     beehive("node", "reboot", "--name", "parked", "--nodes", "edge-1", "--yes", *kubeconfig)
     assert "the shift ends at six" in until("parked", "edge-1", "Pending", "Deferred").reason
-    assert not cluster.node("edge-1").get("spec", {}).get("unschedulable")
+    wait_until(lambda: not cluster.node("edge-1").get("spec", {}).get("unschedulable"), "it gives up its cordon", 40)
     first.machine.path("/root/idle").touch()
     first.machine.until_it_reboots(240)
     first.machine.boot()
@@ -176,10 +176,10 @@ def test_job_parks_the_host_installs_packages_from_a_built_image_and_reboots(clu
     broker = {"executable": PROGRAM, "install": "package", "allow": [image], "reboot": "Always", "hooks": hooks(PARK)}
     host = joined("edge-1", {"soak": "1s", "images": {"layout": IMAGES}, "targets": {"broker": broker}})
     packages = DebHost.on(host)
-    for version in (OLD, NEW):
-        packages.publish(version)
+    packages.publish(OLD)
     packages.index()
     packages.install("broker", OLD)
+    packages.publish(NEW)
     files = [str(file) for version in (OLD, NEW) for file in packages.files(version)]
     release = ("--image", image, "--target", "broker", "--version", NEW)
     beehive("image", "build", *release, "--arch", "amd64", "--layout", str(host.machine.path(IMAGES)), *files)
