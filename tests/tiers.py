@@ -118,7 +118,12 @@ TIERS = {
         root=True,
     ),
     "cluster": Tier(
-        ("tests/e2e/cluster",), workers=0, programs=_HOST_PROGRAMS, servers=True, root=True, background=True
+        ("tests/e2e/cluster", "tests/e2e/kubeadm"),
+        workers=0,
+        programs=_HOST_PROGRAMS,
+        servers=True,
+        root=True,
+        background=True,
     ),
     "kubeedge": Tier(
         ("tests/e2e/kubeedge",),

@@ -47,6 +47,24 @@ test -e /dev/kmsg || ln -s /dev/null /dev/kmsg
 mount --make-rshared /
 """
 """Run at boot: gives back what systemd-nspawn withholds and a kubelet needs, without changing this machine's kernel."""
+KUBELET_SETTINGS = {
+    "apiVersion": "kubelet.config.k8s.io/v1beta1",
+    "kind": "KubeletConfiguration",
+    "authentication": {"x509": {"clientCAFile": "/etc/kubernetes/pki/ca.crt"}},
+    "clusterDNS": [GATEWAY],
+    "clusterDomain": "cluster.local",
+    "evictionHard": {"memory.available": "50Mi"},
+    "failCgroupV1": False,
+    "failSwapOn": False,
+    "maxOpenFiles": resource.getrlimit(resource.RLIMIT_NOFILE)[1],
+    "oomScoreAdj": 0,
+    "protectKernelDefaults": True,
+    "resolvConf": "",
+}
+PROXY_FLAGS = (
+    f"--kubeconfig=/etc/kubernetes/proxy.conf --cluster-cidr={PODS} --oom-score-adj=0 "
+    "--conntrack-max-per-core=0 --conntrack-tcp-timeout-established=0 --conntrack-tcp-timeout-close-wait=0"
+)
 
 
 class Node:
@@ -93,30 +111,19 @@ class Node:
         self.write("/etc/kubernetes/kubelet.conf", own.read_text())
         self.write("/etc/kubernetes/proxy.conf", control_plane.credentials("system:kube-proxy").read_text())
         self.write("/etc/kubernetes/pki/ca.crt", control_plane.ca_file.read_text())
-        config = {
-            "apiVersion": "kubelet.config.k8s.io/v1beta1",
-            "kind": "KubeletConfiguration",
-            "authentication": {"x509": {"clientCAFile": "/etc/kubernetes/pki/ca.crt"}},
-            "clusterDNS": [GATEWAY],
-            "clusterDomain": "cluster.local",
-            "evictionHard": {"memory.available": "50Mi"},
-            "failCgroupV1": False,
-            "failSwapOn": False,
-            "maxOpenFiles": resource.getrlimit(resource.RLIMIT_NOFILE)[1],
-            "oomScoreAdj": 0,
-            "protectKernelDefaults": True,
-            "resolvConf": "",
-        }
-        self.write("/var/lib/kubelet/config.yaml", json.dumps(config))
+        self.write("/var/lib/kubelet/config.yaml", json.dumps(KUBELET_SETTINGS))
         commands = {
             "kubelet": f"--config=/var/lib/kubelet/config.yaml --kubeconfig=/etc/kubernetes/kubelet.conf "
             f"--node-ip={self.address}",
-            "kube-proxy": f"--kubeconfig=/etc/kubernetes/proxy.conf --cluster-cidr={PODS} --oom-score-adj=0 "
-            "--conntrack-max-per-core=0 --conntrack-tcp-timeout-established=0 --conntrack-tcp-timeout-close-wait=0",
+            "kube-proxy": PROXY_FLAGS,
         }
         for name, flags in commands.items():
-            service = f"ExecStart=/usr/bin/{name} {flags}\nRestart=always\nRestartSec=10"
-            self._unit(name, "After=containerd.service\nStartLimitIntervalSec=0", service)
+            self.add_service(name, flags)
+
+    def add_service(self, name: str, flags: str, settings: str = "") -> None:
+        """Enable a unit that keeps the program `/usr/bin/NAME` running."""
+        service = f"{settings}ExecStart=/usr/bin/{name} {flags}\nRestart=always\nRestartSec=10"
+        self._unit(name, "After=containerd.service\nStartLimitIntervalSec=0", service)
 
     def _unit(self, name: str, unit: str, service: str) -> None:
         place = f"/etc/systemd/system/{name}.service"

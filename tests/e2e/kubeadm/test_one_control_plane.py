@@ -1,0 +1,92 @@
+"""docs/kubeadm.md with one control-plane node and one worker. The tests share one rollout, and run in this order."""
+
+import contextlib
+import hashlib
+
+import pytest
+
+from tests.e2e.hosts.conftest import forge
+from tests.support.cluster import kubeadm_guide as guides
+from tests.support.cluster.kubeadm import NEW, OLD
+from tests.support.cluster.kubeadm_guide import HOME, commands, component_versions, manifest, program_versions
+from tests.support.docs import blocks
+from tests.support.servers.processes import wait_until
+
+__all__ = ["forge"]
+pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(3000)]
+SERVER, WORKER = "cp-1", "worker-1"
+
+
+@pytest.fixture(scope="module")
+def guide(forge, tmp_path_factory):
+    with guides.installed(tmp_path_factory.mktemp("kubeadm"), forge, (SERVER,), (WORKER,)) as made:
+        made.run_workload()
+        yield made
+
+
+def test_plan_says_what_cannot_be_undone(guide):
+    assert "never rolled back" in guide.type(blocks(guides.PAGE, "Upgrade")[1])
+
+
+def test_edits_by_hand_stop_the_check_and_are_shown(guide):
+    server = guide.cluster.nodes[SERVER]
+    server.type(
+        "cp /var/lib/kubelet/config.yaml /etc/kubernetes/manifests/kube-scheduler.yaml .\n"
+        "echo 'maxPods: 77' >> /var/lib/kubelet/config.yaml\n"
+        "sed -i 's/^    - kube-scheduler$/&\\n    - --v=1/' /etc/kubernetes/manifests/kube-scheduler.yaml"
+    )
+    guide.create_rollout()
+    guide.wait_for("Failed")
+    entry = guide.entries()[SERVER]
+    assert entry["reasonCode"] == "CheckFailed", entry
+    shown = guide.type(f"beehive job logs {entry['job']} --node {SERVER}")
+    assert "config.yaml has maxPods: 77" in shown
+    assert "command: --v=1" in shown
+    assert [commands(node) for node in guide.cluster.nodes.values()] == [[], []]
+
+
+def test_retry_upgrades_the_cluster_although_the_power_fails_during_apply(guide):
+    server, worker = guide.cluster.nodes.values()
+    api_server = server.machine.path("/etc/kubernetes/manifests/kube-apiserver.yaml")
+    server.type("cp config.yaml /var/lib/kubelet; cp kube-scheduler.yaml /etc/kubernetes/manifests")
+    guide.retry()
+
+    def is_replaced():
+        with contextlib.suppress(FileNotFoundError):
+            return f"v{NEW}" in api_server.read_text() or (not commands(server) and guide.has_phase("Failed"))
+
+    wait_until(is_replaced, 1200, "kubeadm replaces the API server", pause=1)
+    assert commands(server) == ["apply"], guide.entries()
+    server.machine.pull_the_plug()
+    server.machine.mount()
+    api_server.unlink()  # As if the power had failed between kubeadm's two moves.
+    server.machine.boot()
+    guide.wait_for("Completed")
+
+    assert (set(commands(server)), commands(worker)) == ({"apply"}, ["node"])
+    assert program_versions(server) == program_versions(worker) == component_versions(server) == {NEW}
+    assert f"v{NEW}" in guide.api.kubectl("get", "--raw=/version")
+    assert manifest(server, "kube-apiserver")["metadata"]["annotations"]["example.com/patched"] == "yes"
+    for name in (SERVER, WORKER):
+        guide.cluster.wait_for_node(name, NEW)
+    snapshot = server.machine.path(f"{HOME}/control-plane/etcd.db").read_bytes()
+    assert hashlib.sha256(snapshot[:-32]).digest() == snapshot[-32:]
+    assert b"/registry/minions/worker-1" in snapshot
+    assert f"v{OLD}" in server.type(f"cat {HOME}/control-plane/etc/kubernetes/manifests/kube-apiserver.yaml")
+    assert not server.machine.path(f"{HOME}/unfinished.json").exists()
+    guide.api.kubectl("rollout", "status", "deployment/shop", "--timeout=300s")
+    pods = guide.api.get("pods", "--selector=app=shop")["items"]
+    assert {pod["spec"]["nodeName"] for pod in pods} == {SERVER}, "the worker was drained last"
+
+
+def test_undo_returns_only_the_worker_and_returns_it_whole(guide):
+    server, worker = guide.cluster.nodes.values()
+    flags = worker.machine.path("/var/lib/kubelet/kubeadm-flags.env")
+    assert "--container-runtime-endpoint" not in flags.read_text(), "kubeadm 1.34 has removed it"
+    guide.type("beehive rollout undo k8s --yes")
+    guide.cluster.wait_for_node(WORKER, OLD)
+    assert "--container-runtime-endpoint" in flags.read_text()
+    assert program_versions(worker) == {OLD}
+    guide.wait_for("Failed", other=("RolledBack",))
+    assert "never rolled back" in guide.type("beehive rollout describe k8s")
+    assert program_versions(server) == component_versions(server) == {NEW}

@@ -1,0 +1,105 @@
+"""A cluster made by the real `kubeadm init` and `join`, whose control plane runs in static Pods.
+
+It has no CoreDNS, and kube-proxy is a service of each host. One build of etcd stands behind both of etcd's tags.
+"""
+
+import json
+import re
+import shutil
+import sys
+from pathlib import Path
+from typing import Any
+
+from tests.support.cluster.cluster import SLEEP, Cluster
+from tests.support.cluster.network import GATEWAY, SERVICES
+from tests.support.cluster.node import KUBELET_SETTINGS, PROXY_FLAGS, Node
+from tests.support.servers.build import ETCD, build, kubernetes
+
+OLD, NEW = "1.33.4", "1.34.3"
+PROGRAMS = ("kubeadm", "kubelet", "kubectl")
+COMPONENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
+PATCHES = "/etc/kubernetes/patches"
+_API = "kubeadm.k8s.io/v1beta4"
+_TOKEN = "abcdef.0123456789abcdef"
+_CERTIFICATE_KEY = "0123456789abcdef" * 4
+_REGISTRATION = {"ignorePreflightErrors": ["SystemVerification", "Swap"]}
+_PATCH = {"metadata": {"annotations": {"example.com/patched": "yes"}}}
+_KUBELET_UNIT = "EnvironmentFile=-/var/lib/kubelet/kubeadm-flags.env\nEnvironmentFile=-/etc/default/kubelet\n"
+_KUBELET_FLAGS = (
+    "--bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf --kubeconfig=/etc/kubernetes/kubelet.conf "
+    "--config=/var/lib/kubelet/config.yaml $KUBELET_KUBEADM_ARGS $KUBELET_EXTRA_ARGS"
+)
+_WITHOUT_ELECTION = {"extraArgs": [{"name": "leader-elect", "value": "false"}]}
+
+
+class KubeadmCluster(Cluster):
+    """`create` boots the hosts and runs kubeadm on them. `api` then reaches the API servers through a balancer."""
+
+    def create(self, servers: tuple[str, ...], workers: tuple[str, ...]) -> None:
+        """Make a cluster at the old version."""
+        for name in (*servers, *workers):
+            self._install(self.add_node(name))
+        balancer = Path(__file__).with_name("balancer.py")
+        self.network.start("balancer", sys.executable, balancer, GATEWAY, *(self.nodes[one].address for one in servers))
+        self.publish_images(OLD)
+        first = self.nodes[servers[0]]
+        self._init(first, alone=len(servers) == 1)
+        shutil.copy(first.machine.path("/etc/kubernetes/admin.conf"), self.api.kubeconfig)
+        for name in (*servers[1:], *workers):
+            self._join(self.nodes[name], is_server=name in servers)
+        proxy = first.machine.run("kubeadm", "kubeconfig", "user", "--client-name=system:kube-proxy")
+        for node in self.nodes.values():
+            node.write("/etc/kubernetes/proxy.conf", proxy)
+            node.add_service("kube-proxy", PROXY_FLAGS)
+            node.type("systemctl daemon-reload; systemctl start kube-proxy")
+        for name in self.nodes:
+            self.wait_for_node(name, OLD)
+
+    def _install(self, node: Node) -> None:
+        for name in (*PROGRAMS, "kube-proxy"):
+            shutil.copy(build(kubernetes(name, OLD)), node.machine.path("/usr/bin"))
+        node.add_service("kubelet", _KUBELET_FLAGS, _KUBELET_UNIT)
+        node.write(f"{PATCHES}/kube-apiserver.json", json.dumps(_PATCH))
+        node.type("systemctl daemon-reload")
+
+    def publish_images(self, version: str) -> None:
+        """Publish the images that kubeadm of this version asks for."""
+        listed = self.network.run(
+            build(kubernetes("kubeadm", version)), "config", "images", "list", f"--kubernetes-version=v{version}"
+        )
+        tags = dict(line.rpartition("/")[2].split(":") for line in listed.stdout.split())
+        programs = {"etcd": build(ETCD), **{name: build(kubernetes(name, version)) for name in COMPONENTS}}
+        # The programs of 1.33.4 need no library, but they name the dynamic loader.
+        loader = {path: Path(path) for path in re.findall(r"/\S*/ld-\S+", self.network.run("ldd", "/bin/sh").stdout)}
+        for name, program in programs.items():
+            self.registry.push(f"k8s/{name}:{tags[name]}", [{f"/usr/local/bin/{name}": program, **loader}], (name,))
+        # kubeadm's health check gives this image the argument -v, which is the command where there is no entry point.
+        self.registry.push(f"k8s/pause:{tags['pause']}", [{**self.busybox(), "/bin/-v": b"#!/bin/sh\n"}], SLEEP)
+
+    def _init(self, node: Node, *, alone: bool) -> None:
+        init = {"kind": "InitConfiguration", "bootstrapTokens": [{"token": _TOKEN}], "certificateKey": _CERTIFICATE_KEY}
+        cluster = {
+            "apiVersion": _API,
+            "kind": "ClusterConfiguration",
+            "kubernetesVersion": f"v{OLD}",
+            "controlPlaneEndpoint": f"{GATEWAY}:6443",
+            "imageRepository": "registry.example/k8s",
+            "networking": {"serviceSubnet": SERVICES},
+            "encryptionAlgorithm": "ECDSA-P256",
+            "dns": {"disabled": True},
+            "proxy": {"disabled": True},
+            **({"controllerManager": _WITHOUT_ELECTION, "scheduler": _WITHOUT_ELECTION} if alone else {}),
+        }
+        self._kubeadm(node, "init --upload-certs", init, cluster, {**KUBELET_SETTINGS, "cgroupDriver": "cgroupfs"})
+
+    def _join(self, node: Node, *, is_server: bool) -> None:
+        token = {"token": _TOKEN, "apiServerEndpoint": f"{GATEWAY}:6443", "unsafeSkipCAVerification": True}
+        join: dict[str, Any] = {"kind": "JoinConfiguration", "discovery": {"bootstrapToken": token}}
+        self._kubeadm(
+            node, "join", join | ({"controlPlane": {"certificateKey": _CERTIFICATE_KEY}} if is_server else {})
+        )
+
+    def _kubeadm(self, node: Node, command: str, own: dict[str, Any], *others: dict[str, Any]) -> None:
+        own = {"apiVersion": _API, "nodeRegistration": _REGISTRATION, "patches": {"directory": PATCHES}, **own}
+        node.write("/root/kubeadm.yaml", "\n---\n".join(map(json.dumps, (own, *others))))
+        node.type(f"kubeadm {command} --config kubeadm.yaml")

@@ -1,0 +1,122 @@
+"""The steps of docs/kubeadm.md, typed as they stand there, and what the tests observe of their effect."""
+
+import contextlib
+import json
+import shutil
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import yaml
+
+from tests.support.cluster.kubeadm import COMPONENTS, NEW, PROGRAMS, KubeadmCluster
+from tests.support.cluster.node import PAUSE, Node
+from tests.support.cluster.quickstart import build_and_publish, versions
+from tests.support.cluster.workstation import Workstation
+from tests.support.docs import blocks
+from tests.support.hosts.forge import HostFactory
+from tests.support.servers.build import build, kubernetes
+from tests.support.servers.processes import wait_until
+
+PAGE = "kubeadm.md"
+HOME = "/etc/kubeedge/targets/kubernetes"
+
+
+class Guide:
+    """A kubeadm cluster with Beehive inside it, and its operator."""
+
+    def __init__(self, cluster: KubeadmCluster, workstation: Workstation) -> None:
+        self.cluster, self.api, self.type = cluster, cluster.api, workstation.type
+        self._workstation = workstation
+
+    def install(self) -> None:
+        """Install Beehive, and publish the new version's programs and images."""
+        build_and_publish(self._workstation)
+        self.type(*blocks(PAGE, "Install"))
+        (release := self._workstation.clone / "release").mkdir()
+        for name in PROGRAMS:
+            shutil.copy(build(kubernetes(name, NEW)), release)
+        self.type(blocks(PAGE, "Upgrade")[0])
+        self.cluster.publish_images(NEW)
+        for name in self.cluster.nodes:
+            wait_until(lambda name=name: "kubernetes" in versions(self.cluster, name), 300, "the inventory", pause=2)
+
+    def create_rollout(self) -> None:
+        """Create the rollout."""
+        self.type(blocks(PAGE, "Upgrade")[2])
+
+    def run_workload(self) -> None:
+        """Run two Pods that may go anywhere, of which a PodDisruptionBudget keeps one."""
+        labels = {"app": "shop"}
+        spec = {"tolerations": [{"key": "node-role.kubernetes.io/control-plane", "operator": "Exists"}]}
+        pod = {"metadata": {"labels": labels}, "spec": spec | {"containers": [{"name": "c", "image": PAUSE}]}}
+        deployment = {"replicas": 2, "selector": {"matchLabels": labels}, "template": pod}
+        self.api.apply(
+            {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "shop"}, "spec": deployment}
+        )
+        self.api.kubectl("create", "poddisruptionbudget", "shop", "--selector=app=shop", "--min-available=1")
+        self.api.kubectl("rollout", "status", "deployment/shop", "--timeout=300s")
+
+    def find(self, *arguments: str) -> Any:
+        """Return what `kubectl get` finds, or None while the API server is away."""
+        with contextlib.suppress(AssertionError):
+            return self.api.get(*arguments, "--request-timeout=20s")
+        return None
+
+    def has_phase(self, *phases: str) -> bool:
+        """Return whether the rollout is in one of these phases."""
+        return (self.find("noderollout", "k8s") or {}).get("status", {}).get("phase") in phases
+
+    def wait_for(self, phase: str, *, other: tuple[str, ...] = ("Completed", "Failed")) -> None:
+        """Wait until the rollout is in `phase`, and fail if it reaches one of the `other` phases instead."""
+        wait_until(lambda: self.has_phase(phase, *other), 2400, f"the rollout is {phase}", pause=3)
+        assert self.has_phase(phase), json.dumps([self.api.get("noderollout", "k8s")["status"], self.entries()])
+
+    def retry(self) -> None:
+        """Retry the rollout, and wait until it has left the phase Failed."""
+        self.type("beehive rollout retry k8s --yes")
+        wait_until(lambda: self.has_phase("Progressing"), 300, "the rollout continues", pause=1)
+
+    def entries(self) -> dict[str, dict[str, Any]]:
+        """Return the latest entry of each node, with the name of its `job`."""
+        jobs = sorted(self.api.get("nodeupgradejobs")["items"], key=lambda job: job["metadata"]["creationTimestamp"])
+        return {
+            entry["nodeName"]: {**entry, "job": job["metadata"]["name"]}
+            for job in jobs
+            for entry in job.get("status", {}).get("nodeStatus", [])
+        }
+
+
+@contextlib.contextmanager
+def installed(
+    directory: Path, forge: HostFactory, servers: tuple[str, ...], workers: tuple[str, ...]
+) -> Iterator[Guide]:
+    """Yield a cluster at the old version that is ready for the rollout."""
+    with contextlib.closing(KubeadmCluster(directory, forge)) as cluster:
+        cluster.create(servers, workers)
+        with contextlib.closing(Workstation(cluster)) as workstation:
+            guide = Guide(cluster, workstation)
+            guide.install()
+            yield guide
+
+
+def program_versions(node: Node) -> set[str]:
+    """Return the versions of the host's kubeadm, kubelet and kubectl."""
+    printed = node.type("kubeadm version -o short; kubelet --version; kubectl version --client | grep Client")
+    return {line.split()[-1].removeprefix("v") for line in printed.splitlines()}
+
+
+def manifest(node: Node, component: str) -> dict[str, Any]:
+    """Return the manifest of a static Pod."""
+    return yaml.safe_load(node.machine.path(f"/etc/kubernetes/manifests/{component}.yaml").read_text())
+
+
+def component_versions(node: Node) -> set[str]:
+    """Return the versions in the manifests of the API server, the controller manager and the scheduler."""
+    return {manifest(node, name)["spec"]["containers"][0]["image"].rpartition(":v")[2] for name in COMPONENTS}
+
+
+def commands(node: Node) -> list[str]:
+    """Return `apply` or `node` for each run of `kubeadm upgrade` in keadm's log."""
+    lines = "".join(path.read_text() for path in node.machine.path("/var/log/kubeedge").glob("*.log")).splitlines()
+    return [line.partition("running kubeadm upgrade ")[2].split()[0] for line in lines if "running kubeadm upg" in line]
