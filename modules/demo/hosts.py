@@ -177,6 +177,10 @@ class Host:
             return done.stdout.strip()
         return ""
 
+    def configuration(self) -> str:
+        """Return the content of the program's configuration file."""
+        return (self.directory / CONFIG).read_text(encoding="utf-8")
+
     def starts(self) -> list[str]:
         """Return the version of each start of the program, in order, from its log."""
         with contextlib.suppress(FileNotFoundError):

@@ -14,7 +14,7 @@ from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.errors import RuntimeFailedError
 from modules.demo.children import wait_until
 from modules.demo.cluster import Cluster
-from modules.demo.hosts import CONFIG, EXECUTABLE, SETTINGS, Host, program
+from modules.demo.hosts import EXECUTABLE, SETTINGS, Host, program
 from modules.demo.images import write_layout
 from modules.demo.scenarios import NEW, NEWEST_SCHEMA, OLD, HostPlan, Scenario
 
@@ -47,7 +47,7 @@ class Outcome(Struct, frozen=True):
             wanted = NEW if entries[host.name].phase == api.SUCCESSFUL else OLD
             if host.reported_version() != wanted or not host.runs():
                 found.append(f"{host.name} should run {wanted} but reports {host.reported_version() or 'nothing'}")
-            if (host.directory / CONFIG).read_text(encoding="utf-8") != SETTINGS:
+            if host.configuration() != SETTINGS:
                 found.append(f"{host.name} should have its first configuration")
         return found
 

@@ -214,6 +214,8 @@ class MemoryServices:
 class MemoryHost(Host):
     """A host whose binary is a text file. The first word of the text is its version."""
 
+    power_cuts = 0
+
     def __init__(
         self,
         root: Path,
@@ -221,7 +223,6 @@ class MemoryHost(Host):
         database: str | None = "data of the owner",
         target: Target = FILE,
     ) -> None:
-        self.power_cuts = 0
         self.disk = KillableFiles()
         self.memory = MemoryServices(self.disk)
         config = Config(root=str(root), soak=Duration(0), start_timeout=Duration(1), probing=PROBING, target=target)

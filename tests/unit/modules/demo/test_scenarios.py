@@ -5,6 +5,7 @@ from typing import Any
 import pytest
 
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry
+from modules.demo.hosts import SETTINGS
 from modules.demo.run import _next_scenarios
 from modules.demo.runner import Outcome
 from modules.demo.scenarios import NEW, OLD, SCENARIOS, Scenario
@@ -12,8 +13,11 @@ from tests.support.fakes.jobs import a_job, with_status
 
 
 class Answering:
-    def __init__(self, name: str, version: str, up: bool = True) -> None:
-        self.name, self._version, self._up = name, version, up
+    def __init__(self, name: str, version: str, up: bool = True, settings: str = SETTINGS) -> None:
+        self.name, self._version, self._up, self._settings = name, version, up, settings
+
+    def configuration(self) -> str:
+        return self._settings
 
     def reported_version(self) -> str:
         return self._version
@@ -46,6 +50,9 @@ def test_each_deviation_is_reported() -> None:
         "edge-1 should run v1.23.0 but reports v1.22.0"
     ]
     assert played(scenario, hosts={"edge-1": Answering("edge-1", NEW, up=False)}).deviations() != []
+    assert played(scenario, hosts={"edge-1": Answering("edge-1", NEW, settings="")}).deviations() == [
+        "edge-1 should have its first configuration"
+    ]
     assert played(scenario, hosts={"edge-3": Answering("edge-3", "")}).deviations() == [
         "edge-3 should run v1.23.0 but reports nothing"
     ]
