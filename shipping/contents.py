@@ -33,7 +33,7 @@ _CLOUD_CODE = (
 _UNUSED_ON_HOSTS = (
     "_pydecimal", *(f"_codecs_{name}" for name in ("cn", "hk", "iso2022", "jp", "kr", "tw")),
     # Libraries import these only if they are installed, or only for functions that a host does not call.
-    "attr", "attrs", "ftplib", "propcache", "smtplib", "webbrowser", "xmlrpc", "yarl",
+    "ftplib", "propcache", "smtplib", "webbrowser", "xmlrpc", "yarl",
 )  # fmt: skip
 
 EXCLUDED = {FULL: _UNUSED, EDGE: (*_UNUSED, *_UNUSED_ON_HOSTS, *_CLOUD_LIBRARIES, *_CLOUD_CODE)}

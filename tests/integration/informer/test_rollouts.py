@@ -8,7 +8,7 @@ from beehive.api.meta import ObjectMeta
 from beehive.api.noderollout import RolloutStatus
 from beehive.messages.kubernetes import Conflict, ListJobs, NotFound, Patched
 from beehive.messages.rollouts import CreateJob, ListRollouts, PutRolloutStatus
-from modules.informer import rollouts as informer_rollouts
+from modules.informer import optional
 from tests.support.contracts.api_fixture import ApiFixture
 from tests.support.contracts.informer import leading
 from tests.support.fakes.jobs import a_job
@@ -17,7 +17,7 @@ from tests.support.noderollouts import ROLLOUTS, install, manifest
 
 
 async def test_rollouts_are_optional_and_writes_are_guarded_and_cached(own_apiserver, tmp_path, monkeypatch):
-    monkeypatch.setattr(informer_rollouts, "_PROBE_INTERVAL", 0.1)
+    monkeypatch.setattr(optional, "_PROBE_INTERVAL", 0.1)
     server = own_apiserver
     admin, account = reached(server, tmp_path)
     role = f"/apis/rbac.authorization.k8s.io/v1/clusterroles/{ACCOUNT}"

@@ -41,8 +41,7 @@ def deliver(cluster: Cluster, workstation: Workstation, old: str, new: str, unsi
     workstation.type(f"{copy}skopeo copy docker://$image:{unsigned} oci:layout:$image:{unsigned}")
     shutil.copytree(workstation.clone / "layout", layout, dirs_exist_ok=True)
     wait_until(lambda: len(pods_of(cluster, "cloud")) == 2, 240, "the old replicas have ended", pause=1)
-    manifest = json.loads((layout / "blobs" / image["Digest"].replace(":", "/")).read_text())
-    return cosign.public_key, sum(layer["size"] for layer in manifest["layers"])
+    return cosign.public_key, sum(layer["Size"] for layer in image["LayersData"])
 
 
 @contextlib.contextmanager
