@@ -74,7 +74,8 @@ def may_be_shipped(expression: str) -> bool:
 
 def _component(package: dict[str, Any]) -> dict[str, Any]:
     name, version = package["name"], package["version"]
-    reference = f"pkg:{package.get('kind', 'pypi')}/{name.lower().replace('_', '-').replace('.', '-')}{version and f'@{version}'}"
+    normalised = name.lower().replace("_", "-").replace(".", "-")
+    reference = f"pkg:{package.get('kind', 'pypi')}/{normalised}{version and f'@{version}'}"
     about = {"type": "library", "bom-ref": reference, "name": name, "version": version, "purl": reference}
     declared = {"licenses": [{"expression": licence(package)}]}
     return {**{key: value for key, value in about.items() if value}, **declared}
