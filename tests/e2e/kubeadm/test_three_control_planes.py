@@ -1,4 +1,4 @@
-"""docs/kubeadm.md with three control-plane nodes."""
+"""docs/kubeadm.md with three control-plane nodes. The tests share one rollout, and run in this order."""
 
 import threading
 
@@ -54,3 +54,17 @@ def test_broken_api_server_halts_at_the_first_node_and_leaves_the_cluster_usable
         assert program_versions(node) == component_versions(node) == {OLD}
     guide.run_workload()
     assert min(members) == 2
+
+
+def test_retry_applies_on_that_node_alone_and_keeps_the_quorum(guide, members):
+    (first,) = (node for node in guide.cluster.nodes.values() if commands(node))
+    guide.cluster.publish_images(NEW)
+    first.type(f"ctr -n k8s.io images rm $(ctr -n k8s.io images ls -q | grep registry.example/{IMAGE})")
+    first.type(f"ctr -n k8s.io images pull registry.example/{IMAGE} > /dev/null")
+    guide.retry()
+    guide.wait_for("Completed")
+    for node in guide.cluster.nodes.values():
+        assert commands(node) == (["apply", "apply"] if node is first else ["node"])
+        assert program_versions(node) == component_versions(node) == {NEW}
+    assert min(members) == 2
+    guide.api.kubectl("rollout", "status", "deployment/shop", "--timeout=300s")
