@@ -3,7 +3,6 @@
 The classes declare only the fields that Beehive uses, with the numbers of Kubernetes' and containerd's `.proto` files.
 """
 
-import os
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Annotated, Any, TypeVar
@@ -147,7 +146,8 @@ class Cri:
 
     async def _call(self, method: str, request: BaseMessage, reply: type[_M]) -> _M:
         try:
-            async with Channel(path=os.path.realpath(self.socket), codec=_Codec()) as channel:
+            address = await anyio.Path(self.socket).resolve()  # An address has at most 107 bytes.
+            async with Channel(path=str(address), codec=_Codec()) as channel:
                 call = UnaryUnaryMethod(channel, method, type(request), reply)
                 return await call(request, metadata={"containerd-namespace": "k8s.io"})
         except GRPCError as error:

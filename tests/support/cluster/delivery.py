@@ -41,7 +41,8 @@ def deliver(cluster: Cluster, workstation: Workstation, old: str, new: str, unsi
     workstation.type(f"{copy}skopeo copy docker://$image:{unsigned} oci:layout:$image:{unsigned}")
     shutil.copytree(workstation.clone / "layout", layout, dirs_exist_ok=True)
     wait_until(lambda: len(pods_of(cluster, "cloud")) == 2, 240, "the old replicas have ended", pause=1)
-    return cosign.public_key, sum(layer["Size"] for layer in image["LayersData"])
+    layers = (layout / "blobs" / digest.replace(":", "/") for digest in image["Layers"])
+    return cosign.public_key, sum(layer.stat().st_size for layer in layers)
 
 
 @contextlib.contextmanager
