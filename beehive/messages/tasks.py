@@ -8,7 +8,7 @@ from typing import TypeAlias
 from msgspec import UNSET, Struct, UnsetType
 
 from beehive.api.installation import Installation
-from beehive.api.kinds import CONFIG_UPDATES, OPTIONAL_KINDS, PULLS, kind_of_work
+from beehive.api.kinds import OPTIONAL_KINDS, kind_of_work
 from beehive.api.nodeupgradejob import ActionResult, Build, ImageResult
 from beehive.api.work import Work
 from beehive.message import Command
@@ -20,8 +20,6 @@ TARGETS_FEATURE = "targets"
 """The feature of an agent that understands `TaskSpec.target` and reports an inventory."""
 PREFETCH_FEATURE = "prefetch"
 """The feature of an agent that understands `PrefetchTask`."""
-PULL_FEATURE, CONFIG_FEATURE = PULLS.feature, CONFIG_UPDATES.feature
-"""The features of an agent that runs the tasks of an ImagePrePullJob and of a ConfigUpdateJob."""
 FEATURES = (ROLLBACK_FEATURE, TARGETS_FEATURE, PREFETCH_FEATURE, *(one.feature for one in OPTIONAL_KINDS))
 """The features that this release's agent and hub announce to each other when they connect."""
 MIRROR_FEATURE = "mirror"

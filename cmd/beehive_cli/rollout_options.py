@@ -23,7 +23,6 @@ _ONLY_FOR_JOBS = (
     "filename",
     "nodes",
     "nodes_file",
-    *("pull", "pull_secret", "pull_policy", "pull_retries", "pin", "set"),
     "ttl",
     "suspend",
     "pull",
