@@ -1,6 +1,6 @@
 """What follows for a job from a target that upgrades a whole kubeadm node, according to the Node's inventory."""
 
-from beehive.api.inventory import target_of
+from beehive.api.inventory import TargetInfo, target_of
 from beehive.api.node import Node, version_of
 from beehive.api.nodeupgradejob import Drain, NodeUpgradeJobSpec
 from beehive.api.version import numbers
@@ -14,19 +14,19 @@ _DEFAULT_DRAIN = Drain()
 
 def runs_kubeadm(spec: NodeUpgradeJobSpec, node: Node) -> bool:
     """Return whether the job runs `kubeadm upgrade` on the node."""
-    target = None if work_of(spec) else target_of(node, spec.target)
+    target = _upgraded_target(spec, node)
     return target is not None and target.runs_kubeadm
 
 
 def upgrades_control_plane(spec: NodeUpgradeJobSpec, node: Node) -> bool:
     """Return whether the job replaces the static Pods of the node's control plane."""
-    target = None if work_of(spec) else target_of(node, spec.target)
+    target = _upgraded_target(spec, node)
     return target is not None and target.runs_kubeadm and target.control_plane
 
 
 def changes_minor(spec: NodeUpgradeJobSpec, node: Node) -> bool:
     """Return whether the job takes the node's Kubernetes to another minor version."""
-    target = None if work_of(spec) else target_of(node, spec.target)
+    target = _upgraded_target(spec, node)
     old, new = numbers(version_of(node)), numbers(spec.version_for(node.metadata.name))
     return bool(target and target.kubernetes and old and new and old[:2] != new[:2])
 
@@ -36,3 +36,7 @@ def drain_of(spec: NodeUpgradeJobSpec, node: Node | None) -> Drain | None:
     if spec.drain or node is None or spec.skip_drain or spec.rollback:
         return spec.drain
     return _DEFAULT_DRAIN if runs_kubeadm(spec, node) and changes_minor(spec, node) else None
+
+
+def _upgraded_target(spec: NodeUpgradeJobSpec, node: Node) -> TargetInfo | None:
+    return None if work_of(spec) else target_of(node, spec.target)

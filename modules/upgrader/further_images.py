@@ -71,8 +71,7 @@ async def stage(host: Host, version: str, access: Access) -> CheckFailure | None
 
 
 def _need(host: Host, version: str, image: Tagged) -> str:
-    setting = f"upgrader.targets.{host.layout.target}" if host.layout.target else "upgrader.target"
-    return f"{version} needs {image.name} ({setting}.images)"
+    return f"{version} needs {image.name} ({host.layout.setting}.images)"
 
 
 def _disk_space(host: Host, version: str, size: int) -> list[DiskSpace]:

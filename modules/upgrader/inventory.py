@@ -106,7 +106,7 @@ def _changed_at(path: Path) -> tuple[int, int] | None:
 
 
 def _info(name: str, host: Host, version: str, package: str) -> TargetInfo:
-    kind = host.config.target.preset or presets.recognised(host.config.target)
+    kind = presets.preset_of(host.config.target)
     preset, changes = presets.PRESETS.get(kind), list_changes(all_records(host.layout).values())
     layout = host.layout
     begun = kubeadm.unfinished(layout, version) if layout.runs_kubeadm else None

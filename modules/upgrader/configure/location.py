@@ -31,7 +31,7 @@ def locate(host: Host) -> Location:
     if kind == presets.KUBELET and (directory := flag(argv, "--config-dir")).startswith("/"):
         found = Location(path=str(layout.below(directory) / f"{_DROP_IN}.conf"), is_drop_in=True, main=str(main or ""))
     elif main is None:
-        raise RejectedError(f"{host.service.name} has no configuration file; name it in {_setting(host, 'config')}")
+        raise RejectedError(f"{host.service.name} has no configuration file; name it in {host.layout.setting}.config")
     elif _is_rancher(kind):
         found = Location(path=f"{main}.d/{_DROP_IN}.yaml", is_drop_in=True, main=str(main))
     else:
@@ -71,7 +71,7 @@ def rules_of(host: Host, location: Location, version: str) -> Rules:
         strict=is_edgecore,
         is_newer=(numbers(version) or ())[:2] > edgecore_fields.VERSION,
         allowed=(("*",) if is_edgecore else ()) if allowed is None else allowed,
-        setting=_setting(host, "configFields"),
+        setting=f"{host.layout.setting}.configFields",
         is_drop_in=location.is_drop_in,
         below=below,
         above=above,
@@ -98,14 +98,9 @@ def _other_files(location: Location) -> list[Path]:
 
 
 def _kind(host: Host) -> str:
-    kind = host.config.target.preset or presets.recognised(host.config.target)
+    kind = presets.preset_of(host.config.target)
     return presets.KUBELET if kind in presets.KUBELETS else kind
 
 
 def _is_rancher(kind: str) -> bool:
     return kind in presets.PRESETS and bool(presets.PRESETS[kind].data_dir)
-
-
-def _setting(host: Host, name: str) -> str:
-    target = host.layout.target
-    return f"upgrader.targets.{target}.{name}" if target else f"upgrader.target.{name}"

@@ -20,6 +20,8 @@ class Layout:
         self.etc = self.below("/etc/kubeedge")
         # The name under which the target's files and records are kept. It is empty for those in KubeEdge's layout.
         self.target = config.target.name
+        # Where the target is configured, for messages.
+        self.setting = f"upgrader.targets.{self.target}" if self.target else "upgrader.target"
         self.home = self.etc / "targets" / checked_name(self.target) if self.target else self.etc
         # Only EdgeCore may find a report at KubeEdge's path, and only its backups include KubeEdge's keadm.
         self.is_kubeedge = not self.target or config.target.preset == "edgecore"

@@ -57,7 +57,7 @@ def kubeadm_advice(host: Host) -> str:
 
 
 def _is_kubelet(host: Host) -> bool:
-    return (host.config.target.preset or presets.recognised(host.config.target)) in presets.KUBELETS
+    return presets.preset_of(host.config.target) in presets.KUBELETS
 
 
 def check_rollback(host: Host, digest: str) -> None:

@@ -65,7 +65,7 @@ def _programs(config: Config) -> Iterator[tuple[str, Host]]:
     targets = Targets(replace(config, targets=config.targets | others))
     for name in (*enabled.names(), *others):
         settings = targets.settings(name)
-        kind = settings.target.preset or presets.recognised(settings.target)
+        kind = presets.preset_of(settings.target)
         if kind not in ("", presets.BEEHIVE):
             yield kind, Host(settings)
 
