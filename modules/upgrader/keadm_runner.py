@@ -13,7 +13,6 @@ from beehive.messages.tasks import TaskSpec
 from modules.upgrader import inspection, staging
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.kubeadm import lagging
 from modules.upgrader.host.lock import Busy, Holder, current_holder
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, checked_version
 from modules.upgrader.host.service import Status, ended
@@ -91,8 +90,7 @@ class KeadmRunner:
         if self._resume(undo=False):
             return None
         current = self._host.current_or_none()
-        is_done = same(current.version, self._version) and not lagging(self._host.layout, self._version)
-        if current.running and is_done and not open_records(self._host.layout):
+        if self._host.is_at(self._version, current) and not open_records(self._host.layout):
             return AttemptResult("Upgrade", True, "", "", "", current.version)
         try:
             self._write(*self._origin_and_digest(current.version), undo=False)

@@ -16,6 +16,7 @@ from modules.upgrader.host import discovery, script
 from modules.upgrader.host.agent_probe import agent_version
 from modules.upgrader.host.backup import Backup, make_backup
 from modules.upgrader.host.files import Files
+from modules.upgrader.host.kubeadm import lagging
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import unit_key
 from modules.upgrader.host.probes import Prober, ProbeSpec
@@ -177,6 +178,14 @@ class Host:
     def prober(self, status: Status) -> Callable[[ProbeSpec], None]:
         """Return a function that runs a probe against this run of the service, and raises UnavailableError."""
         return Prober(self.age(status))
+
+    def is_at(self, version: str, current: Current) -> bool:
+        """Return whether the service runs this version, and no control-plane component is behind it."""
+        return current.running and same(current.version, version) and not lagging(self.layout, version)
+
+    def marker(self, key: str) -> str:
+        """Return the marker of an attempt's processes. It includes the root, as simulated hosts share the key."""
+        return f"{key}:{self.layout.root}"
 
     def installed(self) -> str:
         """Return the version of the installed binary. Raises RejectedError if it cannot be determined."""

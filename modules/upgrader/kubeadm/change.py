@@ -40,7 +40,7 @@ class KubeadmChange(ProgramChange):
     def __init__(self, attempt: Attempt) -> None:
         super().__init__(attempt)
         self._copies = Copies(self.files, self.layout, attempt.key)
-        self._mark = f"{attempt.key}:{self.layout.root}"
+        self._mark = attempt.host.marker(attempt.key)
 
     def _tool(self) -> Kubeadm:
         return Kubeadm(self.host, self.plan.to_version, self._programs())

@@ -1,7 +1,6 @@
 """Finds the socket through which this host's EdgeCore, K3s, RKE2 or kubelet reaches its images."""
 
 import contextlib
-import os
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
@@ -46,9 +45,9 @@ def find(config: Config) -> Endpoint:
     """
     installed: list[Endpoint] = []
     for kind, host in _programs(config):
-        if pid := _pid(host):
+        if running := _running(host):
             with contextlib.suppress(OSError):
-                return _of(kind, host, os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0"))
+                return _of(kind, host, running)
         if host.layout.executable.exists() and not installed:
             installed.append(_of(kind, host, ()))
     sockets = map(Layout(config).below, _USUAL)
@@ -70,10 +69,10 @@ def _programs(config: Config) -> Iterator[tuple[str, Host]]:
             yield kind, Host(settings)
 
 
-def _pid(host: Host) -> int:
+def _running(host: Host) -> Sequence[str]:
     with contextlib.suppress(UnavailableError):
-        return host.services.status(host.service).pid
-    return 0
+        return host.command_line(host.services.status(host.service))
+    return ()
 
 
 def _of(kind: str, host: Host, running: Sequence[str]) -> Endpoint:

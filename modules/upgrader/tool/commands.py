@@ -13,12 +13,12 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import DEFAULT_IMAGE
-from beehive.api.version import is_newer, same
+from beehive.api.version import is_newer
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE, BeehiveError, RejectedError, RuntimeFailedError
 from beehive.messages.host import AttemptResult, GiveConfirmation
 from modules.upgrader import checks
 from modules.upgrader.config import Config
-from modules.upgrader.host import kubeadm, preflight
+from modules.upgrader.host import preflight
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Holder, Lock, held
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, checked_version
@@ -196,7 +196,7 @@ def _upgrade_manually(host: Host, arguments: argparse.Namespace, version: str, l
         preflight.check_service(host)
         current = host.current()
         installed = current.version
-        if current.running and same(installed, version) and not kubeadm.lagging(host.layout, version):
+        if host.is_at(version, current):
             print(f"{host.service.name} is already at {version}; nothing to do.")
             write_report(host.files, host.layout, report("Upgrade", installed, version))
             return EXIT_OK

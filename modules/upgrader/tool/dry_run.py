@@ -40,8 +40,7 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
     preflight.check_service(host)
     current = host.current()
     installed = current.version
-    is_done = same(installed, version) and not kubeadm.lagging(host.layout, version)
-    if current.running and is_done and not open_records(host.layout):
+    if host.is_at(version, current) and not open_records(host.layout):
         return [f"{host.service.name} is already at {version}: nothing to do"]
     preflight.check_replaceable(host)
     staged, image_size = _staging(host, version, image, pin)

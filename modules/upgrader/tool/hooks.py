@@ -84,8 +84,7 @@ class HookRunner:
             raise failure
 
     def _marker(self, point: str) -> str:
-        """The root is part of it, as hosts that are simulated on one machine share the attempt's key."""
-        return f"{self._attempt.key}:{self._attempt.host.layout.root}:{point}"
+        return f"{self._attempt.host.marker(self._attempt.key)}:{point}"
 
     def _kill(self, point: str) -> None:
         with contextlib.suppress(RejectedError, OSError):

@@ -152,8 +152,7 @@ def kill_provider(host: Host, plan: Plan) -> str:
 
 
 def _key(host: Host, plan: Plan) -> str:
-    """Return the process marker. It includes the root, as hosts simulated on one machine share the attempt key."""
-    return f"{attempt_key(plan.uid, plan.attempt)}:{host.layout.root}"
+    return host.marker(attempt_key(plan.uid, plan.attempt))
 
 
 def _run(host: Host, plan: Plan, argv: tuple[str, ...], timeout: float) -> None:
