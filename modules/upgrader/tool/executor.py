@@ -28,7 +28,7 @@ from modules.upgrader.tool.phases import TERMINAL, UNDO, Observed, Phase, Progre
 from modules.upgrader.tool.planning import restart_command
 from modules.upgrader.tool.program_change import ProgramChange
 from modules.upgrader.tool.reboot import check_rebooted, reboot
-from modules.upgrader.tool.record import Record, numbered, save_record
+from modules.upgrader.tool.record import Record, delete_record, numbered, save_record
 from modules.upgrader.tool.report_file import announced
 from modules.upgrader.tool.result import HOOK_FAILED, result_of, rollback_reason
 from modules.upgrader.tool.verify import baseline
@@ -223,10 +223,7 @@ class UpgradeExecutor:
         if error.deferral and not self._after_rollback():
             with contextlib.suppress(OSError):
                 self.change.release()
-            self.files.remove(self.layout.saved_database(self.key))
-            for copy in self.layout.config_copies.glob(f"{self.key}.*"):
-                self.files.remove(copy)
-            self.files.remove(self.layout.record(self.key))
+            delete_record(self.files, self.layout, self.key)
             raise DeferredError(error.deferral)
         self.record = replace(record, phase=Phase.ROLLED_BACK, reason=reason)
         self._end(HOOK_FAILED)

@@ -238,20 +238,29 @@ def unacknowledged(layout: Layout) -> Record | None:
     return last if last and last.plan.is_posted and last.result and last.reported and not last.acknowledged else None
 
 
+def delete_record(files: Files, layout: Layout, key: str) -> None:
+    """Delete an attempt's saved database and configuration, and then its record, so that no copy is left unowned."""
+    files.remove(layout.saved_database(key))
+    for copy in layout.config_copies.glob(f"{key}.*"):
+        files.remove(copy)
+    files.remove(layout.record(key))
+
+
 def prune_records(files: Files, layout: Layout, keep: int) -> None:
     """Delete the records, copies and requests of all but the target's last `keep` finished attempts of each kind."""
     records = host_records(layout)
     forgotten: list[str] = []
-    reboots = {key: record for key, record in records.items() if record.plan.reboot}
-    for of_kind in (all_records(layout), config_records(layout), reboots):
-        ended = [key for key, record in of_kind.items() if record.result]
+    own = {key: record for key, record in records.items() if record.target == layout.target}
+    for of_kind in (
+        [key for key, record in own.items() if record.plan.changes_program],
+        [key for key, record in own.items() if record.plan.config],
+        [key for key, record in records.items() if record.plan.reboot],
+    ):
+        ended = [key for key in of_kind if records[key].result]
         forgotten += ended[: max(0, len(ended) - keep)]
     needed = {_unit(record) for key, record in records.items() if key not in forgotten}
     for key in forgotten:
-        for copy in layout.config_copies.glob(f"{key}.*"):
-            files.remove(copy)
-        files.remove(layout.record(key))
-        files.remove(layout.saved_database(key))
+        delete_record(files, layout, key)
         if (unit := _unit(records[key])) not in needed:
             files.remove(layout.request(unit))
 
