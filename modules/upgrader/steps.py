@@ -1,4 +1,4 @@
-"""Implements the steps of an upgrade or a configuration update. Each is idempotent and returns a `StepDone`."""
+"""Implements the steps of an upgrade, configuration update or reboot. Each is idempotent and returns a `StepDone`."""
 
 import contextlib
 import logging
@@ -6,6 +6,7 @@ import os
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import TypeAlias
 
 import anyio
@@ -145,6 +146,9 @@ class Steps:
             outcome = _failed(f"{where}{error.strerror or error}", task)
         return outcome
 
+    def _report(self, task: Task, text: str) -> None:
+        self._publish(StepProgress(uid=task.uid, attempt=task.attempt, step=task.step, text=sanitised(text)))
+
     def _silence(self, task: Task) -> float:
         """Return how long the target's hooks and a reboot may take. Raises RejectedError if a reboot is impossible."""
         config = self._host.config
@@ -161,8 +165,7 @@ class Steps:
         await anyio.to_thread.run_sync(host.refresh)
         if begun := await self._already_begun(task):
             return begun
-        await self._wait_for_keadm_exit()
-        await anyio.to_thread.run_sync(self._check_free, task)
+        await self._require_free(task)
         current, failure = await anyio.to_thread.run_sync(self._check_version, task)
         failure = failure or checks.check_items(spec.check_items)
         if failure is None:
@@ -191,8 +194,7 @@ class Steps:
         from modules.upgrader.kubeadm import check, packages  # noqa: PLC0415 - loads grpclib
 
         def report(text: str) -> None:
-            progress = StepProgress(uid=task.uid, attempt=task.attempt, step=task.step, text=sanitised(text))
-            anyio.from_thread.run_sync(self._publish, progress)
+            anyio.from_thread.run_sync(self._report, task, text)
 
         check.check_host(host, spec.upgrade_tool)
         staged = host.layout.upgrade(spec.version)
@@ -205,13 +207,12 @@ class Steps:
         """Stage the image as `Check` would. A host that `Check` would skip has nothing to download."""
         version = checked_version(task.spec.version)
         await anyio.to_thread.run_sync(self._host.refresh)
-        await self._wait_for_keadm_exit()
-        await anyio.to_thread.run_sync(self._check_free, task)
+        await self._require_free(task)
         current, failure = await anyio.to_thread.run_sync(self._check_version, task)
         if failure is None:
             await anyio.to_thread.run_sync(self._clean_up, task, current or version)
             failure = await self._stage(task, version)
-        if failure is None:
+        if failure is None and self._host.layout.packages:
             await self._check_packages(task, current)
         is_done = failure is None or failure.code in checks.SKIP_CODES
         return Outcome(ok=is_done, reason=failure.reason if failure else "")
@@ -257,8 +258,8 @@ class Steps:
         preflight.check_rollback(self._host, load_backup(self._host.layout, version).executable.sha256)
         return checks.check_disk_space(staging.disk_space(self._host, version, 0))
 
-    async def _wait_for_keadm_exit(self) -> None:
-        """Wait for a keadm that has recorded its result to exit.
+    async def _require_free(self, task: Task) -> None:
+        """Raise Busy if another attempt holds the host, after waiting for a keadm with a result to exit.
 
         Its attempt may already have been reported, so its lock must not make the next attempt fail as busy.
         """
@@ -266,6 +267,7 @@ class Steps:
             # Poll, because the lock is held by another process.
             while await anyio.to_thread.run_sync(inspection.is_finishing, self._host):  # noqa: ASYNC110
                 await anyio.sleep(_LOCK_POLL)
+        await anyio.to_thread.run_sync(self._check_free, task)
 
     def _check_free(self, task: Task) -> None:
         holder = current_holder(self._host.layout.lock)
@@ -291,13 +293,10 @@ class Steps:
         return measured
 
     async def _stage(self, task: Task, version: str) -> CheckFailure | None:
-        def report(text: str) -> None:
-            self._publish(StepProgress(uid=task.uid, attempt=task.attempt, step=task.step, text=sanitised(text)))
-
         host, spec = self._host, task.spec
         await anyio.to_thread.run_sync(preflight.check_replaceable, host)
         check_signable(host, spec.upgrade_tool, spec.image)
-        download = Download(host, spec.timeout_seconds, report, self._downloaded)
+        download = Download(host, spec.timeout_seconds, partial(self._report, task), self._downloaded)
         if needs_image(host, spec):
             staged = await download.run(staging.image_request(spec.image, version, spec.digests), spec.builds)
             if isinstance(staged, CheckFailure):
@@ -311,7 +310,7 @@ class Steps:
             return await anyio.to_thread.run_sync(ownership_note, self._host)
         from modules.upgrader.packages import steps  # noqa: PLC0415 - few hosts need it
 
-        self._publish(StepProgress(uid=task.uid, attempt=task.attempt, step=task.step, text="downloading packages"))
+        self._report(task, "downloading packages")
         return await steps.fetch(self._host, task.spec, current)
 
     # ---- Check and BackUp of a configuration update -----------------------------------------------------------------
@@ -321,8 +320,7 @@ class Steps:
         await anyio.to_thread.run_sync(host.refresh)
         if has_begun(host.layout, attempt_key(task.uid, task.attempt)):  # The journal was lost. keadm has the outcome.
             return Outcome()
-        await self._wait_for_keadm_exit()
-        await anyio.to_thread.run_sync(self._check_free, task)
+        await self._require_free(task)
         await anyio.to_thread.run_sync(self._check_decided)
         changes, note = await anyio.to_thread.run_sync(config_steps.check, host, task.spec)
         if not changes:
@@ -345,8 +343,7 @@ class Steps:
         assert isinstance(work, Reboot)
         if inspection.record_of(host, task.uid, task.attempt):  # The journal was lost. keadm has the outcome.
             return Outcome()
-        await self._wait_for_keadm_exit()
-        await anyio.to_thread.run_sync(self._check_free, task)
+        await self._require_free(task)
         await anyio.to_thread.run_sync(self._check_decided)
         failure = await anyio.to_thread.run_sync(lambda: reboot_steps.check(host, if_required=work.if_required))
         return Outcome(False, failure.code, failure.reason) if failure else Outcome()
