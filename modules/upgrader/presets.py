@@ -16,6 +16,8 @@ KUBELETS = (KUBELET, KUBERNETES)
 """The presets whose service is a kubelet."""
 RKE2_RUNTIME = "docker.io/rancher/rke2-runtime:{tag}"
 """The image from which RKE2 extracts containerd and the kubelet when it starts."""
+PACKAGES_IN_IMAGE = "/packages"
+"""The directory of an image in which a host looks for package files."""
 _LIB = "/usr/local/lib/beehive"
 _KUBELET_HEALTH = ("healthz", "http://127.0.0.1:10248/healthz")
 

@@ -49,9 +49,9 @@ from modules.upgrader.images.fetch import HubRefusedError
 from modules.upgrader.images.pace import shared
 from modules.upgrader.images.request import Evidence
 from modules.upgrader.images.signatures import SignatureError, check_signed
+from modules.upgrader.presets import PACKAGES_IN_IMAGE
 
 KEADM_IN_IMAGE = "/usr/local/bin/keadm"
-PACKAGES_IN_IMAGE = "/packages"
 _log = logging.getLogger(__name__)
 
 

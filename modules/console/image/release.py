@@ -13,8 +13,6 @@ from modules.upgrader import presets
 from modules.upgrader.host.version_probe import version_of
 from modules.upgrader.images.elf import HEADER_SIZE, architecture_in, host_architecture
 
-PACKAGES = "/packages"
-"""The directory of an image in which a host looks for package files."""
 _PROGRAMS = "/usr/local/bin"
 _REQUIRED = {"kubernetes": ("kubeadm", "kubelet", "kubectl")}
 _TIMEOUT = 30.0
@@ -36,7 +34,7 @@ def place(
         raise RejectedError("Give either programs or packages; a host installs only one of them.")
     if packages:
         _check_packages(packages, version, architecture)
-        return {f"{PACKAGES}/{file.name}": file for file in packages}
+        return {f"{presets.PACKAGES_IN_IMAGE}/{file.name}": file for file in packages}
     placed = _place_programs(files, target)
     for file in files:
         _check_program(file, version, architecture, say)

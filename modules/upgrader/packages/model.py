@@ -9,6 +9,7 @@ from typing import Protocol
 from msgspec import Struct
 
 from beehive.errors import RejectedError
+from beehive.text import some
 
 _REPACKED = re.compile(r"[+~.](dfsg|ds)[0-9.]*\Z")
 _SHOWN = 5
@@ -94,5 +95,4 @@ def choose(name: str, version: str, newest_first: Sequence[str], source: str, hi
 
 def listed(items: Iterable[object]) -> str:
     """Join the first few items for a message."""
-    texts = [str(item) for item in items]
-    return ", ".join(texts[:_SHOWN]) + (f" and {len(texts) - _SHOWN} more" if len(texts) > _SHOWN else "")
+    return some(list(items), limit=_SHOWN)

@@ -17,10 +17,10 @@ from modules.upgrader.host.names import attempt_key
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.record import Plan, Record, config_records, load_record
 from modules.upgrader.tool.request import Request
+from modules.upgrader.tool.result import REVERT_REASON
 
 BEFORE, AFTER = "before", "after"
 _LOST = "keadm's record of the attempt was lost, so the new configuration is unverified"
-_REVERT = "the cloud found the Node unhealthy"
 
 
 def check_host(host: Host, config: ConfigPlan) -> None:
@@ -88,7 +88,7 @@ def record_for(host: Host, request: Request) -> Record:
     if record and request.revert and record.result and record.phase is Phase.DONE:
         # One write withdraws the success and starts the rollback.
         kept = Record(plan=record.plan, probes=record.probes, ignored_probes=record.ignored_probes)
-        return replace(kept, phase=Phase.UNDO_STOP, reason=_REVERT, dependents=record.dependents)
+        return replace(kept, phase=Phase.UNDO_STOP, reason=REVERT_REASON, dependents=record.dependents)
     if record:
         return record
     plan = Plan(
@@ -104,10 +104,10 @@ def record_for(host: Host, request: Request) -> Record:
         config=request.config,
     )
     if plan.new_digest:
-        return Record(plan=plan, phase=Phase.UNDO_STOP, reason=_REVERT if request.revert else _LOST)
+        return Record(plan=plan, phase=Phase.UNDO_STOP, reason=REVERT_REASON if request.revert else _LOST)
     if request.revert:
         error = "this host has no record of the attempt; nothing was changed"
-        return Record(plan=plan, phase=Phase.ROLLBACK_FAILED, reason=_REVERT, rollback_error=error)
+        return Record(plan=plan, phase=Phase.ROLLBACK_FAILED, reason=REVERT_REASON, rollback_error=error)
     if request.undo:
         return Record(plan=plan, phase=Phase.ROLLED_BACK, reason="nothing was changed")
     return Record(plan=plan)

@@ -18,10 +18,9 @@ from modules.upgrader.tool.manual_rollback import reverted
 from modules.upgrader.tool.phases import Phase
 from modules.upgrader.tool.record import Plan, Record, all_records, load_record
 from modules.upgrader.tool.request import Request
-from modules.upgrader.tool.result import rollback_to
+from modules.upgrader.tool.result import REVERT_REASON, rollback_to
 
 _LOST = "keadm's record of the attempt was lost, so the new version is unverified"
-_REVERT = "the cloud found the Node unhealthy"
 
 
 def record_for(host: Host, request: Request) -> Record:
@@ -32,7 +31,7 @@ def record_for(host: Host, request: Request) -> Record:
     if record:
         return _reopened(host, record) if is_revert_pending(request, record) else record
     if request.revert:
-        return _rollback_without_record(host, request, _REVERT)
+        return _rollback_without_record(host, request, REVERT_REASON)
     if has_lost_record(host, request):
         return _rollback_without_record(host, request, _LOST)
     if not (request.undo or request.from_backup):
@@ -97,8 +96,10 @@ def _reopened(host: Host, record: Record) -> Record:
     One write thus withdraws the success and starts the rollback, which any release can then resume. The probes and the
     dependent units stay those of the upgrade.
     """
-    record = replace(record, result=None, acknowledged=False, reason=_REVERT, saved_database="", down=0.0, ended=0.0)
-    return _rolling_back(host, reverted(record, _REVERT) if record.plan.event == "Rollback" else record)
+    record = replace(
+        record, result=None, acknowledged=False, reason=REVERT_REASON, saved_database="", down=0.0, ended=0.0
+    )
+    return _rolling_back(host, reverted(record, REVERT_REASON) if record.plan.event == "Rollback" else record)
 
 
 def _rolling_back(host: Host, record: Record) -> Record:

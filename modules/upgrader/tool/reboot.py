@@ -8,6 +8,7 @@ from typing import NoReturn
 
 from msgspec.structs import replace
 
+from beehive.api.limits import MAX_LOG_LINES
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from beehive.messages.host import AttemptResult
 from modules.upgrader.host.host import Host
@@ -21,7 +22,6 @@ from modules.upgrader.tool.result import HOOK_FAILED, REBOOT_FAILED
 
 _log = logging.getLogger("beehive.tool")
 _POLL = 0.5
-_LOG_LINES = 20
 
 
 def reboot(host: Host) -> NoReturn:
@@ -122,7 +122,7 @@ class RebootExecutor:
             while not host.is_healthy():
                 if time.monotonic() > deadline:
                     with contextlib.suppress(UnavailableError):
-                        log = log_excerpt(host.services.log_tail(host.service, _LOG_LINES))
+                        log = log_excerpt(host.services.log_tail(host.service, MAX_LOG_LINES))
                         self.record = replace(self.record, log=log)
                     raise RejectedError(f"{name} was healthy before the reboot and is not now")
                 time.sleep(_POLL)

@@ -7,6 +7,7 @@ from modules.upgrader.redaction import MAX_REASON, sanitised
 from modules.upgrader.tool.phases import UNDO, Phase
 from modules.upgrader.tool.record import Fallback, Record
 
+REVERT_REASON = "the cloud found the Node unhealthy"
 ROLLED_BACK = "RolledBack"
 ROLLBACK_FAILED = "RollbackFailed"
 CONTROL_PLANE_HALTED = "ControlPlaneHalted"
