@@ -6,7 +6,6 @@ from itertools import chain, islice
 from typing import NamedTuple
 
 from beehive.api import noderollout as api
-from beehive.api.kubeadm import upgrades_control_plane
 from beehive.api.node import Node
 from beehive.api.noderollout import Stage, StageStatus
 from beehive.api.noderollout_validate import RESERVED_STAGES, percentage
@@ -100,7 +99,7 @@ def choose(snapshot: Snapshot, share: Share, limit: int | None = None) -> list[s
     taken: Iterable[str] = chain.from_iterable(spread(names, nodes, group_by, candidates) for names in groups)
     if former := {name for name in share.candidates if seen[name].record and _was_in(snapshot, name, share.stage)}:
         taken = sorted(taken, key=lambda name: name not in former)
-    if first := {name for name in share.candidates if upgrades_control_plane(snapshot.template, nodes[name])}:
+    if first := {name for name in share.candidates if seen[name].is_control_plane}:
         taken = sorted(taken, key=lambda name: name not in first)
     return list(islice(taken, share.wanted if limit is None else min(limit, share.wanted)))
 

@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from beehive.api import nodeupgradejob as job_api
 from beehive.api.installation import SUCCEEDED, Installation
 from beehive.api.inventory import TargetInfo, history_of, running_version, target_of
+from beehive.api.kubeadm import upgrades_control_plane
 from beehive.api.limits import MAX_VERSION_LENGTH
 from beehive.api.node import CORDON, Node, is_ready
 from beehive.api.noderollout import NodeRollout
@@ -42,6 +43,8 @@ class ObservedNode(Struct, frozen=True, kw_only=True, gc=False):
     """The version that it runs, or an empty string if that is not known."""
     has_target: bool
     is_ready: bool
+    is_control_plane: bool = False
+    """Whether the rollout replaces the static Pods of its control plane."""
     record: Installation | None = None
     """The last attempt of this rollout, unless another rollout has started the node since."""
     last_success: Installation | None = None
@@ -165,6 +168,7 @@ def _observe_node(
         version=version,
         has_target=target is not None or not wanted,
         is_ready=is_ready(node),
+        is_control_plane=upgrades_control_plane(rollout.spec.template, node),
         record=record if record and record.rollout == name else None,
         last_success=on_host if on_host and on_host.rollout == name else None,
         backups=target.backups if target and is_reported else None,

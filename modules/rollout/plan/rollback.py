@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from beehive.api import installation
 from beehive.api import nodeupgradejob as job_api
 from beehive.api.inventory import is_connected
-from beehive.api.kubeadm import NO_WAY_BACK, upgrades_control_plane
+from beehive.api.kubeadm import NO_WAY_BACK
 from beehive.api.node import hold_of, is_ready
 from beehive.api.noderollout import ROLLBACK_STAGE
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec, Rollback
@@ -83,7 +83,7 @@ def find_lasting_obstacle(snapshot: Snapshot, name: str, version: str) -> str:
     seen = snapshot.nodes[name]
     if hold_of(seen.node) is not None:
         return "held"
-    if upgrades_control_plane(snapshot.template, seen.node):
+    if seen.is_control_plane:
         return NO_WAY_BACK
     if not is_version(version):
         return "the previous version is not known"

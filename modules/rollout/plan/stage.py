@@ -8,7 +8,6 @@ import msgspec
 from msgspec.structs import replace
 
 from beehive.api import noderollout as api
-from beehive.api.kubeadm import upgrades_control_plane
 from beehive.api.node import is_ready, ready_changed_at
 from beehive.api.noderollout import Failure, Stage, StageStatus
 from beehive.api.tolerance import tolerance
@@ -103,7 +102,7 @@ def check_failures(snapshot: Snapshot, row: StageStatus, share: Share) -> tuple[
     """Return the failure that the stage's nodes or jobs amount to, if any, and how many nodes may fail."""
     failed = snapshot.filter(share.members, FAILED) if row.failed else []
     tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(row.total)
-    if any(upgrades_control_plane(snapshot.template, snapshot.observed.nodes[name]) for name in failed):
+    if any(snapshot.nodes[name].is_control_plane for name in failed):
         tolerated = 0
     return find_failure(snapshot, row.name, failed, tolerated, row.total), tolerated
 
