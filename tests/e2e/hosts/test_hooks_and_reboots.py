@@ -8,7 +8,7 @@ import sys
 import pytest
 
 from beehive.api.kinds import REBOOTS
-from modules.demo.cluster import Cluster
+from tests.support.hosts.cloud import cloud_at
 from tests.support.hosts.edge import NEW, OLD, final_word
 from tests.support.hosts.machine import wait_until
 from tests.support.hosts.packages import IMAGES, PROGRAM, REPOSITORY, DebHost
@@ -79,17 +79,8 @@ def test_hook_defers_a_manual_upgrade_and_then_allows_it(edge):
 
 @pytest.fixture
 def cluster(tmp_path):
-    cluster = Cluster(tmp_path)
-    try:
-        settings = json.loads(cluster.cloud.config.read_text())
-        sockets = {name: {"address": ADDRESS, "port": port} for name, port in (("websocket", 10000), ("https", 10002))}
-        settings["cloudhub"] = {**sockets, "advertise": [ADDRESS]}
-        cluster.cloud.config.write_text(json.dumps(settings))
-        cluster.cloud.start()
-        cluster.cloud.wait_until_ready()
+    with cloud_at(tmp_path, ADDRESS, ADDRESS) as cluster:
         yield cluster
-    finally:
-        cluster.end()
 
 
 def beehive(*arguments):

@@ -1,6 +1,5 @@
 """Runs the commands in docs/install.md verbatim, on a fresh host and against a cloud on the documented ports."""
 
-import json
 import re
 import shutil
 import subprocess
@@ -12,6 +11,7 @@ import pytest
 
 from modules.demo.cluster import Cluster
 from tests.support.docs import blocks
+from tests.support.hosts.cloud import cloud_at
 from tests.support.hosts.edge import NEW, OLD
 from tests.support.hosts.forge import HostFactory
 from tests.support.hosts.machine import wait_until
@@ -32,17 +32,8 @@ IN_THE_POD = "kubectl -n kubeedge exec deploy/beehive -- beehive "
 @pytest.fixture
 def cluster(tmp_path: Path) -> Iterator[Cluster]:
     (tmp_path / "cluster").mkdir()
-    cluster = Cluster(tmp_path / "cluster")
-    try:
-        settings = json.loads(cluster.cloud.config.read_text())
-        sockets = {name: {"address": ADDRESS, "port": port} for name, port in (("websocket", 10000), ("https", 10002))}
-        settings["cloudhub"] = {**sockets, "advertise": ["hub.example"]}
-        cluster.cloud.config.write_text(json.dumps(settings))
-        cluster.cloud.start()
-        cluster.cloud.wait_until_ready()
+    with cloud_at(tmp_path / "cluster", ADDRESS, "hub.example") as cluster:
         yield cluster
-    finally:
-        cluster.end()
 
 
 @pytest.fixture
