@@ -188,7 +188,7 @@ class LastAttempt(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=Tru
     target: str = ""
     """The target's name. It is empty for `upgrader.target`."""
     event: str
-    """The requested operation: `Upgrade`, `Rollback` or `ConfigUpdate`."""
+    """The requested operation: `Upgrade`, `Rollback`, `ConfigUpdate` or `Reboot`."""
     from_version: str
     to_version: str
     result: str

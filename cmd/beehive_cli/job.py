@@ -40,7 +40,7 @@ from modules.console.output import columns, wrapped
 
 @click.group()
 def job() -> None:
-    """Create, watch, stop and roll back jobs: upgrades, image pulls and configuration updates.
+    """Create, watch, stop and roll back jobs: upgrades, image pulls, configuration updates and reboots.
 
     NAME may be KIND/NAME, such as ippj/warm or cuj/heartbeat, if jobs of several kinds have the same name.
     """

@@ -156,7 +156,7 @@ class CloudTaskManager:
     # ---- messages ----------------------------------------------------------------------------------------------
 
     async def _handle(self, body: Message) -> None:
-        if isinstance(body, ApiReachabilityChanged | Lagged):  # a lost recovery must not stop the deadlines for good
+        if isinstance(body, ApiReachabilityChanged | Lagged):  # a lost recovery would leave the deadlines paused
             self._reachable = isinstance(body, Lagged) or body.reachable
         if isinstance(body, LeadershipChanged):
             self._update_lease(body.until)

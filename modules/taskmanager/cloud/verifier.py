@@ -129,8 +129,8 @@ class Verifier:
         problem = node_problem(state.job, entry, node, subject.observation.has_lease, subject.observation.is_renewed)
         if subject.busy or (problem.certain and not problem.polled if problem else not checked_pods(state.job, node)):
             return
-        is_patient = problem is not None and state.uid in self.shows_versions and not work_of(state.job.spec)
-        at = max(subject.not_before, subject.since + POLL_SECONDS if is_patient else 0.0)
+        is_delayed = problem is not None and state.uid in self.shows_versions and not work_of(state.job.spec)
+        at = max(subject.not_before, subject.since + POLL_SECONDS if is_delayed else 0.0)
         if at > self._timer.now:
             self._timer.soon(at)
             return

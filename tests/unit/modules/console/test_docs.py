@@ -17,8 +17,8 @@ from modules.registry import MODULES
 from tests import TOP
 from tests.support.docgen.pages import declared, names
 
-PAPERS = sorted([*(TOP / "docs").glob("*.md"), *(TOP / "docs/guides").glob("*.md"), TOP / "README.md"])
-TEXTS = {path.name: path.read_text(encoding="utf-8") for path in PAPERS}
+PAGES = sorted([*(TOP / "docs").glob("*.md"), *(TOP / "docs/guides").glob("*.md"), TOP / "README.md"])
+TEXTS = {path.name: path.read_text(encoding="utf-8") for path in PAGES}
 _SPAN = re.compile(r"(?<!`)`([^`]+)`(?!`)")
 _FENCE = re.compile(r"^```[a-z]*\n(.*?)^```", re.MULTILINE | re.DOTALL)
 
@@ -92,7 +92,7 @@ def anchors(text: str) -> set[str]:
 
 @pytest.mark.parametrize("name", list(TEXTS))
 def test_links_resolve(name: str) -> None:
-    path = next(path for path in PAPERS if path.name == name)
+    path = next(path for path in PAGES if path.name == name)
     for target in re.findall(r"\]\(([^)]+)\)", TEXTS[name]):
         file, _, anchor = target.partition("#")
         where = (path.parent / file).resolve() if file else path
