@@ -30,7 +30,9 @@ def doctor(capsys):
         """Return each finding as a line `level check: message -> fix`."""
         capsys.readouterr()
         code = run(["doctor", "--kubeconfig", str(kubeconfig or server.kubeconfig), "-o", "json", *options])
-        report = json.loads(capsys.readouterr().out)
+        printed = capsys.readouterr()
+        assert printed.out, printed.err
+        report = json.loads(printed.out)
         assert (code, report["healthy"]) == ((1, False) if "error" in levels(report) else (0, True))
         return [f"{one['level']} {one['check']}: {one['message']} -> {one['fix']}" for one in report["findings"]]
 

@@ -127,6 +127,12 @@ def command_line(pid):
     return b""
 
 
+def only_keadm(host):
+    """Return keadm's process ID, unless it has just forked a child that still shows the same arguments."""
+    found = [pid for pid in host.processes() if b"--request" in command_line(pid)]
+    return found[0] if len(found) == 1 else None
+
+
 def agent_program(version, beehive):
     """Return an upgrade target that wraps the agent itself, and exits when the agent does."""
     return f"""#!/bin/sh
@@ -155,7 +161,7 @@ def test_the_released_agent_takes_over_after_a_rolled_back_self_upgrade(fleet, r
     journal = host.directory / "var/lib/beehive/journal/taskmanager/attempt.json"
     by_released = journal.read_bytes()
     # keadm is paused so that the current agent has time to write the journal, even on a busy machine.
-    (keadm,) = (pid for pid in host.processes() if b"--request" in command_line(pid))
+    keadm = wait_until(lambda: only_keadm(host), 60, "The keadm process")
     os.kill(keadm, signal.SIGSTOP)
     wait_until(lambda: journal.read_bytes() != by_released, 60, "A write of today's agent to the journal")
     os.kill(int((host.directory / "var/lib/kubeedge/starts.log").read_text().split()[-1]), signal.SIGKILL)

@@ -1,4 +1,7 @@
-"""`beehive ui` in Chromium, with a real kube-apiserver, a cloud and two hosts."""
+"""`beehive ui` in Chromium, with a real kube-apiserver, a cloud and two hosts.
+
+The tests share the fleet, and may run in any order and in different processes.
+"""
 
 import http.server
 import json
@@ -80,7 +83,7 @@ def test_fleet_is_filtered_and_the_filter_is_in_the_url(browser, ui):
         expect(page.locator("main")).to_contain_text("May a node go down now?")
 
 
-def test_rollout_is_followed_live_and_approved_by_keyboard(browser, ui, fleet):
+def test_rollout_is_approved_by_keyboard_and_shows_the_present_state_after_a_rollback(browser, ui, fleet):
     with opened(browser, ui.address("/rollouts/north")) as page:
         expect(page.locator("main")).to_contain_text("There is no such rollout")
         stages = [
@@ -103,9 +106,6 @@ def test_rollout_is_followed_live_and_approved_by_keyboard(browser, ui, fleet):
         page.set_viewport_size(PHONE)
         assert page.evaluate("document.documentElement.scrollWidth") <= PHONE["width"]
 
-
-def test_rolled_back_rollout_shows_the_present_state_as_the_command_does(browser, ui, fleet):
-    """It continues the rollout of the test above."""
     with opened(browser, ui.address("/rollouts/north")) as page:
         user = fleet.server.kubectl("auth", "whoami", "-o", "jsonpath={.status.userInfo.username}")
         expect(page.locator("#identity")).to_contain_text(user)
