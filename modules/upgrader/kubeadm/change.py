@@ -58,6 +58,9 @@ class KubeadmChange(ProgramChange):
         for name, path in kubeadm.companions(self.layout).items():
             self.files.install(self._programs() / name, path, path)
 
+    def is_partly_applied(self) -> bool:
+        return self._copies.is_remembered()
+
     def interrupt(self) -> str:
         try:
             kill_leftovers(self._mark)
@@ -76,7 +79,7 @@ class KubeadmChange(ProgramChange):
     # ---- Forward ----------------------------------------------------------------------------------------------------
 
     def prepare(self) -> None:
-        if self._copies.is_remembered():  # The phase is repeated for its hooks, and kubeadm has already run.
+        if self.is_partly_applied():  # The phase is repeated for its hooks.
             return
         if self.plan.event == "Upgrade":
             check_host(self.host, self.plan.tool)

@@ -64,6 +64,10 @@ class Change(abc.ABC):
     def observe(self) -> tuple[bool, bool]:
         """Return whether the disk holds the old state, and whether it holds the new one."""
 
+    def is_partly_applied(self) -> bool:
+        """Return whether an interrupted `apply` may have changed something, although `observe` finds the old state."""
+        return False
+
     def interrupt(self) -> str:
         """End what an interrupted `apply` has left running. Return a problem if that is impossible."""
         return ""

@@ -24,7 +24,17 @@ from modules.upgrader.tool.config_change import ConfigChange
 from modules.upgrader.tool.deferral import DeferredError
 from modules.upgrader.tool.hooks import AFTER_INSTALL, AFTER_ROLLBACK, AFTER_START, BEFORE_STOP, HookError, HookRunner
 from modules.upgrader.tool.manual_rollback import reverted, rollback_transition
-from modules.upgrader.tool.phases import TERMINAL, UNDO, Observed, Phase, Progress, after, first_rollback_phase, resume
+from modules.upgrader.tool.phases import (
+    BEFORE_SWAP,
+    TERMINAL,
+    UNDO,
+    Observed,
+    Phase,
+    Progress,
+    after,
+    first_rollback_phase,
+    resume,
+)
 from modules.upgrader.tool.planning import restart_command
 from modules.upgrader.tool.program_change import ProgramChange
 from modules.upgrader.tool.reboot import check_rebooted, reboot
@@ -81,7 +91,7 @@ class UpgradeExecutor:
                 self._end()
             else:
                 problem = self._perform(phase)
-                if phase is Phase.PREPARE and self._hook_error:
+                if phase is Phase.PREPARE and self._hook_error and not self._is_repeating(phase):
                     self._end_untouched(self._hook_error)
                 else:
                     self._advance(phase, problem)
@@ -118,6 +128,8 @@ class UpgradeExecutor:
         phase, reason = resume(progress, found), self.record.reason
         if undo and not requested and phase not in UNDO | TERMINAL:  # `undo` adds nothing to a requested rollback.
             phase, reason = first_rollback_phase(progress, found), reason or "a rollback was requested"
+        if phase is Phase.UNDO_START and self._is_repeating(self.record.phase):
+            phase = Phase.UNDO_STOP
         phase = self._repeating_hooks(phase)
         if phase in UNDO and not reason:
             reason = rollback_reason(self.record, starts)
@@ -128,6 +140,10 @@ class UpgradeExecutor:
             self._save_if_possible()
         else:
             self.save()
+
+    def _is_repeating(self, phase: Phase) -> bool:
+        """Return whether this early phase follows an interrupted change, so that its failure needs a whole rollback."""
+        return phase in BEFORE_SWAP and self.change.is_partly_applied()
 
     def _repeating_hooks(self, phase: Phase) -> Phase:
         """Return an earlier phase to resume at, if hooks did not finish or their effect may be gone."""
@@ -191,6 +207,8 @@ class UpgradeExecutor:
     def _after_early_failure(self, phase: Phase, following: Phase, problem: str) -> Phase:
         """Adjust the next phase after a failure that came before the program was replaced."""
         plan = self.record.plan
+        if self._is_repeating(phase):
+            return Phase.UNDO_STOP
         if phase is Phase.PREPARE and (plan.event == "Upgrade" or plan.as_upgrade) and self._is_up():
             reason = f"{problem}; nothing was changed"
             self.record = reverted(self.record, reason) if plan.as_upgrade else replace(self.record, reason=reason)

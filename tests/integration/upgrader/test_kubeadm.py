@@ -9,7 +9,7 @@ import yaml
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
-from modules.upgrader.config import NamedTarget
+from modules.upgrader.config import Hook, Hooks, NamedTarget
 from modules.upgrader.host import preflight
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.hosts import Hosts
@@ -122,6 +122,20 @@ async def test_worker_waits_for_the_control_plane_and_rolls_back_whole(worker):
     ended = await upgrade(worker, attempt=1)
     assert (ended.code, worker.commands()) == ("RolledBack", ["node"]), ended
     assert (worker.versions(), worker.runs(), worker.read(FLAGS)) == ({OLD}, OLD, OLD_FLAGS)
+
+
+@pytest.mark.parametrize("code", [1, 75])
+async def test_hook_that_refuses_the_repetition_of_an_interrupted_kubeadm_rolls_the_worker_back(tmp_path, code):
+    hook = Hook(run=("sh", "-c", f"mkdir {tmp_path}/asked || exit {code}"))
+    worker = KubeadmHost(tmp_path / "host", hooks=Hooks(before_stop=(hook,)))
+    try:
+        worker.record_version(NEW)
+        worker.write("mishap", "rm mishap; kill -9 $PPID; sleep 600")
+        ended = await upgrade(worker)
+        assert (ended.code, worker.commands(), worker.read(FLAGS)) == ("RolledBack", ["node"], OLD_FLAGS), ended
+        assert "nothing was changed" not in ended.reason
+    finally:
+        worker.end()
 
 
 def of_kubelet(host):

@@ -45,7 +45,7 @@ echo 'KUBELET_KUBEADM_ARGS=""' > {FLAGS}
 class KubeadmHost(EdgeHost):
     """The node. With `etcd` it has a control plane. The stand-in runs the file `mishap` in the middle of an upgrade."""
 
-    def __init__(self, root: Path, etcd: EtcdCluster | None = None) -> None:
+    def __init__(self, root: Path, etcd: EtcdCluster | None = None, **target: object) -> None:
         self.root, self.images = root, OciLayout(root.with_name("images"))
         for name in _SCRIPTS:
             self.write(f"usr/bin/{name}", self._script(name, OLD)).chmod(0o755)
@@ -55,7 +55,7 @@ class KubeadmHost(EdgeHost):
             service_manager="process",
             soak=Duration(0.3),
             images=Images(layout=str(self.images.directory), registry=False),
-            targets={"kubernetes": NamedTarget(allow=(IMAGE,), format="any", start=("{executable}",))},
+            targets={"kubernetes": NamedTarget(allow=(IMAGE,), format="any", start=("{executable}",), **target)},
             default_target="kubernetes",
         )
         self.host = Host(Targets(self.config).settings())
