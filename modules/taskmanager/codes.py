@@ -52,6 +52,8 @@ RETRIED = frozenset(
     }
 )
 """The codes of the Skipped entries that `spec.retry` runs again. Failure and Unknown entries are always retried."""
+SATISFIED = frozenset({ALREADY_AT_VERSION, UNCHANGED, REBOOT_NOT_REQUIRED})
+"""The codes of the Skipped entries whose node needed nothing."""
 
 _SKIPS = frozenset(
     {ABORTED, ALREADY_AT_VERSION, NEWER, REJECTED, NO_SUCH_TARGET, UNCHANGED, REBOOT_NOT_ALLOWED, REBOOT_NOT_REQUIRED}

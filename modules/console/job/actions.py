@@ -23,7 +23,6 @@ from modules.taskmanager import codes
 from modules.taskmanager.codes import nodes
 
 Change = dict[str, Any]
-_SATISFIED = (codes.ALREADY_AT_VERSION, codes.UNCHANGED, codes.REBOOT_NOT_REQUIRED)
 
 
 def suspend(job: NodeUpgradeJob) -> Change:
@@ -179,7 +178,7 @@ async def watch(jobs: Jobs, name: str, timeout: float | None, *, require_all: bo
 def _shortfall(job: NodeUpgradeJob) -> str:
     """Describe the selected nodes that did not end at the job's version. Return an empty string if all did."""
     entries = job.status.node_status or ()
-    behind = [one.node_name for one in entries if one.phase != SUCCESSFUL and one.reason_code not in _SATISFIED]
+    behind = [one.node_name for one in entries if one.phase != SUCCESSFUL and one.reason_code not in codes.SATISFIED]
     if behind:
         return (
             f"Not {kind_of(job).done}: {some(behind)}."

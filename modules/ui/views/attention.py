@@ -13,7 +13,6 @@ from modules.ui.cluster import Snapshot
 from modules.ui.views.rollouts import waiting_sentence
 
 _ROLLOUT_PHASES = (api.FAILED, api.INVALID, api.ROLLING_BACK, api.ROLLED_BACK, api.AWAITING_APPROVAL)
-_SATISFIED = (codes.ALREADY_AT_VERSION, codes.UNCHANGED)
 
 
 class _Results(NamedTuple):
@@ -51,7 +50,7 @@ def _read(job: NodeUpgradeJob) -> _Results:
     return _Results(
         job,
         {one.node_name: one.since for one in entries if one.phase in (FAILURE, UNKNOWN)},
-        {one.node_name: one.since for one in entries if one.phase == SUCCESSFUL or one.reason_code in _SATISFIED},
+        {one.node_name: one.since for one in entries if one.phase == SUCCESSFUL or one.reason_code in codes.SATISFIED},
     )
 
 

@@ -42,13 +42,14 @@ def test_fleet_is_searched_and_paged():
     assert (found["counts"]["selected"], found["versions"][0]["versions"]) == (10, [(NEW, 5), (OLD, 5)])
 
 
-def test_failed_node_needs_attention_until_a_later_job_succeeds_there():
+@pytest.mark.parametrize(("phase", "code"), [("Successful", ""), ("Skipped", "RebootNotRequired")])
+def test_failed_node_needs_attention_until_a_later_job_succeeds_there(phase, code):
     nodes = {name: a_node(name) for name in "ab"}
     snapshot = snapshot_of(nodes, an_entry("a", "Failure"), an_entry("b", "Successful"), phase="Failure")
     parts = Fleet()(snapshot, {"state": "failed"}, START)
     assert (parts["counts"]["failed"], parts["list"]["names"]) == (1, ["a"])
     assert [(one["name"], one["state"]) for one in parts["attention"]] == [("north", "Failed")]
-    entries = (an_entry("a", "Successful", since=rfc3339(START + 60)),)
+    entries = (an_entry("a", phase, reason_code=code, since=rfc3339(START + 60)),)
     later = with_status(a_job("a", name="later"), JobStatus(phase="Completed", node_status=entries))
     parts = Fleet()(replace(snapshot, jobs={**snapshot.jobs, "later": later}), {}, START)
     assert (parts["counts"]["failed"], parts["attention"]) == (0, [])
