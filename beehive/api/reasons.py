@@ -77,7 +77,8 @@ REASONS: dict[str, Reason] = {
         "Create a new job for the remaining nodes. An aborted job cannot be retried.",
     ),
     "BudgetExceeded": Reason(
-        SKIPPED, "The node was not started, because more nodes had failed than failureTolerate allows.",
+        SKIPPED, "The node was not started, because more nodes had failed than failureTolerate allows, or because "
+        "kubeadm had failed on a control-plane node.",
         f"Fix the nodes that failed, then {_RETRY}",
     ),
     "NotConnected": Reason(
