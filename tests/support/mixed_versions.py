@@ -1,17 +1,22 @@
 """A cloud and agents on a real API server, each of which runs either the current source or a released source."""
 
+import json
 import subprocess
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
+
+import msgspec
 
 from modules.demo.children import COMMAND, Child, wait_until
 from modules.demo.cloud import Cloud, reserved_port
 from modules.demo.hosts import Host
 from tests.compat.released import TOP
 from tests.support.fakes.edge_host import OLD, program
+from tests.support.hub.processes import HubProcess
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.images import OciLayout, installation_package
+from tests.support.servers.nats import NatsCluster
 
 CRD = "crd/nodeupgradejobs.operations.kubeedge.io"
 STAY_UP = "while :; do sleep 0.2; done"
@@ -54,6 +59,17 @@ class MixedFleet:
             taskmanager={"cloud": {"flush": "200ms"}},
         )  # fmt: skip
         self._cloud_command = installer
+        self.hub: Cloud = self.cloud
+        """The process that the hosts connect to."""
+
+    def separate_hub(self, nats: NatsCluster) -> None:
+        """Start today's controller, and a hub that reaches it through NATS."""
+        settings = json.loads(self.cloud.config.read_text())
+        self.cloud.config.write_text(json.dumps({**settings, "bridge": msgspec.to_builtins(nats.config("controller"))}))
+        self.hub = HubProcess(self.directory / "hub", nats)
+        self.hub.start()
+        self.start_cloud(COMMAND)
+        self.hub.wait_until_ready(60)
 
     def update_crd(self, beehive: Command) -> None:
         """Apply this version's CRD as documented. The cloud registers its webhook address again when it starts."""
@@ -85,7 +101,7 @@ class MixedFleet:
     def join(self, name: str, beehive: Command, executable: bytes, **upgrader: Any) -> Host:
         """Create a host with a Node and an identity, without starting anything on it."""
         images = {"layout": str(self.images.directory), "registry": False}
-        host = _Host(name, self.directory / name, self.cloud, {"images": images, **upgrader})
+        host = _Host(name, self.directory / name, self.hub, {"images": images, **upgrader})
         self.hosts.append(host)
         host.install(executable, 7)
         metadata = {"name": name, "labels": {"node-role.kubernetes.io/edge": ""}}
@@ -93,7 +109,7 @@ class MixedFleet:
         self.server.apply({"apiVersion": "v1", "kind": "Node", "metadata": metadata, "status": status})
         token = host.directory / "join.token"
         token.write_text(run(self._cloud_command, "token", "create", "--config", self.cloud.config))
-        url, config = f"https://127.0.0.1:{self.cloud.https_port}", host.directory / "edge.yaml"
+        url, config = f"https://127.0.0.1:{self.hub.https_port}", host.directory / "edge.yaml"
         run(beehive, "edge", "join", "--cloud", url, "--node", name, "--token-file", token, "--config", config)
         return host
 
@@ -150,4 +166,5 @@ class MixedFleet:
     def end(self) -> None:
         for host in self.hosts:
             host.end()
+        self.hub.end()
         self.cloud.end()

@@ -15,6 +15,7 @@ from tests.compat.released import FIRST, LATER, RELEASES, Released
 from tests.support.fakes.edge_host import NEW, OLD
 from tests.support.mixed_versions import MixedFleet, run
 from tests.support.servers.images import installation_package
+from tests.support.servers.nats import nats_cluster
 
 pytestmark = pytest.mark.timeout(300)
 SUCCESSFUL, ROLLED_BACK = ("Successful", ""), ("Failure", "RolledBack")
@@ -91,6 +92,19 @@ def assert_cannot_roll_back(fleet, new):
     fleet.apply_job("unhealthy", "v1.25.0", nodeNames=["new"], verify={"node": "Required", "timeoutSeconds": 1})
     assert fleet.outcome("unhealthy") == [("Failure", "NodeUnhealthy")]
     assert new.starts()[-2:] == [NEW, "v1.25.0"]
+
+
+@with_releases(*RELEASES)
+def test_the_released_agent_joins_a_separate_hub_and_is_upgraded_after_the_controller_restarts(fleet, released):
+    fleet.offer(NEW)
+    fleet.update_crd(TODAY)
+    with nats_cluster(fleet.directory / "nats", 1) as nats:
+        fleet.separate_hub(nats)
+        host = fleet.add_host("old", released.beehive)
+        fleet.start_cloud(TODAY)
+        fleet.apply_job("through-a-hub", NEW)
+        assert fleet.outcome("through-a-hub") == [SUCCESSFUL]
+        assert host.starts() == [OLD, NEW]
 
 
 @with_releases(*LATER)
