@@ -64,6 +64,8 @@ class Tier:
     """Whether the tier must run as root, to mount disks and boot hosts."""
     background: bool = False
     """Whether the tier runs while the others do, because it mostly waits. Its output is printed last."""
+    ordered: bool = False
+    """Whether a test may continue the one above it, so that a resumed run must repeat an unfinished file whole."""
     variables: tuple[str, ...] = ()
     """Environment variables that name programs which cannot be installed. The tier is not run by default without
     them.
@@ -124,6 +126,7 @@ TIERS = {
         servers=True,
         root=True,
         background=True,
+        ordered=True,
     ),
     "kubeedge": Tier(
         ("tests/e2e/kubeedge",),
@@ -131,6 +134,7 @@ TIERS = {
         programs=_HOST_PROGRAMS,
         servers=True,
         root=True,
+        ordered=True,
         variables=("KUBEEDGE_BIN", "KUBEEDGE_CRDS"),
     ),
 }
@@ -233,7 +237,7 @@ def _test(
         report, log = Path(directory, "junit.xml"), (logs or Path(directory)) / f"{name}.jsonl"
         earlier = progress.read(log)
         options = ("-q", f"--junitxml={report}", "-o", "junit_family=xunit1", *workers)  # It allows record_property.
-        plugin = ("-p", progress.__name__, f"--progress={log}")
+        plugin = ("-p", progress.__name__, f"--progress={log}", *(["--whole-files"] if tier.ordered else []))
         code = _code([sys.executable, "-m", "pytest", *options, *plugin, *tier.directories, *selection], output)
         FAILURES.extend(_failures(report))
         _note_counts(name, time.monotonic() - began, earlier, progress.read(log)[len(earlier) :])

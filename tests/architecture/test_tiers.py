@@ -211,6 +211,18 @@ def test_resumed_run_repeats_only_what_has_not_passed_on_this_source(project, mo
 
 
 @pytest.mark.long
+def test_resumed_run_repeats_the_whole_file_of_tests_that_continue_each_other(project, monkeypatch):
+    (project / "test_it.py").write_text(COUNTING)
+    (project / "test_other.py").write_text("def test_good(): open('runs', 'a').write('o')\n")
+    monkeypatch.setattr(tiers, "TIERS", {"only": Tier((".",), workers=0, ordered=True)})
+    monkeypatch.setattr(progress, "DIRECTORY", project / "progress")
+    monkeypatch.setattr(progress, "source_digest", lambda: "same")
+    assert tiers.main(["--resume", "same"]) == 1
+    (project / "repaired").touch()
+    assert (tiers.main(["--resume", "same"]), (project / "runs").read_text()) == (0, "xox")
+
+
+@pytest.mark.long
 def test_stopped_run_cleans_up_and_names_what_did_not_run(project):
     stops = "import os, time\ndef test_it():\n    try:\n        os.kill(os.getppid(), 15)\n        time.sleep(600)\n"
     (project / "test_it.py").write_text(f"{stops}    finally:\n        open('cleaned', 'w').close()\n")

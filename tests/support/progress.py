@@ -1,7 +1,7 @@
 """A log of finished tests, with which a long run continues where it stopped.
 
 As a pytest plugin, ``--progress FILE`` appends each test's outcome to the file, and leaves out the tests that the file
-shows as passed.
+shows as passed. With ``--whole-files``, it leaves out a file's tests only if all of them have passed.
 """
 
 import hashlib
@@ -76,6 +76,7 @@ def duration(seconds: float) -> str:
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--progress", type=Path, help="log outcomes to this file, and leave out what it shows as passed")
+    parser.addoption("--whole-files", action="store_true", help="repeat a whole file if one of its tests is left")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -87,6 +88,9 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     if file := config.getoption("--progress"):
         done = passed(read(file))
+        if config.getoption("--whole-files"):
+            unfinished = {item.path for item in items if item.nodeid not in done}
+            done -= {item.nodeid for item in items if item.path in unfinished}
         config.hook.pytest_deselected(items=[item for item in items if item.nodeid in done])
         items[:] = [item for item in items if item.nodeid not in done]
 
