@@ -235,6 +235,7 @@ def test_hub_in_its_pod_downloads_from_a_registry_with_a_private_ca(cluster, wor
     )
     workstation.type(f"{blocks('delivery.md', 'The hub as a mirror')[0].rstrip()} --set {values}")
     wait_until(lambda: len(pods_of(cluster, "cloud")) == 2, 240, "the old replicas have ended", pause=1)
+    edge.type(f"rm -rf /etc/kubeedge/targets/kubelet/upgrade/v{NEW}")  # An earlier job may have downloaded it.
     with reaching_only_the_hub(edge):
         job = f"--target kubelet --image {IMAGE} --version v{NEW} --nodes {edge.name} --on-offline Wait"
         workstation.type(f"beehive job create ahead {job} --prefetch 1 --suspend --yes")

@@ -49,6 +49,7 @@ def test_retry_upgrades_the_cluster_although_the_power_fails_during_apply(guide)
     server, worker = guide.cluster.nodes.values()
     api_server = server.machine.path("/etc/kubernetes/manifests/kube-apiserver.yaml")
     server.type("cp config.yaml /var/lib/kubelet; cp kube-scheduler.yaml /etc/kubernetes/manifests")
+    available_since = guide.workload_available_since()
     guide.retry()
 
     def is_replaced():
@@ -77,6 +78,7 @@ def test_retry_upgrades_the_cluster_although_the_power_fails_during_apply(guide)
     guide.api.kubectl("rollout", "status", "deployment/shop", "--timeout=300s")
     pods = guide.api.get("pods", "--selector=app=shop")["items"]
     assert {pod["spec"]["nodeName"] for pod in pods} == {SERVER}, "the worker was drained last"
+    assert guide.workload_available_since() == available_since
 
 
 def test_undo_returns_only_the_worker_and_returns_it_whole(guide):

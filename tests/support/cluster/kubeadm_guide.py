@@ -51,11 +51,19 @@ class Guide:
         spec = {"tolerations": [{"key": "node-role.kubernetes.io/control-plane", "operator": "Exists"}]}
         pod = {"metadata": {"labels": labels}, "spec": spec | {"containers": [{"name": "c", "image": PAUSE}]}}
         deployment = {"replicas": 2, "selector": {"matchLabels": labels}, "template": pod}
+        deployment["strategy"] = {"rollingUpdate": {"maxUnavailable": 1}}  # It is then Available with one Pod.
         self.api.apply(
             {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"name": "shop"}, "spec": deployment}
         )
         self.api.kubectl("create", "poddisruptionbudget", "shop", "--selector=app=shop", "--min-available=1")
         self.api.kubectl("rollout", "status", "deployment/shop", "--timeout=300s")
+
+    def workload_available_since(self) -> str:
+        """Return since when the workload has had a Ready Pod without interruption."""
+        conditions = self.api.get("deployment", "shop")["status"]["conditions"]
+        (available,) = (one for one in conditions if one["type"] == "Available")
+        assert available["status"] == "True", available
+        return available["lastTransitionTime"]
 
     def find(self, *arguments: str) -> Any:
         """Return what `kubectl get` finds, or None while the API server is away."""
