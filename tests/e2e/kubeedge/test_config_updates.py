@@ -15,7 +15,6 @@ from tests.support.servers.processes import wait_until
 
 pytestmark = pytest.mark.timeout(2400)
 FILE, NAMES = "/etc/kubeedge/config/edgecore.yaml", ("edge-7", "edge-8")
-PAGE = ("config-updates.md", "An example")
 MANIFEST = """
 apiVersion: operations.kubeedge.io/v1alpha2
 kind: ConfigUpdateJob
@@ -88,8 +87,9 @@ def test_wrong_cloudcore_address_is_rolled_back_by_the_first_host(cluster, works
     cluster.wait_for_node(edges[0].name, NEW)
 
 
-def test_example_of_the_docs(cluster, workstation, edges):
-    workstation.type(blocks(*PAGE)[0])
+def test_job_from_the_command_line(cluster, workstation, edges):
+    workstation.type("beehive job create heartbeat --set modules.edgeHub.heartbeat=30 --nodes edge-7 --yes")
+    workstation.type("beehive job watch heartbeat")
     assert "modules.edgeHub.heartbeat: 15 -> 30" in workstation.type("beehive job describe heartbeat")
     assert "heartbeat: 30" in edges[0].machine.path(FILE).read_text()
 
