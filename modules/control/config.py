@@ -15,7 +15,8 @@ class Config(Settings, frozen=True, kw_only=True):
 
     socket: str = ""
     """Path of the UNIX socket for `beehive edge status|confirm|reject|logs`. If empty, it is `control.sock` in
-    `runtime.data`. With `group`, use a directory that the group can enter, such as `/run/beehive/control.sock`.
+    `runtime.data`. With `group`, use a directory that the group can enter, such as
+    `/run/beehive-control/control.sock`.
     """
     group: str = ""
     """Group whose members may use the socket in addition to root. If empty, only root may."""
