@@ -108,7 +108,7 @@ class Reconciler:
         jobs = (await ask(ListJobs(fresh=fresh), _TIMEOUT)).items
         nodes = {node.metadata.name: node for node in (await ask(ListNodes(), _TIMEOUT)).items}
         online = {session.node for session in (await ask(ListOnline(), _TIMEOUT)).sessions}
-        self.node_count, claimed, errors = len(nodes), claims(rollouts, nodes), []
+        self.node_count, claimed, errors = len(nodes), claims(rollouts, nodes, self._caches), []
         for rollout in rollouts:
             uid = rollout.metadata.uid
             observed = Observed(

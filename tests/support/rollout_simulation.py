@@ -261,12 +261,14 @@ class Simulation:
 
     def reconcile(self, writes: int = 1000, jobs: list[NodeUpgradeJob] | None = None) -> None:
         """Run the rollout planner on these jobs, by default the stored ones, and crash after so many writes."""
-        claimed = claims(self.rollouts.values(), self.nodes)
+        caches = {one.metadata.uid: self._caches.setdefault(one.metadata.uid, {}) for one in self.rollouts.values()}
+        claimed = claims(self.rollouts.values(), self.nodes, *([caches] if record_patch else []))
+        assert not self.checks_cache or claimed == claims(self.rollouts.values(), self.nodes)
         for name, rollout in list(self.rollouts.items()):
             checks = self._checks.pop(name, {})
             observed = Observed(now=self.now, nodes=self.nodes, online=self.online, checks=checks)
             if record_patch:
-                observed = replace(observed, cache=self._caches.setdefault(rollout.metadata.uid, {}))
+                observed = replace(observed, cache=caches[rollout.metadata.uid])
             known = list(self.jobs.values()) if jobs is None else jobs
             decision = decide(rollout, known, claimed[rollout.metadata.uid], observed)
             if self.checks_cache:

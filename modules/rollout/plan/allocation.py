@@ -93,13 +93,19 @@ def choose(snapshot: Snapshot, share: Share, limit: int | None = None) -> list[s
     candidates = set(share.candidates)
     group_by, salt = (budget.group_by if budget else None) or (), snapshot.rollout.metadata.name
     ready = candidates.union(share.members, share.queued)
-    ready.difference_update([name for name, one in seen.items() if not one.is_ready])
+    special = {
+        name: one
+        for name, one in seen.items()
+        if not one.is_ready or one.is_control_plane or (one.record and name in candidates)
+    }
+    not_ready = {name for name, one in special.items() if not one.is_ready}
+    ready -= not_ready
     shuffle = snapshot.observed.cache.setdefault(f"shuffle {share.stage.name}", Shuffle(salt))
-    groups = (shuffle(ready), Shuffle(salt)(candidates - ready))
+    groups = (shuffle(ready), Shuffle(salt)(candidates & not_ready))
     taken: Iterable[str] = chain.from_iterable(spread(names, nodes, group_by, candidates) for names in groups)
-    if former := {name for name in share.candidates if seen[name].record and _was_in(snapshot, name, share.stage)}:
+    if former := {name for name in special if name in candidates and _was_in(snapshot, name, share.stage)}:
         taken = sorted(taken, key=lambda name: name not in former)
-    if first := {name for name in share.candidates if seen[name].is_control_plane}:
+    if first := {name for name, one in special.items() if one.is_control_plane and name in candidates}:
         taken = sorted(taken, key=lambda name: name not in first)
     return list(islice(taken, share.wanted if limit is None else min(limit, share.wanted)))
 

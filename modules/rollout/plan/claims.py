@@ -1,29 +1,53 @@
 """Decide which rollout has each node. If several select a node for the same target, the oldest has it."""
 
 from collections.abc import Iterable, Mapping
+from typing import Any
 
 from beehive.api.inventory import target_of
 from beehive.api.node import Node
 from beehive.api.noderollout import NodeRollout
 from beehive.api.selection import selected
 from beehive.api.warnings import listed
+from modules.rollout.plan.changes import Version
 from modules.rollout.plan.model import Claim
 
 
-def claims(rollouts: Iterable[NodeRollout], nodes: Mapping[str, Node]) -> dict[str, Claim]:
-    """Return each rollout's claim by UID. A rollout keeps its nodes while it is suspended, failed or invalid."""
-    ordered = sorted(rollouts, key=age)
+def claims(
+    rollouts: Iterable[NodeRollout], nodes: Mapping[str, Node], caches: Mapping[str, dict[str, Any]] | None = None
+) -> dict[str, Claim]:
+    """Return each rollout's claim by UID. A rollout keeps its nodes while it is suspended, failed or invalid.
+
+    `caches` has each rollout's `Observed.cache` by UID.
+    """
+    ordered, version = sorted(rollouts, key=age), Version(nodes)
     holders: dict[tuple[str, str], str] = {}
     result = {}
     for rollout in ordered:
-        name, names = rollout.metadata.name, selected(rollout.spec.job_spec(), nodes)
-        lost = {}
-        for node in names if len(ordered) > 1 else ():
+        name, uid = rollout.metadata.name, rollout.metadata.uid
+        wanted, lost = _select(rollout, nodes, version, (caches or {}).get(uid, {})), {}
+        for node in wanted if len(ordered) > 1 else ():
             holder = holders.setdefault((node, _target(rollout, nodes[node])), name)
             if holder != name:
                 lost[node] = holder
-        result[rollout.metadata.uid] = Claim({node: nodes[node] for node in names if node not in lost}, lost)
+        result[uid] = Claim({node: wanted[node] for node in wanted if node not in lost} if lost else wanted, lost)
     return result
+
+
+def _select(
+    rollout: NodeRollout, nodes: Mapping[str, Node], version: Version, cache: dict[str, Any]
+) -> dict[str, Node]:
+    """Return the selected nodes. They are those of the last pass, unless a changed Node has joined or left them."""
+    spec = rollout.spec.job_spec()
+    former_spec, former_version, former = cache.get("selection", (None, None, {}))
+    names = version.replaced_since(former_version) if spec == former_spec else None
+    changed = {name: nodes[name] for name in names or ()}
+    staying = changed.keys() & former.keys()
+    if names is not None and staying == set(selected(spec, changed)):
+        found: dict[str, Node] = former | {name: changed[name] for name in staying}
+    else:
+        found = {name: nodes[name] for name in selected(spec, nodes) if name in nodes}
+    cache["selection"] = spec, version, found
+    return found
 
 
 def explain_conflict(claim: Claim) -> str:

@@ -3,8 +3,7 @@
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from functools import cache
-
-from msgspec import Struct
+from typing import Any, NamedTuple
 
 from beehive.api import installation
 from beehive.api import noderollout as api
@@ -16,6 +15,7 @@ from beehive.api.noderollout import NodeRollout, RolloutStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.rollout_records import reason_of
 from beehive.api.version import is_newer, same
+from modules.rollout.plan.changes import Version
 from modules.rollout.plan.jobs import OwnedJob
 from modules.rollout.plan.model import Claim, Observed
 from modules.rollout.plan.observe import JobEntry, ObservedNode
@@ -46,13 +46,14 @@ _PASSING_CODES = ("Aborted", "BudgetExceeded", "NodeHeld")
 """The codes of a skip that says nothing about the node's next turn."""
 
 
-class _Classified(Struct, gc=False):
-    """A node's state, with the facts that it follows from."""
+class _Pass(NamedTuple):
+    """The states and the stages of an earlier pass, with what they follow from."""
 
-    seen: ObservedNode
-    is_selected: bool
-    state: str
-    stage: str | None
+    inputs: tuple[object, ...]
+    nodes: Version
+    selected: Version
+    states: dict[str, str]
+    stages: dict[str, str | None]
 
 
 class Snapshot:
@@ -89,21 +90,31 @@ class Snapshot:
 
         The facts of a node that waits in a job or was skipped by one are a new object in every pass.
         """
-        status, selected, states = self.status, self.selected, self.states
-        inputs = (self.rollout.metadata.uid, self.template, self._revision, status.attempt, status.failure)
-        former_inputs, former = self.observed.cache.get("states", (None, {}))
-        known: dict[str, _Classified] = former if former_inputs == (inputs, status.reinstall) else {}
-        for name, seen in self.nodes.items():
-            found, is_selected = known.get(name), name in selected
-            if found is None or found.seen is not seen or found.is_selected != is_selected:
-                found = known[name] = _Classified(seen, is_selected, *self._classify(name, seen))
-            states[name] = found.state
-            if is_selected:
-                self.by_state[found.state].append(name)
-            if found.stage is not None:
-                self.by_stage[found.stage].append(name)
-        kept = known if len(known) == len(states) else {name: known[name] for name in states}
-        self.observed.cache["states"] = (inputs, status.reinstall), kept
+        status, selected = self.status, self.selected
+        former: Any = self.observed.cache.get("states")
+        inputs = (
+            self.rollout.metadata.uid,
+            self.template,
+            self._revision,
+            status.attempt,
+            status.failure,
+            status.reinstall,
+        )
+        this = _Pass(inputs, Version(self.nodes), Version(selected), self.states, {})
+        is_comparable = former and former.inputs == inputs and this.selected.has_keys_of(former.selected)
+        changed = this.nodes.replaced_since(former.nodes) if is_comparable else None
+        if changed is not None:
+            this.states.update(former.states)
+            this.stages.update(former.stages)
+        for name in self.nodes if changed is None else changed:
+            this.states[name], this.stages[name] = self._classify(name, self.nodes[name])
+        self.observed.cache["states"], selects_all = this, len(selected) == len(self.nodes)
+        for name, state in this.states.items():
+            if selects_all or name in selected:
+                self.by_state[state].append(name)
+        for name, stage in this.stages.items():
+            if stage is not None:
+                self.by_stage[stage].append(name)
 
     # ---- questions about nodes --------------------------------------------------------------------------------------
 

@@ -1,6 +1,7 @@
 """The planner's input and output."""
 
-from collections.abc import Collection, Container, Mapping
+from collections.abc import Collection, Mapping
+from collections.abc import Set as AbstractSet
 from typing import Any
 
 from msgspec import Struct
@@ -40,7 +41,7 @@ class Observed(Struct, frozen=True, kw_only=True):
 
     now: float
     nodes: Mapping[str, Node]
-    online: Container[str] = frozenset()
+    online: AbstractSet[str] = frozenset()
     """The nodes whose agents are connected."""
     checks: Mapping[str, CheckResult] = {}
     """The latest result of each query in the rollout's previous `Decision.queries`."""

@@ -21,6 +21,7 @@ from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeEntry
 from beehive.api.rollout_records import installation_key, installation_of, installation_on
 from beehive.api.version import is_newer, same
+from modules.rollout.plan.changes import Version
 from modules.rollout.plan.jobs import OwnedJob, list_entries, seconds
 from modules.rollout.plan.model import Claim, Observed
 
@@ -74,6 +75,19 @@ class _Observation(Struct, gc=False):
     seen: ObservedNode
 
 
+class _Pass(NamedTuple):
+    """What an earlier pass observed, and from what."""
+
+    settings: tuple[str | None, str]
+    nodes: Version
+    selected: Version
+    online: frozenset[str]
+    observations: dict[str, _Observation]
+    seen: dict[str, ObservedNode]
+    expiring: dict[str, float]
+    """The finite values of `valid_until`."""
+
+
 def observe_nodes(
     rollout: NodeRollout, owned: Sequence[OwnedJob], claim: Claim, observed: Observed, unrecorded: str
 ) -> dict[str, ObservedNode]:
@@ -81,16 +95,25 @@ def observe_nodes(
 
     `unrecorded` is the status's `unrecordedVersion`.
     """
-    started, unstarted = _index_entries(owned, observed.cache)
-    found, mention, target = {}, f'"rollout":"{rollout.metadata.name}"', rollout.spec.template.target
-    selected, online, now = claim.nodes, observed.online, observed.now
-    settings, former = observed.cache.get("nodes", (None, {}))
-    cache: dict[str, _Observation] = former if settings == (target, unrecorded) else {}
-    for name, node in observed.nodes.items():
+    former: _Pass | None = observed.cache.pop("nodes", None)  # A pass that fails must leave nothing half updated.
+    started, unstarted, touched = _index_entries(owned, observed.cache)
+    nodes, selected, online, now = observed.nodes, claim.nodes, observed.online, observed.now
+    mention, settings = f'"rollout":"{rollout.metadata.name}"', (rollout.spec.template.target, unrecorded)
+
+    def matters(name: str) -> bool:
+        return name in selected or name in started or name in unstarted or _mentions(nodes[name], mention)
+
+    this = _Pass(settings, Version(nodes), Version(selected), frozenset(online), {}, {}, {})
+    cache = former.observations if former and former.settings == settings else {}
+    changed = _find_changed(this, former, touched, now) if former and cache else None
+    names = [name for name in changed or () if name in nodes]
+    if former and changed is not None and all(matters(name) == (name in cache) for name in names):
+        this = this._replace(observations=cache, seen=former.seen, expiring=former.expiring)
+    else:
+        names = list(nodes)
+    for name in filter(matters, names):
+        node, known = nodes[name], cache.get(name)
         is_selected, last, is_online = name in selected, started.get(name), name in online
-        if not (is_selected or last or name in unstarted or _mentions(node, mention)):
-            continue
-        known = cache.get(name)
         if not (
             known
             and (known.seen.node is node or known.seen.node == node)
@@ -100,34 +123,53 @@ def observe_nodes(
             and now < known.seen.valid_until
         ):
             seen = _observe_node(rollout, node, last, observed, unrecorded if is_selected else "")
-            known = cache[name] = _Observation(last, is_selected, is_online, seen)
-        known.last, found[name] = last, known.seen
+            known = _Observation(last, is_selected, is_online, seen)
+        known.last, this.observations[name], this.seen[name] = last, known, known.seen
+        this.expiring.pop(name, None)
+        if known.seen.valid_until < math.inf:
+            this.expiring[name] = known.seen.valid_until
+    observed.cache["nodes"], found = this, dict(this.seen)
     for name, waiting in unstarted.items():
         if name in found and not _was_replaced(found[name].node, waiting.entry):
             found[name] = replace(found[name], unstarted=waiting)
-    kept = cache if len(cache) == len(found) else {name: cache[name] for name in found}
-    observed.cache["nodes"] = (target, unrecorded), kept
     return found
 
 
-def _index_entries(owned: Sequence[OwnedJob], cache: dict[str, Any]) -> tuple[_Entries, _Entries]:
-    """Return each node's entry in the newest job that has started it, and in any newer one that has not."""
+def _find_changed(this: _Pass, former: _Pass, touched: set[str], now: float) -> set[str] | None:
+    """Return the nodes whose facts may differ from those of the former pass, or None if any may."""
+    replaced = this.nodes.replaced_since(former.nodes)
+    if replaced is None or not this.selected.has_keys_of(former.selected):
+        return None
+    expired = (name for name, until in former.expiring.items() if until <= now)
+    return touched.union(replaced, this.online ^ former.online, expired)
+
+
+def _index_entries(owned: Sequence[OwnedJob], cache: dict[str, Any]) -> tuple[_Entries, _Entries, set[str]]:
+    """Return each node's entry in the newest job that has started it, and in any newer one that has not.
+
+    The third result names the nodes of the jobs that were created, changed or deleted since the last call.
+    """
     started: _Entries = {}
     unstarted: _Entries = {}
+    touched: set[str] = set()
     former, cache["jobs"] = cache.get("jobs", {}), {}
     for one in owned:
-        job, begun, waiting = former.get(one.name, (None, {}, {}))
+        job, begun, waiting = former.pop(one.name, (None, {}, {}))
         if job is not one.job:
+            touched.update(begun, waiting)
             begun, waiting = {}, {}
             for entry in list_entries(one.job):
                 has_started = entry.phase != job_api.PENDING and _has_started(entry)
                 (begun if has_started else waiting)[entry.node_name] = JobEntry(one, entry)
+            touched.update(begun, waiting)
         cache["jobs"][one.name] = one.job, begun, waiting
         started.update(begun)
         for name in unstarted.keys() & begun.keys():
             del unstarted[name]
         unstarted.update(waiting)
-    return started, unstarted
+    for _, begun, waiting in former.values():
+        touched.update(begun, waiting)
+    return started, unstarted, touched
 
 
 def _mentions(node: Node, text: str) -> bool:

@@ -5,10 +5,12 @@ import hashlib
 import heapq
 from collections import Counter, defaultdict
 from collections.abc import Collection, Container, Iterator, Mapping, Sequence
+from operator import attrgetter
 
 from beehive.api.node import Node
 
 _Place = tuple[float, int, int, str]
+_architecture = attrgetter("status.node_info.architecture")
 
 
 class Shuffle:
@@ -20,7 +22,7 @@ class Shuffle:
 
     def __call__(self, names: Collection[str]) -> list[str]:
         wanted = names if isinstance(names, set) else set(names)
-        found = [name for name in self._order if name in wanted]
+        found = list(filter(wanted.__contains__, self._order))
         if len(found) == len(wanted):
             return found
         new = wanted.difference(found)
@@ -47,8 +49,9 @@ def spread(
     if group_by:
         ranks = _rank_in_groups(shuffled, nodes, group_by)
     by_architecture: dict[str, list[int]] = defaultdict(list)
-    for position in sorted(range(len(shuffled)), key=ranks.__getitem__):
-        by_architecture[nodes[shuffled[position]].status.node_info.architecture].append(position)
+    architectures = list(map(_architecture, map(nodes.__getitem__, shuffled)))
+    for position in sorted(range(len(shuffled)), key=ranks.__getitem__) if group_by else ranks:
+        by_architecture[architectures[position]].append(position)
 
     def places(positions: list[int]) -> Iterator[_Place]:
         for index, position in enumerate(positions):
