@@ -2,7 +2,9 @@
 
 Each fleet size gets a real kube-apiserver, three real NATS servers, two controllers and as many hub and client
 processes as the limit on open files requires, with room for one hub to fail. The nodes are simulated as in `wave.py`.
-The leader is killed when 30 % of them are done, the busiest NATS server at 50 %, and a hub at 70 %.
+The leader is killed when 30 % of them are done, the busiest NATS server at 50 %, and a hub at 70 %. The nodes
+send a keepalive every four minutes, because those of 100,000 nodes every 15 seconds would nearly fill two cores.
+Keepalives do not reach the controller.
 
 The controller's CPU time is that of whichever process leads, from the rollout's creation until its last Event is
 written. Its memory per Node is the growth of the leaders' peak from the smallest fleet to the largest. A hub's memory
@@ -76,10 +78,11 @@ def measured(count: int) -> dict[str, float]:
         _note(f"{count:,} Nodes exist")
         single = _single_process(field)
         controllers = [add_controller(field, nats, lease=_LEASE, taskmanager={}) for _ in range(2)]
-        hubs = [add_hub(field, nats) for _ in range(max(2, math.ceil(count / _PER_PROCESS)) + 1)]
+        hubs = [add_hub(field, nats, keepalive="10m") for _ in range(max(2, math.ceil(count / _PER_PROCESS)) + 1)]
         _start(*controllers, *hubs)
         empty = sum(map(_resident, hubs))
-        edges = [_edges(stack, field, field.nodes[at : at + _PER_PROCESS]) for at in range(0, count, _PER_PROCESS)]
+        shares = (field.nodes[at : at + _PER_PROCESS] for at in range(0, count, _PER_PROCESS))
+        edges = [_edges(stack, field, nodes, keepalive_every=16) for nodes in shares]
         for one in edges:
             one.wait_until_ready(_TIMEOUT)
         found = {
@@ -91,7 +94,9 @@ def measured(count: int) -> dict[str, float]:
         }
         _note(f"the fleet is connected: {found}")
         until_settled(server)
-        return found | _roll_out(field, nats, edges)
+        found |= _roll_out(field, nats, edges)
+        _note(f"{count:,} nodes: {found}")
+        return found
 
 
 def _start(*processes: Cloud) -> None:
@@ -101,9 +106,9 @@ def _start(*processes: Cloud) -> None:
         process.wait_until_ready(900)
 
 
-def _edges(stack: ExitStack, field: RolloutEnvironment, nodes: Sequence[str]) -> EdgeProcess:
+def _edges(stack: ExitStack, field: RolloutEnvironment, nodes: Sequence[str], keepalive_every: int = 1) -> EdgeProcess:
     directory = Path(tempfile.mkdtemp(dir=field.directory))
-    more = {"nodes": tuple(nodes), "records": str(directory / "records.json")}
+    more = {"nodes": tuple(nodes), "records": str(directory / "records.json"), "keepalive_every": keepalive_every}
     made = EdgeProcess(directory, field.settings(work=WORK, steps=True, repeat=_BEAT, linger=60.0, **more))
     stack.callback(made.end)
     return made

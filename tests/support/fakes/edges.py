@@ -7,6 +7,7 @@ file, prints `ready` once all nodes are connected, and writes the records when i
 
 import asyncio
 import contextlib
+import itertools
 import ssl
 import sys
 import time
@@ -54,6 +55,9 @@ class Settings(Struct, frozen=True):
     silent: tuple[str, ...] = ()
     """The nodes that run their upgrade but send no final report."""
     repeat: float = 1.0
+    """Seconds between two transmissions of an unacknowledged report."""
+    keepalive_every: int = 1
+    """A node sends a keepalive once in so many of these intervals."""
     dead_after: float = 0.0
     """Seconds without a pong after which a node drops the connection, as edgehub does. 0 disables the check."""
     linger: float = 0.0
@@ -188,8 +192,9 @@ class Edges:
     async def _speak(self, node: str, link: Uplink) -> None:
         """Periodically send a keepalive and all unacknowledged reports."""
         with contextlib.suppress(UnavailableError):
-            while True:
-                await link.send(wire.keepalive(self._environment.new_id(), self._environment.now()))
+            for turn in itertools.count():
+                if turn % self.settings.keepalive_every == 0:
+                    await link.send(wire.keepalive(self._environment.new_id(), self._environment.now()))
                 for key in list(self._unseen.get(node, ())):
                     await self._say(node, self._said[key])
                 await asyncio.sleep(self.settings.repeat)

@@ -17,9 +17,10 @@ from tests.support.servers.nats import NatsCluster
 class HubProcess(Cloud):
     """One `beehive --mode hub`. It has no credentials for the API server."""
 
-    def __init__(self, directory: Path, nats: NatsCluster) -> None:
+    def __init__(self, directory: Path, nats: NatsCluster, **cloudhub: Any) -> None:
         super().__init__(directory, {}, bridge=msgspec.to_builtins(nats.config("hub")))
         settings = json.loads(self.config.read_text())
+        settings["cloudhub"] |= cloudhub
         self.config.write_text(json.dumps({key: settings[key] for key in ("runtime", "cloudhub", "bridge")}))
 
     def start(self) -> None:
@@ -31,9 +32,9 @@ def add_controller(field: RolloutEnvironment, nats: NatsCluster, **settings: Any
     return field.add_cloud(bridge=msgspec.to_builtins(nats.config("controller")), **settings)
 
 
-def add_hub(field: RolloutEnvironment, nats: NatsCluster) -> HubProcess:
+def add_hub(field: RolloutEnvironment, nats: NatsCluster, **cloudhub: Any) -> HubProcess:
     """Add a hub without starting it. The edges connect to the hubs from now on."""
-    field.hubs.append(hub := HubProcess(field.directory / f"hub-{len(field.hubs)}", nats))
+    field.hubs.append(hub := HubProcess(field.directory / f"hub-{len(field.hubs)}", nats, **cloudhub))
     return hub
 
 
