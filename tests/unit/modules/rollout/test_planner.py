@@ -536,3 +536,26 @@ def test_pass_derives_facts_and_states_only_for_the_nodes_that_have_changed():
     ):
         sim.reconcile()
     assert (sim.status.updated, observed.call_count, classified.call_count) == (30, 1, 1)
+
+
+def test_cached_pass_decides_like_a_first_one_while_nodes_and_jobs_change():
+    """The simulation compares each claim and each decision with one that is made without a cache."""
+    sim = Simulation(8)
+    sim.checks_cache = True
+    for name in sim.nodes:
+        sim.set_label(name, "site", "lab")
+    sim.apply(selector={"matchLabels": {"site": "lab"}}, template={"concurrency": 2})
+    steps = (
+        lambda: sim.set_label("edge-01", "site", "oslo"),
+        lambda: sim.online.discard("edge-02"),
+        lambda: sim.set_label("edge-01", "site", "lab"),
+        lambda: sim.online.add("edge-02"),
+        sim.run,
+        sim.delete_finished_jobs,
+        lambda: sim.set_label("edge-03", "site", "oslo"),
+    )
+    for step in steps:
+        sim.turn()
+        step()
+    sim.run()
+    assert (sim.status.total, sim.status.updated) == (7, 7)
