@@ -12,7 +12,6 @@ import tarfile
 import pytest
 import yaml
 
-from beehive_cli.root import run
 from modules.demo.children import COMMAND
 from tests.support.installed_chart import OWN, add_pod, cloud_with_the_charts_permissions, helm_install
 from tests.support.servers.apiserver import ApiServer
@@ -25,15 +24,14 @@ READY = {"conditions": [{"type": "Ready", "status": "True"}]}
 
 
 @pytest.fixture
-def doctor(capsys):
+def doctor():
     def examine(server, *options, kubeconfig=None):
         """Return each finding as a line `level check: message -> fix`."""
-        capsys.readouterr()
-        code = run(["doctor", "--kubeconfig", str(kubeconfig or server.kubeconfig), "-o", "json", *options])
-        printed = capsys.readouterr()
-        assert printed.out, printed.err
-        report = json.loads(printed.out)
-        assert (code, report["healthy"]) == ((1, False) if "error" in levels(report) else (0, True))
+        command = [*COMMAND, "doctor", "--kubeconfig", str(kubeconfig or server.kubeconfig), "-o", "json", *options]
+        done = subprocess.run(command, capture_output=True, text=True, timeout=200, check=False)
+        assert done.stdout, done.stderr
+        report = json.loads(done.stdout)
+        assert (done.returncode, report["healthy"]) == ((1, False) if "error" in levels(report) else (0, True))
         return [f"{one['level']} {one['check']}: {one['message']} -> {one['fix']}" for one in report["findings"]]
 
     def levels(report):
