@@ -15,6 +15,7 @@ from tests.support.servers.processes import wait_until
 __all__ = ["forge"]
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(3000)]
 SERVER, WORKER = "cp-1", "worker-1"
+SHOP = 'labels."io.kubernetes.pod.name"~=shop'
 
 
 @pytest.fixture(scope="module")
@@ -49,7 +50,7 @@ def test_retry_upgrades_the_cluster_although_the_power_fails_during_apply(guide)
     server, worker = guide.cluster.nodes.values()
     api_server = server.machine.path("/etc/kubernetes/manifests/kube-apiserver.yaml")
     server.type("cp config.yaml /var/lib/kubelet; cp kube-scheduler.yaml /etc/kubernetes/manifests")
-    available_since = guide.workload_available_since()
+    running = worker.containers(SHOP)
     guide.retry()
 
     def is_replaced():
@@ -62,6 +63,10 @@ def test_retry_upgrades_the_cluster_although_the_power_fails_during_apply(guide)
     server.machine.mount()
     api_server.unlink()  # As if the power had failed between kubeadm's two moves.
     server.machine.boot()
+    wait_until(lambda: NEW in server.type("kubelet --version"), 1200, "the server has the new kubelet", pause=1)
+    # Kubernetes may call Pods unready after a power cut of its only control plane, so look at the containers.
+    assert running & worker.containers(SHOP)
+    available_since = wait_until(guide.workload_available_since, 300, "the workload is available", pause=1)
     guide.wait_for("Completed")
 
     assert (set(commands(server)), commands(worker)) == ({"apply"}, ["node"])
@@ -78,7 +83,7 @@ def test_retry_upgrades_the_cluster_although_the_power_fails_during_apply(guide)
     guide.api.kubectl("rollout", "status", "deployment/shop", "--timeout=300s")
     pods = guide.api.get("pods", "--selector=app=shop")["items"]
     assert {pod["spec"]["nodeName"] for pod in pods} == {SERVER}, "the worker was drained last"
-    assert guide.workload_available_since() == available_since
+    assert guide.workload_available_since() == available_since, "its drain kept a Pod Ready"
 
 
 def test_undo_returns_only_the_worker_and_returns_it_whole(guide):

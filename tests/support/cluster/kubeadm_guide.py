@@ -58,12 +58,11 @@ class Guide:
         self.api.kubectl("create", "poddisruptionbudget", "shop", "--selector=app=shop", "--min-available=1")
         self.api.kubectl("rollout", "status", "deployment/shop", "--timeout=300s")
 
-    def workload_available_since(self) -> str:
-        """Return since when the workload has had a Ready Pod without interruption."""
-        conditions = self.api.get("deployment", "shop")["status"]["conditions"]
-        (available,) = (one for one in conditions if one["type"] == "Available")
-        assert available["status"] == "True", available
-        return available["lastTransitionTime"]
+    def workload_available_since(self) -> str | None:
+        """Return since when the workload has had a Ready Pod without interruption, if it has one."""
+        conditions = (self.find("deployment", "shop") or {}).get("status", {}).get("conditions", ())
+        available = (one for one in conditions if (one["type"], one["status"]) == ("Available", "True"))
+        return next((one["lastTransitionTime"] for one in available), None)
 
     def find(self, *arguments: str) -> Any:
         """Return what `kubectl get` finds, or None while the API server is away."""

@@ -145,8 +145,8 @@ class Node:
         """Return the process ID of a service."""
         return self.machine.show(unit, "MainPID")["MainPID"]
 
-    def containers(self) -> set[str]:
-        """Return the ID and process ID of each running container of the Pod `workload`."""
-        own = self.machine.run("ctr", "-n", "k8s.io", "containers", "list", "-q", _OF_WORKLOAD).split()
+    def containers(self, which: str = _OF_WORKLOAD) -> set[str]:
+        """Return the ID and process ID of each running container in ctr's filter, by default of `workload`."""
+        own = self.machine.run("ctr", "-n", "k8s.io", "containers", "list", "-q", which).split()
         listed = self.machine.run("ctr", "-n", "k8s.io", "tasks", "list").splitlines()
         return {" ".join(line.split()) for line in listed if "RUNNING" in line and line.split()[0] in own}
