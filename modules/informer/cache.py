@@ -40,7 +40,7 @@ class Gone(Struct, frozen=True):
 Change: TypeAlias = Changed[T] | Gone
 
 
-class _Entry(Struct, Generic[T]):
+class _Entry(Struct, Generic[T], gc=False):
     object: T
     version: int
     since: int
@@ -66,7 +66,7 @@ class Cache(Generic[T]):
 
     def objects(self) -> tuple[T, ...]:
         """Return all cached objects. A metrics scrape calls this from another thread, hence the copy."""
-        return tuple(entry.object for entry in tuple(self._entries.values()))
+        return tuple([entry.object for entry in tuple(self._entries.values())])
 
     def get(self, name: str) -> T | None:
         """Return the named object, or None if it is not cached."""

@@ -142,7 +142,7 @@ class Reconciler:
         """Return whether the node has reported that it is free and a job is waiting for that."""
         if node not in self.handler.free:
             return False
-        entries = (state.entry(node) for state in self.cache.states.values())
+        entries = (state.entry(node) for state in self.cache.states.values() if state.job.status.pending)
         return any(entry is not None and entry.reason_code == codes.BUSY for entry in entries)
 
     # ---- responses and watch events ---------------------------------------------------------------------------------

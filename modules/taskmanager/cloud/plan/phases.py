@@ -42,7 +42,7 @@ from modules.taskmanager.cloud.plan.etcd import clear_quorum_risk
 from modules.taskmanager.cloud.plan.gates import first_entries
 from modules.taskmanager.cloud.plan.hold import is_on_hold
 from modules.taskmanager.cloud.plan.logs import with_logs
-from modules.taskmanager.cloud.plan.model import PlanContext
+from modules.taskmanager.cloud.plan.model import PendingUpdates, PlanContext
 from modules.taskmanager.cloud.plan.prefetch import count_prefetched, failed_prefetches, record_prefetches
 from modules.taskmanager.cloud.plan.scheduler import assign
 from modules.taskmanager.cloud.plan.shared_limits import rollout_of
@@ -255,6 +255,14 @@ def _end(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> tuple[str, str]:
 
 
 # ---- ended -------------------------------------------------------------------------------------------------------
+
+
+def is_settled(job: NodeUpgradeJob, updates: PendingUpdates) -> bool:
+    """Return whether the job has ended and nothing can change it now. A large rollout leaves hundreds of such jobs."""
+    status, uid = job.status, job.metadata.uid
+    has_updates = uid in updates.reports or uid in updates.observations or uid in updates.unanswered
+    is_edited = status.observed_generation != job.metadata.generation or is_retried(job)
+    return status.phase in (COMPLETED, FAILURE) and not has_updates and not is_edited
 
 
 def _ended(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:

@@ -10,7 +10,7 @@ from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING,
 from beehive.api.selection import selected
 from modules.taskmanager.cloud.plan.entries import entries_of
 from modules.taskmanager.cloud.plan.model import Fleet, Holder, PendingUpdates, Plan, PlanContext, Start
-from modules.taskmanager.cloud.plan.phases import begins, next_status
+from modules.taskmanager.cloud.plan.phases import begins, is_settled, next_status
 from modules.taskmanager.cloud.plan.reports import merged_entries
 from modules.taskmanager.cloud.plan.shared_limits import rollout_of
 from modules.taskmanager.cloud.plan.windows import window_of
@@ -54,7 +54,7 @@ class Planner:
         """Return (step, job) pairs in the order to run them. All jobs claim their nodes before the first is planned."""
         return product(
             (self._claim_running, self._claim_pending, self._merge_reports, self._plan_job, self._collect_starts),
-            self._order,
+            [job for job in self._order if not is_settled(job, self._updates)],
         )
 
     def result(self) -> Plan:

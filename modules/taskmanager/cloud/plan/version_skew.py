@@ -98,6 +98,8 @@ def keeps_version_skew(job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
         first = context.once((Step, job.metadata.uid, goes_down), lambda: _going_first(job, goes_down, context))
         if first:
             return Wait(f"{'the other' if goes_down else 'the control-plane'} nodes go first: {some(first)}")
+    if step.new == step.old:  # Finding the servers takes a pass over the whole fleet.
+        return ALLOW
     servers = context.once(server_versions, lambda: server_versions(context.nodes))
     if violation(job.spec, node, servers, None) is None:
         context.needs_api_server_version = True

@@ -15,6 +15,7 @@ from beehive.api.nodeupgradejob import DisruptionBudget
 from beehive.environment import Environment
 from beehive.messages.kubernetes import NodeGone, PatchJobStatus, PatchNode
 from beehive.messages.tasks import StartTask
+from modules.taskmanager.cloud.plan import planner
 from modules.taskmanager.cloud.plan.commands import lease, start_task
 from modules.taskmanager.cloud.reconciler import Reconciler
 from tests.support.fakes.edges import names
@@ -173,7 +174,7 @@ async def test_event_loop_is_not_blocked_with_5000_nodes(environment: Environmen
         longest.append(max(turns) / yardstick(cluster))
         if longest[-1] <= _LONGEST:
             return
-    raise AssertionError(f"the loop stood still for {longest} times as long as making 5,000 entries anew")
+    raise AssertionError(f"the loop stood still for {longest} times as long as copying 5,000 entries")
 
 
 def yardstick(cluster: Cluster) -> float:
@@ -230,3 +231,15 @@ async def test_disruption_budget_follows_nodes_without_a_scan_of_the_fleet(envir
         cluster.peers.publish(NodeGone(name="c", uid=cluster.store.nodes.pop("c").metadata.uid))
         await cluster.until(cluster.started, "the budget is free")
         assert cluster.manager._reconciler.cache.unavailable == set()
+
+
+async def test_finished_job_is_not_planned_with_the_next_one(environment, monkeypatch):
+    cluster, planned, plain = Cluster(environment, "a"), [], planner.next_status
+    cluster.connect("a")
+    async with cluster.planner():
+        await play(cluster, 1, [])
+        await cluster.rest(5)
+        monkeypatch.setattr(planner, "next_status", lambda job, context: planned.append(job) or plain(job, context))
+        cluster.apply("a", name="south")
+        await cluster.rest(5)
+    assert {job.metadata.name for job in planned} == {"south"}

@@ -32,7 +32,7 @@ async def test_adopted_node_is_started_once_with_an_attempt(environment: Environ
         await cluster.until(cluster.started, "it is told")
         await cluster.rest(300)
         assert cluster.started() == ["edge-a#1"]
-        assert phases(cluster.status()) == {"edge-a": "InProgress", "edge-b": "Failure"}, "its time began anew"
+        assert phases(cluster.status()) == {"edge-a": "InProgress", "edge-b": "Failure"}, "its time began again"
         await cluster.say("edge-a", success(uid="uid-of-north", to_version="v1.23.1"))
         await cluster.until(lambda: cluster.status().phase == "Completed", "it ends")
         await cluster.rest(10)
