@@ -179,7 +179,8 @@ class _Term:
                 for nth, name in enumerate(names, 1):
                     if self._needs_write(name):
                         self._held[name] = float("inf")
-                        group.create_task(self._update(name, slots))
+                        await slots.acquire()
+                        group.create_task(self._update(name)).add_done_callback(lambda _: slots.release())
                     if nth % _YIELD_EVERY == 0:
                         await asyncio.sleep(0)
                 with contextlib.suppress(TimeoutError):
@@ -247,13 +248,12 @@ class _Term:
             return None
         return disconnected_patch(node, since)
 
-    async def _update(self, name: str, slots: asyncio.Semaphore) -> None:
-        """Write what the Node lacks by the time that a slot is free, and then leave it alone for a while."""
-        async with slots:
-            for _ in range(2):  # the inventory and the condition
-                request = None if self._stale else self._request(name)
-                if request is None or not self._handle_result(name, await self._write(request)):
-                    break
+    async def _update(self, name: str) -> None:
+        """Write what the Node still lacks, and then leave it alone for a while."""
+        for _ in range(2):  # the inventory and the condition
+            request = None if self._stale else self._request(name)
+            if request is None or not self._handle_result(name, await self._write(request)):
+                break
         delay = self._config.min_interval * 2 ** min(self._failures[name], 16)
         self._held[name] = self._clock() + min(delay, max(_MAX_DELAY, self._config.min_interval))
         self._check_at(self._held[name], name)

@@ -220,3 +220,14 @@ async def test_absence_counts_only_while_presence_is_known(environment):
         assert fleet.writes == []
         await asyncio.sleep(31)
         assert not is_connected(fleet.nodes["a"])
+
+
+async def test_nodes_that_wait_for_their_write_have_no_task(environment):
+    fleet, tasks = Fleet(environment, *map(str, range(500))), []
+    async with fleet.leader():
+        fleet.peers.answer(PatchNode, lambda request: tasks.append(len(asyncio.all_tasks())) or fleet._patch(request))
+        for name in fleet.nodes:
+            fleet.connect(name)
+        await asyncio.sleep(60)
+    assert {fleet.state(name) for name in fleet.nodes} == {(FIRST, True)}
+    assert max(tasks) < 100
