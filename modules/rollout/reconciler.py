@@ -1,5 +1,7 @@
 """One pass over all rollouts: read the informer's caches, plan each rollout, store its status and then act."""
 
+import asyncio
+import functools
 import logging
 from collections.abc import Sequence
 from typing import Any
@@ -38,6 +40,8 @@ from modules.rollout.plan.planner import decide
 _TIMEOUT = 70.0
 """Seconds to wait for the informer, whose own timeouts are shorter."""
 _CACHE_TIMEOUT = 1.0
+_LARGE_FLEET = 20_000
+"""The number of Nodes from which a rollout is planned in a thread, so that the event loop can still renew the Lease."""
 _PEER_ERRORS = (RequestTimeoutError, PeerFailedError, UndeliverableError, InboxFullError)
 _STOPPED = "/metadata/labels/" + api.STOPPED_LABEL.replace("/", "~1")
 _log = logging.getLogger("beehive.rollout")
@@ -132,7 +136,8 @@ class Reconciler:
             return ""
         decision = None
         with self._boundary.guarding(rollout=rollout.metadata.name) as guard:
-            decision = decide(rollout, jobs, claim, observed)
+            plan = functools.partial(decide, rollout, jobs, claim, observed)
+            decision = await asyncio.to_thread(plan) if self.node_count >= _LARGE_FLEET else plan()
         if decision is None:
             return f"internal error {guard.incident}"
         if decision.wake_at is not None:

@@ -1,6 +1,7 @@
 """Divide the nodes among the stages. A started node stays in its stage, and every other follows today's spec."""
 
 import math
+from collections import Counter
 from collections.abc import Iterable, Sequence
 from itertools import chain, islice
 from typing import NamedTuple
@@ -12,7 +13,7 @@ from beehive.api.noderollout_validate import RESERVED_STAGES, percentage
 from beehive.api.nodeupgradejob import IN_PROGRESS, SUCCESSFUL
 from beehive.api.selection import matches
 from modules.rollout.plan.classify import CHANGED, DUE, OFFLINE, QUEUED, RETURNED, STARTED_STATES, UPDATED, Snapshot
-from modules.rollout.plan.spread import Shuffle, spread
+from modules.rollout.plan.spread import Shuffle, have_one_architecture, spread
 
 
 class Share(NamedTuple):
@@ -21,6 +22,8 @@ class Share(NamedTuple):
     stage: Stage
     members: list[str]
     """The nodes that it has started or skipped."""
+    counts: Counter[str]
+    """The number of its members by state."""
     queued: list[str]
     """The nodes that wait in its jobs, as far as they still belong to it."""
     candidates: list[str]
@@ -46,11 +49,13 @@ def allocate(snapshot: Snapshot, *, exact: bool = False) -> list[Share]:
     for index, (stage, row) in enumerate(zip(stages, rows, strict=True)):
         later, members = stages[index + 1 :], snapshot.by_stage[stage.name]
         size = _find_size(stage, len(snapshot.selected), covered) if later else None
-        limit, used = len(snapshot.nodes) if size is None else size, len(snapshot.filter(members, *STARTED_STATES))
+        counts = Counter(map(snapshot.states.__getitem__, members))
+        limit, used = len(snapshot.nodes) if size is None else size, sum(counts[state] for state in STARTED_STATES)
         moved = _select(snapshot, snapshot.filter(homeless, *STARTED_STATES), stage, later)[: max(0, limit - used)]
         members, used, homeless = [*members, *moved], used + len(moved), _without(homeless, moved)
-        known = len(snapshot.filter(members, UPDATED, CHANGED, RETURNED))
-        share = Share(stage, members, [], [], 0, max(row.reached, known + _count_deleted(snapshot, stage)))
+        counts.update(snapshot.states[name] for name in moved)
+        known = counts[UPDATED] + counts[CHANGED] + counts[RETURNED]
+        share = Share(stage, members, counts, [], [], 0, max(row.reached, known + _count_deleted(snapshot, stage)))
         used += share.reached - known
         if row.phase != api.PASSED:
             share = _fill(snapshot, share, row, _select(snapshot, free, stage, later), max(0, limit - used))
@@ -72,7 +77,7 @@ def _fill(snapshot: Snapshot, share: Share, row: StageStatus, fitting: list[str]
     """Give a stage as many nodes as it has room for. Those that wait in its jobs keep their place."""
     in_jobs = {name for name in snapshot.find(QUEUED) if _queued_for(snapshot, name) == share.stage.name}
     queued, candidates = [name for name in fitting if name in in_jobs], _without(fitting, in_jobs)
-    if row.soak_start_time or (share.stage.size is not None and snapshot.filter(share.members, OFFLINE)):
+    if row.soak_start_time or (share.stage.size is not None and share.counts[OFFLINE]):
         candidates = list(filter(snapshot.is_available, candidates))  # Otherwise it would wait for them again.
     wanted = min(len(candidates), max(0, room - len(in_jobs)))
     return share._replace(queued=queued[:room], candidates=candidates, wanted=wanted)
@@ -92,17 +97,19 @@ def choose(snapshot: Snapshot, share: Share, limit: int | None = None) -> list[s
     budget, nodes, seen = snapshot.template.disruption_budget, snapshot.observed.nodes, snapshot.nodes
     candidates = set(share.candidates)
     group_by, salt = (budget.group_by if budget else None) or (), snapshot.rollout.metadata.name
-    ready = candidates.union(share.members, share.queued)
     special = {
         name: one
         for name, one in seen.items()
         if not one.is_ready or one.is_control_plane or (one.record and name in candidates)
     }
     not_ready = {name for name, one in special.items() if not one.is_ready}
-    ready -= not_ready
     shuffle = snapshot.observed.cache.setdefault(f"shuffle {share.stage.name}", Shuffle(salt))
-    groups = (shuffle(ready), Shuffle(salt)(candidates & not_ready))
-    taken: Iterable[str] = chain.from_iterable(spread(names, nodes, group_by, candidates) for names in groups)
+    last = spread(Shuffle(salt)(candidates & not_ready), nodes, group_by, candidates)
+    if group_by or not have_one_architecture(nodes):
+        ready = shuffle(candidates.union(share.members, share.queued) - not_ready)
+        taken: Iterable[str] = chain(spread(ready, nodes, group_by, candidates), last)
+    else:
+        taken = chain(shuffle(candidates - not_ready), last)
     if former := {name for name in special if name in candidates and _was_in(snapshot, name, share.stage)}:
         taken = sorted(taken, key=lambda name: name not in former)
     if first := {name for name, one in special.items() if one.is_control_plane and name in candidates}:

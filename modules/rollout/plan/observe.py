@@ -57,6 +57,8 @@ class ObservedNode(Struct, frozen=True, kw_only=True, gc=False):
     is_in_progress: bool = False
     unstarted: JobEntry | None = None
     """Its entry in the newest job that has it, if that job has skipped it or has yet to start it."""
+    follows_presence: bool = False
+    """Whether these facts depend on whether its agent is connected."""
     recheck_at: float | None = None
     """When these facts are expected to change through time alone."""
     valid_until: float = math.inf
@@ -119,7 +121,7 @@ def observe_nodes(
             and (known.seen.node is node or known.seen.node == node)
             and (known.last is last or _is_same_entry(known.last, last))
             and known.is_selected == is_selected
-            and known.is_online == is_online
+            and (known.is_online == is_online or not known.seen.follows_presence)
             and now < known.seen.valid_until
         ):
             seen = _observe_node(rollout, node, last, observed, unrecorded if is_selected else "")
@@ -199,8 +201,8 @@ def _observe_node(
     record = record or _infer_record(name, history, unrecorded)
     is_reported = record is None or (on_host is not None and on_host.order >= record.order)
     settles_at = 0.0 if record is None or is_reported or target is None else seconds(record.ended) + _REPORT_DELAY
-    is_connected = node.metadata.name in observed.online
-    is_settled = is_connected and observed.now >= settles_at
+    follows_presence = record is not None and target is not None
+    is_settled = follows_presence and node.metadata.name in observed.online and observed.now >= settles_at
     version = shown if record is None else _find_version(node, record, target, shown, history, is_reported, is_settled)
     if record and record.result == SUCCEEDED and is_settled and _was_reinstalled(target, record):
         record, history = None, []
@@ -216,6 +218,7 @@ def _observe_node(
         backups=target.backups if target and is_reported else None,
         withdrawn=_find_withdrawn(record, target, history, version),
         is_in_progress=started is not None and started.entry.phase == job_api.IN_PROGRESS,
+        follows_presence=follows_presence,
         recheck_at=settles_at if is_in_doubt and settles_at > observed.now else None,
         valid_until=settles_at if settles_at > observed.now else math.inf,
     )

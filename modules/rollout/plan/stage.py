@@ -2,7 +2,6 @@
 
 import hashlib
 import math
-from collections import Counter
 
 import msgspec
 from msgspec.structs import replace
@@ -47,8 +46,7 @@ _UNPROVEN = (OFFLINE, FAILED, CHANGED)
 
 def count_nodes(snapshot: Snapshot, row: StageStatus, share: Share) -> StageStatus:
     """Return the row with the present state of the stage's nodes."""
-    members = share.members
-    counts = Counter(map(snapshot.states.__getitem__, members))
+    members, counts = share.members, share.counts
     return replace(
         row,
         total=len(members) + len(share.queued) + share.wanted,
@@ -109,7 +107,7 @@ def check_failures(snapshot: Snapshot, row: StageStatus, share: Share) -> tuple[
 
 def check_passed(snapshot: Snapshot, share: Share) -> Failure | None:
     """Return the failure of a stage that has passed, if the version was since taken off all nodes that it upgraded."""
-    return None if snapshot.filter(share.members, UPDATED, IN_PROGRESS) else _fail_by_hand(snapshot, share)
+    return None if share.counts[UPDATED] or share.counts[IN_PROGRESS] else _fail_by_hand(snapshot, share)
 
 
 def _fail_by_hand(snapshot: Snapshot, share: Share) -> Failure | None:

@@ -1,6 +1,7 @@
 """The rollout module on a real bus in virtual time: leadership, failed writes and the polling of checks."""
 
 import asyncio
+import threading
 from contextlib import asynccontextmanager
 
 import pytest
@@ -30,7 +31,7 @@ from beehive.messages.rollouts import (
     Rollouts,
     RolloutsChanged,
 )
-from modules.rollout import metrics
+from modules.rollout import metrics, reconciler
 from modules.rollout.config import Config, Prometheus
 from modules.rollout.module import RolloutModule
 from tests.support.fakes.jobs import NEW
@@ -221,3 +222,26 @@ async def test_completed_job_causes_an_urgent_pass_only_if_no_other_has_nodes_le
         steps = [(own, "InProgress", 1), ("next", "InProgress", 9), (own, "Completed", 0)]
         steps += [("next", "InProgress", 1), ("next", "Completed", 0)]
         assert [await passes_after(*step) for step in steps] == [1, 0, 0, 1, 1]
+
+
+def test_event_loop_runs_while_a_large_fleet_is_planned(monkeypatch):
+    """Otherwise a new leader's first pass could outlast its Lease, and so could that of every successor."""
+    plain, responded = reconciler.decide, []
+
+    async def run():
+        loop = asyncio.get_running_loop()
+
+        def decide(*arguments):
+            ran = threading.Event()
+            loop.call_soon_threadsafe(ran.set)
+            responded.append(ran.wait(10))
+            return plain(*arguments)
+
+        monkeypatch.setattr(reconciler, "decide", decide)
+        async with running() as harness:
+            while not harness.sim.jobs:
+                await harness.lead()
+
+    monkeypatch.setattr(reconciler, "_LARGE_FLEET", 2)
+    asyncio.run(run())
+    assert set(responded) == {True}
