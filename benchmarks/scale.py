@@ -156,6 +156,7 @@ def _roll_out(field: RolloutEnvironment, nats: NatsCluster, edges: Sequence[Edge
         RSS: peak / 1e6,
         "largest hub RSS, MB": max(map(peak_of, field.hubs[1:])) / 1e6,
         "time until all are updated, s": seconds,
+        "Events per node": requests(server)["POST events"] / count,
         "nodes on the killed hub": on_killed,
         "NATS slow consumers": nats.slow_consumers(),
         "load average, before and after": (load + os.getloadavg()[0]) / 2,

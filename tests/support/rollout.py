@@ -53,7 +53,7 @@ class RolloutEnvironment:
         self.server, self.directory, self.nodes = server, directory, tuple(nodes)
         server.apply(crd())
         server.kubectl("wait", "--for=condition=Established", f"crd/{crd()['metadata']['name']}", "--timeout=30s")  # type: ignore[index]
-        token = server.service_account_token("beehive", "kubeedge", TOP / "configs" / "rbac.yaml")
+        token = server.service_account_token("beehive", "kubeedge", TOP / "configs" / "rbac.yaml", seconds=86400)
         (directory / "token").write_text(token)
         (directory / "admin-token").write_text(server.admin_token)
         self.ca = pki.make_ca(time.time())
