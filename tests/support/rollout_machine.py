@@ -104,7 +104,7 @@ class Operator(RuleBasedStateMachine):
         self.is_approved = self.is_undone = False
         self.since_release = {name: len(self.program(name).changes) for name in NAMES}
         self.after_approval = set()
-        """The nodes that were last started behind a passed stage. A rollout that is created anew has not passed it."""
+        """The nodes that were last started behind a passed stage. A rollout that is created again has not passed it."""
         self.begin_attempt()
 
     def begin_attempt(self):

@@ -116,7 +116,7 @@ class Simulation:
         self.publish(name)
 
     def register(self, name: str, architecture: str = "amd64", **labels: str) -> None:
-        """Create a host's Node anew, as its kubelet does. The inventory follows with the next turn."""
+        """Create a host's Node again, as its kubelet does. The inventory follows with the next turn."""
         version, created = self.hosts[name].program().version if self.shows_versions else "v1.1.0", rfc3339(self.now)
         node = a_node(name, version, labels=labels, creation_timestamp=created, uid=self._new_uid("node"))
         info = replace(node.status.node_info, architecture=architecture)

@@ -258,7 +258,7 @@ async def test_cost_per_waiting_sender_is_constant(
     assert statistics.median(most) < 2 * statistics.median(few)
 
 
-@pytest.mark.parametrize("ends", ["emptied", "begun anew"])
+@pytest.mark.parametrize("ends", ["emptied", "begun again"])
 async def test_old_batch_ends_when_its_messages_are_gone(ends: str) -> None:
     caller, owner, _ = pair(capacity=8)
     for n in range(5):

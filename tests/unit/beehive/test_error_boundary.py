@@ -8,7 +8,7 @@ import pytest
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary, Guard
 
-LOG = logging.getLogger("beehive.test-seam")
+LOG = logging.getLogger("beehive.test-boundary")
 
 
 @pytest.fixture

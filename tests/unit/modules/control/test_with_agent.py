@@ -120,7 +120,7 @@ def test_agent_survives_and_reports_a_corrupt_journal(
             assert "it is kept as attempt.bad" in found["attempts"]["fault"]
             assert (tmp_path / "data/journal/taskmanager/attempt.bad").exists()
         assert one.process.poll() is None
-        assert "failed" not in one.log.read_text(), "no module was started anew"
+        assert "failed" not in one.log.read_text(), "no module was started again"
     finally:
         assert one.end(signal.SIGTERM) == 0
 

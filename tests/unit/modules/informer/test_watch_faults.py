@@ -286,7 +286,7 @@ async def test_overtaken_list_is_discarded(kube: ApiFixture, proxy: Proxy) -> No
         late = proxy.fail(lists("/nodeupgradejobs"), slowly, times=1)
         proxy.fail(watches("/nodeupgradejobs"), refuses(410, "Expired"), times=1)
         proxy.cut()
-        await until(lambda: late.hits > 0, "the list is being read anew")
+        await until(lambda: late.hits > 0, "the list is being read again")
         job = await kube.job()
         fresh = await peers.ask(ListJobs(fresh=True))
         assert [one.metadata.uid for one in fresh.items] == [job["metadata"]["uid"]]

@@ -57,7 +57,7 @@ def test_last_backup_is_the_one_made_last(
     save(host, *second)
     assert planning.last_backup(host, OLD) == last
     back_up(host, *then)
-    assert planning.last_backup(host, OLD) == then[0], "saved anew, it is the newest"
+    assert planning.last_backup(host, OLD) == then[0], "saved again, it is the newest"
 
 
 def test_binary_is_compared_with_the_latest_backup(tmp_path: Path) -> None:

@@ -57,7 +57,7 @@ FOUND = [
     ("hard link outlives its first name", [[F("b"), H("a", "b")], [F(".wh.b")]], (0, 0)),
     ("hard link keeps what its first name was", [[F("b"), H("a", "b")], [F("b")]], (0, 0)),
     ("hard link to a symlink", [[F("c"), S("b", "c"), H("a", "b")]], (0, 0)),
-    ("hard link to a symlink follows it anew", [[F("c"), S("b", "c"), H("a", "b")], [F("c")]], (1, 0)),
+    ("hard link to a symlink follows it again", [[F("c"), S("b", "c"), H("a", "b")], [F("c")]], (1, 0)),
     ("hard link through a linked directory", [[F("d/b"), S("e", "d"), H("a", "e/b")]], (0, 0)),
     ("file over directory", [[F("a/x")], [F("a")]], (1, 0)),
     ("bookkeeping of aufs", [[F(".wh..wh.plnk/1.2"), F("a")]], (0, 1)),
