@@ -21,7 +21,7 @@ from modules.informer.responses import error_message, succeeded
 HEADER = ("NODE", "MEMBER", "ROLE", "VOTER", "LAG", "DB", "WHY")
 _PROBE = re.compile(r"failed to check etcd member status: https?://\S+ ")
 
-NO_REPORT = "has no report yet"
+NO_REPORT, NO_CONFIG_MAP = "has no report yet", "there is no ConfigMap"
 
 
 class _ConfigMap(Struct, frozen=True):
@@ -40,7 +40,7 @@ async def stored_report(client: Client, where: str) -> Report:
     _must_be_set(where)
     reply = await client.get(_path(where))
     if reply.status == 404:
-        raise RejectedError(f"there is no ConfigMap {where}; kubectl apply -f configs/rbac.yaml creates it")
+        raise RejectedError(f"{NO_CONFIG_MAP} {where}; kubectl apply -f configs/rbac.yaml creates it")
     if not succeeded(reply):
         raise UnavailableError(f"ConfigMap {where}: {error_message(reply)}")
     return read(reply.body, where)

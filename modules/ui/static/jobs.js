@@ -4,7 +4,7 @@ import { OUTCOMES, badge, card, empty, h, link, progress, region, searchField, s
 
 export function jobs({ setParameters }) {
   let rows, search;
-  const field = searchField("q", "Search", "Name, version or phase", setParameters);
+  const field = searchField("q", "Search", "Name, version, phase", setParameters);
   const list = region((all, text, by) => {
     if (!all.length) return empty("No jobs yet", "Create one with `beehive job create --version v1.23.0 --selector region=north`.");
     const found = all.filter((job) => [job.name, job.kind, job.title, job.phase, job.rollout].join(" ").toLowerCase().includes(text));

@@ -32,7 +32,7 @@ function drawConnection(cluster, loss) {
   const state = loss || cluster.outage ? badge("Stale") : badge("Connected", "Live");
   identity = cluster.identity ?? identity;
   return [
-    identity && h("span", { id: "identity", title: cluster.where }, h("b", {}, identity.cluster), h("small", {}, identity.user)),
+    identity && h("span", { id: "identity", title: cluster.where }, h("b", {}, identity.cluster), h("small", {}, "as ", identity.user)),
     cluster.readOnly && h("span", { class: "muted" }, "Read-only"), state,
   ];
 }

@@ -16,7 +16,7 @@ export function newRollout({ navigate }) {
     text("size", "Size", "all", { value: stage.size }),
     text("selector", "Only labels", "any"),
     text("soak", "Soak", "none", { value: stage.soak }),
-    choice("approval", "Then", [["", "Go on"], ["Manual", "Wait for approval"]], stage.approval),
+    choice("approval", "Then", [["", "Go on"], ["Manual", "Get approval"]], stage.approval),
     h("button", { type: "button", click: (event) => { event.target.closest("li").remove(); outdate(); } }, "Remove"));
   const target = choice("target", "Target", []);
   const general = h("div", { class: "fields" },

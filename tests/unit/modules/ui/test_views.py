@@ -1,16 +1,20 @@
 """What the page's views and actions contain, and that an update carries only what changed."""
 
 import json
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import JobStatus
 from beehive.environment import rfc3339
-from beehive.errors import RejectedError
+from beehive.errors import BeehiveError, RejectedError
+from modules.console.etcd import stored_report
+from modules.informer.responses import Reply
 from modules.ui import actions
 from modules.ui.app import changes
 from modules.ui.cluster import Snapshot
+from modules.ui.views.etcd import etcd_view
 from modules.ui.views.fleet import PAGE_SIZE, Fleet
 from modules.ui.views.jobs import job_view
 from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, an_entry, with_status
@@ -88,3 +92,11 @@ def test_actions_follow_the_jobs_state_and_a_confirmation_expires_with_it():
     both = snapshot_of(nodes, an_entry("a", **upgraded), an_entry("b", **upgraded), phase="Completed")
     with pytest.raises(RejectedError, match="has changed in the meantime"):
         actions.find(request, both, START)
+
+
+@pytest.mark.parametrize(("status", "is_off"), [(200, True), (404, True), (403, False)])
+async def test_cluster_without_an_observer_of_etcd_is_no_error(status, is_off):
+    client = AsyncMock(get=AsyncMock(return_value=Reply(status, b"{}")))
+    with pytest.raises(BeehiveError) as raised:
+        await stored_report(client, "kubeedge/beehive-etcd")
+    assert etcd_view(Snapshot(etcd=str(raised.value)), {}, START)["isOff"] is is_off
