@@ -85,7 +85,7 @@ def _summary(before: JobStatus, job: NodeUpgradeJob) -> Iterator[RecordEvent]:
     elif status.phase != before.phase and status.phase in _ENDED:
         warning = status.phase == FAILURE or not status.successful
         failed = status.failed + status.unknown
-        text = f"{status.successful} {kind_of(job).done}, {failed} failed, {status.skipped} skipped"
+        text = f"{status.successful} {_done(job)}, {failed} failed, {status.skipped} skipped"
         yield _on_job(job, status.reason or status.phase, text, warning=warning)
     elif before.phase in _ENDED and status.phase == IN_PROGRESS:
         yield _on_job(job, "Retried", f"{codes.nodes(status.pending + status.in_progress)} to retry")
@@ -185,8 +185,11 @@ def _message(entry: NodeEntry, job: NodeUpgradeJob) -> str:
 
 
 def _success(job: NodeUpgradeJob, version: str) -> str:
-    kind = kind_of(job)
-    return f"{kind.done} {summary_of(job.spec)}" if kind.work else f"upgraded to {version}"
+    return f"{_done(job)} {summary_of(job.spec)}" if kind_of(job).work else f"{_done(job)} to {version}"
+
+
+def _done(job: NodeUpgradeJob) -> str:
+    return kind_of(job).done if job.spec.rollback is None else "rolled back"
 
 
 def _on_job(job: NodeUpgradeJob, reason: str, note: str, warning: bool = False) -> RecordEvent:
