@@ -195,8 +195,8 @@ spec:
                 type: object
                 properties:
                   job:
-                    description: The name of the job that is rolled back, for information
-                      only.
+                    description: The name of the job that is rolled back. A ConfigUpdateJob
+                      needs it; in an upgrade it is for information.
                     type: string
                     maxLength: 253
               requireConfirmation:
@@ -4502,8 +4502,8 @@ spec:
                 type: object
                 properties:
                   job:
-                    description: The name of the job that is rolled back, for information
-                      only.
+                    description: The name of the job that is rolled back. A ConfigUpdateJob
+                      needs it; in an upgrade it is for information.
                     type: string
                     maxLength: 253
                   nodeVersions:

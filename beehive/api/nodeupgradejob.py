@@ -108,7 +108,7 @@ class Rollback(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=
     """The settings of a job that restores local backups."""
 
     job: str = ""
-    """The name of the job that is rolled back, for information only."""
+    """The name of the job that is rolled back. A ConfigUpdateJob needs it; in an upgrade it is for information."""
     node_versions: dict[str, str] | None = None
     """By node name, the version to return to, for the nodes whose previous version is not spec.version."""
 

@@ -109,7 +109,7 @@ REASONS: dict[str, Reason] = {
     ),
     "AgentTooOld": Reason(
         SKIPPED, "The host's agent would ignore a field of the job, such as `target`, so it was not sent the task.",
-        f"Run the current release's install.sh on the host, then {_RETRY}",
+        f"Upgrade the agent, with a job for the target `beehive` or the current install.sh, then {_RETRY}",
     ),
     "VersionSkew": Reason(
         SKIPPED, "The upgrade would skip a Kubernetes minor version, or take the node beyond the oldest API server.",

@@ -253,8 +253,8 @@ groups:
     labels: {severity: warning}
     annotations:
       summary: "A rollout has failed, was rolled back or is invalid. It upgrades no further node."
-      action: "beehive rollout list -o wide shows the cause. Edit the template, or run beehive rollout retry NAME."
-      description: "beehive rollout list -o wide shows the cause. Edit the template, or run beehive rollout retry NAME."
+      action: "beehive rollout list -o wide shows the cause. Set another version, or run beehive rollout retry NAME."
+      description: "beehive rollout list -o wide shows the cause. Set another version, or run beehive rollout retry NAME."
       runbook: docs/operations.md#beehiverolloutstopped
       runbook_url: docs/operations.md#beehiverolloutstopped
   - alert: BeehiveRolloutHeld

@@ -32,4 +32,4 @@ def uninstall(layout: Layout, *, purge: bool) -> None:
         (files.remove if directory.is_symlink() else files.remove_tree)(directory)
     files.sync_all()
     settings = "" if purge else f"; {layout.etc}, with the settings"
-    host.say(f"removed. Kept: {layout.data}, with the backups{settings}")
+    host.say(f"removed. Kept: {layout.data}, and the targets' backups{settings}")
