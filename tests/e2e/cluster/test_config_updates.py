@@ -1,6 +1,7 @@
 """A ConfigUpdateJob on a real kubelet. The tests leave edge-8 as they found it."""
 
 import pytest
+import yaml
 
 from tests.support.cluster.quickstart import versions
 from tests.support.servers.processes import wait_until
@@ -8,7 +9,7 @@ from tests.support.servers.processes import wait_until
 pytestmark = [pytest.mark.timeout(1800), pytest.mark.usefixtures("containers")]
 NODE, MAIN, DIRECTORY = "edge-8", "/var/lib/kubelet/config.yaml", "/etc/kubernetes/kubelet.conf.d"
 UNIT, OWN = "/etc/systemd/system/kubelet.service", "/etc/beehive/edge.yaml"
-ALLOWED = 'upgrader:\n  targets:\n    kubelet: {configFields: [maxPods, "imageGC*"], soak: 3s}\n'
+ALLOWED = {"kubelet": {"configFields": ["maxPods", "imageGC*"], "soak": "3s"}}
 
 
 @pytest.fixture(params=["drop-in", pytest.param("file", marks=pytest.mark.exhaustive)])
@@ -26,10 +27,14 @@ def edited(request, cluster):
 
     edge.type(f"mkdir -p {DIRECTORY}")
     flags = f" --config-dir={DIRECTORY} --config=" if has_directory else " --config="
-    write({UNIT: before[UNIT].replace(" --config=", flags), OWN: before[OWN] + ALLOWED})
-    yield edge.machine.path(f"{DIRECTORY}/99-beehive.conf" if has_directory else MAIN)
-    cluster.api.kubectl("delete", "configupdatejobs", "--all")
-    write(before)
+    settings = yaml.safe_load(before[OWN])
+    settings.setdefault("upgrader", {})["targets"] = ALLOWED  # A release's installer has written that section.
+    try:
+        write({UNIT: before[UNIT].replace(" --config=", flags), OWN: yaml.safe_dump(settings)})
+        yield edge.machine.path(f"{DIRECTORY}/99-beehive.conf" if has_directory else MAIN)
+        cluster.api.kubectl("delete", "configupdatejobs", "--all")
+    finally:
+        write(before)
 
 
 def test_setting_takes_effect_and_a_bad_one_is_rolled_back(cluster, workstation, edited, record_property):
