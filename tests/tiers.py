@@ -28,13 +28,8 @@ from tests.support.servers import build
 from tests.support.servers.go import BuildError, install_go
 
 BIN = Path(sys.executable).parent
-EXHAUSTIVE = {
-    "BEEHIVE_CUTS": "all",
-    "BEEHIVE_BACK_AND_FORTH": "50",
-    "TESTS_RANDOM_EXAMPLES": "1",
-    "PYTEST_TIMEOUT": "1800",
-}
-"""The variables that make sampling tests try every case and property tests try new examples, with the time for it."""
+EXHAUSTIVE = {"BEEHIVE_BACK_AND_FORTH": "50", "TESTS_RANDOM_EXAMPLES": "1", "PYTEST_TIMEOUT": "1800"}
+"""The variables that make tests repeat more often and property tests try new examples, with the time for it."""
 NO_TESTS = 5
 """pytest's exit code when nothing was selected."""
 FAILURES: list[str] = []

@@ -108,7 +108,8 @@ def test_any_cut_in_a_same_version_rollback_loses_nothing(place: Path, wanted: s
 @pytest.mark.timeout(2400)  # tens of thousands of hosts, on a machine that may be busy
 @pytest.mark.parametrize(("new", "rollback"), CASES, ids=NAMES)
 def test_second_cut_during_recovery(place: Path, new: str, rollback: bool) -> None:
-    made = sweep(place, new, ALL, rollback=rollback, again=1)
+    """For a rollback, pairs of cuts with any number of unsynced changes are too many. Single cuts cover those."""
+    made = sweep(place, new, FEW if rollback else ALL, rollback=rollback, again=1)
     assert made.states > 1000
     assert len(made.ends) == 1
 
