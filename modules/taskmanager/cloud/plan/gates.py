@@ -181,7 +181,7 @@ def evaluate(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Dec
     omitted = () if kind.work is None else _FOR_UPGRADES if kind.disrupts else (*_FOR_UPGRADES, *_FOR_DISRUPTIONS)
     for gate in GATES:
         decision = ALLOW if gate in omitted else gate(job, entry, context)
-        if not isinstance(decision, Wait | End):
+        if decision is ALLOW or not isinstance(decision, Wait | End):
             continue
         if gate not in _FOR_RESTARTS or disrupts(job.spec, context.nodes[entry.node_name]):
             return decision
