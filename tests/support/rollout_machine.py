@@ -156,11 +156,10 @@ class Operator(RuleBasedStateMachine):
         self.require(not self.is_undone, "an undone release is not installed without a retry")
         self.require(not self.is_kept_back(name), "a node that was rolled back by hand is left alone")
         self.tried.add(name)
-        if self.had_version(name) and job.metadata.labels[api.STAGE_LABEL] == api.CATCH_UP_STAGE:
-            return  # It returns from an abandoned release.
+        is_reverting = self.had_version(name) and job.metadata.labels[api.STAGE_LABEL] == api.CATCH_UP_STAGE
         if sim.stage_phases()[0] == api.PASSED:
             self.after_approval.add(name)
-        else:
+        elif not is_reverting:
             self.after_approval.discard(name)
             running = {entry.node_name for one, entry in sim.in_flight() if one.spec.version == self.version}
             upgraded = {one for one in NAMES if self.has_release(one)} | (running & self.tried)
