@@ -104,7 +104,7 @@ def test_cloud_starts_with_a_job_stored_as_v1alpha1(own_apiserver, cloud):
 def test_crd_upgrade_keeps_the_registration_of_a_service(own_apiserver):
     older = install_older_crd(own_apiserver)
     register = Register(service="beehive-admission", namespace="kubeedge")
-    request = patches(register, [own_apiserver.ca_file.read_bytes()])[-1]
+    (request,) = (one for one in patches(register, [own_apiserver.ca_file.read_bytes()]) if one.path == DEFINITION)
     assert own_apiserver.request("PATCH", request.path, request.patch, kind=MERGE).status == 200
     registered = client_config(own_apiserver)
     assert registered["caBundle"]

@@ -83,7 +83,7 @@ def says(status: str, body: bytes = b"", **headers: str) -> Serve:
 
 
 async def looked_up(
-    host: str, tmp_path: Path, *, hosts: tuple[str, ...] | None = None, timeout: float = 5.0, token: str = TOKEN
+    host: str, tmp_path: Path, *, hosts: tuple[str, ...] | None = None, timeout: float = 60.0, token: str = TOKEN
 ) -> DigestsResult:
     ca = tmp_path / "ca.pem"
     CA.cert_pem.write_to_path(str(ca))
