@@ -110,7 +110,7 @@ def test_a_bad_rollout_stops_itself(tmp_path: Path) -> None:
     assert "Job demo is Failure (BudgetExceeded)." in done.stdout
     assert "2 rolled back, 3 skipped" in done.stdout
     assert "The result is as expected, and every host runs a complete version. Try next:" in done.stdout
-    assert "beehive demo --scenario abort" in done.stdout
+    assert "beehive demo --scenario config" in done.stdout
     assert left_behind(tmp_path) == []
 
 

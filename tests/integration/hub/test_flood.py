@@ -112,6 +112,19 @@ async def test_slow_http_client_occupies_only_its_address_slots(
             one.close()
 
 
+async def test_connection_that_never_completes_its_request_is_ended(tmp_path, monkeypatch):
+    async with connected(tmp_path) as (cloud, _):
+        monkeypatch.setattr(https_server, "CONNECTION_LIFETIME", 1.0)
+        host, _, port = cloud.url.removeprefix("https://").partition(":")
+        reader, writer = await asyncio.open_connection(host, int(port), ssl=identity.load(tmp_path / "a")[1])
+        writer.write(b"GET /ca.crt HTTP/1.1\r\n")
+        try:
+            with contextlib.suppress(ConnectionResetError):
+                assert await asyncio.wait_for(reader.read(), 60) == b""
+        finally:
+            writer.close()
+
+
 async def test_node_over_message_rate_is_throttled_without_loss(tmp_path: Path) -> None:
     async with connected(tmp_path, messages_per_second=500.0, message_burst=50) as (cloud, websocket):
         await cloud.join("edge-b", tmp_path / "b")

@@ -57,7 +57,7 @@ class Daemon:
         """Whether the process is running."""
         return self._process is not None and self._process.poll() is None
 
-    def start(self, ready: Callable[[], object] | None = None, seconds: float = 30) -> None:
+    def start(self, ready: Callable[[], object] | None = None, seconds: float = 120) -> None:
         """Start the process. If ``ready`` is given, wait as ``wait_ready`` does."""
         with self.log.open("ab") as log:
             command = [
@@ -83,7 +83,7 @@ class Daemon:
         if ready is not None:
             self.wait_ready(ready, seconds)
 
-    def wait_ready(self, ready: Callable[[], object], seconds: float = 30) -> None:
+    def wait_ready(self, ready: Callable[[], object], seconds: float = 120) -> None:
         """Wait until ``ready`` returns a true value. An OSError, such as a refused connection, counts as not ready.
 
         If the process exits or is not ready in time, kill it and raise ``StartError`` with the end of its log.

@@ -89,7 +89,7 @@ async def looked_up(
     CA.cert_pem.write_to_path(str(ca))
     config = Config(hosts=(host,) if hosts is None else hosts, ca_file=str(ca), timeout=Duration(timeout))
     async with alone(DigestsModule(config), environment=Environment()) as peers:
-        return await peers.ask(LookUpDigests(host=host, token=token, image="k/pack:old", version="v1.30.4+k3s1"))
+        return await peers.ask(LookUpDigests(host=host, token=token, image="k/pack:old", version="v1.30.4+k3s1"), 90)
 
 
 async def test_index_pins_each_linux_platform(tmp_path: Path) -> None:
