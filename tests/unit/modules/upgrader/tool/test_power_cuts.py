@@ -108,7 +108,7 @@ def test_any_cut_in_a_same_version_rollback_loses_nothing(place: Path, wanted: s
 @pytest.mark.timeout(2400)  # tens of thousands of hosts, on a machine that may be busy
 @pytest.mark.parametrize(("new", "rollback"), CASES, ids=NAMES)
 def test_second_cut_during_recovery(place: Path, new: str, rollback: bool) -> None:
-    """For a rollback, pairs of cuts with any number of unsynced changes are too many, so only a single cut has those."""
+    """A rollback has too many pairs of cuts with any number of unsynced changes, so only one cut has those."""
     if rollback:
         assert len(sweep(place / "single", new, ALL, rollback=True).ends) == 1
     made = sweep(place, new, FEW if rollback else ALL, rollback=rollback, again=1)
