@@ -21,7 +21,7 @@ from modules.console.job.plan_rules import kubeadm_order
 from modules.console.output import format_duration, table, wrapped
 from modules.rollout.plan.allocation import Share, allocate, choose
 from modules.rollout.plan.claims import claims, explain_conflict
-from modules.rollout.plan.classify import DUE, NEWER, SKIPPED_STATES, UPDATED, Snapshot
+from modules.rollout.plan.classify import DUE, IN_PROGRESS, NEWER, SKIPPED_STATES, UPDATED, Snapshot
 from modules.rollout.plan.model import Observed
 from modules.rollout.plan.planner import take_snapshot
 from modules.rollout.plan.stage import explain_newer
@@ -111,6 +111,8 @@ def headlines(expected: Preview) -> list[str]:
         f"{len(snapshot.find(*SKIPPED_STATES)):,} left alone.",
         f"It upgrades {template.concurrency:,} at a time, and {failure} if a stage fails.",
     ]
+    if taken := snapshot.find(IN_PROGRESS) + [name for share, _ in expected.stages for name in share.queued]:
+        head.append(f"Its open jobs have {count_of(len(taken))}, which the stages below leave out: {some(taken)}.")
     if reverting := _find_reverting(snapshot):
         head.append(f"These return to {template.version} before the stages, and keep their data: {some(reverting)}.")
     ordered = (name for _, names in expected.stages for name in names)

@@ -126,6 +126,14 @@ def test_plan_of_an_existing_rollout_shows_what_is_left_and_an_edit_starts_again
     assert sizes(edited) == (2, {"canary": 1, "early": 1, "rest": 3})
 
 
+def test_plan_of_a_running_rollout_accounts_for_the_nodes_in_its_jobs():
+    sim = fleet()
+    sim.slow = set(sim.nodes)
+    sim.apply(stages=[REST])
+    sim.run()
+    assert "Its open jobs have 5 nodes" in "\n".join(plan.lines(plan.preview(sim.rollout, cluster(sim), sim.now)))
+
+
 # ---- requests -------------------------------------------------------------------------------------------------------
 
 
