@@ -5,6 +5,7 @@ from contextlib import AsyncExitStack
 from typing import Any
 
 from beehive.api.node import NodeCondition
+from beehive.config import Duration
 from beehive.message import Request
 from beehive.messages.kubernetes import (
     Conflict,
@@ -148,7 +149,7 @@ class InformerOthersContract:
             async with leading(kube, lease=first) as leader:
                 follower = await followers.enter_async_context(alone(kube.informer(lease=second)))
                 spec = (await kube.get(path))["spec"]
-                assert (spec["holderIdentity"], spec["leaseDurationSeconds"]) == ("first", 3)
+                assert (spec["holderIdentity"], spec["leaseDurationSeconds"]) == ("first", 120)
                 assert len(spec["renewTime"]) == len("2026-01-01T00:00:00.000000Z")
                 grants = [await leader.heard(LeadershipChanged) for _ in range(3)]
                 assert [one.until for one in grants] == sorted(one.until for one in grants)
@@ -164,7 +165,7 @@ def _named(lease: Any, identity: str) -> Any:
     return type(lease)(
         name=lease.name,
         identity=identity,
-        duration=lease.duration,
-        renew_deadline=lease.renew_deadline,
+        duration=Duration(120),  # No stall ends it, and no test waits that long, so only a release hands it over.
+        renew_deadline=Duration(90),
         retry_period=lease.retry_period,
     )
