@@ -25,6 +25,11 @@ def image_tag(version: str) -> str:
     return normalised(version).replace("+", "-")
 
 
+def same_tag(one: str, other: str) -> bool:
+    """Return whether two versions have the same image tag."""
+    return one == other or image_tag(one) == image_tag(other)
+
+
 def canonical(version: str) -> str:
     """Return the version as its program prints it. The image tag `v1.30.4-k3s1` becomes `v1.30.4+k3s1`."""
     return _DISTRIBUTION.sub(r"+\1", normalised(version))

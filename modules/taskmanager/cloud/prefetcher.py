@@ -121,7 +121,7 @@ class Prefetcher:
             entry is not None
             and _awaits_image(entry)
             and PREFETCH_FEATURE in context.fleet.features.get(entry.node_name, ())
-            and outdated_agent(state.job, entry.node_name, context.fleet) is None
+            and outdated_agent(state.job, entry.node_name, context) is None
             and all(gate(state.job, entry, context) == ALLOW for gate in _GATES)
         )
 

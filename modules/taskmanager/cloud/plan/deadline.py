@@ -49,7 +49,7 @@ def expire(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
         if not entry.revision and isinstance(decision := supports_rollback(job, entry, context), End):
             entries[index] = ended(entry, decision, context.now)  # an older agent has connected since the assignment
             continue
-        if not entry.revision and (skip := outdated_agent(job, entry.node_name, fleet)):
+        if not entry.revision and (skip := outdated_agent(job, entry.node_name, context)):
             entries[index] = ended(entry, skip, context.now)
             continue
         entries[index] = _failed_drain(job, entry, context) or _expired(job, entry, context)

@@ -8,7 +8,7 @@ from collections.abc import Iterable
 from functools import lru_cache
 
 from beehive.api.inventory import INVENTORY, is_connected, running_version, target_of
-from beehive.api.kinds import disrupts, kind_of
+from beehive.api.kinds import JobKind, disrupts
 from beehive.api.limits import MAX_VERSION_LENGTH
 from beehive.api.node import Node, hold_of, is_ready, ready_changed_at, version_of
 from beehive.api.nodeupgradejob import (
@@ -175,17 +175,21 @@ _FOR_UPGRADES = (control_plane_in_order, not_withdrawn, keeps_version_skew, pref
 _FOR_DISRUPTIONS = (not_wanted_by_older_job, within_disruption_budget, *_FOR_RESTARTS)
 
 
-def evaluate(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
-    """Return the decision of the first gate of the job's kind that does not allow the node, or `Allow` if all do."""
-    kind = kind_of(job)
-    omitted = () if kind.work is None else _FOR_UPGRADES if kind.disrupts else (*_FOR_UPGRADES, *_FOR_DISRUPTIONS)
-    for gate in GATES:
-        decision = ALLOW if gate in omitted else gate(job, entry, context)
+def evaluate(gates: Iterable[Gate], job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Return the decision of the first gate that does not allow the node, or `Allow` if all do."""
+    for gate in gates:
+        decision = gate(job, entry, context)
         if decision is ALLOW or not isinstance(decision, Wait | End):
             continue
         if gate not in _FOR_RESTARTS or disrupts(job.spec, context.nodes[entry.node_name]):
             return decision
     return ALLOW
+
+
+def for_kind(kind: JobKind) -> list[Gate]:
+    """Return the gates that apply to jobs of this kind."""
+    omitted = (may_reboot,) if kind.work is None else _FOR_UPGRADES + (() if kind.disrupts else _FOR_DISRUPTIONS)
+    return [gate for gate in GATES if gate not in omitted]
 
 
 def first_entries(names: Iterable[str], job: NodeUpgradeJob, context: PlanContext) -> list[NodeEntry]:

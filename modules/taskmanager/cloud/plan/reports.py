@@ -34,7 +34,7 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
-from beehive.api.version import agent_version, image_tag
+from beehive.api.version import agent_version, same_tag
 from beehive.api.work import work_of
 from beehive.environment import from_rfc3339, rfc3339
 from beehive.messages.tasks import TaskReport
@@ -139,14 +139,19 @@ def is_free(report: TaskReport) -> bool:
 
 def flow_of(results: tuple[ActionResult, ...], kind: JobKind = UPGRADES) -> tuple[ActionResult, ...]:
     """Sanitise results for storage: the kind's actions only, True or False, a one-line reason and a valid time."""
-    named = ((kind.change if one.action == UPGRADE else one.action, one) for one in results[:_MAX_RESULTS])
-    actions = kind.actions
-    return tuple(_clean(action, one) for action, one in named if action in actions)
+    actions, flow = kind.actions, []
+    for one in results[:_MAX_RESULTS]:
+        action = kind.change if one.action == UPGRADE else one.action
+        if action in actions:
+            flow.append(_clean(action, one))
+    return tuple(flow)
 
 
 def _clean(action: str, one: ActionResult) -> ActionResult:
     status = "True" if one.status == "True" else "False"
     time = _time(one.time) if len(one.time) <= _MAX_TIME_LENGTH else ""  # limits the size of the cache keys
+    if not one.reason and one.action == action and one.status == status and one.time == time:
+        return one
     return ActionResult(action=action, status=status, reason=codes.one_line(one.reason), time=time)
 
 
@@ -204,7 +209,7 @@ def _has_version(report: TaskReport, wanted: str) -> bool:
     """
     if not report.to_version:
         return report.attempt == LEGACY_ATTEMPT or report.code == codes.ALREADY_AT_VERSION
-    return image_tag(agent_version(report.to_version)) == image_tag(wanted)
+    return same_tag(agent_version(report.to_version), wanted)
 
 
 def _in_flight(entry: NodeEntry, report: TaskReport, kind: JobKind) -> NodeEntry:

@@ -45,6 +45,8 @@ def assign(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
     if shared.concurrency is not None:
         slots = min(slots, shared.concurrency - in_flight(entries))
     budget = Budget(job.spec.failure_tolerate, entries)
+    applicable = gates.for_kind(kind_of(job))
+    holder = Holder(job.metadata.uid, job.metadata.name, kind_of(job).disrupts)
     for index, entry in enumerate(entries):
         if slots <= 0 or budget.exceeded:
             break
@@ -52,7 +54,7 @@ def assign(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
             break
         if entry.phase != PENDING or entry.reason_code == codes.VERIFYING:
             continue
-        decision = gates.evaluate(job, entry, context)
+        decision = gates.evaluate(applicable, job, entry, context)
         if isinstance(decision, End):
             entries[index] = gates.ended(entry, decision, context.now)
             budget.count(entries[index])
@@ -61,7 +63,7 @@ def assign(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
             notes.append(Note(entry.node_name, decision.reason))
         else:
             entries[index] = _assigned(job, entry, context)
-            context.taken[entry.node_name] = Holder(job.metadata.uid, job.metadata.name, kind_of(job).disrupts)
+            context.taken[entry.node_name] = holder
             slots -= 1
     return notes
 

@@ -3,26 +3,30 @@
 from beehive.api.inventory import inventory_of
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob
-from beehive.messages.tasks import FEATURES, required_features
+from beehive.messages.tasks import required_features
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.plan.model import ALLOW, Decision, End, Fleet, PlanContext, Wait
+from modules.taskmanager.cloud.plan.model import ALLOW, Decision, End, PlanContext, Wait
 from modules.taskmanager.cloud.plan.task_spec import task_spec
 
 
 def lacks_target(job: NodeUpgradeJob, node: Node) -> End | None:
     """Return the decision to skip a node whose inventory shows that it does not have the job's target."""
-    inventory = inventory_of(node)
-    if not job.spec.target or inventory is None or inventory.target(job.spec.target):
+    inventory = inventory_of(node) if job.spec.target else None
+    if inventory is None or inventory.target(job.spec.target):
         return None
     others = ", ".join(one.name for one in inventory.targets) or "none"
     return End(SKIPPED, codes.NO_SUCH_TARGET, codes.one_line(f"has no target {job.spec.target}; it has {others}"))
 
 
-def outdated_agent(job: NodeUpgradeJob, name: str, fleet: Fleet) -> End | None:
+def outdated_agent(job: NodeUpgradeJob, name: str, context: PlanContext) -> End | None:
     """Return the decision to skip a connected node whose agent would ignore a part of the task."""
-    features = fleet.features.get(name, ())
-    if name not in fleet.online or features == FEATURES:
+    features = context.fleet.features.get(name, ())
+    if name not in context.fleet.online:
         return None
+    return context.once((outdated_agent, job.metadata.uid, features), lambda: _lacks_features(job, name, features))
+
+
+def _lacks_features(job: NodeUpgradeJob, name: str, features: tuple[str, ...]) -> End | None:
     missing = ", ".join(one for one in required_features(task_spec(job.spec, None, name)) if one not in features)
     reason = f"its agent is too old for this job; it lacks: {missing}"
     return End(SKIPPED, codes.AGENT_TOO_OLD, reason) if missing else None
@@ -30,7 +34,7 @@ def outdated_agent(job: NodeUpgradeJob, name: str, fleet: Fleet) -> End | None:
 
 def agent_understands(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Skip a node whose agent is too old for the task, and wait for a new agent's first inventory."""
-    if skip := outdated_agent(job, entry.node_name, context.fleet):
+    if skip := outdated_agent(job, entry.node_name, context):
         return skip
     if job.spec.target and inventory_of(context.nodes[entry.node_name]) is None:
         return Wait("its agent's inventory is not on the Node yet")

@@ -21,7 +21,7 @@ from beehive.api.kinds import kind_of
 from beehive.api.kubeadm import NO_WAY_BACK, upgrades_control_plane
 from beehive.api.node import READY_PODS, Node, is_ready, ready_changed_at, version_of
 from beehive.api.nodeupgradejob import DEFAULT_TIMEOUT, FAILURE, IN_PROGRESS, SUCCESSFUL, NodeEntry, NodeUpgradeJob
-from beehive.api.version import image_tag
+from beehive.api.version import same_tag
 from beehive.api.work import work_of
 from beehive.text import some
 from modules.taskmanager import codes
@@ -96,7 +96,7 @@ def node_problem(
     if work_of(job.spec):
         return _liveness_problem(job, node, has_lease, is_renewed)
     shown, wanted = _shown_version(job, node), job.spec.version_for(entry.node_name)
-    has_version, ready = image_tag(shown) == image_tag(wanted), is_ready(node)
+    has_version, ready = same_tag(shown, wanted), is_ready(node)
     if ready and (has_version or not _reports_target(entry, shown)):
         return None
     if auto and not has_version and (ready or _was_not_ready(job, node)):
@@ -137,7 +137,7 @@ def _reports_target(entry: NodeEntry, shown: str) -> bool:
     That is so if it equals the version that the host replaced. A very large job may have had no room to store that
     version, and then it is assumed.
     """
-    return bool(shown) and (not entry.historic_version or image_tag(shown) == image_tag(entry.historic_version))
+    return bool(shown) and (not entry.historic_version or same_tag(shown, entry.historic_version))
 
 
 def _was_not_ready(job: NodeUpgradeJob, node: Node) -> bool:
