@@ -13,7 +13,7 @@ from beehive.api.noderollout_validate import RESERVED_STAGES, percentage
 from beehive.api.nodeupgradejob import IN_PROGRESS, SUCCESSFUL
 from beehive.api.selection import matches
 from modules.rollout.plan.classify import CHANGED, DUE, OFFLINE, QUEUED, RETURNED, STARTED_STATES, UPDATED, Snapshot
-from modules.rollout.plan.spread import Shuffle, have_one_architecture, spread
+from modules.rollout.plan.spread import Shuffle, spread
 
 
 class Share(NamedTuple):
@@ -105,11 +105,8 @@ def choose(snapshot: Snapshot, share: Share, limit: int | None = None) -> list[s
     not_ready = {name for name, one in special.items() if not one.is_ready}
     shuffle = snapshot.observed.cache.setdefault(f"shuffle {share.stage.name}", Shuffle(salt))
     last = spread(Shuffle(salt)(candidates & not_ready), nodes, group_by, candidates)
-    if group_by or not have_one_architecture(nodes):
-        ready = shuffle(candidates.union(share.members, share.queued) - not_ready)
-        taken: Iterable[str] = chain(spread(ready, nodes, group_by, candidates), last)
-    else:
-        taken = chain(shuffle(candidates - not_ready), last)
+    ready = shuffle(candidates.union(share.members, share.queued) - not_ready)
+    taken: Iterable[str] = chain(spread(ready, nodes, group_by, candidates), last)
     if former := {name for name in special if name in candidates and _was_in(snapshot, name, share.stage)}:
         taken = sorted(taken, key=lambda name: name not in former)
     if first := {name for name, one in special.items() if one.is_control_plane and name in candidates}:

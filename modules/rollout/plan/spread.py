@@ -37,12 +37,6 @@ class Shuffle:
         return hashlib.sha256(f"{self._salt}/{name}".encode()).digest()
 
 
-def have_one_architecture(nodes: Mapping[str, Node]) -> bool:
-    """Return whether `spread` would leave any order of these nodes as it is, unless it is given groups."""
-    architectures = map(_architecture, nodes.values())
-    return all(map(next(architectures, "").__eq__, architectures))
-
-
 def spread(
     shuffled: Sequence[str], nodes: Mapping[str, Node], group_by: Sequence[str], among: Container[str]
 ) -> Iterator[str]:
