@@ -17,7 +17,7 @@ import yarl
 
 from beehive.errors import UnavailableError
 from modules.informer.connection import Connection, explain, untrusted
-from modules.informer.deadline import CallDeadline, Check, LeaderUntil
+from modules.informer.deadline import CallDeadline, LeaderUntil
 from modules.informer.responses import Reply, budget_cause, retry_after, warning_texts
 
 JSON = "application/json"
@@ -166,7 +166,7 @@ class Client:
             generation, started = self._connection.generation, loop.time()
             try:
                 with limit.scope():
-                    reply = await self._exchange(method, path, query or {}, body, kind, limit.check_leadership)
+                    reply = await self._exchange(method, path, query or {}, body, kind)
             except TimeoutError as error:
                 limit.check_leadership()
                 raise self._no_response(_verb(method, query or {}), error) from None
@@ -192,19 +192,16 @@ class Client:
             raise UnavailableError(f"{self.where}: {explain(error)}") from None
         return clock() - began
 
-    async def _exchange(
-        self, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str, check: Check
-    ) -> Reply:
-        response = await self._send(method, path, query, body, kind, _CONNECT_TIMEOUT, check)
+    async def _exchange(self, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str) -> Reply:
+        response = await self._send(method, path, query, body, kind, _CONNECT_TIMEOUT)
         try:
             return await self._reply(response)
         finally:
             response.release()
 
     async def _send(
-        self, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str, limits: aiohttp.ClientTimeout,
-        check: Check | None = None,
-    ) -> aiohttp.ClientResponse:  # fmt: skip
+        self, method: str, path: str, query: Mapping[str, str], body: bytes, kind: str, limits: aiohttp.ClientTimeout
+    ) -> aiohttp.ClientResponse:
         connection = self._connection
         verb = _verb(method, query)
         try:
@@ -218,7 +215,6 @@ class Client:
                 allow_redirects=False,
                 server_hostname=connection.tls_name,
                 proxy=connection.proxy,
-                trace_request_ctx={"check": check},
             )
         except _ERRORS as error:
             raise self._no_response(verb, error) from None

@@ -10,7 +10,6 @@ import ssl
 import time
 from collections.abc import Mapping
 from pathlib import Path
-from types import SimpleNamespace
 
 import aiohttp
 from kubernetes_asyncio.client.configuration import Configuration
@@ -21,6 +20,7 @@ from beehive.errors import UnavailableError
 from beehive.text import shortened
 from modules.informer import kubeconfig
 from modules.informer.config import Config
+from modules.informer.deadline import CURRENT_CALL
 from modules.net import trust
 from modules.net.proxy import Proxy, choose, parse
 
@@ -195,18 +195,19 @@ def _client(settings: Configuration, headers: list[tuple[str, str]]) -> aiohttp.
         raise UnavailableError(f"the CA file or the client certificate: {_error_text(error)}") from None
     if not settings.verify_ssl:
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-    hooks = aiohttp.TraceConfig()
-    hooks.on_request_headers_sent.append(_before_sending)
     connector = aiohttp.TCPConnector(limit=_CONNECTIONS, ssl=context)
     return aiohttp.ClientSession(
-        connector=connector, headers=headers, cookie_jar=aiohttp.DummyCookieJar(), trace_configs=[hooks]
+        connector=connector, headers=headers, cookie_jar=aiohttp.DummyCookieJar(), request_class=_FencedRequest
     )
 
 
-async def _before_sending(_session: object, context: SimpleNamespace, _request: object) -> None:
-    """Run the call's `Check`. Despite its name, aiohttp's hook runs after connecting and before anything is sent."""
-    if check := (context.trace_request_ctx or {}).get("check"):
-        check()
+class _FencedRequest(aiohttp.ClientRequest):
+    """A request that checks leadership once it has its connection. aiohttp's trace hooks would cost more CPU time."""
+
+    async def send(self, conn: aiohttp.connector.Connection) -> aiohttp.ClientResponse:
+        if call := CURRENT_CALL.get():
+            call.check_leadership()
+        return await super().send(conn)
 
 
 def _proxy_for(settings: Configuration, environment: Mapping[str, str]) -> Proxy | None:

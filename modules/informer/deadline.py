@@ -3,6 +3,7 @@
 import asyncio
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from contextvars import ContextVar
 
 import anyio
 
@@ -10,8 +11,8 @@ from beehive.errors import UnavailableError
 
 LeaderUntil = Callable[[], float]
 """Returns the event loop time at which leadership expires. It is called before and during each write."""
-Check = Callable[[], None]
-"""Runs when a call has obtained its connection. Raises UnavailableError if the request may no longer be sent."""
+CURRENT_CALL: ContextVar["CallDeadline | None"] = ContextVar("call", default=None)
+"""The limit whose `scope` this task is in."""
 _NOT_LEADER = "this process is not the leader"
 
 
@@ -35,10 +36,12 @@ class CallDeadline:
         """Cancel the enclosed block and raise TimeoutError when the limit is reached."""
         with anyio.CancelScope() as scope:
             self._timer = self._loop.call_at(self.end(), self._on_timer, scope)
+            token = CURRENT_CALL.set(self)
             try:
                 yield
             finally:
                 self._timer.cancel()
+                CURRENT_CALL.reset(token)
         if scope.cancelled_caught:
             raise TimeoutError
 
