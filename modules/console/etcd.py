@@ -21,7 +21,9 @@ from modules.informer.responses import error_message, succeeded
 HEADER = ("NODE", "MEMBER", "ROLE", "VOTER", "LAG", "DB", "WHY")
 _PROBE = re.compile(r"failed to check etcd member status: https?://\S+ ")
 
-NO_REPORT, NO_CONFIG_MAP = "has no report yet", "there is no ConfigMap"
+
+class NoObserverError(RejectedError):
+    """No observer has stored a report."""
 
 
 class _ConfigMap(Struct, frozen=True):
@@ -40,7 +42,7 @@ async def stored_report(client: Client, where: str) -> Report:
     _must_be_set(where)
     reply = await client.get(_path(where))
     if reply.status == 404:
-        raise RejectedError(f"{NO_CONFIG_MAP} {where}; kubectl apply -f configs/rbac.yaml creates it")
+        raise NoObserverError(f"there is no ConfigMap {where}; kubectl apply -f configs/rbac.yaml creates it")
     if not succeeded(reply):
         raise UnavailableError(f"ConfigMap {where}: {error_message(reply)}")
     return read(reply.body, where)
@@ -62,8 +64,8 @@ def read(body: bytes, where: str) -> Report:
     """Decode the report from a ConfigMap's JSON. Raise RejectedError if it is missing or invalid."""
     report = _decoded(body, where)
     if report is None:
-        raise RejectedError(
-            f"ConfigMap {where} {NO_REPORT}; set the chart value etcd.distribution, or run the cloud with "
+        raise NoObserverError(
+            f"ConfigMap {where} has no report yet; set the chart value etcd.distribution, or run the cloud with "
             "etcdmanager.endpoints set"
         )
     return report

@@ -39,6 +39,8 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     rollouts: Mapping[str, NodeRollout] = {}
     etcd: Report | str = "The report has not been read yet."
     """The etcd report, or why there is none."""
+    etcd_is_off: bool = False
+    """Whether the reason is that no observer runs."""
     unreadable: Mapping[str, str] = {}
     """By kind (`Nodes`, `NodeUpgradeJobs` or `NodeRollouts`), why it is not being watched."""
     loading: frozenset[str] = frozenset()
@@ -71,7 +73,7 @@ class ClusterView:
         self._reflectors: dict[str, Reflector[Any]] = {}
         self._listed: dict[str, Reflector[Any]] = {}
         """By kind, the last reflector that completed a list. Its objects are shown until its successor has too."""
-        self._etcd = Snapshot().etcd
+        self._etcd, self._etcd_is_off = Snapshot().etcd, False
         self._outage = ""
         self._responded_at = ""
         self._snapshot: Snapshot | None = None
@@ -118,6 +120,7 @@ class ClusterView:
                 other_jobs={reference(job): job for kind in _OTHER_JOBS for job in self._objects(kind).values()},
                 rollouts=self._objects(ROLLOUTS),
                 etcd=self._etcd,
+                etcd_is_off=self._etcd_is_off,
                 unreadable={title: error.removesuffix(_INSTALLATION_ADVICE) for title, error in errors.items()},
                 loading=frozenset({NODES.title, JOBS.title, ROLLOUTS.title} - self._listed.keys() - errors.keys()),
                 outage=outage,
@@ -151,12 +154,14 @@ class ClusterView:
 
     async def _read_etcd_report(self) -> None:
         report: Report | str
+        is_off = False
         try:
             report = await etcd.stored_report(self._client, self._report_location)
         except BeehiveError as error:
+            is_off = isinstance(error, etcd.NoObserverError)
             report = (
                 self._etcd if isinstance(error, UnavailableError) and isinstance(self._etcd, Report) else str(error)
             )
         if report != self._etcd:
-            self._etcd = report
+            self._etcd, self._etcd_is_off = report, is_off
             self._notify()

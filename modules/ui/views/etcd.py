@@ -11,5 +11,5 @@ def etcd_view(snapshot: Snapshot, _parameters: Mapping[str, str], now: float) ->
     """Return the report and whether it can be trusted, or why there is none."""
     report = snapshot.etcd
     if isinstance(report, str):
-        return {"missing": report, "isOff": etcd.NO_REPORT in report or etcd.NO_CONFIG_MAP in report}
+        return {"missing": report, "isOff": snapshot.etcd_is_off}
     return {"report": report, "stale": bool(etcd.stale(report, now) or snapshot.outage)}

@@ -7,13 +7,13 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import JobStatus
-from beehive.environment import rfc3339
-from beehive.errors import BeehiveError, RejectedError
-from modules.console.etcd import stored_report
+from beehive.environment import Environment, rfc3339
+from beehive.errors import RejectedError
+from modules.informer.config import Config
 from modules.informer.responses import Reply
 from modules.ui import actions
 from modules.ui.app import changes
-from modules.ui.cluster import Snapshot
+from modules.ui.cluster import ClusterView, Snapshot
 from modules.ui.views.etcd import etcd_view
 from modules.ui.views.fleet import PAGE_SIZE, Fleet
 from modules.ui.views.jobs import job_view
@@ -97,6 +97,6 @@ def test_actions_follow_the_jobs_state_and_a_confirmation_expires_with_it():
 @pytest.mark.parametrize(("status", "is_off"), [(200, True), (404, True), (403, False)])
 async def test_cluster_without_an_observer_of_etcd_is_no_error(status, is_off):
     client = AsyncMock(get=AsyncMock(return_value=Reply(status, b"{}")))
-    with pytest.raises(BeehiveError) as raised:
-        await stored_report(client, "kubeedge/beehive-etcd")
-    assert etcd_view(Snapshot(etcd=str(raised.value)), {}, START)["isOff"] is is_off
+    view = ClusterView(client, Config(), "kubeedge/beehive-etcd", Environment())
+    await view._read_etcd_report()
+    assert etcd_view(view.snapshot(), {}, START)["isOff"] is is_off
