@@ -1,13 +1,15 @@
 """`make bench NAME=ui`: what one change costs the fleet page at 10,000 Nodes, compared with opening the view.
 
 It uses the cluster of the `nodes` benchmark, a real `beehive ui`, and Chromium. In each round a view is opened, and
-then one Node or one entry of a job changes. It counts the bytes received and the browser's main-thread time.
+then one Node or one entry of a job changes. It counts the bytes received and the browser's main-thread time. The
+page of the last release is measured in the same rounds.
 """
 
 import sys
 import tempfile
 from collections import defaultdict
 from collections.abc import Callable
+from itertools import product
 from pathlib import Path
 from typing import Any
 
@@ -16,10 +18,11 @@ from playwright.sync_api import Browser, Page, expect
 from benchmarks.measure import Goal, ratio, spread, table, write
 from benchmarks.nodes import COUNT, fill
 from modules.console.job.client import JOBS, NODES
+from tests.compat.released import RELEASES, Released
 from tests.support.browser import Ui, chromium, opened
 from tests.support.servers.apiserver import ApiServer
 
-ROUNDS = 3
+ROUNDS = 7
 _JSON_PATCH = "application/json-patch+json"
 
 
@@ -78,10 +81,15 @@ def main() -> None:
         server = ApiServer.started(Path(name))
         try:
             fill(server)
-            with Ui(server.kubeconfig, Path(name)) as ui:
-                for turn, view in ((turn, view) for turn in range(ROUNDS) for view in _VIEWS):
+            released = Released(RELEASES[-1], Path(name, "released"))
+            with (
+                Ui(server.kubeconfig, Path(name)) as current,
+                Ui(server.kubeconfig, released.directory, command=released.beehive) as former,
+            ):
+                turns = enumerate([("", current), ("released ", former)] * ROUNDS)
+                for (turn, (prefix, ui)), view in product(turns, _VIEWS):
                     for case, value in _round(server, browser, ui, view, turn).items():
-                        results[case].append(value)
+                        results[prefix + case].append(value)
         finally:
             server.remove()
     rows = [[case, str(spread(values))] for case, values in results.items()]
@@ -89,6 +97,9 @@ def main() -> None:
         goal = Goal(
             f"{view}: opening / one change, {unit}", f"{view}, opening, {unit}", f"{view}, one change, {unit}", 1
         )
+        rows.append([goal.text, str(ratio(goal, results))])
+    for case in (f"{view}, {step}, ms" for view in _VIEWS for step in ("opening", "one change")):
+        goal = Goal(f"{case} / released", case, f"released {case}", 1)
         rows.append([goal.text, str(ratio(goal, results))])
     sys.stdout.write(f"{table([f'{COUNT:,} Nodes', 'median [range]'], rows)}\n")
     write("ui", results)

@@ -44,8 +44,8 @@ def opened(browser, address, **options):
 class Ui:
     """A running `beehive ui`."""
 
-    def __init__(self, kubeconfig, directory, *options):
-        arguments = (*COMMAND, "ui", "--kubeconfig", str(kubeconfig), *options)
+    def __init__(self, kubeconfig, directory, *options, command=COMMAND):
+        arguments = (*command, "ui", "--kubeconfig", str(kubeconfig), *options)
         self.process = Child("beehive ui", arguments, directory / "ui.log")
         printed = re.compile(r"(http://\S+)/#token=(\S+)\n")
         found = wait_until(lambda: printed.search(self.process.log.read_text()), 90, "The address", self.process)

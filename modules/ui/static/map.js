@@ -33,12 +33,18 @@ export function nodeMap(onSelect) {
     ordered[Math.min(ordered.length - 1, Math.max(0, to))].focus();
   }
 
+  function label(name, cell) {
+    const text = isNamed() ? `${cell.symbol} ${name}` : cell.symbol;
+    if (cell.textContent !== text) cell.textContent = text;
+  }
+
   function paint(name, [phase, group]) {
     const cell = cells.get(name) ?? h("button", { "data-node": name, tabindex: -1 });
     const { tone, symbol } = look(phase);
     const hasMoved = cell.group !== group;
-    Object.assign(cell, { group, className: tone, symbol, textContent: isNamed() ? `${symbol} ${name}` : symbol, title: `${name}: ${words(phase)}` });
+    Object.assign(cell, { group, className: tone, symbol, title: `${name}: ${words(phase)}` });
     cell.ariaLabel = cell.title;
+    label(name, cell);
     cells.set(name, cell);
     return hasMoved;
   }
@@ -49,7 +55,7 @@ export function nodeMap(onSelect) {
     for (const cell of sorted) members.get(cell.group)?.push(cell) ?? members.set(cell.group, [cell]);
     const names = [...members.keys()].sort((one, other) => (one === null) - (other === null) || compare(one, other));
     const isGrouped = names.some((name) => name !== null);
-    for (const [name, cell] of cells) cell.textContent = isNamed() ? `${cell.symbol} ${name}` : cell.symbol;
+    for (const [name, cell] of cells) label(name, cell);
     groups.classList.toggle("named", isNamed());
     groups.classList.toggle("dense", cells.size > 300);
     groups.replaceChildren(...names.map((name) => h("div", {},
