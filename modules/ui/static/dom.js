@@ -30,7 +30,8 @@ export function region(draw, attributes = {}) {
   return element;
 }
 
-const identity = (one) => [one.tagName, one.closest("tr")?.cells[0].textContent, one.textContent].join();
+// An element whose text can change has a `data-key`.
+const identity = (one) => [one.tagName, one.closest("tr")?.cells[0].textContent, one.dataset.key ?? one.textContent].join();
 
 // Each state has a symbol and a name besides its colour.
 const STATES = {

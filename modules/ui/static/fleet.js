@@ -38,7 +38,7 @@ function drawAttention(items) {
 
 function drawCounts(setParameters, counts, chosen) {
   const filter = (state, count, label, tone) => h("button", {
-    class: `card stat ${count > 0 && tone ? tone : ""}`, "aria-pressed": String(state === chosen),
+    class: `card stat ${count > 0 && tone ? tone : ""}`, "aria-pressed": String(state === chosen), "data-key": `state:${state}`,
     click: () => setParameters({ state: state === chosen ? "" : state, page: "" }),
   }, h("b", {}, number(count)), " ", label);
   return counts.all > 0 && [

@@ -142,6 +142,10 @@ def test_node_is_held_from_its_page_and_each_count_is_a_filter(browser, ui, flee
         page.get_by_role("link", name="Fleet").click()
         page.get_by_role("button", name="1 held").click()
         expect(page.locator("tbody tr b")).to_have_text(["edge-2"])
+        for change, count in (("beehive/hold=", 2), ("beehive/hold-", 1)):
+            fleet.server.kubectl("annotate", "node", "edge-1", change)
+            expect(page.get_by_role("button", name=f"{count} held")).to_be_visible()
+            assert page.evaluate("document.activeElement.textContent") == f"{count} held"
         page.get_by_role("link", name="edge-2").click()
         page.get_by_role("button", name="Release").click()
         page.get_by_role("dialog").get_by_role("button", name="Release").click()
