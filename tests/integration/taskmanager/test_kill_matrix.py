@@ -20,9 +20,6 @@ from tests.support.fakes.killable_cloud import CloudHarness, EffectLog, Timing
 from tests.support.fakes.virtual_time import VirtualLoop, virtual_environment
 from tests.support.taskmanager.kill_points import FAILING, HISTORY, TWENTY, assert_consistent
 
-pytestmark = pytest.mark.exhaustive
-
-
 _KINDS = ("nodeupgradejobs/north/status", "nodeupgradejobs", "nodes", "leases", "events", "pods", "secrets")
 
 
@@ -30,11 +27,11 @@ async def played(environment: Environment, kind: str, kill_at: int, after: bool)
     """Run a job, kill its first cloud around operation number `kill_at` of this kind, and let a second cloud finish."""
     harness = CloudHarness(environment, TWENTY, FAILING)
     await harness.furnish(concurrency=7)
-    effects = EffectLog(kill_at, after, lambda deed: kind_of(deed) == kind)
+    effects = EffectLog(kill_at, after, lambda effect: kind_of(effect) == kind)
     successor = EffectLog(0, False)
     assert await harness.life(effects) or await harness.life(successor)
     for life in (effects, successor):  # a host drops a duplicate start, so it would not show one
-        starts = [deed for deed in life.done if kind_of(deed) == "StartTask"]
+        starts = [effect for effect in life.done if kind_of(effect) == "StartTask"]
         assert len(starts) == len(set(starts)), "only a new leader tells a node again"
     return harness, effects
 
@@ -51,6 +48,7 @@ def play(kind: str, kill_at: int, after: bool) -> EffectLog:
         return runner.run(whole())
 
 
+@pytest.mark.exhaustive
 @pytest.mark.timeout(400)
 @pytest.mark.parametrize("after", [False, True], ids=["before", "after"])
 def test_kill_around_every_write_and_message(after: bool) -> None:
@@ -59,7 +57,7 @@ def test_kill_around_every_write_and_message(after: bool) -> None:
     assert kinds["StartTask"] == kinds["ReportAck"] == 20
     assert sum("/nodes/" in one for one in effects) == 40, "a cordon and its undoing for each"
     cut: Counter[str] = Counter()
-    for kind in sorted({kind_of(deed) for deed in effects}):
+    for kind in sorted({kind_of(effect) for effect in effects}):
         for kill_at in itertools.count(1):  # runs differ in length, so stop at the first that ends before the kill
             if not play(kind, kill_at, after).killed.is_set():
                 break
@@ -67,7 +65,7 @@ def test_kill_around_every_write_and_message(after: bool) -> None:
     sys.stdout.write(table("after" if after else "before", cut))
     assert min(cut["StartTask"], cut["ReportAck"]) >= 20
     assert cut["PATCH nodes"] >= 40
-    assert set(cut) == {kind_of(deed) for deed in effects}, "every kind of deed was cut"
+    assert set(cut) == {kind_of(effect) for effect in effects}, "every kind of effect was cut"
 
 
 LATE = Timing(late=30.0, offline_after=10.0)
@@ -80,7 +78,7 @@ def play_late(kill_at: int, after: bool) -> EffectLog:
         harness = CloudHarness(virtual_environment(), names(2), pace=LATE)
         await harness.furnish(concurrency=2, failureTolerate="50%", timeoutSeconds=5)
         last = harness.hosts[names(2)[1]]
-        effects = EffectLog(kill_at, after, lambda deed: bool(last.said) and "leases" not in deed)
+        effects = EffectLog(kill_at, after, lambda effect: bool(last.said) and "leases" not in effect)
         over = await harness.life(effects)
         assert over or await harness.life(EffectLog(0, False))
         where = f"killed {'after' if after else 'before'} {effects.done[-1]} ({kill_at})"
@@ -88,7 +86,7 @@ def play_late(kill_at: int, after: bool) -> EffectLog:
         assert (status["phase"], status["done"], status.get("successful")) == ("Completed", "2/2", 2), where
         assert status["completionTime"] < status["nodeStatus"][1]["since"], f"{where}: it was late"
         assert [len(host.runs) for host in harness.hosts.values()] == [1, 1], f"{where}: each ran once"
-        assert not harness.early, f"{where}: started or acknowledged before it stood"
+        assert not harness.early, f"{where}: started or acknowledged before it was stored"
         for node in (await harness.get(NODES))["items"]:
             told = node["metadata"]["annotations"][HISTORY]
             assert (told, node["spec"].get("unschedulable")) == (f"{OLD}->{NEW}", None), where
@@ -106,9 +104,9 @@ def test_kill_around_every_effect_of_late_success(after: bool) -> None:
             return
 
 
-def kind_of(deed: str) -> str:
+def kind_of(effect: str) -> str:
     """Return the kind of an operation, such as `PATCH nodes` for a write or `StartTask` for a message."""
-    verb, _, rest = deed.partition(" ")
+    verb, _, rest = effect.partition(" ")
     if not rest.startswith("/"):
         return verb
     return f"{verb} " + next(one for one in _KINDS if f"/{one}" in rest)
@@ -116,5 +114,7 @@ def kind_of(deed: str) -> str:
 
 def table(when: str, cut: Counter[str]) -> str:
     """Format the kill points that were tested, for `pytest -s` to show."""
-    rows = [f"  {number:>4}  {kind:<32} each host ran once, every word stands" for kind, number in sorted(cut.items())]
+    rows = [
+        f"  {number:>4}  {kind:<32} each host ran once, every report is stored" for kind, number in sorted(cut.items())
+    ]
     return "\n".join([f"\nkilled {when}, {cut.total()} plays:", *rows, ""])

@@ -43,7 +43,7 @@ def place(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator
         server.remove()
 
 
-class RealTheatre(CloudHarness):
+class RealHarness(CloudHarness):
     """The kill scenario on a real API server."""
 
     def __init__(self, directory: Path) -> None:
@@ -85,7 +85,7 @@ def through(proxy: Proxy, effects: EffectLog) -> None:
 
 async def played(directory: Path, kill_at: int, after: bool) -> list[str]:
     """Run and check one scenario. Return the first cloud's requests."""
-    harness = RealTheatre(directory)
+    harness = RealHarness(directory)
     trust = ssl.create_default_context(cafile=str(directory / "ca"))
     async with harness.connection, Proxy((directory / "url").read_text(), trust) as proxy:
         harness.reach = Config(server=proxy.address, token_file=str(directory / "token"), namespace="kubeedge")

@@ -131,6 +131,7 @@ def test_kubectl_shows_every_node_outcome(field: RolloutEnvironment) -> None:
     cloud.start()
     cloud.wait_until_ready()
     with field.edges(work=6.0, failing=("edge-0001",), words=WORDS, silent=("edge-0009",)):
+        time.sleep(2)  # The hub counts its sessions once a second, and `offlineAfter` begins again if there are more.
         field.apply_job("first", ("offline",))
         assert field.wait_for_end("first")["skipped"] == 1, "the hub is open for long enough to call somebody offline"
         field.apply_job("north", tuple(EVERY), concurrency=10, failureTolerate="50%", timeoutSeconds=12)

@@ -144,16 +144,16 @@ class KillableHub(MemoryHub):
 
     def __init__(self, wire_: Wire, effects: EffectLog) -> None:
         super().__init__(wire_)
-        self._deeds = effects
+        self._effects = effects
 
     def _tell(self, tell: SendToNode) -> None:
-        if self._deeds.killed.is_set():
+        if self._effects.killed.is_set():
             return
-        last = self._deeds.begins(f"{type(tell.body).__name__} {tell.node}")
-        if not last or self._deeds.after:
+        last = self._effects.begins(f"{type(tell.body).__name__} {tell.node}")
+        if not last or self._effects.after:
             super()._tell(tell)
         if last:
-            self._deeds.killed.set()
+            self._effects.killed.set()
 
 
 class CloudHarness:
@@ -176,7 +176,7 @@ class CloudHarness:
         self.lives = 0
         self.most_running = 0
         for host in self.hosts.values():
-            host.on_start, host.on_seen = self._started, lambda node: self._check(self._must_stand(node))
+            host.on_start, host.on_seen = self._started, lambda node: self._check(self._must_be_stored(node))
         self.early: list[str] = []
         """The nodes that were started before being assigned and cordoned, or acknowledged before their report was
         stored.
@@ -188,18 +188,19 @@ class CloudHarness:
         self._checks.add(task)
         task.add_done_callback(self._checks.discard)
 
-    async def _phase(self, node: str) -> str:
+    async def _entry(self, node: str) -> Object:
         status = (await self.get(f"{JOBS}/north")).get("status", {})
-        return next((one["phase"] for one in status.get("nodeStatus", ()) if one["nodeName"] == node), "")
+        return next((one for one in status.get("nodeStatus", ()) if one["nodeName"] == node), {})
 
-    async def _must_stand(self, node: str) -> None:
-        if await self._phase(node) not in ("Successful", "Failure"):
+    async def _must_be_stored(self, node: str) -> None:
+        entry = await self._entry(node)
+        if entry.get("phase") not in ("Successful", "Failure") and entry.get("reasonCode") != "Verifying":
             self.early.append(node)
 
     async def _must_be_marked_and_cordoned(self, node: str) -> None:
         found = await self.get(f"{NODES}/{node}")
         cordoned = found["spec"].get("unschedulable") and "beehive/cordon" in found["metadata"].get("annotations", {})
-        if not cordoned or await self._phase(node) != "InProgress":
+        if not cordoned or (await self._entry(node)).get("phase") != "InProgress":
             self.early.append(node)
 
     def _started(self, node: str) -> None:

@@ -17,7 +17,7 @@ async def assert_consistent(harness: CloudHarness, where: str) -> None:
     job = await harness.get(f"{JOBS}/north")
     uid = job["metadata"]["uid"]
     assert {tuple(host.runs) for host in harness.hosts.values()} == {(f"{uid}#1",)}, f"{where}: each ran once"
-    assert not harness.early, f"{where}: started or acknowledged before it stood"
+    assert not harness.early, f"{where}: started or acknowledged before it was stored"
     assert harness.most_running <= 7, f"{where}: {harness.most_running} at once"
     phases = Counter((one["phase"], one.get("reasonCode", "")) for one in job["status"]["nodeStatus"])
     assert phases == {("Successful", ""): 19, ("Failure", "RolledBack"): 1}, where
