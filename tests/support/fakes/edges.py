@@ -122,6 +122,12 @@ def issue(directory: Path, nodes: Sequence[str], ca: pki.Pair) -> None:
         (directory / f"{node}.pem").write_bytes(pki.to_pem(certificate) + private)
 
 
+def _trusting(ca_file: Path) -> ssl.SSLContext:
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.load_verify_locations(ca_file)
+    return context
+
+
 class Edges:
     """All fake nodes of one process, running on one event loop."""
 
@@ -136,7 +142,8 @@ class Edges:
         self._ran: set[tuple[str, str, int]] = set()
         self._links: dict[str, Uplink] = {}
         self._environment = Environment()
-        self._doors = asyncio.Semaphore(_DIALS)
+        self._dialling = asyncio.Semaphore(_DIALS)
+        self._contexts: list[ssl.SSLContext] = []
         self._working: set[asyncio.Task[None]] = set()
         self.kubelets: aiohttp.ClientSession | None = None
 
@@ -158,19 +165,25 @@ class Edges:
             self.changed.clear()
             await self.changed.wait()
 
-    async def _live(self, node: str) -> None:
+    async def _dial(self, node: str, server: str) -> Uplink:
+        """Connect with a shared TLS context, to save memory. A connection keeps the certificate that it began with."""
         directory = Path(self.settings.identities)
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.load_verify_locations(directory / "ca.pem")
-        context.load_cert_chain(directory / f"{node}.pem")
+        async with self._dialling:
+            context = self._contexts.pop() if self._contexts else _trusting(directory / "ca.pem")
+            try:
+                context.load_cert_chain(directory / f"{node}.pem")
+                link = await dial(Dial(server, node, "p", 10.0), context)
+            finally:
+                self._contexts.append(context)
+        assert isinstance(link, Uplink)
+        return link
+
+    async def _live(self, node: str) -> None:
         turn = hash(node)
         while True:
             server = self.settings.servers[turn % len(self.settings.servers)]
             try:
-                async with self._doors:
-                    link = await dial(Dial(server, node, "p", 10.0), context)
-                assert isinstance(link, Uplink)
-                await self._talk(node, server, link)
+                await self._talk(node, server, await self._dial(node, server))
             except UnavailableError:
                 await asyncio.sleep(_AGAIN)
             turn += 1
