@@ -7,8 +7,19 @@ from pathlib import Path
 from tests.support.servers.shipped import TOP
 
 
-def blocks(page: str, heading: str, top: Path = TOP) -> list[str]:
-    """Return the indented code blocks below a second-level heading of a page in docs/."""
+def _section(page: str, heading: str, top: Path) -> str:
     text = (top / "docs" / page).read_text(encoding="utf-8")
     (section,) = re.findall(rf"^## {re.escape(heading)}\n(.*?)(?=^## |\Z)", text, re.MULTILINE | re.DOTALL)
+    return section
+
+
+def blocks(page: str, heading: str, top: Path = TOP) -> list[str]:
+    """Return the indented code blocks below a second-level heading of a page in docs/."""
+    section = _section(page, heading, top)
     return [textwrap.dedent(block) for block in re.findall(r"(?:^    .*\n)+", section, re.MULTILINE)]
+
+
+def output(page: str, heading: str) -> list[str]:
+    """Return the lines of output that a section shows in its `text` block."""
+    (block,) = re.findall(r"^```text\n(.*?)^```", _section(page, heading, TOP), re.MULTILINE | re.DOTALL)
+    return block.splitlines()

@@ -11,7 +11,7 @@ import yaml
 
 from shipping.manifests import CHART
 from tests.support.cluster.quickstart import EDGES, IMAGE, NEW, OLD, pods_of, set_values, versions
-from tests.support.docs import blocks
+from tests.support.docs import blocks, output
 from tests.support.servers.build import NATS, build
 from tests.support.servers.processes import wait_until
 
@@ -77,7 +77,7 @@ def test_controller_is_upgraded_during_a_job_and_no_agent_reconnects(cluster, wo
     cluster.wait_for_node("edge-7", NEW)
     assert (connections(cluster), uids(cluster, "hub"), uids(cluster, "nats")) == before
     findings = workstation.type("beehive doctor")
-    assert all(text in findings for text in ("2 of 2 hubs are ready", "3 of 3 NATS servers are ready")), findings
+    assert set(output("scaling.md", "Separate hubs")) <= set(findings.splitlines()), findings
 
     change_controller(cluster, lambda: set_values(workstation, "hub.replicas=0", wait=False))
     wait_until(lambda: versions(cluster).get("kubelet") == f"v{NEW}", 120, "the inventory follows", pause=1)

@@ -9,7 +9,7 @@ from tests.e2e.hosts.conftest import forge
 from tests.support.cluster import kubeadm_guide as guides
 from tests.support.cluster.kubeadm import NEW, OLD
 from tests.support.cluster.kubeadm_guide import HOME, commands, component_versions, manifest, program_versions
-from tests.support.docs import blocks
+from tests.support.docs import blocks, output
 from tests.support.servers.processes import wait_until
 
 __all__ = ["forge"]
@@ -26,7 +26,7 @@ def guide(forge, tmp_path_factory):
 
 
 def test_plan_says_what_cannot_be_undone(guide):
-    assert "never rolled back" in guide.type(blocks(guides.PAGE, "Upgrade")[1])
+    assert guide.type(blocks(guides.PAGE, "Upgrade")[1]).splitlines() == output(guides.PAGE, "Upgrade")
 
 
 def test_edits_by_hand_stop_the_check_and_are_shown(guide):

@@ -8,7 +8,7 @@ import pytest
 
 from beehive.messages.uplink import CloudReached
 from modules.upgrader import hub_mirror
-from tests.support.docs import blocks
+from tests.support.docs import blocks, output
 from tests.support.fakes.edge_host import NEW, OLD
 from tests.support.hub.channel import anyio_backend
 from tests.support.hub.loopback import edge
@@ -41,7 +41,9 @@ def copy_as_documented(registry, directory, name):
     script = blocks("guides/air-gapped.md", "Carry a release in")[0]
     script = script.replace("registry.example/kubelet", name).replace("v1.34.3", NEW)
     environment = {"HOME": str(directory), "PATH": "/usr/bin:/bin"}
-    subprocess.run(["bash", "-euo", "pipefail", "-c", script], cwd=directory, env=environment, check=True, timeout=200)
+    shell = ["bash", "-euo", "pipefail", "-c", script]
+    printed = subprocess.check_output(shell, cwd=directory, env=environment, text=True, timeout=200)
+    return printed.replace(name, "registry.example/kubelet").replace(NEW, "v1.34.3").splitlines()
 
 
 @pytest.mark.exhaustive
@@ -50,7 +52,9 @@ def copy_as_documented(registry, directory, name):
 async def test_host_gets_the_signature_and_only_the_patches_from_the_hub(registry, tmp_path, format_):
     name = f"{registry.address}/mirror/signed-{format_}"
     key = await asyncio.to_thread(publish, registry, tmp_path, name, format_)
-    await asyncio.to_thread(copy_as_documented, registry, tmp_path, name)
+    printed = await asyncio.to_thread(copy_as_documented, registry, tmp_path, name)
+    listed = sorted(line.removesuffix(".sig") for line in printed if line.startswith("registry.example/"))
+    assert listed == output("guides/air-gapped.md", "Carry a release in")
     sources = {
         "registry": {"allow": (name,), "insecure_hosts": (registry.address,)},
         "air-gapped": {"layout": str(tmp_path / "layout")},
