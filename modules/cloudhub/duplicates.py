@@ -3,6 +3,9 @@
 When a new session replaces an open one, the hub pings the old connection before closing it. An agent never keeps two
 connections, so a response proves that there is a second host. This works with agents of every release. No upgrade is
 started on the node while the ping is pending, or for `REMEMBERED` seconds after a response.
+
+The new connection must win, because a host whose network vanished cannot close the old one. A machine ID would not
+reveal a copy, since it is cloned with the disk. `modules/bridge/directory.py` does the same across hubs.
 """
 
 from collections.abc import Callable, Iterator

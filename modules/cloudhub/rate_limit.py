@@ -3,6 +3,9 @@
 A handshake over the limit keeps its slot in the fair queue until the rate allows it, so later connections from that
 address wait. Valid certificates are not charged. Neither are clients that hung up while queued, or a long queue would
 keep slowing itself down.
+
+A whole fleet can share one address and must be able to reconnect at once, so peers with a certificate, even a revoked
+one, are limited only in number. By default, one address can join 25 hosts a second after the first 500.
 """
 
 import asyncio

@@ -1,4 +1,7 @@
-"""Detect another controller that writes job statuses, using the managedFields that the API server records."""
+"""Detect another controller that writes job statuses, using the managedFields that the API server records.
+
+A writer is remembered for ten minutes, because Beehive's next write takes over its fields.
+"""
 
 from collections.abc import Callable, Mapping
 

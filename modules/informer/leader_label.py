@@ -1,4 +1,8 @@
-"""Maintain the Pod label with which the CloudHub Service selects the leader."""
+"""Maintain the Pod label with which the CloudHub Service selects the leader.
+
+Changing another Pod's label needs the Lease, or a former leader could remove its successor's. Removing one's own does
+not. The leader lists the labelled Pods every 10 s.
+"""
 
 import asyncio
 import logging

@@ -1,4 +1,7 @@
-"""Tracks whether a fleet is still reconnecting after the cloud could not see it."""
+"""Tracks whether a fleet is still reconnecting after the cloud could not see it.
+
+A large fleet needs longer than `offlineAfter` for that. Meanwhile no node counts as offline, and no deadline passes.
+"""
 
 _GROWTH = 1.01
 _QUIET = 60.0

@@ -1,4 +1,10 @@
-"""One pass over all rollouts: read the informer's caches, plan each rollout, store its status and then act."""
+"""One pass over all rollouts: read the informer's caches, plan each rollout, store its status and then act.
+
+The caches include this module's own writes. After a write with an unknown outcome, and in each new leader term, the
+pass lists from the API server first. What was derived from a Node is reused until that Node or its entry is another
+object. A new leader's first pass over 100,000 Nodes takes seconds, so a large fleet is planned in a thread, and the
+Lease is renewed meanwhile.
+"""
 
 import asyncio
 import functools

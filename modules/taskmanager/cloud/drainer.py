@@ -1,6 +1,9 @@
 """Evict a cordoned node's Pods before its upgrade, for jobs with `spec.drain`.
 
 Nothing is stored. The timeout counts from the entry's `since`, and a new leader lists the Pods that are left.
+
+A drain counts as complete once the node has finished an action. Pods are polled rather than watched, so that jobs
+without a drain need no access to them.
 """
 
 import math

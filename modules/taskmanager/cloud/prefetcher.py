@@ -2,6 +2,9 @@
 
 Only the results are stored, in the job's entries. A new leader asks the remaining nodes again, and they resume their
 downloads. It stops any other node that reports a download.
+
+A prefetch is not an attempt: it changes nothing that runs, so repeating it is harmless. The upgrade never relies on its
+result. Its check verifies the staged files again and downloads what is missing, so failures are counted in one place.
 """
 
 from collections import Counter

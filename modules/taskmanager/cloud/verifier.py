@@ -1,6 +1,11 @@
 """Gather what `plan/verification.py` needs beyond the cached Nodes: Leases, Pods, and the API server's outages.
 
 A Node that is Ready and shows its new version needs no request, unless the job verifies Pods.
+
+Leases and Pods are never watched, because they change constantly. A Lease is read at most once per attempt and leader
+term, and early, so that a Node without one usually needs only one status write. A job that changes no version reads it
+every 5 s until it has changed, because a Node stays Ready for about 40 s without a kubelet. That compares two reads, so
+the host's clock does not matter. Time in which the watch of Nodes or the leader Lease fails is added to the deadline.
 """
 
 import math

@@ -88,7 +88,7 @@ class Floor:
             body: Any = envelope.body
             self._heard(self.name, envelope.source, body.n)
             if body.poison:
-                raise RuntimeFailedError("it cannot go on") if body.poison == "for good" else Poisoned
+                raise RuntimeFailedError("it cannot go on") if body.poison == "fatal" else Poisoned
             if envelope.answer_to is None:
                 await asyncio.sleep(MOST_WORK)
                 continue
@@ -198,7 +198,7 @@ class Lifecycle(RuleBasedStateMachine):
             if other != name:
                 self.send(other, "")
                 self.ask(other, "", 50.0)
-        self.send(name, "for good")
+        self.send(name, "fatal")
 
     def _say(self, name: str, poison: str) -> None:
         self.last += 1

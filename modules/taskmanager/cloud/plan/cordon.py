@@ -4,6 +4,9 @@ The cordon annotation holds the state, so the rule also covers restarts. While t
 entry, the cordon counts as applied, and Beehive respects it if someone uncordons the node. Once the job is gone or the
 entry has left InProgress, the node's previous state is restored, unless someone changed that state meanwhile or asked
 for the node to stay cordoned. An upgrade of the agent itself gets the annotation, but leaves the node schedulable.
+
+An uncordon by hand is recorded in the annotation, at the cost of a third patch. Otherwise Beehive would take the
+administrator's next cordon for its own and remove it.
 """
 
 from collections.abc import Sequence

@@ -1,4 +1,9 @@
-"""The rate limit on a job's status writes, which allows a short burst and then one write per period."""
+"""The rate limit on a job's status writes, which allows a short burst and then one write per period.
+
+The period is ten times the duration of the last write, but at most 10 s or that duration itself. Without the cap, one
+write of 20 s would stop a job for three minutes. `maxBackoff` is 10 s for the same reason, which triples the retries
+during an outage. Time lost to 429 responses and timeouts does not count as the server's work.
+"""
 
 _LATENCY_FACTOR = 10
 """The period is this multiple of the write latency, up to `_MAX_PERIOD`, to limit one job's load on the API server."""

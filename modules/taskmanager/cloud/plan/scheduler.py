@@ -28,7 +28,11 @@ def head_start(spec: NodeUpgradeJobSpec, status: JobStatus) -> int:
     """Return how many nodes to assign ahead of the rest after this status, or 0 to assign all at once.
 
     An eighth of a large first batch goes ahead. The smaller write returns sooner, and those nodes are cordoned while
-    the next write is in progress.
+    the next write is in progress. That starts the first node about 15 % sooner, but uses one more write of the rate
+    limit, so the first reports wait for the next. Beside CloudCore there is no Init, and so no head start.
+
+    Omitting `historicVersion` would gain 8 %, but a Node that registers again would get a wrong history. Assigning
+    within the Init write would be faster still, but Init is kept as a write of its own.
     """
     batch = min(spec.concurrency, status.pending)
     return batch // _AHEAD if status.phase == INIT and batch > _LARGE_BATCH else 0
