@@ -22,6 +22,7 @@ APPROVED = {**CANARY, "approval": "Manual"}
 SOAKED = {**CANARY, "soakSeconds": 600}
 CLOSED = (Window(start="00:00", end="00:01", days=("Sun",)),)
 ONE = "edge-0"
+FIRST_SUNDAY, WEEK = 3 * 86400, 7 * 86400
 
 
 class Fleet(Simulation):
@@ -236,7 +237,9 @@ def test_stage_follows_its_size(before, after, has_started):
     sim.start({**stage, "size": before}, template=template)
     sim.run(60)
     sim.start({**stage, "size": after}, template=template)
-    sim.change(windows=None)
+    if not has_started:  # An edit of the windows would replace the job anyway.
+        sim.now += (FIRST_SUNDAY - sim.now) % WEEK
+        sim.run()
     grew = after > before or not has_started
     assert sim.versions()[NEW] == (after if grew else before)
     assert sim.stage_phases()[0] == ("Soaking" if grew else "AwaitingApproval")

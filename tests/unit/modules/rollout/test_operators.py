@@ -8,7 +8,7 @@ from hypothesis import settings
 from hypothesis.stateful import run_state_machine_as_test
 
 from tests.compat.released import RELEASES, Released
-from tests.support.rollout_machine import FAULTS, Operator
+from tests.support.rollout_machine import FAULTS, Operator, find_violation
 
 pytestmark = pytest.mark.long
 EXAMPLES = 500 if os.environ.get("TESTS_RANDOM_EXAMPLES") == "1" else 40
@@ -17,6 +17,11 @@ EXAMPLES = 500 if os.environ.get("TESTS_RANDOM_EXAMPLES") == "1" else 40
 @pytest.mark.timeout(3600)
 def test_invariants_hold_whatever_operators_do():
     run_state_machine_as_test(Operator, settings=settings(max_examples=EXAMPLES, stateful_step_count=30))
+
+
+def test_invariants_hold_when_hosts_are_rolled_back_by_hand():
+    """Among all operations, this one too rarely meets an upgraded host."""
+    assert find_violation(None, FAULTS["rollback by hand"][1], examples=40) == ""
 
 
 @pytest.mark.exhaustive

@@ -132,6 +132,7 @@ def open_window(sim):
 
 @settings(max_examples=EXAMPLES)
 @given(NODES, specs(), st.lists(EVENTS, min_size=10, max_size=40))
+@example([], {"stages": [REST]}, [("slow", 0), ("turns", 5), ("edit", 0), ("turns", 5)])
 def test_no_node_is_started_twice_whatever_happens(nodes, spec, happenings):
     sim = simulation(nodes)
     open_window(sim)
