@@ -78,7 +78,10 @@ def measured(count: int) -> dict[str, float]:
         _note(f"{count:,} Nodes exist")
         single = _single_process(field)
         controllers = [add_controller(field, nats, lease=_LEASE, taskmanager={}) for _ in range(2)]
-        hubs = [add_hub(field, nats, keepalive="10m") for _ in range(max(2, math.ceil(count / _PER_PROCESS)) + 1)]
+        hubs = [
+            add_hub(field, nats, keepalive="10m", maxNodes=_PER_PROCESS)
+            for _ in range(max(2, math.ceil(count / _PER_PROCESS)) + 1)
+        ]
         _start(*controllers, *hubs)
         empty = sum(map(_resident, hubs))
         shares = (field.nodes[at : at + _PER_PROCESS] for at in range(0, count, _PER_PROCESS))

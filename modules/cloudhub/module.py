@@ -49,6 +49,7 @@ from modules.cloudhub.mirror.api import MirrorApi
 from modules.cloudhub.mirror.grants import GrantSource, JobGrants
 from modules.cloudhub.mirror.service import Mirror
 from modules.cloudhub.node_registry import YIELD_EVERY, NodeRegistry, RateLimit
+from modules.cloudhub.open_files import make_room
 from modules.cloudhub.pending_posts import PendingPosts
 from modules.cloudhub.pod_join import PodJoin
 from modules.cloudhub.rate_limit import HandshakeLimiter
@@ -329,7 +330,7 @@ class Running:
         assert web is not None
         handshakes = HandshakeHandler(
             fleet, self._cert_store, config.handshake_timeout, config.write_timeout, has_mirror=config.mirror.enabled,
-            max_nodes=config.max_nodes,
+            max_nodes=make_room(config.max_nodes),
         )  # fmt: skip
         websocket, https = self._listeners
         limit = RateLimit(config.anonymous_per_second, config.anonymous_burst)

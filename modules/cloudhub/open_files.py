@@ -1,0 +1,30 @@
+"""Fit the number of nodes to the process's limit on open files.
+
+A hub without a free file cannot even refuse a node, which would then wait for its timeout before it tries another hub.
+"""
+
+import contextlib
+import logging
+import resource
+
+log = logging.getLogger(__name__)
+
+_ENOUGH = 2**20
+_RESERVED = 2000
+"""The files for handshakes, the mirror and API calls. A small limit reserves a quarter instead."""
+_USUAL_NODES = 10_000
+"""The fleet that a hub without `cloudhub.maxNodes` is expected to hold."""
+
+
+def make_room(max_nodes: int) -> int:
+    """Raise the soft limit, which is often 1,024, and return how many nodes to accept. `max_nodes` is 0 for any."""
+    soft, hard = resource.getrlimit(resource.RLIMIT_NOFILE)
+    files, allowed = (_ENOUGH if one == resource.RLIM_INFINITY else min(one, _ENOUGH) for one in (soft, hard))
+    if files < allowed:
+        with contextlib.suppress(ValueError, OSError):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (allowed, hard))
+            files = allowed
+    room = files - min(_RESERVED, files // 4)
+    if room < (max_nodes or _USUAL_NODES):
+        log.warning("the limit of %d open files allows only %d nodes; for more, raise LimitNOFILE", files, room)
+    return min(room, max_nodes or room)
