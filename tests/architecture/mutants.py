@@ -16,6 +16,7 @@ import importlib.util
 import os
 import queue
 import shutil
+import subprocess
 import sys
 import tempfile
 import time
@@ -80,11 +81,13 @@ def mutated(mutant: Mutant, text: str) -> str:
 
 
 def copy_to(directory: Path) -> None:
-    """Copy the project's tracked and new files to the directory."""
+    """Copy the project's tracked and new files to the directory, and let git find the released commits there."""
     for path in tracked(*PARTS):
         target = directory / relative(path)
         target.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy2(path, target)
+    repository = subprocess.check_output(["git", "rev-parse", "--absolute-git-dir"], cwd=FILE.parent, text=True)
+    (directory / ".git").write_text(f"gitdir: {repository}")
 
 
 class UndecidedError(Exception):
