@@ -1,6 +1,7 @@
 """Computes the new content of a configuration file for a job's fields, and for undoing an earlier change."""
 
 import contextlib
+import itertools
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
@@ -68,7 +69,7 @@ def undo(content: bytes, earlier: Edit, rules: Rules) -> Edit:
     current = tree.load(content)
     for change in _differences(earlier):
         with _naming(show(change.keys)):
-            _check_allowed(change.keys, rules)
+            _check_allowed(change.keys, rules, any_item=True)
             value = tree.get(current, change.keys)
             if not (_holds(value, change.new) or _holds(value, change.old)):
                 raise RejectedError(
@@ -148,12 +149,32 @@ def _set(wanted: Tree, keys: Keys, kind: str, text: str, rules: Rules) -> Any:
     return tree.put(wanted, keys[:end], tree.get(tree.put(effective, keys, value), keys[:end]))
 
 
-def _check_allowed(keys: Keys, rules: Rules) -> None:
-    """A pattern covers the fields that it matches and everything below them."""
-    names = [str(key).removesuffix("+") for key in keys if not isinstance(key, int)]
-    paths = [".".join(names[: end + 1]) for end in range(len(names))]
-    if not any(fnmatchcase(path, pattern) for path in paths for pattern in rules.allowed):
+def _check_allowed(keys: Keys, rules: Rules, *, any_item: bool = False) -> None:
+    if not any(covers(entry, keys, rules.root, any_item=any_item) for entry in rules.allowed):
         raise RejectedError(f"this host does not allow the field to be set; add it to {rules.setting}")
+
+
+def covers(entry: str, keys: Keys, root: str, *, any_item: bool = False) -> bool:
+    """Return whether an entry of `configFields` matches the field, or a section or list that contains it.
+
+    An entry is a pattern, and may be written like any path in a job. Without an index, it applies to all items of a
+    list. With `any_item`, an entry for one item covers its list, which is how a change of that item is recorded.
+    """
+    patterns = [] if '"' in entry else [entry]
+    with contextlib.suppress(RejectedError):
+        resolved = schema.resolve(entry, root, strict=False)[0]
+        if any_item:
+            resolved = tuple(itertools.takewhile(lambda key: isinstance(key, str), resolved))
+        patterns.append(_dotted(resolved))
+    names = tuple(key for key in keys if not isinstance(key, int))
+    paths = {_dotted(form[: end + 1]).removesuffix("+") for form in (keys, names) for end in range(len(form))}
+    paths.add(_dotted(keys))  # An entry that ends in `+` allows only appending.
+    return any(fnmatchcase(path, pattern) for path in paths for pattern in patterns)
+
+
+def _dotted(keys: Keys) -> str:
+    """Join the keys without brackets, which have another meaning in a pattern."""
+    return "".join(f"<{key}>" if isinstance(key, int) else f".{key}" for key in keys).removeprefix(".")
 
 
 def _check_outranked(keys: Keys, rules: Rules) -> None:

@@ -253,3 +253,26 @@ def test_any_text_arrives_as_text_and_can_be_taken_back(labels):
     back = taken_back(edit.after + b"added: 1\n", edit)
     assert yaml.safe_load(back) == yaml.safe_load(FILE) | {"added": 1}
     assert comments(back) == comments(FILE)
+
+
+ZONE = 'modules.edged.nodeLabels["example.com/zone"]'
+
+
+@pytest.mark.parametrize(
+    ("entry", "path", "other"),
+    [
+        (ZONE, ZONE, ZONE.replace("zone", "rack")),
+        ("modules.edged.nodeLabels.example.com/zone", ZONE, ZONE.replace("zone", "rack")),
+        ('modules.edged.nodeLabels."example.com/zone"', ZONE, ZONE.replace("zone", "zone.b")),
+        ('*.nodeLabels["example.com/*"]', ZONE, ZONE.replace("com", "org")),
+        ("Modules.EdgeHub.Heartbeat", "modules.edgeHub.heartbeat", "modules.edgeHub.messageQPS"),
+        (f"{K}.clusterDNS[1]", f"{K}.clusterDNS[1]", f"{K}.clusterDNS[0]"),
+    ],
+)
+def test_allowed_field_is_written_like_a_path_in_a_job(entry, path, other):
+    rules = replace(EDGECORE, allowed=(entry,))
+    edit = update(FILE, {path: "7"}, rules)
+    assert edit.changes
+    assert undo(edit.after, edit, rules).after == FILE
+    with pytest.raises(RejectedError, match="does not allow"):
+        update(FILE, {other: "7"}, rules)
