@@ -5,22 +5,18 @@ packages in one transaction, so nothing is installed unless kubeadm has succeede
 """
 
 import contextlib
-import shutil
-import subprocess
-import tarfile
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 from beehive.errors import RejectedError
 from modules.upgrader.host import kubeadm, preflight
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.service import COMMAND_ENVIRONMENT
 from modules.upgrader.kubeadm.change import KubeadmChange
+from modules.upgrader.packages.archive import extract_programs
 from modules.upgrader.packages.change import PackageChange
 from modules.upgrader.packages.store import Store
 from modules.upgrader.packages.target import transaction_name
 
 _PROGRAMS = ("kubelet", *kubeadm.COMPANIONS)
-_TO_TAR = {".deb": ("dpkg-deb", "--fsys-tarfile", "/dev/stdin"), ".rpm": ("rpm2archive", "-")}
 
 
 def unpack(host: Host, old: str, new: str) -> Path:
@@ -31,7 +27,7 @@ def unpack(host: Host, old: str, new: str) -> Path:
     host.files.directory(directory)
     for stored in transaction.install if transaction else ():
         if stored.package.name in host.layout.packages and store.is_intact(stored):
-            _extract(store.path(stored), directory)
+            extract_programs(store.path(stored), _PROGRAMS, directory)
     if missing := [name for name in _PROGRAMS if not (directory / name).is_file()]:
         raise RejectedError(f"the downloaded packages of {new} have no {missing[0]}; add it to the target's `packages`")
     preflight.check_flags(host, directory / "kubelet")
@@ -40,25 +36,6 @@ def unpack(host: Host, old: str, new: str) -> Path:
 
 def _directory(host: Host) -> Path:
     return host.layout.home / "unpacked"
-
-
-def _extract(package: Path, directory: Path) -> None:
-    command = _TO_TAR[package.suffix]
-    with (
-        package.open("rb") as file,
-        subprocess.Popen(command, stdin=file, stdout=subprocess.PIPE, env=COMMAND_ENVIRONMENT) as child,
-    ):
-        try:
-            with tarfile.open(fileobj=child.stdout, mode="r|*") as archive:
-                for member in archive:
-                    path = PurePosixPath(member.name)
-                    is_program = member.isfile() and path.name in _PROGRAMS and path.parent.name in ("bin", "sbin")
-                    if is_program and (content := archive.extractfile(member)):
-                        with (directory / path.name).open("wb") as copy:
-                            shutil.copyfileobj(content, copy)
-                        (directory / path.name).chmod(0o755)
-        except tarfile.TarError as error:
-            raise RejectedError(f"{command[0]} cannot unpack {package}: {error}") from None
 
 
 class KubeadmPackageChange(KubeadmChange, PackageChange):

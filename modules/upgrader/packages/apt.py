@@ -2,17 +2,14 @@
 
 import contextlib
 import functools
-import io
 import re
-import subprocess
-import tarfile
 import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.upgrader.host.service import COMMAND_ENVIRONMENT
 from modules.upgrader.packages import locks
+from modules.upgrader.packages.archive import control_file
 from modules.upgrader.packages.commands import Commands, Output
 from modules.upgrader.packages.model import Installed, Package, choose
 
@@ -68,7 +65,7 @@ class Apt:
         return found
 
     def describe(self, file: Path) -> Package | None:
-        control = _control(file, self._commands.timeout)
+        control = control_file(file, self._commands.timeout)
         fields = dict(re.findall(r"^(Package|Architecture|Version): *(\S+)", control, re.MULTILINE))
         try:
             name, architecture, version = fields["Package"], fields["Architecture"], fields["Version"]
@@ -176,22 +173,6 @@ class Apt:
 
     def repair(self) -> None:
         self._commands.change((*_DPKG, "--configure", "--pending"), _UNATTENDED)
-
-
-def _control(file: Path, timeout: float) -> str:
-    """Return a deb's control file, or nothing. `dpkg-deb --show` changes owners, which the agent's sandbox forbids."""
-    command = ("dpkg-deb", "--ctrl-tarfile", str(file))
-    with contextlib.suppress(subprocess.SubprocessError, tarfile.TarError):
-        done = subprocess.run(command, capture_output=True, env=COMMAND_ENVIRONMENT, timeout=timeout, check=True)
-        with tarfile.open(fileobj=io.BytesIO(done.stdout), mode="r:") as archive:
-            for member in archive:
-                if (
-                    member.name in ("control", "./control")
-                    and member.isfile()
-                    and (text := archive.extractfile(member))
-                ):
-                    return text.read().decode(errors="replace")
-    return ""
 
 
 def _checked(output: Output) -> str:
