@@ -39,8 +39,15 @@ _UNUSED_ON_HOSTS = (
 EXCLUDED = {FULL: _UNUSED, EDGE: (*_UNUSED, *_UNUSED_ON_HOSTS, *_CLOUD_LIBRARIES, *_CLOUD_CODE)}
 """The modules and packages that each program omits."""
 
-IMPORTED_BY_NAME = ("uvloop", "httptools", "uvicorn.protocols.http.httptools_impl", "uvicorn.lifespan.off", "tzdata")
-"""Modules that no import statement names."""
+IMPORTED_BY_NAME = (
+    "uvloop",
+    "httptools",
+    "uvicorn.protocols.http.httptools_impl",
+    "uvicorn.lifespan.off",
+    "tzdata",
+    "_cffi_backend",
+)
+"""Modules that no import statement names. The native code of PyNaCl and of cryptography loads `_cffi_backend`."""
 
 
 def roots(program: str, ours: list[str]) -> list[str]:

@@ -7,7 +7,7 @@ from shipping.commands import run
 from shipping.native import component
 from shipping.toolchain import GLIBC, GO, SHIPPING, Architecture, Toolchain
 
-SIZE_LIMIT = 25_000_000
+SIZE_LIMIT = 26_000_000
 LAUNCHER = component("go", GO, "BSD-3-Clause")
 """What the launcher adds to the SBOM."""
 

@@ -13,6 +13,7 @@ FORBIDDEN = {
     "aetcd",
     "starlette",
     "uvicorn",
+    "nacl",
     "nats",
     "picows",
     "prometheus_client",
