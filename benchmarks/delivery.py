@@ -24,11 +24,11 @@ from msgspec.structs import replace
 
 from benchmarks import delivery_mirror
 from benchmarks.measure import table, write
-from modules.upgrader import staging
 from modules.upgrader.config import Config, Images, Target
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
-from modules.upgrader.images import ImageRequest, host_architecture
+from modules.upgrader.staging import stager
+from modules.upgrader.staging.images import ImageRequest, host_architecture
 from tests.support.servers.build import build, kubernetes
 from tests.support.servers.cosign import Cosign
 from tests.support.servers.images import OciLayout
@@ -128,11 +128,11 @@ def download(release: Release, installed: Sequence[str], relay: Relay, images: I
     name = f"{relay.address}/{release.repository}"
     request = ImageRequest(image=name, version=release.new, architecture=host_architecture())
     reads: list[tuple[float, int]] = []
-    access = replace(staging.access_of(host.config), on_read=lambda _, size: reads.append((time.monotonic(), size)))
+    access = replace(stager.access_of(host.config), on_read=lambda _, size: reads.append((time.monotonic(), size)))
 
-    async def check() -> staging.Extracted:
-        await staging.find(host, request, access)
-        return await staging.stage(host, request, access)
+    async def check() -> stager.Extracted:
+        await stager.find(host, request, access)
+        return await stager.stage(host, request, access)
 
     staged = asyncio.run(check())
     assert staged.program == digest_of(release.programs[release.new][installed[0]])

@@ -44,7 +44,7 @@ def run(arguments: Sequence[str]) -> int:
     edge_arguments = _as_edge(arguments)
     if edge_arguments:
         return _run_edge_command(edge_arguments)
-    from modules.upgrader.tool import main  # noqa: PLC0415
+    from modules.upgrader.keadm import main  # noqa: PLC0415
 
     return main(list(arguments))
 

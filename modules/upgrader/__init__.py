@@ -26,23 +26,23 @@ def make(config: Config, world: Environment, journal: Journal) -> Module:
 
 def state_on(config: Config, now: float) -> HostState:
     """Return the current state of this host."""
-    from modules.upgrader import status  # noqa: PLC0415
-    from modules.upgrader.host.hosts import Hosts  # noqa: PLC0415
+    from modules.upgrader.agent import status  # noqa: PLC0415
+    from modules.upgrader.attempt.hosts import Hosts  # noqa: PLC0415
 
     return status.state_of_all(Hosts(config), now)
 
 
 def decide_on(config: Config, word: GiveConfirmation) -> ConfirmationResult:
     """Persist the host administrator's confirmation or rejection for the agent to read later. Raises OSError."""
-    from modules.upgrader import status  # noqa: PLC0415
-    from modules.upgrader.host.hosts import Hosts  # noqa: PLC0415
+    from modules.upgrader.agent import status  # noqa: PLC0415
+    from modules.upgrader.attempt.hosts import Hosts  # noqa: PLC0415
 
     return status.decide(Hosts(config).any(), word)
 
 
 def logs_on(config: Config, lines: int) -> LogLines:
     """Return the last log lines of keadm and of the target service."""
-    from modules.upgrader import status  # noqa: PLC0415
-    from modules.upgrader.host.hosts import Hosts  # noqa: PLC0415
+    from modules.upgrader.agent import status  # noqa: PLC0415
+    from modules.upgrader.attempt.hosts import Hosts  # noqa: PLC0415
 
     return status.latest_logs(Hosts(config), lines)

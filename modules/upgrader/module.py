@@ -33,14 +33,17 @@ from beehive.messages.logins import GiveLogins
 from beehive.messages.uplink import CloudReached, HubMirror, SendToCloud
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
-from modules.upgrader import hub_mirror, inspection, metrics, status
+from modules.upgrader import metrics
+from modules.upgrader.agent import status
+from modules.upgrader.agent.inventory import Describer
+from modules.upgrader.agent.prefetch import Prefetcher
+from modules.upgrader.agent.steps import STOPPABLE, Steps, Task
+from modules.upgrader.attempt import inspection
+from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.hosts import Hosts
-from modules.upgrader.inventory import Describer
-from modules.upgrader.prefetch import Prefetcher
-from modules.upgrader.pull.logins import HeldLogins
-from modules.upgrader.steps import STOPPABLE, Steps, Task
+from modules.upgrader.staging import hub_mirror
+from modules.upgrader.staging.logins import HeldLogins
 from modules.upgrader.targets import NoSuchTargetError
 
 _DESCRIBE_INTERVAL = 15.0
@@ -202,7 +205,7 @@ class Upgrader:
             endpoint.publish(done)
 
     async def _pull_step(self, endpoint: Endpoint, task: Task, work: Pull, scope: anyio.CancelScope) -> None:
-        from modules.upgrader.pull.steps import PullStep  # noqa: PLC0415 - loads grpclib
+        from modules.upgrader.kinds.pull.steps import PullStep  # noqa: PLC0415 - loads grpclib
 
         step, done = PullStep(self._config, task, work, self._logins, endpoint.publish, self._downloaded), None
         try:

@@ -74,7 +74,7 @@ def test_import_contract_covers_all_core_files() -> None:
 
 ALLOWED_BREADTH = {
     "beehive/supervisor.py": "the supervisor",
-    "modules/upgrader/tool": "keadm",
+    "modules/upgrader/attempt/executor.py": "keadm",
     "cmd/beehive_cli/errors.py": "the CLI prints a message instead of a traceback",
     "modules/cloudhub": "error boundaries around one request or message",
     "modules/demo": "the demo's server has an error boundary per request",

@@ -6,10 +6,11 @@ import sys
 from beehive.errors import ConfigError
 from modules.upgrader.config import Config
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.tool.record import load_record
-from modules.upgrader.tool.request import read_request
+from tests.compat.internals import internal
 
 if __name__ == "__main__":
+    load_record = internal("modules.upgrader.tool.record:load_record")
+    read_request = internal("modules.upgrader.tool.request:read_request")
     layout = Layout(Config(root=sys.argv[1]))
     read = [f"record {path.stem}" for path in layout.records.iterdir() if load_record(layout, path.stem)]
     for path in layout.requests.iterdir():

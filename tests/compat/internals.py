@@ -17,6 +17,13 @@ MOVED: dict[str, str] = {
     "modules.console.papers:declared": "modules.console.docgen:declared",
     "modules.console.docgen:declared": "tests.support.docgen.pages:declared",
     "modules.taskmanager.cordon:cordon_of": "modules.taskmanager.cloud.plan.cordon:cordon_of",
+    "modules.upgrader.staging:Extracted": "modules.upgrader.staging.stager:Extracted",
+    "modules.upgrader.confirmation:Decision": "modules.upgrader.attempt.confirmation:Decision",
+    "modules.upgrader.tool.request:Request": "modules.upgrader.attempt.request:Request",
+    "modules.upgrader.tool.request:read_request": "modules.upgrader.attempt.request:read_request",
+    "modules.upgrader.tool.record:Record": "modules.upgrader.attempt.record:Record",
+    "modules.upgrader.tool.record:load_record": "modules.upgrader.attempt.record:load_record",
+    "modules.upgrader.tool.cli:_parser": "modules.upgrader.keadm.cli:_parser",
 }
 """`module:name` in a released source -> where it went next. Add a line here when you move or rename an internal."""
 

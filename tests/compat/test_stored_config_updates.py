@@ -5,11 +5,11 @@ import json
 import pytest
 from msgspec.structs import replace
 
+from modules.upgrader.attempt.record import Record, load_record, save_record
+from modules.upgrader.attempt.request import load_request, write_request
 from modules.upgrader.config import NamedTarget
-from modules.upgrader.configure.plan import ConfigPlan, Location
-from modules.upgrader.tool.record import Record, load_record, save_record
-from modules.upgrader.tool.reexec import request_of
-from modules.upgrader.tool.request import load_request, write_request
+from modules.upgrader.keadm.reexec import request_of
+from modules.upgrader.kinds.configuration.plan import ConfigPlan, Location
 from tests.support.fakes.memory_host import MemoryHost
 
 

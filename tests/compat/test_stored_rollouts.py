@@ -9,10 +9,11 @@ import pytest
 from beehive.api import inventory, noderollout
 from beehive.api.node import Node
 from beehive.api.noderollout_validate import rollout_problems
-from modules.upgrader import staging, targets
+from modules.upgrader import targets
 from modules.upgrader.config import Config, Images, Target
 from modules.upgrader.host.host import Host
-from modules.upgrader.images import ImageRequest
+from modules.upgrader.staging import stager
+from modules.upgrader.staging.images import ImageRequest
 from tests.compat import formats
 from tests.compat.recording import padded
 from tests.compat.released import LATER
@@ -78,7 +79,7 @@ def test_a_journal_for_a_named_target_is_read_with_its_target(old):
 def test_a_prefetched_program_needs_no_second_download(old):
     target = Target(name="sensor", executable="/usr/local/bin/sensor", format="any")
     layout = Host(Config(root=str(old.golden / "disk/prefetched"), target=target)).layout
-    assert staging.load_extracted(layout, NEW).image == f"docker.io/kubeedge/installation-package:{NEW}"
+    assert stager.load_extracted(layout, NEW).image == f"docker.io/kubeedge/installation-package:{NEW}"
 
 
 @pytest.mark.long
@@ -88,5 +89,5 @@ async def test_a_delta_rebuilds_a_layer_that_no_source_has(old, tmp_path):
     host = Host(Config(root=str(tmp_path / "host"), target=Target(format="any"), images=images))
     host.layout.executable.parent.mkdir(parents=True)
     host.layout.executable.write_bytes(padded(OLD))
-    await staging.stage(host, ImageRequest(image="kubeedge/installation-package", version=NEW, architecture="amd64"))
+    await stager.stage(host, ImageRequest(image="kubeedge/installation-package", version=NEW, architecture="amd64"))
     assert host.layout.artefact(NEW).read_bytes() == padded(NEW)

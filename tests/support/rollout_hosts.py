@@ -8,11 +8,11 @@ from typing import Any, NamedTuple
 
 from beehive.api.inventory import Inventory, TargetInfo
 from beehive.messages.tasks import FEATURES
-from modules.upgrader.tool.prune import outdated
-from modules.upgrader.tool.record import Plan
+from modules.upgrader.attempt.record import Plan
+from modules.upgrader.versions.prune import outdated
 
 try:
-    from modules.upgrader.tool import provenance
+    from modules.upgrader.versions import provenance
 except ImportError:
     provenance = None
 

@@ -21,11 +21,11 @@ from modules.console.output import format_duration, until
 from modules.edgehub import identity, renewal
 from modules.net import trust
 from modules.net.proxy import choose, for_hub
+from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.host.agent_probe import agent_link
-from modules.upgrader.host.hosts import Hosts
 from modules.upgrader.host.resources import disk_free, disk_percent
 from modules.upgrader.redaction import describe_error
-from modules.upgrader.staging import disk_space
+from modules.upgrader.staging.stager import disk_space
 
 _MAX_SKEW = 300.0
 """Seconds by which the clock may differ from the hub's. A new certificate is valid from an hour before its issue."""

@@ -10,12 +10,12 @@ from beehive.errors import BeehiveError, RejectedError
 from modules.console.doctor.findings import Check, Finding
 from modules.net.reference import parse_repository
 from modules.net.registry import ImageNotFoundError
+from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.config import Config
-from modules.upgrader.host.hosts import Hosts
-from modules.upgrader.images import ImageRequest, RegistrySource, registry
-from modules.upgrader.images.request import Limits
-from modules.upgrader.signing import signers_of
-from modules.upgrader.staging import access_of, sources_of
+from modules.upgrader.staging.images import ImageRequest, RegistrySource, registry
+from modules.upgrader.staging.images.request import Limits
+from modules.upgrader.staging.signing import signers_of
+from modules.upgrader.staging.stager import access_of, sources_of
 
 
 def registries(hosts: Hosts, check: Check) -> Iterator[Finding]:

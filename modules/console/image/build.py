@@ -14,8 +14,8 @@ from modules.console.image.repository import Writer, describe
 from modules.net import oci
 from modules.net.reference import content_digest
 from modules.net.registry import ImageNotFoundError
-from modules.upgrader.images.images import Images
-from modules.upgrader.images.manifest import Descriptor, Index, read_document
+from modules.upgrader.staging.images.images import Images
+from modules.upgrader.staging.images.manifest import Descriptor, Index, read_document
 
 Json = dict[str, object]
 

@@ -12,15 +12,15 @@ from modules.net.reference import tag_of
 from modules.net.registry import ImageNotFoundError
 from modules.upgrader import presets
 from modules.upgrader.config import Target
-from modules.upgrader.images import delta as artifact
-from modules.upgrader.images.delta import Delta, Patch
-from modules.upgrader.images.images import Images
-from modules.upgrader.images.layers import Tree
-from modules.upgrader.images.manifest import CONFIG, Index, decode, read_document
-from modules.upgrader.images.request import ImageRequest, Limits, WantedFile
-from modules.upgrader.images.resolver import Found, resolve_image
-from modules.upgrader.images.unpack import Layer, extract, read_layer, read_tree
-from modules.upgrader.staging import KEADM_IN_IMAGE
+from modules.upgrader.staging.images import delta as artifact
+from modules.upgrader.staging.images.delta import Delta, Patch
+from modules.upgrader.staging.images.images import Images
+from modules.upgrader.staging.images.layers import Tree
+from modules.upgrader.staging.images.manifest import CONFIG, Index, decode, read_document
+from modules.upgrader.staging.images.request import ImageRequest, Limits, WantedFile
+from modules.upgrader.staging.images.resolver import Found, resolve_image
+from modules.upgrader.staging.images.unpack import Layer, extract, read_layer, read_tree
+from modules.upgrader.staging.stager import KEADM_IN_IMAGE
 
 _LIMITS = Limits()
 _SMALL_LAYER = 256 * 1024

@@ -11,7 +11,7 @@ from beehive.api.version import canonical, numbers, same
 from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader import presets
 from modules.upgrader.host.version_probe import version_of
-from modules.upgrader.images.elf import HEADER_SIZE, architecture_in, host_architecture
+from modules.upgrader.staging.images.elf import HEADER_SIZE, architecture_in, host_architecture
 
 _PROGRAMS = "/usr/local/bin"
 _REQUIRED = {"kubernetes": ("kubeadm", "kubelet", "kubectl")}

@@ -15,12 +15,12 @@ from modules.net.credentials import credentials_for
 from modules.net.layout import NAMES, is_name
 from modules.net.oci import MANIFEST
 from modules.net.reference import Repository, content_digest
-from modules.upgrader.images.images import Images
-from modules.upgrader.images.layout import read_layout
-from modules.upgrader.images.manifest import Descriptor
-from modules.upgrader.images.registry import RegistryImages
-from modules.upgrader.images.request import Limits
-from modules.upgrader.images.sources import Access
+from modules.upgrader.staging.images.images import Images
+from modules.upgrader.staging.images.layout import read_layout
+from modules.upgrader.staging.images.manifest import Descriptor
+from modules.upgrader.staging.images.registry import RegistryImages
+from modules.upgrader.staging.images.request import Limits
+from modules.upgrader.staging.images.sources import Access
 
 _, _REF_NAME = NAMES
 

@@ -20,7 +20,7 @@ from modules.installer.package import Package
 from modules.installer.pod.request import Request
 from modules.registry import MODULES
 from modules.upgrader.config import Images
-from modules.upgrader.images.signatures import read_keys
+from modules.upgrader.staging.images.signatures import read_keys
 
 Wanted: TypeAlias = Mapping[Path, str | None]
 """The text of each file, or None if it should not exist."""

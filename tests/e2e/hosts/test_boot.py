@@ -6,9 +6,9 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from modules.upgrader.attempt.phases import UNDO, Phase
+from modules.upgrader.attempt.record import save_record
 from modules.upgrader.host.files import Files, digest_of
-from modules.upgrader.tool.phases import UNDO, Phase
-from modules.upgrader.tool.record import save_record
 from tests.support.hosts.cuts import classify_host, is_settled, moments, reached
 from tests.support.hosts.edge import NEW, OLD, UID, UNIT, Edge
 from tests.support.hosts.forge import HostFactory

@@ -4,9 +4,9 @@ from pathlib import Path
 
 import pytest
 
-from modules.upgrader.configure.plan import ConfigPlan, Location
+from modules.upgrader.attempt.request import Request, settings_of, write_request
 from modules.upgrader.host.files import Files
-from modules.upgrader.tool.request import Request, settings_of, write_request
+from modules.upgrader.kinds.configuration.plan import ConfigPlan, Location
 from tests.support.hosts.cuts import SOAK, is_boundary, is_settled, moments
 from tests.support.hosts.database import damage
 from tests.support.hosts.edge import OLD, Edge

@@ -11,9 +11,9 @@ import subprocess
 import pytest
 from msgspec.structs import replace
 
+from modules.upgrader.attempt.phases import Phase
+from modules.upgrader.attempt.request import load_request, write_request
 from modules.upgrader.host.files import Files, digest_of
-from modules.upgrader.tool.phases import Phase
-from modules.upgrader.tool.request import load_request, write_request
 from tests.support.hosts.database import make_database
 from tests.support.hosts.edge import EDGECORE, PYTHON
 from tests.support.hosts.machine import wait_until

@@ -194,7 +194,8 @@ def test_replacing_the_file_of_a_package_is_reported_and_still_works(host):
     note = "belongs to the package broker, whose next version will overwrite it; set `install: package`"
     assert note in host.upgrade(NEW, "--dry-run")[1]
     describe = (
-        "import sys; from modules.upgrader import config, inventory; from modules.upgrader.host.hosts import Hosts; "
+        "import sys; from modules.upgrader import config; from modules.upgrader.agent import inventory; "
+        "from modules.upgrader.attempt.hosts import Hosts; "
         f"settings = config.Config(targets={{'broker': config.NamedTarget(executable={PROGRAM!r})}}); "
         "print({one.name: one.package for one in inventory.Describer(Hosts(settings)).describe().targets})"
     )

@@ -11,9 +11,9 @@ from pathlib import Path
 
 import pytest
 
+from modules.upgrader.attempt.phases import Phase
+from modules.upgrader.attempt.record import Record, all_records, open_records
 from modules.upgrader.host.tree import digest_of_tree
-from modules.upgrader.tool.phases import Phase
-from modules.upgrader.tool.record import Record, all_records, open_records
 from tests.support.hosts.edge import OLD as EDGECORE
 from tests.support.hosts.forge import HostFactory
 from tests.support.hosts.machine import wait_until

@@ -8,9 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from modules.upgrader.attempt.phases import Phase
+from modules.upgrader.attempt.record import Record
 from modules.upgrader.host.files import digest_of
-from modules.upgrader.tool.phases import Phase
-from modules.upgrader.tool.record import Record
 from tests.support.hosts.edge import NEW, OLD, UNIT, Edge
 from tests.support.hosts.machine import wait_until
 from tests.support.hosts.rounds import unit_list

@@ -6,7 +6,7 @@ import re
 import pytest
 import yaml
 
-from modules.upgrader.configure import schema, tree
+from modules.upgrader.kinds.configuration import schema, tree
 from tests.support.cluster import kubeedge
 from tests.support.cluster.kubeedge import NEW, CloudCore
 from tests.support.cluster.quickstart import build_and_publish, install, versions

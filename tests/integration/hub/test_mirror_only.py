@@ -10,10 +10,10 @@ from msgspec.structs import replace
 from beehive.errors import RejectedError
 from beehive.messages.uplink import CloudReached
 from modules.net.registry import RegistryUnavailableError
-from modules.upgrader import further_images, hub_mirror
-from modules.upgrader.download import Download
 from modules.upgrader.host.host import Host
-from modules.upgrader.images import pace
+from modules.upgrader.staging import further_images, hub_mirror
+from modules.upgrader.staging.download import Download
+from modules.upgrader.staging.images import pace
 from tests.support.fakes.edge_host import NEW
 from tests.support.hub.channel import anyio_backend
 from tests.support.hub.loopback import edge

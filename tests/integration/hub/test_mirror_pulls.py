@@ -11,9 +11,9 @@ from msgspec.structs import replace
 from beehive.api.work import Pull, TaskJobSpec
 from beehive.environment import Environment
 from beehive.messages.uplink import CloudReached
-from modules.upgrader import hub_mirror
+from modules.upgrader.kinds.pull.through_hub import work_directory
 from modules.upgrader.module import Upgrader
-from modules.upgrader.pull.through_hub import work_directory
+from modules.upgrader.staging import hub_mirror
 from tests.support.fakes.peers import alone
 from tests.support.hub.channel import anyio_backend
 from tests.support.hub.loopback import edge

@@ -7,7 +7,7 @@ import subprocess
 import pytest
 
 from beehive.messages.uplink import CloudReached
-from modules.upgrader import hub_mirror
+from modules.upgrader.staging import hub_mirror
 from tests.support.docs import blocks, output
 from tests.support.fakes.edge_host import NEW, OLD
 from tests.support.hub.channel import anyio_backend

@@ -14,8 +14,8 @@ import pytest
 import trustme
 
 from beehive.errors import BeehiveError
-from modules.upgrader.images import Access, ImageRequest, parse_repository, resolve
-from modules.upgrader.images.runtime import registry_sources
+from modules.upgrader.staging.images import Access, ImageRequest, parse_repository, resolve
+from modules.upgrader.staging.images.runtime import registry_sources
 from tests.support.servers.containerd import containerd
 from tests.support.upgrader.fake_registry import FakeRegistry, FakeResponse
 

@@ -4,12 +4,12 @@ import itertools
 import json
 import subprocess
 
-from modules.upgrader.images import ImageRequest, LayoutSource
-from modules.upgrader.images.fetch import save
-from modules.upgrader.images.runtime.files import RuntimeFiles
-from modules.upgrader.images.runtime.rancher import parse_registries
-from modules.upgrader.images.runtime.rewrite import replace_all
-from modules.upgrader.images.runtime.routes import TlsFiles
+from modules.upgrader.staging.images import ImageRequest, LayoutSource
+from modules.upgrader.staging.images.fetch import save
+from modules.upgrader.staging.images.runtime.files import RuntimeFiles
+from modules.upgrader.staging.images.runtime.rancher import parse_registries
+from modules.upgrader.staging.images.runtime.rewrite import replace_all
+from modules.upgrader.staging.images.runtime.routes import TlsFiles
 from tests.support.servers.build import Program, build
 from tests.support.servers.images import OciLayout
 

@@ -16,8 +16,8 @@ from modules.informer import Config
 from modules.informer.client import Client
 from modules.informer.connection import Connection
 from modules.upgrader.config import Cloud
-from modules.upgrader.images import Access, ImageRequest, RegistrySource, resolve
-from modules.upgrader.tool.cloud_report import Identity, load_identity, post
+from modules.upgrader.keadm.cloud_report import Identity, load_identity, post
+from modules.upgrader.staging.images import Access, ImageRequest, RegistrySource, resolve
 from tests.support.hub.loopback import edge, hub, until
 from tests.support.hub.mirror import download
 from tests.support.servers.images import installation_package

@@ -10,9 +10,17 @@ import pytest
 
 from beehive.errors import RejectedError
 from modules.digests.registry import fetch_manifest
-from modules.upgrader import staging
 from modules.upgrader.config import Config, Images
-from modules.upgrader.images import Access, ArchiveSource, ImageRequest, RegistrySource, WantedFile, fetch, resolve
+from modules.upgrader.staging import stager
+from modules.upgrader.staging.images import (
+    Access,
+    ArchiveSource,
+    ImageRequest,
+    RegistrySource,
+    WantedFile,
+    fetch,
+    resolve,
+)
 from tests.support.servers.containerd import containerd
 from tests.support.servers.images import installation_package
 from tests.support.servers.registry import PASSWORD, USER, Registry
@@ -87,7 +95,7 @@ async def test_login_succeeds_where_skopeo_does(private, tmp_path, style, auths,
 async def pull(root, host, **images):
     """Fetch the program as an upgrade on the host below `root` does: resolve first, then download."""
     config, wanted = Config(root=str(root), images=Images(attempts=1, **images)), request(host)
-    sources, access = staging.sources_of(config, wanted), staging.access_of(config)
+    sources, access = stager.sources_of(config, wanted), stager.access_of(config)
     await resolve(wanted, sources, access=access)
     file = WantedFile(path="/usr/local/bin/edgecore", to=root / "out/program", policy="any")
     fetched = await fetch(wanted, [file], sources, root / "work", access=access)

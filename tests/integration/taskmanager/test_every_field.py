@@ -24,8 +24,8 @@ from modules.demo.children import COMMAND, Child, command, wait_until
 from modules.demo.cloud import reserved_port
 from modules.demo.hosts import EXECUTABLE
 from modules.demo.hosts import Host as DemoHost
+from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.config import Config as UpgraderConfig
-from modules.upgrader.host.hosts import Hosts
 from shipping.manifests import render
 from tests.support.fleet import NEW, OLD, REPOSITORY, TOP
 from tests.support.servers.apiserver import ApiServer, remove_directory

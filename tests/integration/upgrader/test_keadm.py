@@ -9,7 +9,7 @@ import msgspec
 import pytest
 
 from modules.upgrader.host.host import Host
-from modules.upgrader.tool import main
+from modules.upgrader.keadm import main
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, until
 from tests.support.servers.standins import Variant, standin
 

@@ -9,16 +9,16 @@ import yaml
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
+from modules.upgrader.agent.inventory import Describer
+from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.config import Hook, Hooks, NamedTarget
 from modules.upgrader.host import preflight
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.hosts import Hosts
 from modules.upgrader.host.version_probe import version_of
-from modules.upgrader.inventory import Describer
-from modules.upgrader.kubeadm.check import version_problem
-from modules.upgrader.kubeadm.etcd import write_snapshot
+from modules.upgrader.keadm import dry_run, enabling
+from modules.upgrader.kinds.kubeadm.check import version_problem
+from modules.upgrader.kinds.kubeadm.etcd import write_snapshot
 from modules.upgrader.targets import Targets, enabled_file, load_enabled
-from modules.upgrader.tool import dry_run, enabling
 from tests.support.fakes.peers import alone
 from tests.support.servers.build import build, kubernetes
 from tests.support.servers.etcd import EtcdCluster

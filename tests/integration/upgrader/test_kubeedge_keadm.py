@@ -3,7 +3,7 @@
 import pytest
 
 from modules.upgrader.host.files import Files, digest_of
-from modules.upgrader.tool import main
+from modules.upgrader.keadm import main
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program
 from tests.support.servers.images import installation_package
 from tests.support.servers.standins import keadm

@@ -10,8 +10,8 @@ from beehive.environment import Environment
 from beehive.messages.host import Inspect, StepDone, StepProgress, StopStep
 from beehive.messages.logins import GiveLogins, RegistryLogin
 from modules.upgrader.config import Limits
+from modules.upgrader.host.cri import PIN_LABEL
 from modules.upgrader.module import Upgrader
-from modules.upgrader.pull.cri import PIN_LABEL
 from tests.support.fakes.peers import alone
 from tests.support.servers.images import OciLayout
 from tests.support.servers.registry import PASSWORD, USER

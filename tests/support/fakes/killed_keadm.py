@@ -11,8 +11,9 @@ import os
 import signal
 import sys
 
-from modules.upgrader.tool import attempts, executor, main
-from modules.upgrader.tool.executor import UpgradeExecutor
+from modules.upgrader.attempt import executor
+from modules.upgrader.attempt.executor import UpgradeExecutor
+from modules.upgrader.keadm import attempts, main
 
 
 class KilledTool(UpgradeExecutor):

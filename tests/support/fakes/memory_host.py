@@ -8,12 +8,12 @@ import msgspec
 
 from beehive.config import Duration
 from beehive.errors import RejectedError, UnavailableError
+from modules.upgrader.attempt.record import Plan, Record
 from modules.upgrader.config import Config, Probe, Probing, Target
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.service import Service, Status, Unit
-from modules.upgrader.tool.record import Plan, Record
 from tests.support.fakes.sqlite_data import migrate
 
 OLD, NEW = "v1.22.0", "v1.23.0"

@@ -10,8 +10,8 @@ from concurrent.futures import Future, ThreadPoolExecutor
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from modules.upgrader.tool.record import open_records
-from modules.upgrader.tool.report_file import encode, report_of
+from modules.upgrader.attempt.record import open_records
+from modules.upgrader.versions.report_file import encode, report_of
 from tests.support.hosts.database import damage
 from tests.support.hosts.edge import NEW, OLD, UNIT, Edge
 from tests.support.hosts.forge import HostFactory

@@ -19,14 +19,14 @@ from beehive.messages.tasks import TaskReport, TaskSpec
 from modules.taskmanager.edge.module import RECORD
 from modules.taskmanager.edge.state import Attempt
 from modules.taskmanager.edge.state import Record as Kept
+from modules.upgrader.attempt.record import Record, load_record
+from modules.upgrader.attempt.request import Request, settings_of, write_request
 from modules.upgrader.config import Config, Images, Target
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.layout import MANIFEST, Layout
 from modules.upgrader.host.names import attempt_key, unit_key
-from modules.upgrader.images import in_full
-from modules.upgrader.staging import Extracted
-from modules.upgrader.tool.record import Record, load_record
-from modules.upgrader.tool.request import Request, settings_of, write_request
+from modules.upgrader.staging.images import in_full
+from modules.upgrader.staging.stager import Extracted
 from tests import TOP
 from tests.support.hosts.database import make_database
 from tests.support.hosts.machine import Machine, wait_until

@@ -19,7 +19,7 @@ from modules.edgehub import identity
 from modules.net import trust
 from modules.net.reference import parse_repository
 from modules.net.registry import Tls
-from modules.upgrader.images import Access, ImageRequest, RegistrySource, WantedFile, fetch
+from modules.upgrader.staging.images import Access, ImageRequest, RegistrySource, WantedFile, fetch
 from tests.support.hub.loopback import Hub, Secrets, hub
 
 VERSION, PROGRAM = "v1.34.3", "/usr/local/bin/kubelet"

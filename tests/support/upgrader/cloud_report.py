@@ -5,11 +5,11 @@ from typing import Any
 import msgspec
 
 from beehive.messages.host import AttemptResult
+from modules.upgrader.attempt.record import Plan
+from modules.upgrader.attempt.request import Request, settings_of, write_request
 from modules.upgrader.config import Cloud
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import unit_key
-from modules.upgrader.tool.record import Plan
-from modules.upgrader.tool.request import Request, settings_of, write_request
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program
 from tests.support.hub.loopback import UID, Hub
 

@@ -10,10 +10,10 @@ from msgspec.structs import replace
 
 from beehive_cli.errors import run_command
 from beehive_cli.image import image
-from modules.upgrader import staging
-from modules.upgrader.download import Download
 from modules.upgrader.host.host import Host
-from modules.upgrader.images import ImageRequest, host_architecture
+from modules.upgrader.staging import stager
+from modules.upgrader.staging.download import Download
+from modules.upgrader.staging.images import ImageRequest, host_architecture
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program
 from tests.support.servers.images import Files, OciLayout
 
@@ -83,10 +83,10 @@ def configured(host: EdgeHost, **images: Any) -> Host:
 
 async def download(
     host: Host, name: str = "", pin: str = "", timeout: float = 1
-) -> tuple[staging.Extracted, Counter[str]]:
+) -> tuple[stager.Extracted, Counter[str]]:
     """Stage the new version as a job does. Also return the bytes by source, and the deltas by result."""
     counted: Counter[str] = Counter()
     request = ImageRequest(image=name, version=NEW, architecture=ARCHITECTURE, pin=pin)
     staged = await Download(host, timeout, lambda _text: None, counted).run(request)
-    assert isinstance(staged, staging.Extracted), staged
+    assert isinstance(staged, stager.Extracted), staged
     return staged, counted

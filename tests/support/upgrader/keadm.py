@@ -2,7 +2,7 @@
 
 import json
 
-from modules.upgrader.tool import main
+from modules.upgrader.keadm import main
 from tests.support.fakes.edge_host import EdgeHost
 
 

@@ -8,17 +8,18 @@ from pathlib import Path
 
 from beehive.config import Duration
 from beehive.messages.host import AttemptResult
+from modules.upgrader.attempt.executor import UpgradeExecutor
+from modules.upgrader.attempt.phases import Phase
+from modules.upgrader.attempt.record import Plan, Record, load_record, open_records, save_record, unreported_records
 from modules.upgrader.config import Config, Target
 from modules.upgrader.host.backup import make_backup
 from modules.upgrader.host.database import copy_database
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Holder, held
-from modules.upgrader.tool import planning, recovery
-from modules.upgrader.tool.attempts import finish, finish_interrupted
-from modules.upgrader.tool.executor import UpgradeExecutor
-from modules.upgrader.tool.phases import Phase
-from modules.upgrader.tool.record import Plan, Record, load_record, open_records, save_record, unreported_records
+from modules.upgrader.keadm import recovery
+from modules.upgrader.keadm.attempts import finish, finish_interrupted
+from modules.upgrader.versions import planning
 from tests.support.fakes.cut_disk import Cut, RecordingFiles, Tree, lay, read
 from tests.support.fakes.memory_host import FILE, NEW, OLD, PROBING, MemoryHost, MemoryServices, data_of
 from tests.support.fakes.sqlite_data import OWNERS, files_of, leave, migrate, said

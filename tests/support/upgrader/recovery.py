@@ -5,11 +5,11 @@ from pathlib import Path
 
 import msgspec
 
+from modules.upgrader.attempt.phases import Phase
+from modules.upgrader.attempt.record import Plan, Record, save_record
 from modules.upgrader.host.backup import make_backup
 from modules.upgrader.host.files import digest_of
-from modules.upgrader.tool import main
-from modules.upgrader.tool.phases import Phase
-from modules.upgrader.tool.record import Plan, Record, save_record
+from modules.upgrader.keadm import main
 from tests.support.fakes.edge_host import EdgeHost
 from tests.support.fakes.memory_host import NEW, OLD, MemoryHost
 

@@ -9,7 +9,7 @@ from beehive.errors import ConfigError
 from beehive.runtime import sections
 from beehive_cli.root import run
 from modules.registry import MODULES
-from modules.upgrader.tool import cli
+from modules.upgrader.keadm import cli
 
 
 def written(directory: Path, own: str, **drop_ins: str) -> Path:

@@ -11,7 +11,7 @@ from modules.informer import events, responses
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.size import fitted
 from modules.upgrader import redaction
-from modules.upgrader.tool.result import with_repair_advice
+from modules.upgrader.attempt.result import with_repair_advice
 from tests.support.fakes.jobs import a_job
 
 CAUSE = "no space left on device"

@@ -15,8 +15,8 @@ from beehive.errors import EXIT_CONFIG, EXIT_FAILED, EXIT_OK, EXIT_RUNTIME, EXIT
 from beehive.messages.host import Waiting
 from beehive_cli.keadm import run as keadm
 from beehive_cli.root import run
+from modules.upgrader.attempt.confirmation import load_decision, wait_for
 from modules.upgrader.config import Config
-from modules.upgrader.confirmation import load_decision, wait_for
 from modules.upgrader.host.host import Host
 from tests import TOP
 

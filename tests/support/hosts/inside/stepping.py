@@ -16,12 +16,12 @@ from pathlib import Path
 from typing import Any
 
 from beehive_cli.root import run as beehive
+from modules.upgrader.agent.steps import Steps
+from modules.upgrader.attempt.executor import UpgradeExecutor
+from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.systemd import SystemdServices
-from modules.upgrader.steps import Steps
-from modules.upgrader.tool import main
-from modules.upgrader.tool.executor import UpgradeExecutor
-from modules.upgrader.tool.phases import Phase
+from modules.upgrader.keadm import main
 
 CUT = Path("/cut")
 _DISK = ("write", "copy", "make", "link", "hard_link", "rename", "sync", "remove", "make_directory", "remove_tree")

@@ -11,16 +11,17 @@ from msgspec.structs import replace
 
 from beehive.config import Duration
 from beehive.messages.host import StepDone
-from modules.upgrader import inspection, keadm_runner
+from modules.upgrader.attempt import executor, inspection
+from modules.upgrader.attempt import runner as keadm_runner
+from modules.upgrader.attempt.executor import UpgradeExecutor
+from modules.upgrader.attempt.phases import Phase
+from modules.upgrader.attempt.record import Record, load_record, save_record
+from modules.upgrader.attempt.request import Request, load_request, settings_of, write_request
+from modules.upgrader.attempt.verify import baseline
 from modules.upgrader.config import Probe, Probing, Provider, Target
 from modules.upgrader.host.files import digest_of
-from modules.upgrader.tool import executor, planning
-from modules.upgrader.tool.attempts import run_request
-from modules.upgrader.tool.executor import UpgradeExecutor
-from modules.upgrader.tool.phases import Phase
-from modules.upgrader.tool.record import Record, load_record, save_record
-from modules.upgrader.tool.request import Request, load_request, settings_of, write_request
-from modules.upgrader.tool.verify import baseline
+from modules.upgrader.keadm.attempts import run_request
+from modules.upgrader.versions import planning
 from tests.support.fakes.edge_host import NEW, OLD, SCRIPT, program, until
 from tests.support.fakes.memory_host import KUBELET, Killed, MemoryHost
 from tests.support.fakes.peers import alone

@@ -11,13 +11,13 @@ import pytest
 
 from beehive.errors import UnavailableError
 from beehive.messages.host import ConfirmationGiven, StepDone, StopStep, WatchStep
-from modules.upgrader import confirmation
+from modules.upgrader.attempt import confirmation
+from modules.upgrader.attempt.phases import Phase
+from modules.upgrader.attempt.record import Record, save_record
 from modules.upgrader.host import process_supervisor
 from modules.upgrader.host.lock import Holder, held
 from modules.upgrader.host.service import Service
-from modules.upgrader.tool import planning
-from modules.upgrader.tool.phases import Phase
-from modules.upgrader.tool.record import Record, save_record
+from modules.upgrader.versions import planning
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program, until
 from tests.support.fakes.peers import alone
 from tests.support.upgrader.driver import UID, Make, done, look, run_step, upgrader

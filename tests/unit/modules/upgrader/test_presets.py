@@ -10,9 +10,9 @@ from modules.upgrader.host import discovery
 from modules.upgrader.host.boot_order import order_recovery
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.service import Unit
+from modules.upgrader.keadm import main
 from modules.upgrader.presets import PRESETS
 from modules.upgrader.targets import NoSuchTargetError, Targets, load_enabled
-from modules.upgrader.tool import main
 from tests import TOP
 
 

@@ -11,12 +11,12 @@ from beehive.api.inventory import TargetInfo
 from beehive.config import Duration
 from beehive.messages.host import GetHostState, HostDescribed
 from beehive.messages.uplink import CloudReached
+from modules.upgrader.attempt.hosts import Hosts
+from modules.upgrader.attempt.phases import Phase
+from modules.upgrader.attempt.record import Record, all_records, open_records, prune_records, save_record
 from modules.upgrader.config import NamedTarget
-from modules.upgrader.host.hosts import Hosts
 from modules.upgrader.host.lock import Holder, held
-from modules.upgrader.tool import main
-from modules.upgrader.tool.phases import Phase
-from modules.upgrader.tool.record import Record, all_records, open_records, prune_records, save_record
+from modules.upgrader.keadm import main
 from tests.support.fakes.edge_host import NEW, OLD, program, until
 from tests.support.fakes.peers import alone
 from tests.support.upgrader.driver import after_exit, done, upgrader

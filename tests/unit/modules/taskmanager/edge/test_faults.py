@@ -20,7 +20,8 @@ from beehive.router import Declaration
 from beehive.supervisor import Supervisor
 from modules.taskmanager.config import EdgeConfig
 from modules.taskmanager.edge.module import EdgeTaskManager
-from modules.upgrader import confirmation, status
+from modules.upgrader.agent import status
+from modules.upgrader.attempt import confirmation
 from modules.upgrader.module import Upgrader
 from tests.support.fakes.edge_host import IMAGE, NEW, EdgeHost, program
 from tests.support.fakes.peers import alone

@@ -14,11 +14,11 @@ from beehive.config import Duration
 from beehive.errors import RejectedError
 from beehive.messages.uplink import Link
 from beehive.unix_socket import listen
+from modules.upgrader.attempt.verify import baseline, verify
 from modules.upgrader.config import Config, Probing, Target
 from modules.upgrader.host.agent_probe import agent_version
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.service import Service, Status
-from modules.upgrader.tool.verify import baseline, verify
 
 Answerer = Callable[[dict[str, str]], bytes]
 

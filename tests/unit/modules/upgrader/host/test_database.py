@@ -8,7 +8,7 @@ from beehive.messages.host import AttemptResult
 from modules.upgrader.host.database import restore_database
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.lock import Holder, held
-from modules.upgrader.tool.attempts import run_attempt
+from modules.upgrader.keadm.attempts import run_attempt
 from tests.support.fakes.memory_host import NEW, OLD, MemoryHost
 from tests.support.fakes.sqlite_data import OWNERS, leave, said
 

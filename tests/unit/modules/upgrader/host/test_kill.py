@@ -13,14 +13,15 @@ from msgspec.structs import replace
 
 from beehive.config import Duration
 from beehive.errors import RejectedError
+from modules.upgrader.attempt.record import Plan, load_record
+from modules.upgrader.attempt.request import Request, settings_of, write_request
 from modules.upgrader.config import Provider
 from modules.upgrader.host import kill
 from modules.upgrader.host.kill import kill_leftovers, mark, unmarked
 from modules.upgrader.host.names import unit_key
-from modules.upgrader.tool import main, providers
-from modules.upgrader.tool.providers import kill_provider
-from modules.upgrader.tool.record import Plan, load_record
-from modules.upgrader.tool.request import Request, settings_of, write_request
+from modules.upgrader.keadm import main
+from modules.upgrader.versions import providers
+from modules.upgrader.versions.providers import kill_provider
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program, until
 from tests.support.upgrader.driver import UID
 

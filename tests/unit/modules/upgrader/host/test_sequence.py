@@ -9,12 +9,12 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from modules.upgrader.attempt.executor import UpgradeExecutor
+from modules.upgrader.attempt.record import Record, all_records, load_record, prune_records, save_record
 from modules.upgrader.host.backup import make_backup
 from modules.upgrader.host.sequence import next_number, sort_key
-from modules.upgrader.tool import planning
-from modules.upgrader.tool.attempts import finish
-from modules.upgrader.tool.executor import UpgradeExecutor
-from modules.upgrader.tool.record import Record, all_records, load_record, prune_records, save_record
+from modules.upgrader.keadm.attempts import finish
+from modules.upgrader.versions import planning
 from tests.support.fakes.memory_host import NEW, OLD, MemoryHost
 
 

@@ -9,13 +9,13 @@ from msgspec.structs import replace
 
 from beehive.errors import RejectedError
 from beehive.messages.host import AttemptResult
+from modules.upgrader.attempt.executor import UpgradeExecutor
+from modules.upgrader.attempt.record import load_record, open_records, save_record
 from modules.upgrader.host.backup import load_backup, make_backup
 from modules.upgrader.host.tree import digest_of_tree
-from modules.upgrader.tool.attempts import finish
-from modules.upgrader.tool.executor import UpgradeExecutor
-from modules.upgrader.tool.prune import prune_versions
-from modules.upgrader.tool.record import load_record, open_records, save_record
-from modules.upgrader.tool.recovery import at_boot
+from modules.upgrader.keadm.attempts import finish
+from modules.upgrader.keadm.recovery import at_boot
+from modules.upgrader.versions.prune import prune_versions
 from tests.support.fakes.memory_host import NEW, OLD, TREE, Killed, MemoryHost, lay_tree
 
 GOOD, CRASHING = f"{NEW} good", f"{NEW} crash"

@@ -6,16 +6,16 @@ from pathlib import Path
 
 import pytest
 
+from modules.upgrader.attempt.executor import UpgradeExecutor
+from modules.upgrader.attempt.phases import Phase
+from modules.upgrader.attempt.record import Record, load_record
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.layout import MANIFEST
 from modules.upgrader.host.service import Unit
 from modules.upgrader.host.systemd import read_unit
-from modules.upgrader.tool.attempts import finish
-from modules.upgrader.tool.executor import UpgradeExecutor
-from modules.upgrader.tool.phases import Phase
-from modules.upgrader.tool.planning import rollback
-from modules.upgrader.tool.record import Record, load_record
-from modules.upgrader.tool.recovery import at_boot
+from modules.upgrader.keadm.attempts import finish
+from modules.upgrader.keadm.recovery import at_boot
+from modules.upgrader.versions.planning import rollback
 from tests.support.fakes.memory_host import NEW, OLD, Killed, MemoryHost
 
 GOOD, CRASHING = f"{NEW} good", f"{NEW} crash"

@@ -11,7 +11,7 @@ from beehive.errors import RejectedError
 from modules.upgrader.config import Target
 from modules.upgrader.host import kill, version_probe
 from modules.upgrader.host.version_probe import runs_from, version_in, version_of, version_of_running
-from modules.upgrader.images import manifest
+from modules.upgrader.staging.images import manifest
 
 
 @pytest.fixture

@@ -19,7 +19,7 @@ from modules.taskmanager.codes import MAX_REASON_LENGTH
 from modules.taskmanager.edge.handlers import CONFIRMATION_EXPIRED
 from modules.taskmanager.edge.recovery import INTERRUPTED
 from modules.taskmanager.edge.state_machine import _FAILED, ROLLBACK_FAILED, ROLLED_BACK
-from modules.upgrader.steps import STOPPABLE
+from modules.upgrader.agent.steps import STOPPABLE
 from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_report, an_entry, result, rolled_back, success
 from tests.vectors import KUBEEDGE
 

@@ -1,0 +1,134 @@
+"""Describes this host and its targets for the cloud's inventory."""
+
+import contextlib
+import math
+import platform
+import time
+from pathlib import Path
+from typing import NamedTuple
+
+from beehive.api.inventory import TargetInfo
+from beehive.errors import UnavailableError
+from beehive.messages.host import HostDescribed
+from modules.upgrader import presets
+from modules.upgrader.attempt.hosts import Hosts
+from modules.upgrader.attempt.record import all_records
+from modules.upgrader.host import kubeadm, preflight, reboots
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.ownership import foreign_owner
+from modules.upgrader.host.process_supervisor import start_ticks
+from modules.upgrader.staging.images import host_architecture
+from modules.upgrader.versions.provenance import find_installation, find_withdrawn, list_changes
+from modules.upgrader.versions.prune import list_versions
+
+_RETRY_DELAY = 300.0
+"""Seconds after which a program that reported no version is asked again, although nothing has changed."""
+_PACKAGE_DATABASES = ("/var/lib/rpm/rpmdb.sqlite", "/var/lib/rpm/Packages")
+
+
+class _Known(NamedTuple):
+    """The result of a target's last inspection."""
+
+    pid: int
+    signature: object
+    version: str
+    expires: float
+
+
+class Describer:
+    """Determines the targets' versions. Most programs must be run for that, so it is done only after a change."""
+
+    def __init__(self, hosts: Hosts) -> None:
+        self._hosts = hosts
+        self._known: dict[str, _Known] = {}
+        self._owners: dict[str, tuple[object, str]] = {}
+        self._reboot: tuple[object, bool] = None, False
+
+    def describe(self) -> HostDescribed:
+        """Return the current description. Blocks."""
+        installed, default = self._hosts.installed(), self._hosts.targets.default
+        return HostDescribed(
+            architecture=host_architecture(),
+            os=_distribution(),
+            targets=tuple(
+                _info(name, host, self.version(name, host), self._owner(name, host)) for name, host in installed.items()
+            ),
+            default_target=default if default in installed else "",
+            kernel=platform.release(),
+            reboot_pending=self._is_reboot_pending(),
+            allows_reboot=self._hosts.config.allow_reboot,
+        )
+
+    def _is_reboot_pending(self) -> bool:
+        """`needs-restarting` takes seconds, so the question is asked again only after the packages have changed."""
+        layout = self._hosts.layout
+        signature = [_changed_at(layout.below(path)) for path in (reboots.FLAG, *_PACKAGE_DATABASES)]
+        if signature != self._reboot[0]:
+            self._reboot = signature, reboots.is_pending(layout)
+        return self._reboot[1]
+
+    def _owner(self, name: str, host: Host) -> str:
+        """The package managers are asked again only after the program's file has changed."""
+        signature = host.layout.executable, _changed_at(host.layout.executable)
+        if name not in self._owners or self._owners[name][0] != signature:
+            self._owners[name] = signature, foreign_owner(host)
+        return self._owners[name][1]
+
+    def version(self, name: str, host: Host) -> str:
+        """Return the target's `verified_version`, or an empty string. Blocks."""
+        known = self._known.get(name)
+        if known and known.signature == _signature(host, known.pid) and time.monotonic() < known.expires:
+            return known.version
+        pid = 0
+        with contextlib.suppress(UnavailableError):
+            pid = host.services.status(host.service).pid
+        signature, version = _signature(host, pid), verified_version(host)
+        self._known[name] = _Known(pid, signature, version, math.inf if version else time.monotonic() + _RETRY_DELAY)
+        return version
+
+
+def verified_version(host: Host) -> str:
+    """Return the target's version. During an attempt that is the earlier one, since the new one may be rolled back."""
+    undecided = next((one for one in all_records(host.layout).values() if one.result is None), None)
+    return undecided.plan.from_version if undecided else host.current_or_none().version
+
+
+def _signature(host: Host, pid: int) -> object:
+    """Return a value that changes when the program's file, its process or keadm's records do."""
+    return _changed_at(host.layout.executable), _changed_at(host.layout.records), pid and start_ticks(pid)
+
+
+def _changed_at(path: Path) -> tuple[int, int] | None:
+    with contextlib.suppress(OSError):
+        found = path.stat()
+        return found.st_ino, found.st_ctime_ns
+    return None
+
+
+def _info(name: str, host: Host, version: str, package: str) -> TargetInfo:
+    kind = presets.preset_of(host.config.target)
+    preset, changes = presets.PRESETS.get(kind), list_changes(all_records(host.layout).values())
+    layout = host.layout
+    begun = kubeadm.unfinished(layout, version) if layout.runs_kubeadm else None
+    return TargetInfo(
+        name=name,
+        version=kubeadm.lagging(layout, version) or version,
+        runs_kubeadm=layout.runs_kubeadm,
+        under_kubeadm=bool(preflight.kubeadm_advice(host)),
+        control_plane=layout.runs_kubeadm and kubeadm.is_control_plane(layout),
+        unfinished=begun.version if begun else "",
+        shown_by_node=bool(preset and preset.shown_by_node),
+        kubernetes=bool(preset and preset.kubernetes),
+        agent=kind == presets.BEEHIVE,
+        reboots=host.config.target.reboot != "Never",
+        package=package,
+        backups=tuple(list_versions(host.layout.backups)),
+        installation=find_installation(changes),
+        withdrawn=find_withdrawn(changes, version),
+    )
+
+
+def _distribution() -> str:
+    with contextlib.suppress(OSError, ValueError):
+        return platform.freedesktop_os_release()["PRETTY_NAME"]
+    return platform.system()

@@ -1,0 +1,136 @@
+"""Reports host state and logs and records confirmations for the host administrator, with or without a running agent."""
+
+import contextlib
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from beehive.errors import BeehiveError
+from beehive.messages.host import ConfirmationResult, GiveConfirmation, HostState, LastAttempt, LogLines, TargetState
+from modules.upgrader.attempt import confirmation
+from modules.upgrader.attempt.hosts import Hosts
+from modules.upgrader.attempt.record import Record, host_records
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.lock import current_holder
+from modules.upgrader.host.service import Service, Status
+from modules.upgrader.redaction import one_line, without_secrets
+from modules.upgrader.targets import NoSuchTargetError
+
+_NOTHING_WAITING = "there are no valid upgrade tasks to execute"
+"""The same message that KubeEdge returns in this case."""
+
+
+def state_of_all(hosts: Hosts, now: float, version_of: Callable[[str, Host], str] | None = None) -> HostState:
+    """Return the state of the default target, together with a summary of each installed target. Blocks.
+
+    `version_of` lets a running agent supply the versions that it already knows, since running each program is slow.
+    """
+    version_of = version_of or (lambda _, host: host.installed_or_none())
+    targets = tuple(_target_state(name, host, version_of(name, host)) for name, host in hosts.installed().items())
+    return replace(host_state(hosts.any(), now), targets=targets)
+
+
+def _target_state(name: str, host: Host, version: str) -> TargetState:
+    status = Status()
+    with contextlib.suppress(BeehiveError):
+        status = host.services.status(host.service)
+    return TargetState(name=name, service=host.service.name, active=status.active, pid=status.pid, version=version)
+
+
+def latest_logs(hosts: Hosts, lines: int) -> LogLines:
+    """Return the logs of the target that was changed last, or else those of the first installed one. Blocks."""
+    last = next(reversed(host_records(hosts.layout).values()), None)
+    with contextlib.suppress(NoSuchTargetError):
+        if last:
+            return recent_logs(hosts.get(last.target or hosts.targets.own), lines)
+    return recent_logs(next(iter(hosts.installed().values()), None) or hosts.any(), lines)
+
+
+def host_state(host: Host, now: float) -> HostState:
+    """Return the state of the host. Blocks while it queries the binary and the service manager."""
+    status = Status()
+    with contextlib.suppress(BeehiveError):
+        status = host.services.status(host.service)
+    holder = current_holder(host.layout.lock)
+    return HostState(
+        service=host.service.name,
+        active=status.active,
+        pid=status.pid,
+        version=host.installed_or_none(),
+        digest=host.program.digest(),
+        waiting=confirmation.waiting(host.layout),
+        holder=holder.describe(now) if holder else "",
+        last=_last(host),
+    )
+
+
+def decide(host: Host, decision: GiveConfirmation) -> ConfirmationResult:
+    """Persist the administrator's decision on the waiting upgrade. Raises OSError if it could not be stored."""
+    waiting = confirmation.waiting(host.layout)
+    if waiting is None:
+        return ConfirmationResult(problem=_NOTHING_WAITING)
+    if decision.job and decision.job != waiting.job:
+        return ConfirmationResult(
+            problem=f"job {one_line(decision.job)[:64]} is not waiting on this host; job {waiting.job} is"
+        )
+    final = confirmation.save_decision(
+        host.files, host.layout, waiting, confirmed=decision.confirmed, reason=decision.reason
+    )
+    if final.confirmed != decision.confirmed:
+        before = "confirmed" if final.confirmed else "rejected"
+        problem = f"job {waiting.job} was already {before}, and the first decision is final"
+        return ConfirmationResult(job=waiting.job, version=waiting.version, confirmed=final.confirmed, problem=problem)
+    return ConfirmationResult(job=waiting.job, version=waiting.version, confirmed=final.confirmed)
+
+
+def recent_logs(host: Host, lines: int) -> LogLines:
+    """Return the last log lines of the latest keadm run, followed by those of the target service. Blocks."""
+    found: list[str] = []
+    records = list(host_records(host.layout).values())
+    services = [host.service]
+    if records:
+        plan = records[-1].plan
+        with contextlib.suppress(BeehiveError):
+            services.insert(0, host.tool_unit(plan.uid, plan.attempt))
+    for service in services:
+        found += (f"{service.name}: {line}" for line in _tail(host, service, lines))
+    return LogLines(tuple(without_secrets("\n".join(found)).split("\n")) if found else ())
+
+
+def _tail(host: Host, service: Service, lines: int) -> list[str]:
+    try:
+        return [one_line(line) for line in host.services.log_tail(service, lines)]
+    except BeehiveError as error:
+        return [f"the log cannot be read: {error}"]
+
+
+def _last(host: Host) -> LastAttempt | None:
+    ended = [(key, record) for key, record in host_records(host.layout).items() if record.result]
+    if not ended:
+        return None
+    key, record = ended[-1]
+    assert record.result
+    at = record.ended
+    with contextlib.suppress(OSError):
+        at = at or host.layout.record(key).stat().st_mtime
+    return LastAttempt(
+        job=record.plan.job,
+        target=record.target,
+        event=record.plan.action,
+        from_version=record.plan.from_version,
+        to_version=record.plan.to_version,
+        result=_result(record),
+        reason=record.result.reason,
+        at=at,
+        seconds=max(0.0, at - record.began),
+    )
+
+
+def _result(record: Record) -> str:
+    assert record.result
+    if record.result.step == "Upgrade":
+        return "rollback_success" if record.plan.as_upgrade else "upgrade_success"
+    if record.plan.as_upgrade:
+        return "rollback_failed"
+    how = "success" if record.result.ok else "failed"
+    return f"rollback_{how}" if record.plan.event == "Rollback" else f"upgrade_failed_rollback_{how}"

@@ -1,0 +1,275 @@
+"""keadm's persistent record of an attempt, read by a restarted keadm, by old and new agents, and by boot recovery.
+
+A released keadm would resume any record that it can decode as an upgrade. The record and the request of another kind of
+attempt are therefore stored inside an object that it cannot decode, so that it ignores them.
+"""
+
+import contextlib
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from beehive.api.installation import Installation
+from beehive.messages.host import AttemptResult
+from modules.upgrader.attempt.phases import Phase
+from modules.upgrader.host.files import Files
+from modules.upgrader.host.layout import Layout
+from modules.upgrader.host.names import unit_key
+from modules.upgrader.host.probes import ProbeSpec
+from modules.upgrader.host.sequence import next_number
+from modules.upgrader.kinds.configuration.plan import ConfigPlan
+
+_Stored = TypeVar("_Stored")
+
+
+class Plan(Struct, frozen=True, kw_only=True):
+    """The plan of an attempt, with everything that another process needs to finish it or roll it back."""
+
+    job: str = ""
+    """The job's name, or empty if keadm was called directly."""
+    uid: str
+    attempt: int = 0
+    event: str = "Upgrade"
+    """`Upgrade` or `Rollback`, as in KubeEdge's report file."""
+    from_version: str
+    to_version: str
+    old_digest: str
+    """The digest of the binary, or of the configuration file, that the rollback phases restore."""
+    new_digest: str
+    """The digest of the new binary. Empty until a provider that obtains the binary itself has run."""
+    tool: str = "keadm"
+    """The provider, as named by the job's `upgradeTool`."""
+    image: str = ""
+    """The job's image, for providers that fetch it themselves."""
+    backup: str
+    """The version whose backup a rollback restores."""
+    reverting: bool = msgspec.field(default=False, name="turned")
+    """Whether a requested rollback failed and is reverting to the version that it replaced."""
+    as_upgrade: bool = False
+    """Whether this requested rollback is a job's Upgrade step, and its success is reported as that of an upgrade."""
+    timeout: float = 0.0
+    """The job's timeout in seconds, which bounds the unit's start and stop timeouts. It is 0 for a manual attempt."""
+    origin: Installation | None = None
+    """The rollout and release that the attempt belongs to."""
+    config: ConfigPlan | None = None
+    """The configuration update, if the attempt is one. Its versions are then both the one that runs."""
+    packages: tuple[str, ...] = ()
+    """The packages that install the program, or none if it is replaced as a file."""
+    reboot: bool = False
+    """Whether the attempt only reboots the host. It then has no versions."""
+
+    @property
+    def action(self) -> str:
+        """Return what the attempt does: `Upgrade`, `Rollback`, `ConfigUpdate` or `Reboot`."""
+        return "Reboot" if self.reboot else "ConfigUpdate" if self.config else self.event
+
+    @property
+    def changes_program(self) -> bool:
+        """Return whether this is an upgrade or its rollback, which are all that KubeEdge and older releases know."""
+        return self.config is None and not self.reboot
+
+    @property
+    def is_posted(self) -> bool:
+        """Return whether the result goes to `POST /nodeupgrade`, which applies only to jobs from a Beehive cloud.
+
+        A Beehive cloud numbers attempts from 0; those of KubeEdge's CloudCore have -1. CloudCore's route loses the job
+        and node names and swaps the rollback results, so it gets only the agent's report.
+        """
+        return bool(self.job) and self.attempt >= 0 and self.changes_program
+
+
+class Fallback(Struct, frozen=True, kw_only=True):
+    """An older backup that is restored because the one that the plan first named did not come up."""
+
+    directory: str
+    """The name of its directory among the backups."""
+    first: Plan
+    """The plan as it was before."""
+    error: str
+    """Why the first backup failed."""
+
+
+class Record(Struct, frozen=True, kw_only=True):
+    """The progress of an attempt. It is written at every transition, so `phase` may have started but not finished."""
+
+    plan: Plan = msgspec.field(name="order")
+    phase: Phase = Phase.PREPARE
+    starts: int = 0
+    """How many times keadm has started or resumed the attempt."""
+    boots: int = 0
+    """How many boots found the attempt unfinished."""
+    reason: str = ""
+    """Why the upgrade failed, or empty if it has not."""
+    log: tuple[str, ...] = ()
+    """The last log lines of the version that was rolled back. They move to `result` when the attempt ends."""
+    rollback_error: str = msgspec.field(default="", name="undo_problem")
+    """The error that occurred during the rollback, if any."""
+    saved_database: str = ""
+    """The digest of the database copy taken while the old version was stopped, or empty if there is none."""
+    data_since: float = 0.0
+    """The start of the attempt whose database copy this rollback adopted, in seconds since the epoch, or 0."""
+    data_untouched: bool = msgspec.field(default=False, name="at_rest")
+    """Whether only the old version can have accessed the database since it was copied, so no restore is needed."""
+    kept: bool | None = None
+    """Whether a requested rollback saved the version it replaces. None means not yet; False means it was damaged."""
+    began: float = 0.0
+    """The start of the attempt in seconds since the epoch. The host's clock may be wrong."""
+    number: int = 0
+    """A sequence number that increases with each attempt. It is 0 before the start and in older records."""
+    last_run: str | None = None
+    """The service's `Status.run` when it was stopped, or None if unknown. A later run may be of the new version."""
+    stopped_at: float = 0.0
+    """When the service was told to stop, in seconds since the boot `stopped_boot`. Clock changes do not affect it."""
+    stopped_boot: str = ""
+    down: float = 0.0
+    """The downtime in seconds: from `stopped_at`, or from a later reboot, until the service started again."""
+    result: AttemptResult | None = msgspec.field(default=None, name="verdict")
+    announced: str = ""
+    """The content written to the report file before the service's last start. Unused if the agent runs the job."""
+    reported: bool = msgspec.field(default=False, name="told")
+    """Whether the result has been written to the report file."""
+    acknowledged: bool = msgspec.field(default=False, name="answered")
+    """Whether the cloud has responded to keadm's POST of the result. Used only for attempts of a job."""
+    ended: float = 0.0
+    """When the result was reached, in seconds since the epoch. It is 0 while unfinished and in older records."""
+    probes: tuple[ProbeSpec, ...] = ()
+    """The probes that passed before the service was stopped. Every version that is started must pass them."""
+    ignored_probes: tuple[str, ...] = ()
+    """The names of the probes that already failed before the service was stopped."""
+    dependents: tuple[str, ...] = ()
+    """The running units that stopping the service also stopped. They are started again with it."""
+    target: str = ""
+    """The `Layout.target` of the attempt. All targets share one directory of records, as they share the lock."""
+    snapshot: str = ""
+    """A note on the snapshot of the datastore, if the target takes one."""
+    was_healthy: bool = False
+    """Whether the version that the attempt replaces was healthy before it was stopped."""
+    restored: tuple[str, ...] = ()
+    """The directory names of the backups that the rollback has tried to restore."""
+    fallback: Fallback | None = None
+    hook: str = ""
+    """The point, such as `beforeStop`, whose hook was about to run when the record was written."""
+    hook_log: tuple[str, ...] = ()
+    """The last lines that the hooks have printed."""
+    prepared_by_hooks: bool = False
+    """Whether a `beforeStop` hook has succeeded, and no `afterStart` hook has begun to reverse its effect."""
+    reboot_from: str = ""
+    """The ID of the boot in which keadm asked for a reboot, or empty if it has not."""
+    rollback_reboot_from: str = ""
+    """The same for the one reboot of the rollback."""
+    healthy_targets: tuple[str, ...] = ()
+    """The targets that were healthy before a NodeRebootJob rebooted the host."""
+    prepared_targets: tuple[str, ...] = ()
+    """The targets of which a NodeRebootJob has run a `beforeStop` hook with success."""
+
+
+class _Wrapped(Struct, frozen=True):
+    """The stored form that a released keadm cannot decode. It still counts `number` in its sequence."""
+
+    wrapped: msgspec.Raw = msgspec.Raw()
+    number: int = 0
+
+
+def encode_stored(value: Struct, *, wrap: bool, number: int = 0) -> bytes:
+    """Encode a record or a request. With `wrap`, a released keadm cannot decode it."""
+    data = msgspec.json.encode(value)
+    return msgspec.json.encode(_Wrapped(msgspec.Raw(data), number)) if wrap else data
+
+
+def decode_stored(data: bytes, kind: type[_Stored]) -> _Stored:
+    """Decode the output of `encode_stored`. Raises msgspec.MsgspecError."""
+    return msgspec.json.decode(bytes(msgspec.json.decode(data, type=_Wrapped).wrapped) or data, type=kind)
+
+
+def load_record(layout: Layout, key: str) -> Record | None:
+    """Return an attempt's record, or None if it is missing or unreadable."""
+    return _read(layout.record(key))
+
+
+def save_record(files: Files, layout: Layout, key: str, record: Record) -> None:
+    """Replace the record atomically and durably. Raises OSError."""
+    files.directory(layout.records)
+    wrap = layout.runs_kubeadm or not record.plan.changes_program or bool(record.plan.packages)
+    data = encode_stored(record, wrap=wrap, number=record.number)
+    files.replace(layout.record(key), msgspec.json.format(data, indent=1) + b"\n")
+
+
+def all_records(layout: Layout) -> dict[str, Record]:
+    """Return the records of the upgrades and rollbacks of the layout's target by key, oldest first."""
+    found = host_records(layout).items()
+    return {key: record for key, record in found if record.target == layout.target and record.plan.changes_program}
+
+
+def config_records(layout: Layout) -> dict[str, Record]:
+    """Return the records of the configuration updates of the layout's target by key, oldest first."""
+    found = host_records(layout).items()
+    return {key: record for key, record in found if record.target == layout.target and record.plan.config}
+
+
+def host_records(layout: Layout) -> dict[str, Record]:
+    """Return the readable records of all targets by key, oldest first."""
+    found = {path.stem: record for path in layout.records.glob("*.json") if (record := _read(path))}
+    return dict(sorted(found.items(), key=lambda item: (item[1].number, item[1].began)))
+
+
+def numbered(layout: Layout, record: Record) -> Record:
+    """Return the record with the next sequence number and the layout's target, unless it already has a number."""
+    if record.number:
+        return record
+    return replace(record, number=next_number(layout.records.glob("*.json")), target=layout.target)
+
+
+def open_records(layout: Layout) -> dict[str, Record]:
+    """Return the records of attempts that have no result yet, for all targets."""
+    return {key: record for key, record in host_records(layout).items() if record.result is None}
+
+
+def unreported_records(layout: Layout) -> dict[str, Record]:
+    """Return the records whose result has not been written to the report file, for all targets."""
+    return {key: record for key, record in host_records(layout).items() if record.result and not record.reported}
+
+
+def unacknowledged(layout: Layout) -> Record | None:
+    """Return the record of the latest job attempt if the cloud has not yet responded to the POST of its result."""
+    last = next((one for one in reversed(host_records(layout).values()) if one.plan.job), None)
+    return last if last and last.plan.is_posted and last.result and last.reported and not last.acknowledged else None
+
+
+def delete_record(files: Files, layout: Layout, key: str) -> None:
+    """Delete an attempt's saved database and configuration, and then its record, so that no copy is left unowned."""
+    files.remove(layout.saved_database(key))
+    for copy in layout.config_copies.glob(f"{key}.*"):
+        files.remove(copy)
+    files.remove(layout.record(key))
+
+
+def prune_records(files: Files, layout: Layout, keep: int) -> None:
+    """Delete the records, copies and requests of all but the target's last `keep` finished attempts of each kind."""
+    records = host_records(layout)
+    forgotten: list[str] = []
+    own = {key: record for key, record in records.items() if record.target == layout.target}
+    for of_kind in (
+        [key for key, record in own.items() if record.plan.changes_program],
+        [key for key, record in own.items() if record.plan.config],
+        [key for key, record in records.items() if record.plan.reboot],
+    ):
+        ended = [key for key in of_kind if records[key].result]
+        forgotten += ended[: max(0, len(ended) - keep)]
+    needed = {_unit(record) for key, record in records.items() if key not in forgotten}
+    for key in forgotten:
+        delete_record(files, layout, key)
+        if (unit := _unit(records[key])) not in needed:
+            files.remove(layout.request(unit))
+
+
+def _unit(record: Record) -> str:
+    return unit_key(record.plan.uid, record.plan.attempt)
+
+
+def _read(path: Path) -> Record | None:
+    with contextlib.suppress(OSError, msgspec.MsgspecError):
+        return decode_stored(path.read_bytes(), Record)
+    return None

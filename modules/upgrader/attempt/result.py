@@ -1,0 +1,83 @@
+"""Pure functions that build the result of an attempt and its message."""
+
+from beehive.messages.host import AttemptResult
+from beehive.text import shortened
+from modules.upgrader.attempt.phases import UNDO, Phase
+from modules.upgrader.attempt.record import Fallback, Record
+from modules.upgrader.host.names import keadm_command
+from modules.upgrader.redaction import MAX_REASON, sanitised
+
+REVERT_REASON = "the cloud found the Node unhealthy"
+ROLLED_BACK = "RolledBack"
+ROLLBACK_FAILED = "RollbackFailed"
+CONTROL_PLANE_HALTED = "ControlPlaneHalted"
+HOOK_FAILED, REBOOT_FAILED = "HookFailed", "RebootFailed"
+
+
+def result_of(record: Record, installed: str, running: str = "", repair: str = "") -> AttemptResult:
+    """Return the result for the record's terminal phase.
+
+    `installed` and `running` are the versions of the installed binary and the running process, or empty if unknown.
+    `repair` is the repair command to suggest. In the result, `from_version` is the version before the attempt and
+    `to_version` is the one installed after it.
+    """
+    plan = record.plan
+    before, step = plan.from_version, "RollBack"
+    if record.phase is Phase.ROLLED_BACK and record.fallback:
+        return AttemptResult(step, True, ROLLED_BACK, _fallen_back(record, record.fallback), before, plan.backup)
+    if record.phase is Phase.DONE or (record.phase is Phase.ROLLED_BACK and plan.as_upgrade and not plan.reverting):
+        return AttemptResult("Upgrade", True, "", "", before, plan.to_version)
+    if record.phase is Phase.ROLLED_BACK:
+        return AttemptResult(step, True, ROLLED_BACK, sanitised(record.reason), before, plan.backup)
+    return AttemptResult(
+        step, False, ROLLBACK_FAILED, _explained(record, installed, running, repair), before, installed
+    )
+
+
+def ignored_probes(record: Record) -> str:
+    """Describe the probes that did not count, or return an empty string if there are none."""
+    names = ", ".join(record.ignored_probes)
+    return f"ignored probes that already failed before: {names}" if names else ""
+
+
+def rollback_reason(record: Record, starts: int) -> str:
+    """Return the reason for rolling back a resumed upgrade. A requested rollback has no reason."""
+    if record.plan.event == "Rollback":
+        return ""
+    what = "upgrade" if record.plan.changes_program else "update"
+    if starts > 1 and record.phase not in UNDO:
+        return f"the {what} was interrupted {starts - 1} times, last in {record.phase.value}"
+    return f"the {what} was interrupted"
+
+
+def _fallen_back(record: Record, fallback: Fallback) -> str:
+    """Explain why the host runs an older backup. That it does is never truncated."""
+    outcome = f"; restored the last healthy backup, {record.plan.backup}, with its data"
+    causes = [sanitised(cause) for cause in (record.reason, f"rollback: {fallback.error}") if cause]
+    each = (MAX_REASON - len(outcome)) // len(causes) - 2
+    return "; ".join(shortened(cause, each) for cause in causes) + outcome
+
+
+def _explained(record: Record, installed: str, running: str, repair: str) -> str:
+    """Explain why the upgrade and the rollback failed. Each cause is shortened separately, so both remain visible."""
+    advice = _advice(installed, running, repair or rollback_to(record.plan.backup, record.target))
+    first, undo = sanitised(record.reason), sanitised(record.rollback_error or "unknown")
+    label = "; rollback failed: " if first else "rollback failed: "
+    budget = MAX_REASON - len(label) - len(advice)
+    first = shortened(first, max(budget // 3, budget - len(undo)))
+    return f"{first}{label}{shortened(undo, budget - len(first))}{advice}"
+
+
+def rollback_to(backup: str, target: str = "") -> str:
+    """Return the command that restores a backup."""
+    return keadm_command("rollback", target) + (f" --historical-version {backup}" if backup else "")
+
+
+def with_repair_advice(problem: str, installed: str, running: str, command: str) -> str:
+    """Append the running and installed versions and a repair command to an error. Only the error is truncated."""
+    advice = _advice(installed, running, command)
+    return f"{shortened(sanitised(problem), MAX_REASON - len(advice))}{advice}"
+
+
+def _advice(installed: str, running: str, command: str) -> str:
+    return f"; runs: {running or 'nothing'}; on disk: {installed or 'unknown version'}; to fix: {command}"

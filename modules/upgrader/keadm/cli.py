@@ -1,0 +1,149 @@
+"""The command line of `keadm` on an edge host. It accepts the flags of KubeEdge's keadm."""
+
+import argparse
+import logging
+import sys
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from beehive import config as configuration
+from beehive.errors import (
+    EXIT_BUSY,
+    EXIT_CONFIG,
+    EXIT_FAILED,
+    EXIT_RUNTIME,
+    BeehiveError,
+    ConfigError,
+    RuntimeFailedError,
+)
+from modules.upgrader.config import Config, with_agent_proxy
+from modules.upgrader.host.lock import Busy
+from modules.upgrader.keadm import commands, enabling, recovery
+from modules.upgrader.targets import Targets
+
+_SETTINGS = Path("/etc/beehive/edge.yaml")
+_IMAGE = "kubeedge/installation-package"
+
+
+def run(argv: Sequence[str]) -> int:
+    """Parse the arguments, run the command, print any error and return the exit code."""
+    try:
+        arguments = _parser().parse_args(argv)
+    except SystemExit as end:  # argparse has printed help or usage
+        return int(end.code or 0)
+    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)-5s %(name)s  %(message)s")
+    try:
+        command: Callable[[argparse.Namespace, Config | None], int] = arguments.command
+        return command(arguments, None if getattr(arguments, "request", None) else _settings_or_default(arguments))
+    except ConfigError as error:
+        return _fail(error, EXIT_CONFIG)
+    except Busy as error:
+        return _fail(error, EXIT_BUSY)
+    except RuntimeFailedError as error:
+        return _fail(error, EXIT_RUNTIME)
+    except BeehiveError as error:
+        return _fail(error, EXIT_FAILED)
+    except OSError as error:
+        where = f"{error.filename}: " if error.filename else ""
+        return _fail(f"{where}{error.strerror or error}", EXIT_FAILED)
+
+
+def _fail(problem: object, code: int) -> int:
+    print(problem, file=sys.stderr)
+    return code
+
+
+def _settings_or_default(arguments: argparse.Namespace) -> Config:
+    """Load the settings. `keadm recover` falls back to the defaults, so a broken file cannot block recovery."""
+    try:
+        return _settings(arguments)
+    except ConfigError as error:
+        if arguments.command is not recovery.command:
+            raise
+        print(error, file=sys.stderr)
+        return Config(root=arguments.root or "/")
+
+
+def _settings(arguments: argparse.Namespace) -> Config:
+    """Load the `upgrader` section of the agent's configuration file and apply the flags on top."""
+    path: Path = arguments.settings or _SETTINGS
+    is_needed = path.exists() or arguments.settings is not None
+    source = configuration.read_source(path) if is_needed else configuration.Source(str(path))
+    flags = {"upgrader.root": arguments.root} if arguments.root else {}
+    source = replace(source, flags=flags)
+    loaded: Config = configuration.load({"upgrader": Config}, with_agent_proxy(source), others=True)["upgrader"]
+    if "target" in arguments:  # The other commands concern all targets.
+        loaded = Targets(loaded).settings(arguments.target)
+    return replace(loaded, target=replace(loaded.target, config=arguments.config)) if arguments.config else loaded
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(
+        prog="keadm",
+        description="Upgrade, back up or roll back the target program on this edge host.",
+        allow_abbrev=False,
+    )
+    actions = parser.add_subparsers(required=True, metavar="ACTION")
+    backup = _action(actions, "backup", "back up the installed version")
+    backup.set_defaults(command=commands.backup)
+    upgrade = _action(actions, "upgrade", "install another version, and roll back automatically if it fails")
+    upgrade.set_defaults(command=commands.upgrade)
+    upgrade.add_argument("--toVersion", dest="to_version", default="", metavar="VERSION", help="for example v1.23.0")
+    upgrade.add_argument("--image", default="", help=f"repository (default {_IMAGE}, or the one that --target allows)")
+    upgrade.add_argument("--image-digest", default="", metavar="sha256:…", help="require this image digest")
+    upgrade.add_argument("--force", action="store_true", help="do not ask for confirmation")
+    upgrade.add_argument("--request", type=Path, metavar="FILE", help="run the request that the agent wrote")
+    _deprecated(upgrade)
+    rollback = _action(actions, "rollback", "restore a version from its backup")
+    rollback.set_defaults(command=commands.rollback)
+    rollback.add_argument("--historical-version", default="", metavar="VERSION", help="default: the latest backup")
+    recover = actions.add_parser("recover", help="finish or roll back an interrupted operation; runs at every boot")
+    recover.add_argument("what", choices=("edge",), metavar="edge", help="this host")
+    _common(recover)
+    recover.set_defaults(command=recovery.command)
+    control = actions.add_parser("ctl", help="confirm or reject the upgrade that is waiting", allow_abbrev=False)
+    control.add_argument("word", choices=("confirm", "reject"))
+    control.add_argument("--reason", default="", help="the reason for a rejection")
+    _common(control)
+    control.set_defaults(command=commands.control)
+    _targets(actions.add_parser("targets", help="list the programs that can be upgraded", allow_abbrev=False))
+    return parser
+
+
+def _targets(targets: argparse.ArgumentParser) -> None:
+    targets.add_argument("--detect", action="store_true", help="first enable the presets whose units are in use")
+    targets.add_argument(
+        "--allow", action="append", default=[], type=enabling.allowance, metavar="TARGET=REPOSITORY",
+        help="enable a preset and set the repositories from which it may be installed; can be repeated",
+    )  # fmt: skip
+    targets.add_argument("--quiet", action="store_true", help=argparse.SUPPRESS)  # The installer restarts the agent.
+    _common(targets)
+    targets.set_defaults(command=enabling.command)
+
+
+def _action(
+    actions: "argparse._SubParsersAction[argparse.ArgumentParser]", name: str, text: str
+) -> argparse.ArgumentParser:
+    action = actions.add_parser(name, help=text, description=text, allow_abbrev=False)
+    action.add_argument("what", choices=("edge",), metavar="edge", help="this host")
+    _common(action)
+    action.add_argument("--target", default="", metavar="NAME", help="the program, if it is not the default target")
+    action.add_argument("--dry-run", action="store_true", help="print what would be done, and change nothing")
+    action.add_argument("--pre-run", type=Path, metavar="PROGRAM", help="run this program first; it must succeed")
+    action.add_argument("--post-run", type=Path, metavar="PROGRAM", help="run this program after success")
+    return action
+
+
+def _common(action: argparse.ArgumentParser) -> None:
+    action.add_argument("--config", default="", metavar="FILE", help="the target's configuration file (edgecore.yaml)")
+    action.add_argument("--settings", type=Path, metavar="FILE", help=f"Beehive's settings file (default {_SETTINGS})")
+    action.add_argument("--root", default="", metavar="DIR", help="the root directory of the host (default /)")
+
+
+def _deprecated(upgrade: argparse.ArgumentParser) -> None:
+    """Accept the flags that KubeEdge's v1alpha1 jobs pass. All are ignored, but `--upgradeID` skips the prompt."""
+    for flag in ("--upgradeID", "--historyID", "--fromVersion", "--type"):
+        upgrade.add_argument(flag, default="", help=argparse.SUPPRESS)
+    upgrade.add_argument("--disable-backup", action="store_true", help=argparse.SUPPRESS)

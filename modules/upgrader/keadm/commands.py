@@ -1,0 +1,319 @@
+"""Implements keadm's `upgrade`, `rollback`, `backup` and `ctl` commands."""
+
+import argparse
+import asyncio
+import contextlib
+import os
+import subprocess
+import sys
+import time
+import uuid
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from beehive.api.nodeupgradejob import DEFAULT_IMAGE
+from beehive.api.version import is_newer
+from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE, BeehiveError, RejectedError, RuntimeFailedError
+from beehive.messages.host import AttemptResult, GiveConfirmation
+from modules.upgrader.agent.status import decide
+from modules.upgrader.attempt.change import MANUAL_LIMIT
+from modules.upgrader.attempt.deferral import DeferredError, note_deferral
+from modules.upgrader.attempt.inspection import is_healthy
+from modules.upgrader.attempt.manual_rollback import replaced_backup
+from modules.upgrader.attempt.record import Plan, load_record, save_record
+from modules.upgrader.attempt.request import Request, read_request
+from modules.upgrader.attempt.result import HOOK_FAILED, ignored_probes, rollback_to
+from modules.upgrader.config import Config
+from modules.upgrader.host import checks, preflight
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.lock import Holder, Lock, held
+from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, checked_version
+from modules.upgrader.host.ownership import ownership_note
+from modules.upgrader.host.process import boot_id
+from modules.upgrader.keadm import dry_run
+from modules.upgrader.keadm.attempts import finish_interrupted, run_request
+from modules.upgrader.keadm.reexec import is_called_by_target, run_in_unit
+from modules.upgrader.redaction import describe_error, sanitised
+from modules.upgrader.versions import planning
+from modules.upgrader.versions.prune import prune_staged
+from modules.upgrader.versions.report_file import report, write_report
+from modules.upgrader.versions.restore import describe_copy
+
+_HOOK_TIMEOUT = 600.0
+
+
+def upgrade(arguments: argparse.Namespace, config: Config | None) -> int:
+    """Run `keadm upgrade edge`, from a request file or from command-line flags."""
+    if config is None:
+        request, config = read_request(arguments.request)
+        return _by_request(Host(config), request)
+    if not arguments.to_version:
+        print(f"Specify the version: {KEADM_COMMAND} upgrade edge --toVersion v1.23.0", file=sys.stderr)
+        return EXIT_USAGE
+    version = checked_version(arguments.to_version)
+    host = Host(config)
+    arguments.image = arguments.image or _default_image(host)
+    if arguments.dry_run:
+        return _print_dry_run(dry_run.upgrade(host, version, arguments.image, arguments.image_digest))
+    if not (arguments.force or arguments.upgradeID or _confirmed(host, version)):
+        return EXIT_OK
+    host.files.directory(host.layout.etc)
+    with held(host.layout.lock, _holder("Upgrade")) as lock:
+        finish_interrupted(host)
+        return _upgrade_manually(host, arguments, version, lock)
+
+
+def rollback(arguments: argparse.Namespace, config: Config | None) -> int:
+    """Run `keadm rollback edge`."""
+    assert config is not None
+    host = Host(config)
+    if arguments.dry_run:
+        to = arguments.historical_version or planning.last_backup(host, host.installed_or_none() or "unknown")
+        return _print_dry_run(dry_run.rollback(host, checked_version(to)))
+    host.files.directory(host.layout.etc)
+    with held(host.layout.lock, _holder("RollBack")) as lock:
+        finish_interrupted(host)
+        installed = host.installed_or_none() or "unknown"
+        if (
+            not arguments.historical_version
+            and is_called_by_target(host)
+            and planning.matches_latest_backup(host, installed)
+        ):
+            # EdgeCore requests a rollback after any failed upgrade, even one that changed nothing. Do not restore an
+            # older backup in that case.
+            print(f"{host.service.name} is at {installed}, the same as its latest backup; nothing to roll back.")
+            write_report(host.files, host.layout, report("Rollback", installed, installed))
+            return _post_run(arguments)
+        try:
+            to = arguments.historical_version or planning.last_backup(host, installed)
+            plan = planning.rollback(host, str(uuid.uuid4()), installed, checked_version(to))
+            _run_hook(arguments.pre_run)
+            preflight.check_rollback(host, plan.old_digest)
+        except BeehiveError as error:
+            write_report(
+                host.files, host.layout, report("Rollback", installed, arguments.historical_version, str(error))
+            )
+            raise
+        return _finish(host, arguments, run_in_unit(host, plan, lock), plan)
+
+
+def backup(arguments: argparse.Namespace, config: Config | None) -> int:
+    """Run `keadm backup edge`."""
+    assert config is not None
+    host, installed = Host(config), "unknown"
+    if arguments.dry_run:
+        return _print_dry_run(dry_run.backup(host))
+    host.files.directory(host.layout.etc)
+    with held(host.layout.lock, _holder("BackUp")):
+        finish_interrupted(host)
+        try:
+            installed = host.current().version
+            _run_hook(arguments.pre_run)
+            made = host.back_up(installed)
+        except (BeehiveError, OSError) as error:
+            write_report(host.files, host.layout, report("Backup", "", installed, sanitised(str(error))))
+            raise
+        write_report(host.files, host.layout, report("Backup", "", installed))
+    print(f"Saved {made.version}: {made.summary()} in {host.layout.backup(installed)}")
+    if not made.is_rollback_point:
+        print(f"Warning: {host.service.name} is not healthy, so this backup is not a rollback point.", file=sys.stderr)
+    return _post_run(arguments)
+
+
+def control(arguments: argparse.Namespace, config: Config | None) -> int:
+    """Run `keadm ctl confirm|reject`, which records the administrator's decision on the waiting upgrade."""
+    assert config is not None
+    confirmed = arguments.word == "confirm"
+    decided = decide(Host(config), GiveConfirmation(confirmed=confirmed, reason=arguments.reason))
+    if decided.problem:
+        raise RejectedError(decided.problem)
+    print(f"{'Confirmed' if confirmed else 'Rejected'}: job {decided.job}, to {decided.version}.")
+    return EXIT_OK
+
+
+def _default_image(host: Host) -> str:
+    """Return KubeEdge's image, which for packages means none, or the one repository that a named target allows."""
+    allowed = host.config.images.allow
+    if not host.layout.target or host.layout.packages:
+        return DEFAULT_IMAGE
+    if len(allowed) != 1 or "*" in allowed[0]:
+        raise RejectedError(f"Specify the image of target {host.layout.target} with --image REPOSITORY")
+    return allowed[0]
+
+
+def _print_dry_run(steps: list[str]) -> int:
+    print("Nothing is changed (--dry-run). This would be done:")
+    for line in steps:
+        print(f"  {line}")
+    return EXIT_OK
+
+
+def _by_request(host: Host, request: Request) -> int:
+    key = attempt_key(request.uid, request.attempt)
+    record = load_record(host.layout, key)
+    if record is None or record.result is None or not record.reported or planning.is_revert_pending(request, record):
+        try:
+            host.files.directory(host.layout.etc)
+            with held(host.layout.lock, _holder("RollBack" if request.undo else "Upgrade", request)):
+                finish_interrupted(host, excluding=key)
+                result = run_request(host, request)
+        except DeferredError as deferral:
+            note_deferral(host, request.uid, request.attempt, deferral)
+            raise
+        except OSError as error:
+            if is_healthy(host):  # Restarting keadm would only stop the healthy service again.
+                raise
+            # This exit code makes the unit restart keadm, since nothing else would bring the service back.
+            raise RuntimeFailedError(describe_error(error)) from error
+    else:
+        result = record.result  # Only the reporting remains.
+    if request.config or request.reboot:
+        done = "The host has rebooted." if request.reboot else f"{host.service.name} runs with its new configuration."
+        print(result.reason or done)
+        return EXIT_OK if result.step == "Upgrade" else EXIT_FAILED
+    code = _print_result(result, host)
+    if request.job:  # A manual attempt has no job to report to.
+        _report_to_cloud(host, key)  # This delays nothing: the lock is released and the result is persisted.
+    return code
+
+
+def _report_to_cloud(host: Host, key: str) -> None:
+    from modules.upgrader.keadm.cloud_report import post_result  # noqa: PLC0415 - loads an HTTP client
+
+    record = load_record(host.layout, key)
+    if record is None or not record.plan.is_posted:
+        return
+    if record.result and not record.acknowledged and post_result(host, record.plan, record.result):
+        with contextlib.suppress(OSError):  # On failure, the result is posted again later.
+            ended = record.ended or host.layout.record(key).stat().st_mtime
+            save_record(host.files, host.layout, key, replace(record, acknowledged=True, ended=ended))
+
+
+def _upgrade_manually(host: Host, arguments: argparse.Namespace, version: str, lock: Lock) -> int:
+    installed = "unknown"
+    try:
+        preflight.check_service(host)
+        current = host.current()
+        installed = current.version
+        if host.is_at(version, current):
+            print(f"{host.service.name} is already at {version}; nothing to do.")
+            write_report(host.files, host.layout, report("Upgrade", installed, version))
+            return EXIT_OK
+        _run_hook(arguments.pre_run)  # The hook may be what makes the program's directory writable.
+        preflight.check_replaceable(host)
+        prune_staged(host, installed, version)
+        digest = asyncio.run(_stage(host, version, arguments.image, arguments.image_digest))
+        digest = _check_packages(host, installed, version, digest)
+    except (BeehiveError, OSError) as error:
+        write_report(host.files, host.layout, report("Upgrade", installed, version, sanitised(str(error))))
+        raise
+    plan = planning.manual_upgrade(host, str(uuid.uuid4()), installed, version, digest)
+    return _finish(host, arguments, run_in_unit(host, plan, lock), plan)
+
+
+async def _stage(host: Host, version: str, image: str, pin: str) -> str:
+    """Stage and verify the binary and return its digest. The image is fetched only if it is not staged yet."""
+    from modules.upgrader.staging import further_images, stager  # noqa: PLC0415 - loads the image client
+    from modules.upgrader.staging.images import check_digest  # noqa: PLC0415
+
+    request = stager.image_request(image, version, None)
+    access = replace(stager.access_of(host.config), use_hub=False)
+    digest = ""
+    if stager.uses_image(host, image):
+        staged = await stager.ensure_staged(host, replace(request, pin=check_digest(pin) if pin else ""), access)
+        if isinstance(staged, checks.CheckFailure):
+            raise RejectedError(staged.reason)
+        digest = staged.program
+    elif pin:
+        raise RejectedError("--image-digest needs the image that has the packages; add --image REPOSITORY")
+    if failure := await further_images.stage(host, version, access):
+        raise RejectedError(failure.reason)
+    return digest
+
+
+def _check_packages(host: Host, installed: str, version: str, digest: str) -> str:
+    """Download the target's packages, or warn that a package owns its program. Return the new program's digest."""
+    from modules.upgrader.kinds.packages import target  # noqa: PLC0415 - loads the image client
+
+    if not host.layout.packages:
+        if note := ownership_note(host):
+            print(f"Warning: {note}.", file=sys.stderr)
+        return digest
+    packages = target.check_target(host, MANUAL_LIMIT)
+    transaction = target.fetch_upgrade(host, packages, installed, version, from_image=bool(digest))
+    print(f"Downloaded {', '.join(str(one.package) for one in transaction.install) or 'no package'}.")
+    if note := target.warning(transaction):
+        print(f"Warning: {note}.", file=sys.stderr)
+    return ""  # It is known only after the installation.
+
+
+def _confirmed(host: Host, version: str) -> bool:
+    installed = host.current_or_none().version
+    older = " (a downgrade)" if installed and is_newer(installed, version) else ""
+    change = f"{installed or 'unknown version'} → {version}{older}"
+    print(f"{host.service.name} on this host: {change}. The service will be restarted.")
+    print("Are you sure you want to proceed? [y/N]: ", end="", flush=True)
+    return sys.stdin.readline().strip() in ("y", "Y")
+
+
+def _finish(host: Host, arguments: argparse.Namespace, result: AttemptResult, plan: Plan) -> int:
+    record = load_record(host.layout, attempt_key(plan.uid, plan.attempt))
+    more = (
+        f" The replaced version and its data are saved in {replaced_backup(host.layout, plan)}."
+        if record and record.kept
+        else ""
+    )
+    if record and record.data_since:
+        more += (
+            f" The restored data are {describe_copy(record.data_since)}."
+            f" To restore the backup's data, run: {rollback_to(plan.backup, host.layout.target)}"
+        )
+    code = _print_result(result, host, more)
+    if record and record.snapshot:
+        print(f"Before the upgrade, {record.snapshot}.")
+    if record and record.ignored_probes:
+        print(f"Warning: {ignored_probes(record)}.", file=sys.stderr)
+    return _post_run(arguments) if code == EXIT_OK else code
+
+
+def _print_result(result: AttemptResult, host: Host, more: str = "") -> int:
+    name = host.service.name
+    if result.step == "Upgrade":
+        print(f"{name} is upgraded: {result.from_version} → {result.to_version}.")
+        return EXIT_OK
+    if result.ok and not result.reason:
+        print(f"{name} is rolled back: {result.from_version} → {result.to_version}.{more}")
+        return EXIT_OK
+    if result.ok and result.code != HOOK_FAILED:
+        print(f"Rolled back; {name} {result.to_version} is running again. {result.reason}", file=sys.stderr)
+    else:
+        print(result.reason, file=sys.stderr)
+    if host.layout.runs_kubeadm and result.log:  # The reason has room for only one of kubeadm's findings.
+        print(*result.log, sep="\n", file=sys.stderr)
+    return EXIT_FAILED
+
+
+def _post_run(arguments: argparse.Namespace) -> int:
+    try:
+        _run_hook(arguments.post_run)
+    except BeehiveError as error:
+        print(f"{error} (the operation succeeded and is not rolled back)", file=sys.stderr)
+    return EXIT_OK
+
+
+def _run_hook(program: Path | None) -> None:
+    """Run a `--pre-run` or `--post-run` hook without a shell. Raises RejectedError if it fails."""
+    if program is None:
+        return
+    try:
+        done = subprocess.run([program.absolute()], stdin=subprocess.DEVNULL, timeout=_HOOK_TIMEOUT, check=False)
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise RejectedError(f"{program} could not be run: {error}") from error
+    if done.returncode:
+        raise RejectedError(f"{program} exited with code {done.returncode}")
+
+
+def _holder(step: str, request: Request | None = None) -> Holder:
+    holder = Holder(step=step, pid=os.getpid(), boot=boot_id(), since=time.time())
+    return replace(holder, job=request.job, uid=request.uid, attempt=request.attempt) if request else holder

@@ -1,0 +1,186 @@
+"""Describes what a command would do, for `--dry-run`. Nothing is written, not even the lock file."""
+
+import asyncio
+import shlex
+import time
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from beehive.api.version import same
+from beehive.errors import RejectedError
+from modules.upgrader.attempt.change import MANUAL_LIMIT
+from modules.upgrader.attempt.hooks import AFTER_INSTALL, AFTER_ROLLBACK, AFTER_START, BEFORE_STOP, command_of, hooks_of
+from modules.upgrader.attempt.record import open_records
+from modules.upgrader.host import checks, kubeadm, preflight, reboots
+from modules.upgrader.host.backup import load_backup, size_of_installed
+from modules.upgrader.host.files import digest_of
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.lock import Busy, current_holder
+from modules.upgrader.host.ownership import ownership_note
+from modules.upgrader.versions.restore import describe_copy, unrestored_copy
+
+_MB = 1_000_000
+
+
+def backup(host: Host) -> list[str]:
+    """Return the steps of a backup. Raises the same precondition errors as the real command."""
+    _check_free(host)
+    installed = host.current().version
+    return [*_interrupted(host), f"save {installed}: {_size(host)} to {host.layout.backup(installed)}"]
+
+
+def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
+    """Return the steps of an upgrade, or raise its precondition errors. The image is resolved but not fetched."""
+    from modules.upgrader.kinds.packages import target  # noqa: PLC0415
+    from modules.upgrader.staging import further_images, stager  # noqa: PLC0415 - loads the image client
+
+    _check_free(host)
+    preflight.check_service(host)
+    current = host.current()
+    installed = current.version
+    if host.is_at(version, current) and not open_records(host.layout):
+        return [f"{host.service.name} is already at {version}: nothing to do"]
+    preflight.check_replaceable(host)
+    staged, image_size = _staging(host, version, image, pin)
+    failure = checks.check_disk_space(stager.disk_space(host, version, image_size))
+    if failure:
+        raise RejectedError(failure.reason)
+    if host.layout.packages:
+        target.check_target(host, MANUAL_LIMIT)
+    stop, change, start = _swapped(host, _installs(host, version) or f"replace {_place(host)} with {version}")
+    return [
+        *(f"warning: {advice}" for advice in (preflight.kubeadm_advice(host), ownership_note(host)) if advice),
+        *_interrupted(host),
+        *staged,
+        *(f"fetch {image.name}, which {version} needs" for image in further_images.missing(host, version)),
+        f"save {installed}: {_size(host)} to {host.layout.backup(installed)}",
+        *(["take a snapshot of the datastore, if it is on this host"] if host.config.target.snapshot else []),
+        *_hooks(host, BEFORE_STOP, version),
+        *_kubeadm(host),
+        stop,
+        change,
+        *_hooks(host, AFTER_INSTALL, version),
+        *_reboot(host),
+        start,
+        *_hooks(host, AFTER_START, version),
+        f"if any step fails, restore {installed} with its configuration, database and unit",
+        *_hooks(host, AFTER_ROLLBACK, installed),
+    ]
+
+
+def _staging(host: Host, version: str, image: str, pin: str) -> tuple[list[str], int]:
+    """Return the steps that obtain the new version, and the bytes of the image that are still to be fetched."""
+    from modules.upgrader.staging import stager  # noqa: PLC0415 - loads the image client
+    from modules.upgrader.staging.images import check_digest  # noqa: PLC0415
+
+    if not stager.uses_image(host, image):
+        return [f"download the packages of {version} and of the installed version from this host's repositories"], 0
+    request = stager.image_request(image, version, None)
+    request = replace(request, pin=check_digest(pin) if pin else "")
+    stager.check_policy(host.config.images, request, host.layout.target)
+    found = asyncio.run(stager.find(host, request))
+    if isinstance(found, stager.Extracted):
+        if not host.layout.packages:
+            preflight.check_flags(host, host.layout.started(version))
+        return [f"use the program already staged from {found.image}"], 0
+    return [f"fetch {found.reference} from {found.source}: {found.size / _MB:.1f} MB"], found.size
+
+
+def _installs(host: Host, version: str) -> str:
+    names = ", ".join(host.layout.packages)
+    return names and f"install {version} of the packages {names}, with the dependencies that they need"
+
+
+def rollback(host: Host, to: str) -> list[str]:
+    """Return the steps of a rollback. Raises the same precondition errors as the real command."""
+    _check_free(host)
+    saved = load_backup(host.layout, to)
+    preflight.check_rollback(host, saved.executable.sha256)
+    changed = [saved.executable.origin] if host.program.digest() != saved.executable.sha256 else []
+    changed += [
+        file.origin
+        for file in (*saved.files, *saved.further)
+        if file.role in ("config", "unit", "tool") and file.name and digest_of(_below(host, file.origin)) != file.sha256
+    ]
+    left = unrestored_copy(host.layout, to)
+    data = f" ({describe_copy(left[1].began)})" if left else ""
+    changed += [f"{file.origin}{data}" for file in saved.files if file.role == "database" and file.name]
+    what = ", ".join(changed) or "nothing, because the host matches the backup"
+    stop, change, start = _swapped(host, f"restore from {host.layout.backup(to)}: {what}")
+    installed = host.installed_or_none()
+    before = [*_interrupted(host), *_hooks(host, BEFORE_STOP, to), stop]
+    after = [*filter(None, (_installs(host, to), change)), *_reboot(host), start, *_hooks(host, AFTER_ROLLBACK, to)]
+    if not installed:  # The installed binary is broken, so it is not saved as a fallback.
+        return [*before, *after]
+    path = host.layout.replaced if same(installed, to) else host.layout.backup(installed)
+    keep = f"save {installed}: {_size(host)} to {path}"
+    return [*before, keep, *after, f"if any step fails, restore {installed}"]
+
+
+def _hooks(host: Host, point: str, version: str) -> list[str]:
+    return [
+        f"run the {point} hook, for at most {hook.timeout:g} s: {shlex.join(command_of(host, hook, version))}"
+        for hook in hooks_of(host)[point]
+    ]
+
+
+def _reboot(host: Host) -> list[str]:
+    policy = host.config.target.reboot
+    if policy == "Never":
+        return []
+    reboots.check_possible(host.config)
+    return ["reboot the host" + (", if a reboot is pending by then" if policy == "IfRequired" else "")]
+
+
+def _kubeadm(host: Host) -> list[str]:
+    if not host.layout.runs_kubeadm:
+        return []
+    check = "check the cluster's version, and that kubeadm would overwrite no edit"
+    if not kubeadm.is_control_plane(host.layout):
+        return [check, "run kubeadm upgrade node, and replace kubeadm and kubectl"]
+    return [
+        check,
+        "pull the control plane's images, and save its certificates, its manifests and a snapshot of a local etcd",
+        "run kubeadm upgrade apply, or kubeadm upgrade node if another host has done that; this cannot be undone",
+        "replace kubeadm and kubectl",
+    ]
+
+
+def _below(host: Host, origin: str) -> Path:
+    return host.layout.below(origin)
+
+
+def _check_free(host: Host) -> None:
+    holder = current_holder(host.layout.lock)
+    if holder:
+        raise Busy(holder, time.time())
+
+
+def _interrupted(host: Host) -> list[str]:
+    """List the interrupted attempts that would be finished first."""
+    return [
+        f"first finish what was interrupted in {record.phase.value}: {_origin(record.plan.job, record.plan.attempt)}"
+        for record in open_records(host.layout).values()
+    ]
+
+
+def _origin(job: str, attempt: int) -> str:
+    return f"job {job}, attempt {attempt}" if job else "started manually"
+
+
+def _swapped(host: Host, change: str) -> list[str]:
+    name, soak = host.service.name, host.config.soak
+    dependents = ", ".join(host.services.dependents(host.service))
+    probes = ", ".join(probe.name for probe in host.probes(host.services.status(host.service)))
+    stop = f"stop {name}" + (f", and with it {dependents}, which will be started again" if dependents else "")
+    start = f"start {name}, which must stay up for {soak:g} s without a restart"
+    return [stop, change, start + (f" and pass those of these probes that pass now: {probes}" if probes else "")]
+
+
+def _place(host: Host) -> Path:
+    return host.layout.link or host.layout.executable
+
+
+def _size(host: Host) -> str:
+    return f"{size_of_installed(host.layout) / _MB:.1f} MB"

@@ -1,0 +1,122 @@
+"""Implements `keadm targets`, which lists the host's targets and, for the installer, enables those that it finds."""
+
+import argparse
+import contextlib
+import sys
+
+import msgspec
+import yaml
+from msgspec.structs import replace
+
+from beehive.config import Duration
+from beehive.errors import EXIT_OK, EXIT_USAGE, RejectedError, UnavailableError
+from modules.upgrader import presets
+from modules.upgrader.attempt.hosts import Hosts
+from modules.upgrader.config import Config, NamedTarget
+from modules.upgrader.host import kubeadm
+from modules.upgrader.host.files import Files
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.names import KEADM_COMMAND
+from modules.upgrader.host.service import Service
+from modules.upgrader.targets import Targets, as_stored, enabled_file, load_enabled
+
+_HEAD = f"""\
+# The targets that were found on this host. `{KEADM_COMMAND} targets --detect` and the installer write this file.
+# upgrader.targets in the agent's settings outranks it.
+"""
+
+
+def command(arguments: argparse.Namespace, config: Config | None) -> int:
+    """Run `keadm targets`."""
+    assert config is not None
+    if arguments.detect or arguments.allow:
+        before = load_enabled(config)
+        entries = before
+        if arguments.detect:  # An entry with settings of its own stays, even if its unit is not in use at present.
+            customised = {name: entry for name, entry in before.items() if entry != NamedTarget()}
+            entries = dict.fromkeys(detected(config), NamedTarget()) | customised
+        try:
+            entries = _with_allowed(config, entries, arguments.allow)
+        except RejectedError as error:
+            print(error, file=sys.stderr)
+            return EXIT_USAGE
+        if entries != before:
+            _save(config, entries)
+            if not arguments.quiet:
+                print(f"Saved {enabled_file(config)}. To apply it, run: systemctl restart beehive-edge")
+    for line in _table(Hosts(config)):
+        print(line)
+    return EXIT_OK
+
+
+def allowance(text: str) -> tuple[str, str]:
+    """Parse the value of `--allow`."""
+    name, _, repository = text.partition("=")
+    if not (name and repository) or ":" in repository.rpartition("/")[2] or "@" in repository:
+        raise argparse.ArgumentTypeError(
+            f"{text!r} is not TARGET=REPOSITORY; write one like kubelet=registry.example/kubelet, without a tag"
+        )
+    return name, repository
+
+
+def detected(config: Config) -> list[str]:
+    """Return the presets whose units start at boot or are running, and `beehive`.
+
+    A unit file alone shows nothing, because RKE2 installs those of both its server and its agent.
+    """
+    host = Host(config)
+    found = [name for name, preset in presets.PRESETS.items() if _is_in_use(host, preset.target.service)]
+    found = [name for name in found if name != presets.KUBERNETES or kubeadm.is_managed(host.layout)]
+    return list(dict.fromkeys((*found, presets.BEEHIVE)))
+
+
+def _is_in_use(host: Host, service: str) -> bool:
+    if any(host.layout.below("/etc/systemd/system").glob(f"*.wants/{service}.servic[e]")):  # also a dangling link
+        return True
+    if host.config.service_manager == "systemd" and host.config.root != "/":  # systemd does not run that directory.
+        return False
+    with contextlib.suppress(UnavailableError):
+        return host.services.status(Service(service)).active
+    return False
+
+
+def _with_allowed(
+    config: Config, entries: dict[str, NamedTarget], allowed: list[tuple[str, str]]
+) -> dict[str, NamedTarget]:
+    """Replace the allow-lists of the targets that `--allow` names. Raises RejectedError for an unknown target."""
+    for name in dict(allowed):
+        if name not in entries and name not in presets.PRESETS:
+            where = "upgrader.targets" if name != Targets(config).own else "upgrader.images.allow"
+            raise RejectedError(
+                f"--allow: {name[:64]!r} is not one of {', '.join(presets.PRESETS)}. Set its list in {where}."
+            )
+        repositories = tuple(repository for target, repository in allowed if target == name)
+        entries = {**entries, name: replace(entries.get(name, NamedTarget()), allow=repositories)}
+    return entries
+
+
+def _save(config: Config, entries: dict[str, NamedTarget]) -> None:
+    if not config.targets_file:
+        raise RejectedError("upgrader.targetsFile is empty, so the targets cannot be saved")
+    plain = msgspec.json.decode(msgspec.json.encode(as_stored(entries), enc_hook=Duration.formatted))
+    path, files = enabled_file(config), Files()
+    files.directory(path.parent)
+    files.replace(path, (_HEAD + yaml.safe_dump({"upgrader": {"targets": plain}})).encode())
+
+
+def _table(hosts: Hosts) -> list[str]:
+    rows = [("TARGET", "VERSION", "UNIT", "ALLOWED IMAGES")]
+    for name, host in hosts.installed().items():
+        allowed = ", ".join(host.config.images.allow)
+        rows.append(
+            (
+                f"{name} (default)" if name == hosts.targets.default else name,
+                host.installed_or_none() or "unknown",
+                f"{host.service.name}.service",
+                allowed or f"none; to allow one: {KEADM_COMMAND} targets --allow {name}=REPOSITORY",
+            )
+        )
+    if len(rows) == 1:
+        return [f"No target is installed on this host. To look for some, run: {KEADM_COMMAND} targets --detect"]
+    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
+    return ["  ".join(map(str.ljust, row, widths)).rstrip() for row in rows]

@@ -1,0 +1,267 @@
+"""Implements `keadm recover`, which `beehive-recover.service` runs to complete attempts that have no result.
+
+At boot it runs before the target service and performs only the on-disk phases, so the service starts once, from a
+complete binary; keadm's unit then verifies it. When keadm's unit has failed too often, it rolls back in this process.
+When run manually, it completes every unfinished attempt in this process.
+"""
+
+import argparse
+import contextlib
+import enum
+import os
+import sys
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from beehive.errors import EXIT_FAILED, EXIT_OK, BeehiveError, UnavailableError
+from modules.upgrader.attempt.executor import UpgradeExecutor
+from modules.upgrader.attempt.hooks import AFTER_INSTALL
+from modules.upgrader.attempt.inspection import unit_runs
+from modules.upgrader.attempt.manual_rollback import given_up
+from modules.upgrader.attempt.phases import MAX_INTERRUPTIONS, Phase
+from modules.upgrader.attempt.record import Record, open_records, unacknowledged, unreported_records
+from modules.upgrader.attempt.request import load_request, write_request
+from modules.upgrader.config import Config
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.keadm import sweep_keadm
+from modules.upgrader.host.lock import Holder, held
+from modules.upgrader.host.process import boot_id
+from modules.upgrader.host.service import Service, ServiceManager, Status
+from modules.upgrader.host.systemd import SystemdServices
+from modules.upgrader.keadm.attempts import executor_of, finish, finish_interrupted, host_of
+from modules.upgrader.keadm.reexec import request_of
+
+_ON_DISK = frozenset({Phase.STOP, Phase.SAVE, Phase.SWAP, Phase.UNDO_STOP, Phase.UNDO_KEEP, Phase.UNDO_RESTORE})
+"""The phases that need only a stopped service, and can therefore run at boot."""
+_GAVE_UP = "keadm exited repeatedly without a result"
+
+
+class Trigger(enum.Enum):
+    """The reason why recovery was started."""
+
+    BOOT = "boot"
+    TOOL_FAILED = "tool failed"
+    MANUAL = "person"
+
+
+def trigger(environment: Mapping[str, str]) -> Trigger:
+    """Determine from systemd's environment variables why recovery was started.
+
+    The unit's runtime directory is empty after each boot. From systemd 251 on, MONITOR_UNIT names the failed unit that
+    triggered this run.
+    """
+    directory = environment.get("RUNTIME_DIRECTORY", "")
+    if not directory:
+        return Trigger.MANUAL
+    again = environment.get("MONITOR_UNIT") or _marker(directory).exists()
+    return Trigger.TOOL_FAILED if again else Trigger.BOOT
+
+
+def command(arguments: argparse.Namespace, config: Config | None) -> int:
+    """Run `keadm recover edge`. Raises Busy while another keadm holds the host lock."""
+    del arguments
+    assert config is not None
+    host, why = Host(config), trigger(os.environ)
+    if why is Trigger.BOOT:
+        _marker(os.environ["RUNTIME_DIRECTORY"]).touch()
+        if not _target_is_running(host):
+            return at_boot(host)
+        why = Trigger.TOOL_FAILED
+    if why is Trigger.TOOL_FAILED and _keadm_restarts(host):
+        return EXIT_OK
+    host.files.directory(host.layout.etc)
+    with held(host.layout.lock, _holder(open_records(host.layout))):
+        found = open_records(host.layout)
+        if why is Trigger.TOOL_FAILED:
+            _roll_back(host)
+        finish_interrupted(host)
+    if found:  # Otherwise a keadm that fails while posting would trigger recovery in an endless loop.
+        _retry_cloud_report(host)
+    return EXIT_OK
+
+
+def _target_is_running(host: Host) -> bool:
+    """Return whether an unfinished attempt's service is up, as when this unit was installed after the boot."""
+    found = [host_of(host, record) for record in open_records(host.layout).values()]
+    with contextlib.suppress(UnavailableError):
+        return any(own.services.status(own.service).active for own in found)
+    return False
+
+
+def at_boot(host: Host) -> int:
+    """Run the on-disk phases of unfinished attempts, then queue keadm's units. Errors must not stop the boot."""
+    code, found = EXIT_OK, open_records(host.layout)
+    if host.layout.etc.is_dir():  # Otherwise nothing has ever run here, and the lock cannot be created.
+        code = _recover_all(host, found)
+    for record in found.values():
+        launch_keadm(host, record)
+    if not found:
+        _retry_cloud_report(host)
+    return code
+
+
+def _recover_all(host: Host, found: Mapping[str, Record]) -> int:
+    problems: list[Exception] = []
+    with _collect_errors(problems), held(host.layout.lock, _holder(found)):
+        _sweep(host)
+        for key, record in found.items():
+            with _collect_errors(problems):
+                if not record.plan.reboot:  # That has changed nothing on the disk.
+                    BootExecutor(host, key, record).recover()
+        for key, record in unreported_records(host.layout).items():
+            with _collect_errors(problems):
+                own = host_of(host, record)
+                finish(own, executor_of(own, key, record))
+    return EXIT_FAILED if problems else EXIT_OK
+
+
+@contextlib.contextmanager
+def _collect_errors(problems: list[Exception]) -> Iterator[None]:
+    """Print and collect one attempt's error, so that the other attempts are still recovered."""
+    try:
+        yield
+    except (BeehiveError, OSError) as error:
+        print(f"{error}; keadm will retry", file=sys.stderr)
+        problems.append(error)
+
+
+def _holder(found: Mapping[str, Record]) -> Holder:
+    """Return a lock holder that names the attempt, so that the agent waits for recovery as it would for keadm."""
+    holder = Holder(step="Recover", pid=os.getpid(), boot=boot_id(), since=time.time())
+    plan = next((record.plan for record in found.values()), None)
+    return replace(holder, job=plan.job, uid=plan.uid, attempt=plan.attempt) if plan else holder
+
+
+def _sweep(host: Host) -> None:
+    """Delete temporary files left by a power loss. The caller must hold the host lock."""
+    layout = host.layout
+    with contextlib.suppress(OSError):
+        for directory in (layout.records, layout.requests, layout.config_copies, layout.etc):
+            for left in directory.glob(".*.new"):
+                host.files.remove(left)
+        for left in layout.backups.glob(".*.new"):
+            host.files.remove_tree(left)
+        host.program.sweep()
+        sweep_keadm(host)
+
+
+class BootExecutor(UpgradeExecutor):
+    """The executor used at boot, before the target service starts."""
+
+    def __init__(self, host: Host, key: str, record: Record) -> None:
+        own = host_of(host, record)
+        super().__init__(Host(own.config, files=host.files, services=_StoppedServices(own.services)), key, record)
+
+    def recover(self) -> None:
+        """Count the boot and run the on-disk phases until the service can safely start. Raises OSError."""
+        boots = self.record.boots + 1
+        undo = boots >= MAX_INTERRUPTIONS
+        if undo:
+            reason = f"this host booted {boots} times without a result, last in {self.record.phase.value}"
+            self.record = given_up(self.record, reason)
+        # Offset the increment in `_resume`, because a boot does not count as a keadm start.
+        self.record = replace(self.record, boots=boots, starts=self.record.starts - 1)
+        self.host.program.sweep()
+        self._resume(undo)
+        while self.record.phase in _ON_DISK and not self._must_wait():
+            phase = self.record.phase
+            self._advance(phase, self._perform(phase))
+        self.announce()  # systemd starts the service next, as part of the boot.
+
+    def _must_wait(self) -> bool:
+        """Return whether the next phase needs a host that has booted.
+
+        `afterInstall` may need other services too, but a new version that is installed must not start without it.
+        """
+        if self.record.phase is not Phase.SWAP or self._is_applied:
+            return False
+        return self.hooks.has(AFTER_INSTALL) or not self.change.applies_at_boot()
+
+
+class _StoppedServices:
+    """A service manager for early boot, which treats all services as stopped but can read and change their units."""
+
+    def __init__(self, services: ServiceManager) -> None:
+        self.unit = services.unit
+        self.reload = services.reload
+        self.enable = services.enable
+        self.reboot = services.reboot
+        self.is_shutting_down = services.is_shutting_down
+
+    def start(self, service: Service) -> None:
+        """Do nothing, as the boot starts the service."""
+
+    def launch(self, service: Service) -> None:
+        """Do nothing, as the boot starts the service."""
+
+    def stop(self, service: Service) -> Status:
+        """Do nothing, as the service has not started yet."""
+        return self.status(service)
+
+    def restart(self, service: Service) -> None:
+        """Do nothing, as the boot starts the service."""
+
+    def status(self, service: Service) -> Status:
+        del service
+        return Status()
+
+    def dependents(self, service: Service) -> tuple[str, ...]:
+        del service
+        return ()
+
+    def launch_units(self, names: Sequence[str]) -> None:
+        """Do nothing, as keadm starts them once the service runs."""
+
+    def log_tail(self, service: Service, lines: int) -> list[str]:
+        del service, lines
+        return []
+
+    def forget(self, service: Service) -> None:
+        """Do nothing, as there is no state to discard."""
+
+
+def _keadm_restarts(host: Host) -> bool:
+    """Return whether systemd will restart keadm. From version 254 on, it triggers recovery after every failure."""
+    found = open_records(host.layout).values()
+    return any(unit_runs(host_of(host, one), one.plan.uid, one.plan.attempt) for one in found)
+
+
+def _roll_back(host: Host) -> None:
+    for key, record in open_records(host.layout).items():
+        own = _ignoring_order(host_of(host, record))
+        finish(own, executor_of(own, key, given_up(record, _GAVE_UP)), undo=True)
+
+
+def _ignoring_order(host: Host) -> Host:
+    """Return a host that starts the service without waiting for this recovery unit, which it is ordered after."""
+    config = host.config
+    if config.service_manager != "systemd":
+        return host
+    services = SystemdServices(start_timeout=config.start_timeout, stop_timeout=config.stop_timeout, out_of_order=True)
+    return Host(config, files=host.files, services=services)
+
+
+def launch_keadm(host: Host, record: Record) -> None:
+    """Queue keadm's unit to start after recovery, first writing a request if the attempt was manual and has none."""
+    plan, own = record.plan, host_of(host, record)
+    try:
+        if load_request(host.layout, plan.uid, plan.attempt) is None:
+            write_request(host.files, own.layout, request_of(plan, own.config))
+        own.services.launch(own.tool_unit(plan.uid, plan.attempt))
+    except (BeehiveError, OSError) as error:
+        print(f"keadm cannot be restarted: {error}", file=sys.stderr)
+
+
+def _retry_cloud_report(host: Host) -> None:
+    """Start keadm's unit to post a result that the cloud has not acknowledged, for `cloud.timeout` seconds."""
+    with contextlib.suppress(OSError):
+        pending = unacknowledged(host.layout)
+        if pending and (host.layout.identity / "identity.json").exists():
+            launch_keadm(host, pending)
+
+
+def _marker(directory: str) -> Path:
+    return Path(directory) / "recovered"

@@ -1,0 +1,1 @@
+"""The kinds of change, one in each folder."""

@@ -1,0 +1,139 @@
+"""The change of a configuration update. It replaces one file, and touches neither the program nor its database.
+
+The new content is worked out once more after the service has stopped, so that an edit by hand or by the program itself
+is kept. A rollback likewise takes back only the fields that changed. If the service does not work with that, the whole
+file is restored, and the edited one is kept beside the backup.
+"""
+
+import contextlib
+import shlex
+from collections.abc import Callable
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from beehive.errors import RejectedError
+from modules.upgrader.attempt.change import Change
+from modules.upgrader.attempt.phases import BEFORE_SWAP, Phase
+from modules.upgrader.attempt.record import Record
+from modules.upgrader.attempt.verify import verify
+from modules.upgrader.host.files import digest_of
+from modules.upgrader.host.probes import ProbeSpec
+from modules.upgrader.host.service import Status
+from modules.upgrader.kinds.configuration import editing
+from modules.upgrader.kinds.configuration.editing import Edit
+from modules.upgrader.kinds.configuration.location import read
+from modules.upgrader.kinds.configuration.plan import ConfigPlan
+from modules.upgrader.kinds.configuration.planning import AFTER, BEFORE, check_host, edit_of, load_edit, save_copy
+from modules.upgrader.versions.planning import restart_command
+
+_WHOLE = "whole file"
+"""The entry of `Record.restored` that has the rollback restore the backup as it is."""
+_EDITED, _MERGED = "edited", "merged"
+
+
+class ConfigChange(Change):
+    """Replaces the target's configuration file, or its drop-in."""
+
+    @property
+    def _config(self) -> ConfigPlan:
+        assert self.plan.config
+        return self.plan.config
+
+    @property
+    def _path(self) -> Path:
+        """The file itself, so that a symlink to it stays one."""
+        return Path(self._config.location.path).resolve()
+
+    def observe(self) -> tuple[bool, bool]:
+        if self.record.phase in BEFORE_SWAP or not self.plan.new_digest:
+            return True, False
+        try:
+            content, edit = read(self._config.location), self._edit()
+        except (RejectedError, OSError):
+            return False, False
+        return (content == edit.before, False) if _WHOLE in self.record.restored else editing.observe(content, edit)
+
+    def _edit(self) -> Edit:
+        return load_edit(self.layout, self.attempt.key, self.plan)
+
+    # ---- Forward ----------------------------------------------------------------------------------------------------
+
+    def prepare(self) -> None:
+        check_host(self.host, self._config)
+        self.save()
+
+    def save(self) -> None:
+        edit = edit_of(self.host, self._config, self.plan.from_version)
+        before = save_copy(self.host, self.attempt.key, BEFORE, edit.before)
+        after = save_copy(self.host, self.attempt.key, AFTER, edit.after)
+        plan = replace(self.plan, old_digest=digest_of(before), new_digest=digest_of(after))
+        self.record = replace(self.record, plan=plan)
+
+    def apply(self) -> None:
+        if read(self._config.location) != self._edit().before:
+            raise RejectedError(f"{self._path} was edited while it was being replaced")
+        self._install(self.layout.config_copy(self.attempt.key, AFTER))
+
+    def verify_new(self, on_active: Callable[[], None]) -> None:
+        try:
+            verify(self.host, self.host.installed(), self._moved_probes, on_active)
+        except RejectedError as error:
+            raise RejectedError(f"with the new configuration, {error.reason}") from error
+
+    def _moved_probes(self, status: Status) -> tuple[ProbeSpec, ...]:
+        """Return the probes that passed before, at the addresses that the new configuration gives them."""
+        self.host.refresh()
+        passed = {probe.name for probe in self.record.probes}
+        return tuple(probe for probe in self.host.probes(status) if probe.name in passed)
+
+    def _install(self, source: Path) -> None:
+        """Replace the file with a copy, and keep its mode and owner. An empty drop-in is removed."""
+        path = self._path
+        if self._config.location.is_drop_in and not source.stat().st_size:
+            if path.parent.is_dir():
+                self.files.discard(path)
+        elif digest_of(path) == digest_of(source):
+            self.files.sync(path.parent)  # An earlier run may have been killed just before this.
+        else:
+            self.files.directory(path.parent)
+            self.files.install(source, path, path if path.exists() else None)
+
+    # ---- Back -------------------------------------------------------------------------------------------------------
+
+    def restore(self) -> None:
+        if not self.plan.new_digest:  # The attempt ended before it had worked out the new content.
+            return
+        edit, key = self._edit(), self.attempt.key
+        source = self.layout.config_copy(key, BEFORE)
+        with contextlib.suppress(RejectedError, OSError):  # Without a usable file, the backup is restored as it is.
+            content = read(self._config.location)
+            if content not in (edit.before, edit.after):
+                if not self.layout.config_copy(key, _EDITED).exists():
+                    save_copy(self.host, key, _EDITED, content)
+                if _WHOLE not in self.record.restored:
+                    source = save_copy(self.host, key, _MERGED, editing.taken_back(content, edit))
+        self._install(source)
+
+    def verify_old(self, on_active: Callable[[], None]) -> None:
+        verify(self.host, self.host.installed(), self.record.probes, on_active)
+        edited = self.layout.config_copy(self.attempt.key, _EDITED)
+        if edited.exists() and digest_of(self._path) in (self.plan.old_digest, ""):
+            self.record = replace(self.record, reason=f"an edited file is kept as {edited}; {self.record.reason}")
+
+    def fall_back(self, following: Phase, problem: str) -> Record | None:
+        del problem
+        record = self.record
+        has_edits = self.layout.config_copy(self.attempt.key, _MERGED).exists() and _WHOLE not in record.restored
+        if following is not Phase.ROLLBACK_FAILED or not has_edits or self.host.is_healthy(record.probes):
+            return None
+        return replace(record, restored=(_WHOLE,), rollback_error="")
+
+    def repair_command(self) -> str:
+        before = self.layout.config_copy(self.attempt.key, BEFORE)
+        path, restart = shlex.quote(str(self._path)), restart_command(self.host)
+        is_intact = bool(self.plan.old_digest) and digest_of(before) == self.plan.old_digest
+        return f"cp {shlex.quote(str(before))} {path}; {restart}" if is_intact else f"correct {path}, then {restart}"
+
+    def release(self) -> None:
+        self.files.remove(self._path.with_name(f".{self._path.name}.new"))

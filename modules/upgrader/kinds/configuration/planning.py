@@ -1,0 +1,113 @@
+"""Works out what a configuration update changes on this host, and keeps the file as it was before and after."""
+
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from beehive.errors import RejectedError
+from modules.upgrader.attempt.phases import Phase
+from modules.upgrader.attempt.record import Plan, Record, config_records, load_record
+from modules.upgrader.attempt.request import Request
+from modules.upgrader.attempt.result import REVERT_REASON
+from modules.upgrader.host import preflight
+from modules.upgrader.host.files import digest_of
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.layout import Layout
+from modules.upgrader.host.names import attempt_key
+from modules.upgrader.kinds.configuration import editing
+from modules.upgrader.kinds.configuration.editing import Edit
+from modules.upgrader.kinds.configuration.location import explained, read, rules_of
+from modules.upgrader.kinds.configuration.plan import ConfigPlan
+
+BEFORE, AFTER = "before", "after"
+_LOST = "keadm's record of the attempt was lost, so the new configuration is unverified"
+
+
+def check_host(host: Host, config: ConfigPlan) -> None:
+    """Require that the file can be replaced, and that a restart changes nothing else. Raises RejectedError."""
+    preflight.check_service(host)
+    if host.replaced_executable(host.services.status(host.service)):
+        raise RejectedError(
+            f"{host.layout.executable} was replaced, and {host.service.name} still runs the earlier program; "
+            "restart the service or put the running version back"
+        )
+    path = Path(config.location.path).resolve()
+    preflight.check_file(host, next(one for one in (path, *path.parents) if one.parent.exists()))
+
+
+def edit_of(host: Host, config: ConfigPlan, version: str) -> Edit:
+    """Return what the update does to the file as it is now. Raises RejectedError or OSError."""
+    content, rules = read(config.location), rules_of(host, config.location, version)
+    with explained(config.location.path):
+        if config.restores:
+            return editing.undo(content, _earlier_edit(host.layout, config), rules)
+        return editing.update(content, config.fields, rules)
+
+
+def _earlier_edit(layout: Layout, config: ConfigPlan) -> Edit:
+    """Return the last change that the job to be undone has left in this host's file."""
+    for key, record in reversed(config_records(layout).items()):
+        plan = record.plan
+        is_in_effect = record.phase is not Phase.ROLLED_BACK and plan.old_digest != plan.new_digest
+        if plan.config and plan.job == config.restores and is_in_effect:
+            if plan.config.location.path != config.location.path:
+                raise RejectedError(f"job {plan.job} changed {plan.config.location.path}, which is no longer in use")
+            return load_edit(layout, key, plan)
+    raise RejectedError(
+        f"this host has no record of a change by job {config.restores[:64]}; set the earlier values with a new job"
+    )
+
+
+def save_copy(host: Host, key: str, name: str, content: bytes) -> Path:
+    """Store a copy of the file for this attempt, and return its path. Raises OSError."""
+    path = host.layout.config_copy(key, name)
+    if not (path.is_file() and path.read_bytes() == content):
+        host.files.directory(path.parent)
+        host.files.replace(path, content)
+    return path
+
+
+def load_edit(layout: Layout, key: str, plan: Plan) -> Edit:
+    """Return the file before and after the attempt. Raises RejectedError if a copy is missing or damaged."""
+    before, after = layout.config_copy(key, BEFORE), layout.config_copy(key, AFTER)
+    for path, digest in ((before, plan.old_digest), (after, plan.new_digest)):
+        if not digest or digest_of(path) != digest:
+            raise RejectedError(f"the backup {path} is missing or damaged")
+    return Edit(before.read_bytes(), after.read_bytes(), ())
+
+
+def has_begun(layout: Layout, key: str) -> bool:
+    """Return whether keadm has begun the attempt, even if its record is lost. Only keadm writes the new content."""
+    return layout.record(key).exists() or layout.config_copy(key, AFTER).exists()
+
+
+def record_for(host: Host, request: Request) -> Record:
+    """Return the record from which keadm continues for the request of a configuration update."""
+    layout, key = host.layout, attempt_key(request.uid, request.attempt)
+    record = load_record(layout, key)
+    if record and request.revert and record.result and record.phase is Phase.DONE:
+        # One write withdraws the success and starts the rollback.
+        kept = Record(plan=record.plan, probes=record.probes, ignored_probes=record.ignored_probes)
+        return replace(kept, phase=Phase.UNDO_STOP, reason=REVERT_REASON, dependents=record.dependents)
+    if record:
+        return record
+    plan = Plan(
+        job=request.job,
+        uid=request.uid,
+        attempt=request.attempt,
+        from_version=request.from_version,
+        to_version=request.from_version,
+        old_digest=digest_of(layout.config_copy(key, BEFORE)),
+        new_digest=digest_of(layout.config_copy(key, AFTER)),
+        backup=request.from_version,
+        timeout=request.timeout,
+        config=request.config,
+    )
+    if plan.new_digest:
+        return Record(plan=plan, phase=Phase.UNDO_STOP, reason=REVERT_REASON if request.revert else _LOST)
+    if request.revert:
+        error = "this host has no record of the attempt; nothing was changed"
+        return Record(plan=plan, phase=Phase.ROLLBACK_FAILED, reason=REVERT_REASON, rollback_error=error)
+    if request.undo:
+        return Record(plan=plan, phase=Phase.ROLLED_BACK, reason="nothing was changed")
+    return Record(plan=plan)

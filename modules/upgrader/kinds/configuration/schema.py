@@ -1,0 +1,105 @@
+"""Resolves the path of a field, in any form that KubeEdge's keadm accepts, to its keys and its type."""
+
+import difflib
+import functools
+import re
+from typing import TypeAlias
+
+from beehive.errors import RejectedError
+from modules.upgrader.kinds.configuration.edgecore_fields import EMBEDDED, GO_NAMES, SECTIONS
+
+Keys: TypeAlias = tuple[str | int, ...]
+"""The map keys and list indexes that lead to a value."""
+EDGECORE, KUBELET, ANY = "EdgeCore", "Kubelet", "any"
+_MAX_INDEX, _MAX_DEPTH = 99, 32
+_SEGMENT = re.compile(r'\[([0-9]{1,9})\]|\["([^"]+)"\]|\.?"([^"]+)"|\.([^.\[\]"\s]+)')
+
+
+def show(keys: Keys) -> str:
+    """Return the keys as a path, such as `modules.edged.nodeLabels["example.com/zone"]`."""
+    parts = (f"[{key}]" if isinstance(key, int) else f'["{key}"]' if "." in str(key) else f".{key}" for key in keys)
+    return "".join(parts).removeprefix(".")
+
+
+@functools.cache
+def fields_of(section: str) -> dict[str, str]:
+    """Return the types of a section's fields by key. A type that is no section has none."""
+    pairs = (word.partition(":") for word in SECTIONS.get(section, "").split())
+    return {name: kind or "string" for name, _, kind in pairs}
+
+
+def resolve(path: str, root: str, *, strict: bool) -> tuple[Keys, str]:
+    """Return the keys and the type of the field below the section `root`. Raises RejectedError.
+
+    Unless `strict`, a field that the section lacks is accepted as it is written, with the type `any`.
+    """
+    segments, kind = _segments(path), root
+    keys: Keys = ()
+    while segments:
+        segment = segments.pop(0)
+        if isinstance(segment, int):
+            if not (kind == ANY or kind.startswith("[")) or not keys:
+                raise RejectedError(f"{show(keys) or 'the file'} is not a list")
+            keys, kind = (*keys, segment), element_type(kind)
+        elif kind.startswith("{"):
+            kind = element_type(kind)
+            while segments and isinstance(segments[0], str):  # No map has sections as values, so a key may have dots.
+                segment = f"{segment}.{segments.pop(0)}"
+            keys = (*keys, segment)
+        elif not (kind in SECTIONS and segment.lower() in EMBEDDED and segments):
+            key, kind = member(keys, kind, segment, strict=strict)
+            keys = (*keys, key)
+    return keys, kind
+
+
+def element_type(kind: str) -> str:
+    """Return the type of the items of a list or the values of a map."""
+    return kind[1:-1] if kind[0] in "[{" else ANY
+
+
+def member(parent: Keys, section: str, name: str, *, strict: bool) -> tuple[str, str]:
+    """Return the key and the type of a section's field. A capitalised name is a Go field name. Raises RejectedError."""
+    fields = fields_of(section)
+    if not fields and section != ANY:
+        advice = f"; write {show((*parent, 0))} for its first item" if section.startswith("[") else ""
+        raise RejectedError(f"{show(parent)} has no fields{advice}")
+    by_case = {key.lower(): key for key in fields}
+    key = by_case.get(name.lower(), GO_NAMES.get(name, name)) if name[:1].isupper() else name
+    if key in fields:
+        return key, fields[key]
+    if not (strict and fields):
+        return name, ANY
+    raise RejectedError(f"EdgeCore has no such field; the nearest is {_nearest(parent, section, name)}")
+
+
+def _nearest(parent: Keys, section: str, name: str) -> str:
+    """Return a similar field of the section, or else one of this name elsewhere, or else the least different."""
+    by_case = {key.lower(): key for key in fields_of(section)}
+    if not difflib.get_close_matches(name.lower(), by_case, 1, 0.8):
+        elsewhere = [keys for keys in all_fields() if str(keys[-1]).lower() == name.lower()]
+        if elsewhere:
+            return show(max(elsewhere, key=lambda keys: keys[: len(parent)] == parent))
+    return show((*parent, by_case[difflib.get_close_matches(name.lower(), by_case, 1, 0)[0]]))
+
+
+def all_fields(section: str = EDGECORE, parent: Keys = ()) -> dict[Keys, str]:
+    """Return the type of every field and section below a section. A list of sections appears with its first item."""
+    found: dict[Keys, str] = {}
+    for key, kind in fields_of(section).items():
+        found[*parent, key] = kind
+        found |= all_fields(kind, (*parent, key)) | all_fields(element_type(kind), (*parent, key, 0))
+    return found
+
+
+def _segments(path: str) -> list[str | int]:
+    text, end = path.strip(), 0
+    text = text if text.startswith(("[", '"')) else f".{text}"
+    segments: list[str | int] = []
+    while found := _SEGMENT.match(text, end):
+        end = found.end()
+        segments.append(int(found[1]) if found[1] else found[2] or found[3] or found[4])
+    if end < len(text) or len(segments) > _MAX_DEPTH:
+        raise RejectedError('this is not a path; write one like a.b, a.list[0] or a.map["key.with.dots"]')
+    if any(isinstance(segment, int) and segment > _MAX_INDEX for segment in segments):
+        raise RejectedError(f"an index may be at most {_MAX_INDEX}")
+    return segments

@@ -1,0 +1,103 @@
+"""Establishes that `kubeadm upgrade` can succeed on this host. Apart from pulling images, it changes nothing."""
+
+import tempfile
+from collections.abc import Callable
+from pathlib import Path
+
+import anyio
+import yaml
+
+from beehive.api.kubeadm import NO_WAY_BACK
+from beehive.api.version import is_newer, numbers
+from beehive.errors import RejectedError
+from modules.upgrader.host import checks, kubeadm, preflight, resources
+from modules.upgrader.host.checks import DiskSpace
+from modules.upgrader.host.cri import Cri
+from modules.upgrader.host.host import Host
+from modules.upgrader.kinds.kubeadm import etcd
+from modules.upgrader.kinds.kubeadm.commands import API_TIMEOUT, UPGRADE_TIMEOUT, Kubeadm, run
+from modules.upgrader.kinds.kubeadm.edits import check_edits
+from modules.upgrader.staging import endpoint
+
+_PULL_TIMEOUT = 900.0
+
+
+def check_host(host: Host, upgrade_tool: str) -> None:
+    """Require a node of kubeadm whose programs can be replaced. Raises RejectedError."""
+    if not kubeadm.is_managed(host.layout):
+        raise RejectedError(f"kubeadm has not set up this node, as {kubeadm.FLAGS} is missing; use the target kubelet")
+    if upgrade_tool != checks.KEADM:
+        raise RejectedError("this target runs kubeadm itself; remove upgradeTool from the job")
+    if "kubeadm" not in (programs := kubeadm.companions(host.layout)):
+        raise RejectedError(f"kubeadm is neither in {host.layout.executable.parent} nor on the PATH; install it")
+    for path in programs.values():
+        preflight.check_file(host, path)
+
+
+def silence(host: Host) -> float:
+    """Return the seconds for which the upgrade may keep the host or its API server silent."""
+    return API_TIMEOUT + (UPGRADE_TIMEOUT if kubeadm.is_control_plane(host.layout) else 0.0)
+
+
+def check_upgrade(tool: Kubeadm, report: Callable[[str], None] = lambda _: None) -> None:
+    """Run the checks that need the new programs. Raises RejectedError, UnavailableError or OSError."""
+    running = kubeadm.version_in_manifest(tool.layout, kubeadm.API_SERVER) if tool.is_control_plane else ""
+    if problem := version_problem(tool.version, tool.cluster_version, running):
+        raise RejectedError(problem)
+    check_edits(tool)
+    if not tool.is_control_plane:
+        return
+    if failure := checks.check_disk_space(_disk_space(tool)):
+        raise RejectedError(failure.reason)
+    if tool.applies and not tool.begun:
+        report("running kubeadm upgrade plan")
+        tool.plan()
+    found = endpoint.find(tool.host.config)
+    for image in _images(tool):
+        report(f"providing {image}")
+        anyio.run(_provide_image, Cri(found.socket, found.origin), image)
+
+
+def version_problem(wanted: str, cluster: str, api_server: str) -> str:
+    """Return why the node cannot go to this version, or an empty string. A worker has no `api_server`."""
+    new, recorded = numbers(wanted), numbers(cluster)
+    if not (new and recorded):
+        return f"kubeadm-config has the kubernetesVersion {cluster[:64]!r}; set it to the version that runs"
+    if not api_server:
+        is_early = new[:2] > recorded[:2]
+        return f"the control plane is at {cluster}; upgrade its nodes to {wanted} first" if is_early else ""
+    if newer := next((one for one in (cluster, api_server) if is_newer(one, wanted)), ""):
+        return f"the control plane is at {newer}, newer than {wanted}; {NO_WAY_BACK}"
+    old = min(recorded, numbers(api_server) or recorded)
+    if new[1] > old[1] + 1:
+        return f"kubeadm cannot skip a minor version; upgrade to v{old[0]}.{old[1] + 1} before {wanted}"
+    return ""
+
+
+def _disk_space(tool: Kubeadm) -> list[DiskSpace]:
+    """Return what our snapshot and kubeadm's copy of etcd's data need. They may share a file system."""
+    snapshot, data = etcd.sizes(tool.layout)
+    ours, theirs = tool.layout.etc, tool.layout.below(kubeadm.ETC)
+    places: dict[int, tuple[Path, dict[str, int]]] = {}
+    for path, needs in ((ours, {"etcd snapshot": snapshot}), (theirs, {"kubeadm's copy of etcd": data})):
+        reserve = {"reserve": tool.host.config.limits.reserve_bytes}
+        places.setdefault(path.stat().st_dev, (path, reserve))[1].update(needs)
+    return [DiskSpace(str(path), resources.disk_free(path), needs) for path, needs in places.values()]
+
+
+def _images(tool: Kubeadm) -> list[str]:
+    with tempfile.NamedTemporaryFile("w", suffix=".yaml", encoding="utf-8") as config:
+        yaml.safe_dump(tool.cluster | {"kubernetesVersion": tool.version}, config)
+        config.flush()
+        return run((tool.program, "config", "images", "list", f"--config={config.name}")).split()
+
+
+async def _provide_image(runtime: Cri, image: str) -> None:
+    """Have the runtime pull the image if it lacks it, as kubeadm would once it has begun."""
+    if await runtime.image(image) is None:
+        try:
+            with anyio.fail_after(_PULL_TIMEOUT):
+                await runtime.pull(image, None)
+        except (RejectedError, TimeoutError) as error:
+            why = str(error) or f"timed out after {_PULL_TIMEOUT:g} s"
+            raise RejectedError(f"{image} is not on this node and cannot be pulled: {why}") from None

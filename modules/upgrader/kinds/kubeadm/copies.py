@@ -1,0 +1,111 @@
+"""Keeps copies of the files that kubeadm changes, and repairs those that an interruption has left unusable.
+
+kubeadm moves a manifest away before it moves the new one in, and it syncs nothing that it writes.
+"""
+
+import contextlib
+import logging
+import os
+import ssl
+from pathlib import Path
+
+from modules.upgrader.host import kubeadm
+from modules.upgrader.host.files import Files
+from modules.upgrader.host.layout import Layout
+from modules.upgrader.kinds.kubeadm import etcd
+
+_log = logging.getLogger("beehive.tool")
+_PATTERNS = (
+    *(f"{kubeadm.ETC}/manifests/{name}.yaml" for name in (*kubeadm.COMPONENTS, kubeadm.ETCD)),
+    *(f"{kubeadm.ETC}/{pattern}" for pattern in ("*.conf", "pki/**/*")),
+    *(kubeadm.FLAGS, "/var/lib/kubelet/*config.yaml"),
+)
+
+
+class Copies:
+    """The two copies of a host's files."""
+
+    def __init__(self, files: Files, layout: Layout, key: str) -> None:
+        self._files, self._layout = files, layout
+        self.backup = layout.home / "control-plane"
+        """The state before the control plane's last upgrade began, with the snapshot. A retry leaves it alone."""
+        self._latest = layout.home / "before-kubeadm" / key
+        """The state before the latest run of kubeadm in the attempt `key`."""
+        self._synced: dict[Path, tuple[int, int]] = {}
+
+    def back_up(self) -> str:
+        """Save the files and a snapshot of etcd, and return a note on that. Raises RejectedError or OSError."""
+        has_etcd = etcd.is_local(self._layout)
+        self._save(self.backup, with_snapshot=has_etcd)
+        what = "an etcd snapshot and the certificates" if has_etcd else "the certificates, but no data of etcd,"
+        return f"{what} are in {self.backup}"
+
+    def remember(self) -> None:
+        """Save the files from which `repair` restores. Raises OSError."""
+        self._save(self._latest, with_snapshot=False)
+
+    def is_remembered(self) -> bool:
+        """Return whether `remember` has been called since `forget`, so that kubeadm may have run."""
+        return self._latest.is_dir()
+
+    def forget(self) -> None:
+        """Delete what `remember` has saved, for any attempt."""
+        self._files.remove_tree(self._latest.parent)
+
+    def _save(self, directory: Path, *, with_snapshot: bool) -> None:
+        files, temporary = self._files, directory.with_name(f".{directory.name}.new")
+        files.remove_tree(temporary)
+        files.directory(temporary)
+        try:
+            for path in self._present(self._layout.root):
+                copy = temporary / path.relative_to(self._layout.root)
+                files.directory(copy.parent)
+                files.copy(path, copy)
+            if with_snapshot:
+                files.make(temporary / "etcd.db", lambda path: etcd.save_snapshot(self._layout, path))
+            for one in (temporary, *filter(Path.is_dir, temporary.rglob("*"))):
+                files.sync(one)
+            files.remove_tree(directory)
+            files.rename(temporary, directory)
+            files.sync(directory.parent)
+        finally:
+            files.remove_tree(temporary)
+
+    @staticmethod
+    def _present(root: Path) -> list[Path]:
+        return [path for pattern in _PATTERNS for path in sorted(root.glob(pattern.lstrip("/"))) if path.is_file()]
+
+    def repair(self) -> None:
+        """Put back each file that is missing or empty, and each certificate that does not fit its key."""
+        saved = {self._layout.root / copy.relative_to(self._latest): copy for copy in self._present(self._latest)}
+        lost = {path for path, copy in saved.items() if copy.stat().st_size and not _size(path)}
+        for path, copy in saved.items():
+            key = path.with_suffix(".key")
+            if path.suffix == ".crt" and key in saved and _is_pair(copy, saved[key]) and not _is_pair(path, key):
+                lost |= {path, key}
+        for path in sorted(lost):
+            _log.warning("putting back %s, which kubeadm has left missing or incomplete", path)
+            self._files.install(saved[path], path)
+
+    def sync(self) -> None:
+        """Make durable what kubeadm has written so far, before a new etcd can change its data."""
+        with contextlib.suppress(OSError):  # kubeadm has just moved the file, and the next call sees the new one.
+            for path in self._present(self._layout.root):
+                found = path.stat()
+                if self._synced.get(path) != (state := (found.st_ino, found.st_ctime_ns)):
+                    with path.open("rb") as file:
+                        os.fsync(file.fileno())
+                    self._files.sync(path.parent)
+                    self._synced[path] = state
+
+
+def _size(path: Path) -> int:
+    return path.stat().st_size if path.exists() else 0
+
+
+def _is_pair(certificate: Path, key: Path) -> bool:
+    try:
+        ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT).load_cert_chain(certificate, key, password="")
+    except OSError:
+        return False
+    return True

@@ -1,0 +1,111 @@
+"""The change that installs the target's packages: an upgrade, or a requested rollback to a backup."""
+
+import contextlib
+import functools
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from beehive.errors import BeehiveError, RejectedError
+from modules.upgrader.attempt.change import MANUAL_LIMIT
+from modules.upgrader.attempt.manual_rollback import is_reverted
+from modules.upgrader.kinds.packages import target
+from modules.upgrader.kinds.packages.model import listed
+from modules.upgrader.kinds.packages.store import Store, Transaction
+from modules.upgrader.kinds.packages.transactions import Packages
+from modules.upgrader.kinds.program.change import ProgramChange
+
+
+class PackageChange(ProgramChange):
+    """Lets the package manager replace the program. Backups, data and verification are those of any upgrade."""
+
+    @functools.cached_property
+    def _packages(self) -> Packages:
+        return Packages(self.host, self.plan.packages, max(self.plan.timeout, MANUAL_LIMIT))
+
+    @property
+    def _name(self) -> str:
+        return target.transaction_name(self.host, self.plan.from_version, self.plan.to_version)
+
+    @property
+    def _transaction(self) -> Transaction:
+        return self._packages.load(self._name)
+
+    def observe(self) -> tuple[bool, bool]:
+        """An interrupted package manager has left neither state, whatever the program's file is."""
+        unfinished = Store(self.files, self.layout.package_store).unfinished()
+        return (False, False) if unfinished and unfinished.transaction == self._name else super().observe()
+
+    def applies_while_running(self) -> bool:
+        return False
+
+    def applies_at_boot(self) -> bool:
+        """Packages' scripts may need other services, so the old version boots."""
+        return False
+
+    # ---- Forward ----------------------------------------------------------------------------------------------------
+
+    def prepare(self) -> None:
+        plan = self.plan
+        if plan.event == "Rollback":
+            target.fetch_rollback(self.host, self._packages, plan.from_version, plan.to_version)
+        self._packages.verify(self._transaction)
+        super().prepare()
+
+    def prepare_program(self, source: Path, version: str, *, like_installed: bool) -> None:
+        """Do nothing, as the package manager writes the program."""
+
+    def save(self) -> None:
+        super().save()
+        self.record = replace(self.record, data_untouched=False)  # A package's script may change the data.
+
+    def check(self) -> None:
+        """Do nothing, as `install` checks the files."""
+
+    def apply(self) -> None:
+        self._packages.install(self._transaction)
+        self._settle()
+        digest = self.host.program.digest()
+        if not digest:
+            raise RejectedError(f"The packages of {self.plan.to_version} do not contain {self.layout.executable}")
+        self.record = replace(self.record, plan=replace(self.plan, new_digest=digest))
+
+    def _settle(self) -> None:
+        """Read the packages' unit files, and stop the service if one of their scripts has started it."""
+        services, service = self.host.services, self.host.service
+        services.reload()
+        self.record = replace(self.record, last_run=services.stop(service).run)
+
+    # ---- Back -------------------------------------------------------------------------------------------------------
+
+    def restore(self) -> None:
+        """If the package manager fails, the backup is still restored, so that the service can run."""
+        try:
+            has_program = self._restore_packages()
+        except (BeehiveError, OSError):
+            with contextlib.suppress(BeehiveError, OSError):
+                self._settle()
+                self.restore_backup(with_program=True)
+            raise
+        self._settle()
+        self.restore_backup(with_program=not has_program)
+
+    def _restore_packages(self) -> bool:
+        """Return whether the packages' program must stay, even if the backup has another build of its version."""
+        plan, transaction = self.plan, self._transaction
+        if plan.event == "Rollback" and not is_reverted(plan):
+            self._packages.install(transaction)
+            if transaction.install:
+                self.record = replace(self.record, plan=replace(plan, old_digest=self.host.program.digest()))
+            return bool(transaction.install)
+        self.making_space(lambda: self._packages.roll_back(transaction))
+        note = f"only the program was put back, not the package {listed(transaction.missing)}"
+        if transaction.missing and note not in self.record.reason:
+            self.record = replace(self.record, reason=f"{note}; {self.record.reason}")
+        return False
+
+    # ---- End --------------------------------------------------------------------------------------------------------
+
+    def clean_up(self, *, restored: bool) -> None:
+        super().clean_up(restored=restored)
+        target.prune(self.host, self.host.installed_or_none(), self._name)

@@ -1,0 +1,146 @@
+"""Keeps downloaded package files and the transactions that use them, for all targets of a host."""
+
+import contextlib
+import fcntl
+import os
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import TypeVar
+
+import msgspec
+from msgspec import Struct
+
+from modules.upgrader.host.files import Files, digest_of
+from modules.upgrader.kinds.packages.model import Package
+
+_T = TypeVar("_T")
+
+
+class Stored(Struct, frozen=True):
+    """A package whose file is in the store."""
+
+    package: Package
+    file: str
+    """The file's name, which is its SHA-256 digest and its suffix."""
+
+
+class Transaction(Struct, frozen=True, kw_only=True):
+    """A change of packages for which everything has been downloaded."""
+
+    name: str
+    install: tuple[Stored, ...]
+    remove: tuple[str, ...] = ()
+    """The packages to remove. Only the reversal of a transaction that added them has any."""
+    previous: tuple[Stored, ...] = ()
+    """The installed versions of the packages that it replaces or removes."""
+    missing: tuple[Package, ...] = ()
+    """The installed versions that could not be had. If there is one, the packages cannot be rolled back."""
+
+    @property
+    def before(self) -> dict[str, str]:
+        """Return the versions that it replaces, by name."""
+        return {one.name: one.version for one in (*(stored.package for stored in self.previous), *self.missing)}
+
+    @property
+    def added(self) -> tuple[str, ...]:
+        """Return the packages of which no version was installed."""
+        return tuple(one.package.name for one in self.install if one.package.name not in self.before)
+
+
+class Unfinished(Struct, frozen=True):
+    """The note that is written before the package manager changes anything, and removed once all is on disk."""
+
+    transaction: str
+    holds: tuple[str, ...]
+    """The packages that must be put on hold again."""
+
+
+class Store:
+    """The directory of the package files."""
+
+    def __init__(self, files: Files, directory: Path) -> None:
+        self._files = files
+        self._directory = directory
+        self._pool = directory / "files"
+        self._transactions = directory / "transactions"
+        self._unfinished = directory / "unfinished.json"
+        self.cache = directory / "cache"
+        self.work = directory / "work"
+
+    @contextlib.contextmanager
+    def using(self) -> Iterator[None]:
+        """Keep other processes out, and provide an empty work directory."""
+        for directory in (self._pool, self._transactions):
+            self._files.directory(directory)
+        descriptor = os.open(self._directory, os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            fcntl.flock(descriptor, fcntl.LOCK_EX)
+            self._files.remove_tree(self.work)
+            self._files.directory(self.work)
+            yield
+        finally:
+            with contextlib.suppress(OSError):
+                self._files.remove_tree(self.work)
+            os.close(descriptor)
+
+    def add(self, package: Package, source: Path) -> Stored:
+        """Copy a package's file into the store, durably."""
+        stored = Stored(package, digest_of(source).partition(":")[2] + source.suffix)
+        if not self.is_intact(stored):
+            self._files.install(source, self.path(stored))
+        return stored
+
+    def path(self, stored: Stored) -> Path:
+        """Return the path of a stored file."""
+        return self._pool / Path(stored.file).name
+
+    def is_intact(self, stored: Stored) -> bool:
+        """Return whether the file is there and has its digest."""
+        return digest_of(self.path(stored)) == f"sha256:{Path(stored.file).stem}"
+
+    def find(self, package: Package) -> Stored | None:
+        """Return the package's file, if a transaction has an intact one."""
+        known = (stored for one in self.transactions() for stored in (*one.install, *one.previous))
+        return next((stored for stored in known if stored.package == package and self.is_intact(stored)), None)
+
+    def save(self, transaction: Transaction) -> None:
+        """Store a transaction under its name, durably."""
+        self._files.replace(self._transactions / f"{transaction.name}.json", msgspec.json.encode(transaction))
+
+    def load(self, name: str) -> Transaction | None:
+        """Return a transaction, or None if it is missing or damaged."""
+        return _read(self._transactions / f"{name}.json", Transaction)
+
+    def transactions(self) -> list[Transaction]:
+        """Return the readable transactions, the most recently saved first."""
+        paths = sorted(self._transactions.glob("[!.]*.json"), key=lambda path: -path.stat().st_mtime_ns)
+        return [found for path in paths if (found := _read(path, Transaction))]
+
+    def prune(self, is_needed: Callable[[str], bool]) -> None:
+        """Delete the transactions whose names are not needed, and the files that no other one uses."""
+        with self.using():
+            for path in self._transactions.glob("*.json"):
+                if not is_needed(path.stem):
+                    self._files.remove(path)
+            used = {stored.file for one in self.transactions() for stored in (*one.install, *one.previous)}
+            for path in self._pool.iterdir():
+                if path.name not in used:
+                    self._files.remove(path)
+
+    def unfinished(self) -> Unfinished | None:
+        """Return the note of a change that was interrupted or has failed."""
+        return _read(self._unfinished, Unfinished)
+
+    def note(self, unfinished: Unfinished | None) -> None:
+        """Write or remove the note, durably."""
+        if unfinished:
+            self._files.replace(self._unfinished, msgspec.json.encode(unfinished))
+        else:
+            self._files.remove(self._unfinished)
+            self._files.sync(self._directory)
+
+
+def _read(path: Path, kind: type[_T]) -> _T | None:
+    with contextlib.suppress(OSError, msgspec.MsgspecError):
+        return msgspec.json.decode(path.read_bytes(), type=kind)
+    return None

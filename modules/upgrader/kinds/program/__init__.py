@@ -1,0 +1,1 @@
+"""Replaces a target's program as a file or a directory."""

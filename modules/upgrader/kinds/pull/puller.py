@@ -1,0 +1,170 @@
+"""Pulls the images of one attempt, one after the other, and keeps the result for each."""
+
+import itertools
+import math
+import re
+from collections import Counter
+from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
+from typing import TypeAlias
+
+import anyio
+import anyio.to_thread
+
+from beehive.api.nodeupgradejob import ImageResult
+from beehive.api.work import ALWAYS, Pull
+from beehive.backoff import doubling
+from beehive.errors import RejectedError, UnavailableError
+from beehive.messages.logins import RegistryLogin
+from beehive.text import shortened
+from modules.net.reference import PodImage, parse_pod_image
+from modules.upgrader.config import Config
+from modules.upgrader.host.cri import Cri, UnsupportedError
+from modules.upgrader.kinds.pull import through_hub
+from modules.upgrader.redaction import MAX_REASON, describe_error, one_line, sanitised, without_secrets
+from modules.upgrader.staging import hub_mirror
+from modules.upgrader.staging.download import REPORT_INTERVAL
+from modules.upgrader.staging.endpoint import Endpoint
+
+PULLED, FAILED, PULLING = "True", "False", "Unknown"
+_ERRORS = (RejectedError, UnavailableError, OSError)
+_INITIAL_BACKOFF, _MAX_BACKOFF = 1.0, 30.0
+_REPORT_SHARE = 0.4
+_POLL, _PIN_TIMEOUT = 0.05, 3.0
+_REPEATED_NAME = re.compile(r'(?:failed to (?:pull and unpack image|resolve reference|resolve image)(?: "[^"]*")?: )+')
+"""The start of containerd's errors, which would leave no room for the cause."""
+_Way: TypeAlias = Callable[[PodImage, str, anyio.CancelScope], Awaitable[None]]
+
+
+class Puller:
+    """One run of the step `Pull`. Each try of an image ends after `timeout` seconds, or that long without progress."""
+
+    def __init__(
+        self,
+        config: Config,
+        endpoint: Endpoint,
+        work: Pull,
+        timeout: float,
+        logins: Callable[[], Awaitable[Sequence[RegistryLogin]]],
+        report: Callable[[str], None],
+        downloaded: Counter[str],
+    ) -> None:
+        self._config, self._endpoint, self._work, self._timeout = config, endpoint, work, timeout
+        self._logins, self._report, self._downloaded = logins, report, downloaded
+        self._cri = Cri(endpoint.socket, endpoint.origin)
+        self._only_at_hub: set[str] = set()
+        """The registries whose last image came from the hub. The runtime is then asked second, as it may wait long."""
+        self._pin_timeout = _PIN_TIMEOUT
+        self.results: dict[str, ImageResult] = {}
+
+    async def run(self) -> None:
+        """Try each image, and those that failed `retryTimes` more times."""
+        images = list(dict.fromkeys(self._work.images))
+        pending, delays = images, doubling(_INITIAL_BACKOFF, min(_MAX_BACKOFF, self._timeout / 3))
+        for tries in range(1, self._work.retry_times + 2):
+            if tries > 1:
+                self._report(f"{len(pending)} of {len(images)} images failed; waiting for try {tries}")
+                await anyio.sleep(next(delays))
+            for image in pending:
+                self.results[image] = await self._result(image, f"{image} ({images.index(image) + 1} of {len(images)})")
+            pending = [image for image in pending if self.results[image].status == FAILED]
+            if not pending:
+                return
+
+    async def _result(self, written: str, label: str) -> ImageResult:
+        self.results[written] = ImageResult(image=written, status=PULLING)
+        try:
+            image = parse_pod_image(written)
+            if self._work.pull_policy == ALWAYS or await self._cri.image(image.name) is None:
+                await self._pull(image, label)
+            return ImageResult(image=written, status=PULLED, reason=await self._pin(image) if self._work.pin else "")
+        except _ERRORS as error:
+            return ImageResult(image=written, status=FAILED, reason=sanitised(describe_error(error)))
+
+    async def _pull(self, image: PodImage, label: str) -> None:
+        logins = [login for login in await self._logins() if login.repository == image.repository.name]
+        ways: list[_Way] = [partial(self._from_registry, logins)]
+        if await anyio.to_thread.run_sync(hub_mirror.sources, self._config, image.repository):
+            ways = [self._from_hub, *ways] if self._config.images.registry else [self._from_hub]
+            if image.repository.host not in self._only_at_hub:
+                ways.reverse()
+        problems = []
+        for way in ways:
+            async with anyio.create_task_group() as group:
+                group.start_soon(self._keep_reporting, label)
+                problems.append(await self._try(way, image, label))
+                group.cancel_scope.cancel()
+            if not problems[-1]:
+                return
+        raise RejectedError("; ".join(shortened(one, MAX_REASON // len(problems) - 2) for one in problems))
+
+    async def _try(self, way: _Way, image: PodImage, label: str) -> str:
+        """Return why the image did not arrive this way, or an empty string."""
+        try:
+            with anyio.move_on_after(self._timeout) as scope:
+                await way(image, label, scope)
+                return ""
+        except _ERRORS as error:
+            return without_secrets(one_line(_REPEATED_NAME.sub("", describe_error(error)))) or "no reason was given"
+        return f"stopped after {self._timeout:g} s; raise timeoutSeconds if the link is slow"
+
+    async def _keep_reporting(self, label: str) -> None:
+        """Restart the cloud's deadline, so that a try which times out fails only its image."""
+        for count in itertools.count(1):
+            await anyio.sleep(_REPORT_SHARE * self._timeout)
+            self._report(f"pulling {label} for {count * _REPORT_SHARE * self._timeout:.0f} s")
+
+    async def _from_registry(
+        self, logins: Sequence[RegistryLogin], image: PodImage, label: str, _: anyio.CancelScope
+    ) -> None:
+        """Have the runtime pull. As in the kubelet, each login for the repository is tried."""
+        self._report(f"pulling {label}")
+        problem = RejectedError("")
+        for login in logins or (None,):
+            try:
+                return await self._cri.pull(image.name, login)
+            except RejectedError as error:
+                problem = RejectedError(_without(error.reason, login))
+        raise problem
+
+    async def _from_hub(self, image: PodImage, label: str, scope: anyio.CancelScope) -> None:
+        reported, furthest = anyio.current_time(), 0
+
+        def progressed(done: int, total: int) -> None:
+            nonlocal reported, furthest
+            now = anyio.current_time()
+            if done > furthest:
+                furthest, scope.deadline = done, now + self._timeout
+            if now - reported >= min(REPORT_INTERVAL, self._timeout / 3):
+                reported = now
+                self._report(f"downloading {label} from the hub: {done / 1e6:.1f} of {total / 1e6:.1f} MB")
+
+        self._report(f"downloading {label} from the hub")
+        self._only_at_hub.discard(image.repository.host)
+        unpacked_in = next(iter(await self._cri.file_systems()), None)
+        await through_hub.load(self._config, self._endpoint, image, unpacked_in, progressed, self._downloaded)
+        while await self._cri.image(image.name) is None:  # noqa: ASYNC110 - the CRI learns of an import a little later
+            await anyio.sleep(_POLL)
+        self._only_at_hub.add(image.repository.host)
+
+    async def _pin(self, image: PodImage) -> str:
+        """Pin the image, and return an empty string once the kubelet can see that. Otherwise say why it cannot."""
+        try:
+            await self._cri.label_as_pinned(image.name)
+        except UnsupportedError:
+            return "not pinned: only containerd can pin an image"
+        except RejectedError as error:
+            return sanitised(f"not pinned: {error.reason}")
+        for _ in range(math.ceil(self._pin_timeout / _POLL)):
+            if (found := await self._cri.image(image.name)) and found.pinned:
+                return ""
+            await anyio.sleep(_POLL)
+        self._pin_timeout = _PIN_TIMEOUT / 10
+        return "not pinned: this containerd ignores the label that pins an image; upgrade it to 1.7 or later"
+
+
+def _without(text: str, login: RegistryLogin | None) -> str:
+    """Remove the login's secrets, which a registry's error page may repeat."""
+    for secret in filter(None, (login.password, login.identity_token) if login else ()):
+        text = text.replace(secret, "[removed]")
+    return text

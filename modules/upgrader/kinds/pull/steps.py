@@ -1,0 +1,119 @@
+"""The steps of an ImagePrePullJob on a host: `Check` and `Pull`. Both are idempotent, and neither needs a target."""
+
+import logging
+from collections import Counter
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+import anyio
+import anyio.to_thread
+
+from beehive.api.nodeupgradejob import CHECK, ImageResult
+from beehive.api.work import PULL, Pull
+from beehive.environment import Environment
+from beehive.error_boundary import ErrorBoundary
+from beehive.errors import RejectedError, UnavailableError
+from beehive.messages.host import RunStep, StepDone, StepProgress, WatchStep
+from beehive.messages.logins import RegistryLogin
+from beehive.observe import describe
+from modules.upgrader.config import Config
+from modules.upgrader.host import checks, resources
+from modules.upgrader.host.checks import CheckFailure, DiskSpace
+from modules.upgrader.host.cri import Cri
+from modules.upgrader.kinds.pull import through_hub
+from modules.upgrader.kinds.pull.puller import FAILED, PULLING, Puller
+from modules.upgrader.redaction import describe_error, sanitised
+from modules.upgrader.staging import endpoint
+from modules.upgrader.staging.logins import HeldLogins
+
+
+class PullStep:
+    """One step. An unexpected exception fails it, and only cancellation propagates."""
+
+    def __init__(
+        self,
+        config: Config,
+        task: RunStep | WatchStep,
+        work: Pull,
+        logins: HeldLogins,
+        publish: Callable[[StepProgress], None],
+        downloaded: Counter[str],
+    ) -> None:
+        self._config, self._task, self._work = config, task, work
+        self._logins, self._publish, self._downloaded = logins, publish, downloaded
+        self._puller: Puller | None = None
+
+    async def run(self) -> StepDone:
+        """Run the step and return its result."""
+        task = self._task
+        boundary = ErrorBoundary("a step", Environment(), logging.getLogger(__name__))
+        with boundary.guarding(job=task.job, step=task.step) as guard:
+            try:
+                problem = await (self._check() if task.step == CHECK else self._pull())
+            except (RejectedError, UnavailableError, OSError) as error:
+                problem = describe_error(error)
+        if guard.error:
+            problem = f"internal error {guard.incident}: {describe(guard.error)}"
+        return await self._done("" if not problem else "CheckFailed" if task.step == CHECK else "PullFailed", problem)
+
+    async def stopped(self) -> StepDone:
+        """Return the result of a step that the job has cancelled. After a mere restart, a download resumes instead."""
+        return await self._done("Aborted", "stopped because the job was cancelled")
+
+    async def _done(self, code: str, reason: str) -> StepDone:
+        task = self._task
+        if code or task.step == PULL:
+            self._logins.forget(task.uid, task.attempt)
+            await anyio.to_thread.run_sync(through_hub.clean_up, self._config)
+        reason = sanitised(reason)
+        images = tuple(
+            ImageResult(image=one.image, status=FAILED, reason=reason) if one.status == PULLING else one
+            for one in self._results()
+        )
+        return StepDone(
+            uid=task.uid, attempt=task.attempt, step=task.step, ok=not code, code=code, reason=reason, images=images
+        )
+
+    async def _check(self) -> str:
+        found = await anyio.to_thread.run_sync(endpoint.find, self._config)
+        places = await Cri(found.socket, found.origin).file_systems()
+        failure = await anyio.to_thread.run_sync(_check_resources, self._config, self._task.spec.check_items, places)
+        return failure.reason if failure else ""
+
+    async def _pull(self) -> str:
+        found, timeout = await anyio.to_thread.run_sync(endpoint.find, self._config), self._task.spec.timeout_seconds
+        self._puller = Puller(self._config, found, self._work, timeout, self._wait, self._report, self._downloaded)
+        await self._puller.run()
+        results = self._results()
+        failed = [one for one in results if one.status == FAILED]
+        return f"{len(failed)} of {len(results)} images failed; {failed[0].image}: {failed[0].reason}" if failed else ""
+
+    async def _wait(self) -> Sequence[RegistryLogin]:
+        """Return the job's logins. A restarted agent has none until the cloud has sent them again."""
+        uid, attempt = self._task.uid, self._task.attempt
+        if not self._work.secrets():
+            return ()
+        if not self._logins.has(uid, attempt):
+            self._report("waiting for the cloud to send the registry logins again")
+        return await self._logins.wait_for(uid, attempt)
+
+    def _results(self) -> tuple[ImageResult, ...]:
+        return tuple(self._puller.results.values()) if self._puller else ()
+
+    def _report(self, text: str) -> None:
+        task, images = self._task, self._results()
+        self._publish(
+            StepProgress(uid=task.uid, attempt=task.attempt, step=task.step, text=sanitised(text), images=images)
+        )
+
+
+def _check_resources(config: Config, items: Sequence[str], places: Sequence[Path]) -> CheckFailure | None:
+    """Check the load, and the space on the runtime's image file systems."""
+    if failure := checks.check_items(items):
+        return failure
+    measures = {"cpu": resources.cpu_percent, "mem": resources.mem_percent}
+    measured = {item: measure() for item, measure in measures.items() if item in items}
+    measured |= {f"disk {place}": resources.disk_percent(place) for place in places if "disk" in items}
+    needs = {"reserve": config.limits.reserve_bytes}
+    spaces = [DiskSpace(str(place), resources.disk_free(place), needs) for place in places]
+    return checks.check_load(measured, config.limits) or checks.check_disk_space(spaces)

@@ -1,0 +1,84 @@
+"""Gets an image from the hub's mirror into containerd, under the image's own name."""
+
+import shutil
+import sys
+from collections import Counter
+from collections.abc import Callable
+from pathlib import Path
+
+import anyio
+import anyio.to_thread
+from msgspec.structs import replace
+
+from beehive.errors import RejectedError
+from modules.net.reference import PodImage
+from modules.upgrader.config import Config
+from modules.upgrader.host import checks, resources
+from modules.upgrader.host.checks import DiskSpace
+from modules.upgrader.host.layout import Layout
+from modules.upgrader.host.service import COMMAND_ENVIRONMENT
+from modules.upgrader.redaction import with_last_log_line
+from modules.upgrader.staging import hub_mirror, signing, stager
+from modules.upgrader.staging.endpoint import Endpoint
+from modules.upgrader.staging.images import ImageRequest, Limits, containerd, host_architecture, resolve
+from modules.upgrader.staging.images.fetch import save
+
+_LIMITS = Limits(download=sys.maxsize)
+"""Only the free space limits an application's image."""
+_SNAPSHOTTER = "io.containerd.snapshotter.v1."
+
+
+def work_directory(config: Config) -> Path:
+    """Return the directory for one image's layers and archive. It exists only while a pull runs or may resume."""
+    return Layout(config).state / "pull"
+
+
+def clean_up(config: Config) -> None:
+    """Delete what a download has left. Blocks."""
+    shutil.rmtree(work_directory(config), ignore_errors=True)
+
+
+async def load(
+    config: Config,
+    endpoint: Endpoint,
+    image: PodImage,
+    unpacked_in: Path | None,
+    on_progress: Callable[[int, int], None],
+    downloaded: Counter[str],
+) -> None:
+    """Download and import the image. Raises RejectedError, UnavailableError or OSError."""
+    if unpacked_in is None or not unpacked_in.name.startswith(_SNAPSHOTTER):
+        raise RejectedError("only containerd can be given an image from the hub")
+    sources = await anyio.to_thread.run_sync(hub_mirror.sources, config, image.repository)
+    signers = await anyio.to_thread.run_sync(signing.signers_of, config.images, image.name)
+    access = replace(stager.access_of(config, on_progress), on_read=lambda kind, size: downloaded.update({kind: size}))
+    request = ImageRequest(
+        image=image.repository.name, version="", tag=image.reference, pin=image.digest, architecture=host_architecture()
+    )
+    work = work_directory(config)
+    found = await resolve(request, sources, access=access, limits=_LIMITS, signers=signers)
+    await anyio.to_thread.run_sync(_prepare, config, unpacked_in, found.size)
+    archive = work / "image.tar"
+    names = (image.name, f"{image.repository.name}@{found.index_digest or found.manifest_digest}")
+    await save(request, archive, sources, work / "layers", access=access, limits=_LIMITS, signers=signers, names=names)
+    ctr = await anyio.to_thread.run_sync(containerd.ctr_at, Path(config.root), endpoint.socket, endpoint.data_dir)
+    snapshotter = f"--snapshotter={unpacked_in.name.removeprefix(_SNAPSHOTTER)}"
+    command = [*ctr, "--namespace", "k8s.io", "images", "import", snapshotter, str(archive)]
+    done = await anyio.run_process(command, env=COMMAND_ENVIRONMENT, check=False)
+    await anyio.to_thread.run_sync(clean_up, config)
+    if done.returncode:
+        log = done.stderr.decode(errors="replace").splitlines()
+        raise RejectedError(with_last_log_line("containerd did not import it", log))
+
+
+def _prepare(config: Config, unpacked_in: Path, size: int) -> None:
+    """Require space for the layers and the archive, and for containerd's packed and unpacked copies."""
+    work, reserve = work_directory(config), config.limits.reserve_bytes
+    work.mkdir(mode=0o700, parents=True, exist_ok=True)
+    own = {"download": 2 * size - stager.downloaded(work / "layers"), "reserve": reserve}
+    spaces = [
+        DiskSpace(str(work), resources.disk_free(work), own),
+        DiskSpace(str(unpacked_in), resources.disk_free(unpacked_in), {"image": 3 * size, "reserve": reserve}),
+    ]
+    if failure := checks.check_disk_space(spaces):
+        raise RejectedError(failure.reason)

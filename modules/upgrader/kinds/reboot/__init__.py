@@ -1,0 +1,1 @@
+"""Reboots the host for a NodeRebootJob."""

@@ -1,0 +1,1 @@
+"""Gets verified programs and images onto the host, before anything is changed."""

@@ -1,0 +1,88 @@
+"""Keep downloading a job's image while its registry is unavailable, and report how far the download is."""
+
+import math
+from collections import Counter
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeVar
+
+import anyio
+from msgspec.structs import replace
+
+from beehive.api.nodeupgradejob import Build
+from beehive.backoff import doubling
+from modules.net.registry import RegistryUnavailableError
+from modules.upgrader.host.checks import CheckFailure
+from modules.upgrader.host.host import Host
+from modules.upgrader.staging import further_images, stager
+from modules.upgrader.staging.images import Access, ImageRequest
+
+REPORT_INTERVAL = 15.0
+"""The minimum seconds between two reports of the bytes received. Each report costs the cloud a status write."""
+_INITIAL_BACKOFF, _MAX_BACKOFF = 5.0, 60.0
+_T = TypeVar("_T")
+
+
+class Download:
+    """One attempt's download. It gives up when `timeout` seconds have passed without a new byte."""
+
+    def __init__(
+        self, host: Host, timeout: float, report: Callable[[str], None], read: Counter[str] | None = None
+    ) -> None:
+        self._read = Counter() if read is None else read
+        """The bytes read by kind of source, and the deltas by result. This download adds to both."""
+        self._host, self._timeout, self._report = host, timeout, report
+        self._interval = min(REPORT_INTERVAL, timeout / 3)
+        self._done = self._total = 0
+        self._furthest: Counter[int] = Counter()
+        """The most bytes that have been present, by total size. A delta and a full download have different totals."""
+        self._tries = 1
+        self._progress_at = self._reported_at = anyio.current_time()
+        self._access = replace(
+            stager.access_of(host.config, self._progressed),
+            on_read=lambda source, size: self._read.update({source: size}),
+            on_delta=lambda use: self._read.update([use.result]),
+        )
+
+    async def run(self, request: ImageRequest, builds: Sequence[Build] = ()) -> stager.Extracted | CheckFailure:
+        """Stage the image. Raise RejectedError or UnavailableError."""
+        return await self._with_retries(lambda access: stager.ensure_staged(self._host, request, access, builds))
+
+    async def run_further(self, version: str) -> CheckFailure | None:
+        """Stage the target's further images. Raise RejectedError or UnavailableError."""
+        self._furthest.clear()
+        self._done, self._total, self._progress_at = 0, 0, anyio.current_time()
+        return await self._with_retries(lambda access: further_images.stage(self._host, version, access))
+
+    async def _with_retries(self, stage: Callable[[Access], Awaitable[_T]]) -> _T:
+        delays = doubling(min(_INITIAL_BACKOFF, self._interval), min(_MAX_BACKOFF, self._timeout / 3))
+        while True:
+            try:
+                return await stage(self._access)
+            except RegistryUnavailableError as error:
+                delay = max(next(delays), min(error.retry_after or 0.0, self._timeout / 2))
+                if anyio.current_time() + delay > self._progress_at + self._timeout:
+                    raise RegistryUnavailableError(
+                        f"gave up{self._bytes(' at ')} after try {self._tries}: {error}"
+                    ) from None
+                self._report(f"try {self._tries} failed{self._bytes(' at ')}, next try in {delay:.0f} s: {error}")
+            await anyio.sleep(delay)
+            self._tries += 1
+
+    def _progressed(self, done: int, total: int) -> None:
+        now = anyio.current_time()
+        if done > self._furthest[total]:
+            self._furthest[total] = done
+            self._done, self._total, self._progress_at = done, total, now
+        if now - self._reported_at >= self._interval:
+            self._reported_at = now
+            self._report(f"downloading{self._bytes(': ')}{self._limit()} (try {self._tries})")
+
+    def _limit(self) -> str:
+        rate = self._host.config.images.max_bytes_per_second
+        if not rate:
+            return ""
+        minutes = math.ceil((self._total - self._done) / rate / 60)
+        return f", limited to {rate / 1000:,.0f} kB/s, about {minutes} min left"
+
+    def _bytes(self, prefix: str) -> str:
+        return f"{prefix}{self._done / 1e6:.1f} of {self._total / 1e6:.1f} MB" if self._total else ""

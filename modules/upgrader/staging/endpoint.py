@@ -1,0 +1,109 @@
+"""Finds the socket through which this host's EdgeCore, K3s, RKE2 or kubelet reaches its images."""
+
+import contextlib
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from beehive.errors import RejectedError, UnavailableError
+from modules.upgrader import presets
+from modules.upgrader.config import Config, NamedTarget
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.layout import Layout
+from modules.upgrader.host.rancher import Options, flag, is_true
+from modules.upgrader.staging.images.runtime.files import RuntimeFiles, load_yaml
+from modules.upgrader.targets import Targets
+
+_CONTAINERD, _K3S = "/run/containerd/containerd.sock", "/run/k3s/containerd/containerd.sock"
+_K3S_DOCKER = "/run/k3s/cri-dockerd/cri-dockerd.sock"
+_USUAL = (_K3S, _CONTAINERD, "/run/crio/crio.sock", "/run/cri-dockerd.sock")
+_FLAGS = ("image-service-endpoint", "container-runtime-endpoint")
+_FIELDS = ("imageServiceEndpoint", "containerRuntimeEndpoint")
+_OF_EDGECORE = (
+    *(f"modules.edged.tailoredKubeletConfig.{name}" for name in _FIELDS),
+    "modules.edged.remoteImageEndpoint",
+    "modules.edged.remoteRuntimeEndpoint",
+)
+
+
+class Endpoint(Struct, frozen=True):
+    """A runtime's socket."""
+
+    socket: Path
+    origin: str
+    """Why this socket is used, for messages."""
+    data_dir: str = ""
+    """The data directory of K3s or RKE2."""
+
+
+def find(config: Config) -> Endpoint:
+    """Return the endpoint of the program that runs, or else of one that is installed. Blocks. Raises RejectedError.
+
+    A program's own socket is returned even if it is missing, because the Pods would not see another runtime's images.
+    """
+    installed: list[Endpoint] = []
+    for kind, host in _programs(config):
+        if running := _running(host):
+            with contextlib.suppress(OSError):
+                return _of(kind, host, running)
+        if host.layout.executable.exists() and not installed:
+            installed.append(_of(kind, host, ()))
+    sockets = map(Layout(config).below, _USUAL)
+    found = installed or [Endpoint(socket, "a usual path") for socket in sockets if socket.is_socket()]
+    if not found:
+        raise RejectedError(f"this host has no EdgeCore, kubelet, K3s or RKE2, and no socket at {', '.join(_USUAL)}")
+    return found[0]
+
+
+def _programs(config: Config) -> Iterator[tuple[str, Host]]:
+    """Yield the preset and the host of each enabled target that runs Pods, and then of every other such preset."""
+    enabled = Targets(config)
+    others = {name: NamedTarget(enabled=True) for name in presets.PRESETS if name not in enabled.names()}
+    targets = Targets(replace(config, targets=config.targets | others))
+    for name in (*enabled.names(), *others):
+        settings = targets.settings(name)
+        kind = presets.preset_of(settings.target)
+        if kind not in ("", presets.BEEHIVE):
+            yield kind, Host(settings)
+
+
+def _running(host: Host) -> Sequence[str]:
+    with contextlib.suppress(UnavailableError):
+        return host.command_line(host.services.status(host.service))
+    return ()
+
+
+def _of(kind: str, host: Host, running: Sequence[str]) -> Endpoint:
+    """Read a program's settings. K3s rewrites its own command line, so the unit's counts too."""
+    layout, argv = host.layout, tuple(running)
+    with contextlib.suppress(UnavailableError):
+        argv = (*host.services.unit(host.service).argv, *running)
+    if kind == presets.EDGECORE:
+        given, default = [_setting(layout, [layout.config], path) for path in _OF_EDGECORE], _CONTAINERD
+    elif kind in presets.KUBELETS:
+        main, drop_ins = flag(argv, "--config"), flag(argv, "--config-dir")
+        files = [layout.below(main) if main else layout.config]
+        files += sorted(layout.below(drop_ins).rglob("*.conf")) if drop_ins else []
+        pairs = zip(_FLAGS, _FIELDS, strict=True)
+        given, default = [flag(argv, f"--{one}") or _setting(layout, files, key) for one, key in pairs], _CONTAINERD
+    else:
+        options = Options(layout.config, argv)
+        has_docker = "--docker" in argv or is_true(options.get("docker"))
+        given, default = [options.get(one) for one in _FLAGS], _K3S_DOCKER if has_docker else _K3S
+    address, name = next(filter(None, given), default), host.service.name
+    if not (path := address.removeprefix("unix://")).startswith("/"):
+        raise RejectedError(f"{name} uses the runtime at {address[:100]}, but only a unix:// socket is supported")
+    return Endpoint(layout.below(path), f"which {name} uses", host.config.target.data_dir)
+
+
+def _setting(layout: Layout, files: Sequence[Path | None], path: str) -> str:
+    """Return the text at a dotted path in the last of the files that has it."""
+    found = ""
+    for file in filter(None, files):
+        value = RuntimeFiles(layout.root).read(file, load_yaml)
+        for key in path.split("."):
+            value = value.get(key) if isinstance(value, dict) else None
+        found = value if isinstance(value, str) else found
+    return found

@@ -1,0 +1,69 @@
+"""Writes a whole image to a tar file that is both an OCI layout and what `docker save` writes.
+
+containerd imports the first form, and RKE2 reads its runtime image from the second. All functions block.
+"""
+
+import io
+import os
+import tarfile
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+import msgspec
+
+from modules.net import oci
+from modules.net.layout import NAMES
+from modules.net.reference import content_digest
+from modules.upgrader.staging.images.decompress import CHUNK
+from modules.upgrader.staging.images.manifest import read_document
+from modules.upgrader.staging.images.unpack import Layer, open_extent
+
+
+def write_archive(
+    to: Path,
+    names: Sequence[str],
+    documents: Sequence[bytes],
+    layers: Sequence[Layer],
+    checkpoint: Callable[[], None],
+) -> None:
+    """Write and sync the image. `documents` are any indexes, its manifest and its configuration, as received."""
+    top, *between, config = documents
+    media_type = read_document(top).media_type or (oci.INDEX if between else oci.MANIFEST)
+    entry = {"mediaType": media_type, "digest": content_digest(top), "size": len(top)}
+    entries = [entry | {"annotations": dict.fromkeys(NAMES, name)} for name in dict.fromkeys(names)]
+    saved = {
+        "Config": _path(content_digest(config)),
+        "RepoTags": [name for name in names if "@" not in name],
+        "Layers": [_path(one.digest) for one in layers],
+    }
+    small = {
+        "manifest.json": msgspec.json.encode([saved]),
+        "oci-layout": b'{"imageLayoutVersion":"1.0.0"}',
+        "index.json": msgspec.json.encode({"schemaVersion": 2, "mediaType": oci.INDEX, "manifests": entries}),
+        **{_path(content_digest(document)): document for document in documents},
+    }
+    with to.open("wb") as file:
+        for path, data in small.items():
+            _add(file, path, len(data), io.BytesIO(data).read, checkpoint)
+        for digest, extent in {layer.digest: layer.extent for layer in layers}.items():
+            with open_extent(extent) as read:
+                _add(file, _path(digest), extent.size, read, checkpoint)
+        file.write(bytes(2 * tarfile.BLOCKSIZE))
+        file.flush()
+        os.fsync(file.fileno())
+
+
+def _add(
+    file: io.BufferedWriter, path: str, size: int, read: Callable[[int], bytes], checkpoint: Callable[[], None]
+) -> None:
+    header = tarfile.TarInfo(path)
+    header.size = size
+    file.write(header.tobuf())
+    while piece := read(CHUNK):
+        checkpoint()
+        file.write(piece)
+    file.write(bytes(-size % tarfile.BLOCKSIZE))
+
+
+def _path(digest: str) -> str:
+    return f"blobs/{digest.replace(':', '/')}"

@@ -1,0 +1,301 @@
+"""Finds the first source that has an image, downloads its layers and extracts the requested files."""
+
+import errno
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager
+from pathlib import Path
+from typing import TypeVar
+
+import anyio.from_thread
+import anyio.to_thread
+import msgspec
+from msgspec.structs import replace
+
+from beehive.errors import RejectedError, UnavailableError
+from modules.net.reference import Repository, check_digest, parse_repository
+from modules.net.registry import RegistryUnavailableError, RegistryUnreachableError
+from modules.upgrader.staging.images import partial, registry
+from modules.upgrader.staging.images.archive import read_archive
+from modules.upgrader.staging.images.containerd import StoreImages
+from modules.upgrader.staging.images.export import write_archive
+from modules.upgrader.staging.images.images import Images
+from modules.upgrader.staging.images.layer_source import LayerSource, fallback
+from modules.upgrader.staging.images.layout import read_layout
+from modules.upgrader.staging.images.request import (
+    DeltaUse,
+    Fetched,
+    ImageRequest,
+    Limits,
+    PlacedFile,
+    Resolved,
+    WantedFile,
+    check_files,
+)
+from modules.upgrader.staging.images.resolver import Found, resolve_image
+from modules.upgrader.staging.images.signature_search import verified
+from modules.upgrader.staging.images.signatures import SignatureError, Signers
+from modules.upgrader.staging.images.sources import (
+    Access,
+    ArchiveSource,
+    LayoutSource,
+    RegistrySource,
+    Source,
+    StoreSource,
+    UnusableSource,
+)
+from modules.upgrader.staging.images.unpack import Layer, extract
+
+_DEFAULT_ACCESS = Access()
+_DEFAULT_LIMITS = Limits()
+_T = TypeVar("_T")
+
+
+class HubRefusedError(RejectedError):
+    """The hub refuses the image, and this host can connect to no registry."""
+
+
+class _Downloaded(msgspec.Struct, frozen=True):
+    """An image whose layers are available locally."""
+
+    found: Found
+    layers: tuple[Layer, ...]
+    received: int
+    delta: DeltaUse | None
+
+
+async def resolve(
+    request: ImageRequest,
+    sources: Sequence[Source],
+    *,
+    access: Access = _DEFAULT_ACCESS,
+    limits: Limits = _DEFAULT_LIMITS,
+    signers: Sequence[Signers] = (),
+) -> Resolved:
+    """Resolve the image's digests and size without writing anything. Raises RejectedError or UnavailableError."""
+
+    async def use(images: Images) -> Resolved:
+        return (await _accepted(images, request, limits, signers)).image
+
+    return await _first(request, sources, access, limits, use)
+
+
+async def fetch(
+    request: ImageRequest,
+    files: Sequence[WantedFile],
+    sources: Sequence[Source],
+    work: Path,
+    *,
+    access: Access = _DEFAULT_ACCESS,
+    limits: Limits = _DEFAULT_LIMITS,
+    signers: Sequence[Signers] = (),
+    bases: Sequence[Path] = (),
+) -> Fetched:
+    """Install either all of the requested files or none, trying the sources in order.
+
+    `work` is a private download directory for one call at a time. After UnavailableError or cancellation it keeps the
+    partial download for the next call to resume. After success or RejectedError it is emptied.
+
+    A source must supply a signature from each of `signers` before any layer is read. `bases` are the files of this host
+    from which a delta may rebuild layers.
+    """
+    wanted = tuple(files)
+    check_files(wanted)
+
+    repository = parse_repository(request.image)
+    stores = [StoreImages(source, repository, limits) for source in sources if isinstance(source, StoreSource)]
+
+    async def download(starts: Sequence[Path]) -> _Downloaded:
+        async def use(images: Images) -> _Downloaded:
+            found = await _accepted(images, request, limits, signers)
+            source = LayerSource(images, found, work, stores, access, limits)
+            layers = await source.layers(starts, whole=any(file.directory for file in wanted))
+            return _Downloaded(found, layers, images.received, source.delta)
+
+        return await _first(request, sources, access, limits, use)
+
+    async def place(downloaded: _Downloaded) -> tuple[PlacedFile, ...]:
+        return await anyio.to_thread.run_sync(_place, downloaded, wanted, request.architecture, limits)
+
+    try:
+        downloaded, placed = await _download_and_place(download, place, bases)
+    except RejectedError:
+        await anyio.to_thread.run_sync(partial.clean, work)
+        raise
+    await anyio.to_thread.run_sync(partial.clean, work)
+    if downloaded.delta:
+        access.on_delta(downloaded.delta)
+    return Fetched(image=downloaded.found.image, files=placed, received=downloaded.received, delta=downloaded.delta)
+
+
+async def save(
+    request: ImageRequest,
+    to: Path,
+    sources: Sequence[Source],
+    work: Path,
+    *,
+    access: Access = _DEFAULT_ACCESS,
+    limits: Limits = _DEFAULT_LIMITS,
+    signers: Sequence[Signers] = (),
+    names: Sequence[str] = (),
+) -> Resolved:
+    """Write the whole image to the archive `to`, trying the sources in order. `work` is used as by `fetch`.
+
+    With `names`, the archive has the image under those, and with its index, so that it keeps the digest that Pods name.
+    """
+    repository = parse_repository(request.image)
+    stores = [StoreImages(source, repository, limits) for source in sources if isinstance(source, StoreSource)]
+
+    async def use(images: Images) -> Resolved:
+        found = await _accepted(images, request, limits, signers)
+        documents = *(found.indexes if names else ()), found.body, await images.small(found.manifest.config)
+        layers = await LayerSource(images, found, work, stores, access, limits).layers((), whole=True)
+        named, cancelled = names or [found.image.reference], anyio.from_thread.check_cancelled
+        await anyio.to_thread.run_sync(write_archive, to, named, documents, layers, cancelled)
+        return found.image
+
+    try:
+        image = await _first(request, sources, access, limits, use)
+    except RejectedError:
+        await anyio.to_thread.run_sync(partial.clean, work)
+        raise
+    await anyio.to_thread.run_sync(partial.clean, work)
+    return image
+
+
+async def _download_and_place(
+    download: Callable[[Sequence[Path]], Awaitable[_Downloaded]],
+    place: Callable[[_Downloaded], Awaitable[tuple[PlacedFile, ...]]],
+    bases: Sequence[Path],
+) -> tuple[_Downloaded, tuple[PlacedFile, ...]]:
+    """Download and extract. If a delta has left out a layer that is needed, do both again without the delta."""
+    first = await download(bases)
+    try:
+        return first, await place(first)
+    except RejectedError as error:
+        if len(first.layers) == first.found.image.layers:
+            raise
+        delta = fallback(f"The layers that it names are not enough: {error.reason}")
+    again = await download(())
+    return replace(again, received=first.received + again.received, delta=delta), await place(again)
+
+
+async def _accepted(images: Images, request: ImageRequest, limits: Limits, signers: Sequence[Signers]) -> Found:
+    """Resolve the request at one source, and check the signatures that are required."""
+    found = await resolve_image(images, request, limits)
+    if not signers:
+        return found
+    return replace(found, image=replace(found.image, evidence=await verified(images, request, found, signers)))
+
+
+async def _first(
+    request: ImageRequest,
+    sources: Sequence[Source],
+    access: Access,
+    limits: Limits,
+    use: Callable[[Images], Awaitable[_T]],
+) -> _T:
+    """Return the result of `use` for the first source that succeeds, or raise the combined errors of all."""
+    repository = parse_repository(request.image)
+    request.wanted_tag()
+    if request.pin:
+        check_digest(request.pin)
+    problems: list[RejectedError | UnavailableError] = []
+    refusal: RejectedError | None = None
+    for source in sources:
+        if isinstance(source, UnusableSource) or (
+            isinstance(source, RegistrySource) and not _serves(source, repository, request, access)
+        ):
+            continue
+        try:
+            async with _opened(source, repository, access, limits) as images:
+                result = await use(images)
+        except (RejectedError, UnavailableError) as problem:
+            # That the store lacks an image is not news.
+            if not (isinstance(source, StoreSource) and problems) or isinstance(problem, SignatureError):
+                problems.append(problem)
+            if isinstance(problem, RejectedError) and isinstance(source, RegistrySource) and source.is_hub:
+                refusal = problem
+            if isinstance(problem, UnavailableError) and not isinstance(problem, RegistryUnreachableError):
+                _note_reached(source, repository, access)
+        except OSError as error:
+            problems.append(_of_disk(error))
+        else:
+            _note_reached(source, repository, access)
+            return result
+    ignored = [RejectedError(source.reason) for source in sources if isinstance(source, UnusableSource)]
+    raise _final(refusal, [*ignored, *problems], access) or _sum([*ignored, *problems], repository)
+
+
+def _note_reached(source: Source, repository: Repository, access: Access) -> None:
+    if isinstance(source, RegistrySource) and not source.is_hub:
+        access.reached.add(source.host or repository.address)
+
+
+def _final(
+    refusal: RejectedError | None, problems: Sequence[RejectedError | UnavailableError], access: Access
+) -> RejectedError | None:
+    """Return the error for a host that the hub refuses and that reaches no registry. Waiting would only hold a slot."""
+    if refusal is None or isinstance(refusal, SignatureError):  # For a signature, the hub has asked the registry.
+        return refusal
+    if access.reached or not all(isinstance(one, RejectedError | RegistryUnreachableError) for one in problems):
+        return None
+    is_alone = all(isinstance(one, RejectedError) for one in problems)
+    return None if is_alone else HubRefusedError(" ".join(dict.fromkeys(one.reason for one in (refusal, *problems))))
+
+
+def _serves(source: RegistrySource, repository: Repository, request: ImageRequest, access: Access) -> bool:
+    if source.is_hub and not access.use_hub:
+        return False
+    return source.mirrors in ("", repository.host) and (source.resolves or bool(request.pin))
+
+
+def _sum(
+    problems: Sequence[RejectedError | UnavailableError], repository: Repository
+) -> RejectedError | UnavailableError:
+    """Combine the errors of all sources into one, which is transient if any of them is."""
+    if not problems:
+        return RejectedError(
+            f"This host has no source for images of {repository.host}; set upgrader.images.registry, or a mirror."
+        )
+    ordered = sorted(problems, key=lambda problem: not isinstance(problem, SignatureError))  # Long messages are cut.
+    text = " ".join(dict.fromkeys(problem.reason for problem in ordered))
+    transient = [problem for problem in problems if isinstance(problem, UnavailableError)]
+    if not transient:
+        return problems[0] if len(problems) == 1 else RejectedError(text)
+    waits = [problem.retry_after for problem in transient if problem.retry_after is not None]
+    remote = any(isinstance(problem, RegistryUnavailableError) for problem in transient)
+    return (RegistryUnavailableError if remote else UnavailableError)(text, min(waits, default=None))
+
+
+@asynccontextmanager
+async def _opened(
+    source: RegistrySource | StoreSource | LayoutSource | ArchiveSource,
+    repository: Repository,
+    access: Access,
+    limits: Limits,
+) -> AsyncIterator[Images]:
+    if isinstance(source, RegistrySource):
+        async with registry.opened(source, repository, access, limits) as images:
+            yield images
+    elif isinstance(source, StoreSource):
+        yield StoreImages(source, repository, limits)
+    elif isinstance(source, LayoutSource):
+        yield await anyio.to_thread.run_sync(read_layout, source.directory, repository, limits)
+    else:
+        yield await anyio.to_thread.run_sync(read_archive, source.file, repository, limits)
+
+
+def _place(
+    downloaded: _Downloaded, files: tuple[WantedFile, ...], architecture: str, limits: Limits
+) -> tuple[PlacedFile, ...]:
+    try:
+        return extract(downloaded.layers, files, architecture, limits, anyio.from_thread.check_cancelled)
+    except OSError as error:
+        raise _of_disk(error) from error
+
+
+def _of_disk(error: OSError) -> UnavailableError:
+    where = f" ({error.filename})" if error.filename else ""
+    if error.errno in (errno.ENOSPC, errno.EDQUOT):
+        return UnavailableError(f"The disk is full{where}; free some space and try again.")
+    return UnavailableError(f"Files of this host cannot be used{where}: {error.strerror or error}.")

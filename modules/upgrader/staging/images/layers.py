@@ -1,0 +1,252 @@
+"""Overlays an image's layers in memory to find the file at a path. Links are resolved only within the image.
+
+This follows "Image Layer Filesystem Changeset" in the OCI image specification: a layer's entries replace those of lower
+layers, `.wh.NAME` removes NAME, and `.wh..wh..opq` empties a directory. Host paths are never involved.
+
+Unpackers disagree about some cases, such as a duplicate name in one layer or an entry below a symlink. Such a path is
+marked as *contested*, and a requested file that depends on it is rejected.
+"""
+
+from collections import deque
+from collections.abc import Iterable
+from typing import Final, Literal
+
+from beehive.errors import RejectedError
+from modules.upgrader.staging.images.request import Limits
+from modules.upgrader.staging.images.tar import Kind, Member
+
+Place = tuple[int, int]
+"""The index of a layer and the index of a member within it."""
+_WHITEOUT: Final = ".wh."
+_OPAQUE: Final = ".wh..wh..opq"
+_MAX_LINKS: Final = 40
+_MAX_PATH: Final = 4096
+_STEPS_PER_ENTRY: Final = 32
+
+
+class Node:
+    """The entry at one path, according to the layers applied so far."""
+
+    __slots__ = ("children", "contested", "executable", "kind", "layer", "place", "size", "target")
+
+    def __init__(self, kind: Kind | Literal["missing"], layer: int) -> None:
+        self.kind = kind
+        self.layer = layer
+        """The last layer that contains this path or a path below it."""
+        self.place: Place = (0, 0)
+        self.size = 0
+        self.executable = False
+        self.target = ""
+        self.contested = ""
+        self.children: dict[str, Node] = {}
+
+    def twin(self, layer: int) -> "Node":
+        """Return a node with the same content, for a hard link."""
+        node = Node(self.kind, layer)
+        node.place, node.size, node.target, node.contested = self.place, self.size, self.target, self.contested
+        node.executable = self.executable
+        return node
+
+
+class Tree:
+    """The file tree of an image. Call `apply` for each layer, lowest first, and then look up paths with `find`."""
+
+    def __init__(self, limits: Limits) -> None:
+        self._limits = limits
+        self._root = Node("directory", -1)
+        self._layers = 0
+        self._nodes = 0
+        self._names = 0
+        self._bytes = 0
+        self._steps = 0
+
+    def apply(self, members: Iterable[Member]) -> None:
+        """Apply a layer on top of the previous ones."""
+        layer, entries = self._layers, []
+        self._layers += 1
+        for number, member in enumerate(members):
+            parts = self._parts(member)
+            *above, last = parts or [""]
+            if parts and parts[0].startswith(".wh..wh.") and parts != [_OPAQUE]:
+                continue  # Metadata that the old AUFS storage driver left at the top of a layer.
+            if any(part.startswith(_WHITEOUT) for part in above):
+                raise RejectedError(f"The image has an entry below a whiteout entry: {_shown(member.name)}.")
+            if last.startswith(_WHITEOUT):
+                self._remove(above, last)
+            else:
+                entries.append((parts, number, member))
+        for parts, number, member in entries:
+            self._add(layer, parts, number, member)
+
+    def find(self, path: str) -> Node:
+        """Return the regular file that a process in the image would open at `path`, or raise RejectedError."""
+        way = f"{path} in the image"
+        node = self._walk(self._root, _split(path), way)
+        if node is None:
+            raise RejectedError(f"The image has no {path}.")
+        if node.kind == "missing":
+            raise RejectedError(f"{way} is a hard link to {_shown(node.target)}, which does not exist.")
+        if node.kind != "file":
+            what = {
+                "directory": "a directory",
+                "sparse": "a sparse file",
+                "special": "a device, pipe or unknown file type",
+            }
+            raise RejectedError(f"{way} is {what.get(node.kind, node.kind)}, not a regular file.")
+        if node.size > self._limits.file:
+            raise RejectedError(f"{way} has {node.size:,} bytes, more than the {self._limits.file:,} that are allowed.")
+        return node
+
+    def has(self, path: str) -> bool:
+        """Return whether an entry of any type exists at `path`."""
+        return self._walk(self._root, _split(path), "") is not None
+
+    def below(self, path: str) -> list[str]:
+        """Return the relative paths of all non-directory entries below a directory, to be resolved with `find`."""
+        way = f"{path} in the image"
+        directory = self._walk(self._root, _split(path), way)
+        if directory is None or directory.kind != "directory":
+            raise RejectedError(f"The image has no directory {path}.")
+        names: list[str] = []
+        todo = [("", directory)]
+        while todo:
+            above, node = todo.pop()
+            for name, child in node.children.items():
+                if child.kind == "directory" and not child.contested:
+                    todo.append((f"{above}{name}/", child))
+                else:
+                    names.append(f"{above}{name}")
+            if len(names) > self._limits.files:
+                raise RejectedError(f"{way} holds more than the {self._limits.files:,} files that are allowed.")
+        return sorted(names)
+
+    def _parts(self, member: Member) -> list[str]:
+        self._bytes += member.size
+        self._names += len(member.name) + len(member.target)
+        self._count()
+        if self._bytes > self._limits.unpacked:
+            raise RejectedError(f"The image unpacks to more than the {self._limits.unpacked:,} bytes that are allowed.")
+        if self._names > self._limits.names:
+            raise RejectedError(f"The names of the image's files have more than {self._limits.names:,} bytes.")
+        for text in (member.name, member.target if member.kind == "link" else ""):
+            parts = _split(text)
+            if ".." in parts or "\0" in text or len(text) > _MAX_PATH:
+                raise RejectedError(f"The image has an entry whose name leaves its root: {_shown(text)}.")
+            if any(part in (".wh.", ".wh..", ".wh...") for part in parts):
+                raise RejectedError(f"The image has a whiteout without a name: {_shown(text)}.")
+        return _split(member.name)
+
+    def _count(self) -> None:
+        self._nodes += 1
+        if self._nodes > self._limits.entries:
+            raise RejectedError(f"The image has more than the {self._limits.entries:,} files that are allowed.")
+
+    def _remove(self, above: list[str], mark: str) -> None:
+        directory: Node | None = self._root
+        for part in above:
+            directory = directory.children.get(part) if directory else None
+        if directory is not None and directory.kind != "directory":
+            directory.contested = (
+                f"the image removes something below {_shown('/'.join(above))}, which is not a directory"
+            )
+        elif directory is not None and mark == _OPAQUE:
+            directory.children.clear()
+        elif directory is not None:
+            directory.children.pop(mark.removeprefix(_WHITEOUT), None)
+
+    def _add(self, layer: int, parts: list[str], number: int, member: Member) -> None:
+        if not parts:
+            if member.kind != "directory":
+                raise RejectedError("The image replaces its root directory.")
+            return
+        directory = self._directory(parts[:-1], layer)
+        if directory is None:
+            self._contest(parts, layer)
+            return
+        before = directory.children.get(parts[-1])
+        if member.kind == "directory" and before is not None and before.kind == "directory":
+            before.layer = layer
+            return
+        node = self._node(layer, number, member)
+        if before is not None and before.layer == layer:
+            node.contested = f"{_shown(member.name)} occurs twice in one layer"
+        directory.children[parts[-1]] = node
+
+    def _node(self, layer: int, number: int, member: Member) -> Node:
+        if member.kind == "link":
+            named = self._walk(self._root, _split(member.target), "", last=False)
+            if named is not None and named.kind != "directory":
+                return named.twin(layer)
+            node = Node("missing", layer)
+        else:
+            node = Node(member.kind, layer)
+        node.place, node.size, node.target = (layer, number), member.size, member.target
+        node.executable = member.executable
+        return node
+
+    def _directory(self, parts: list[str], layer: int) -> Node | None:
+        """Return the directory at `parts`, creating it if needed, or None if a component is not a directory."""
+        node = self._root
+        for part in parts:
+            below = node.children.get(part)
+            if below is None:
+                self._count()
+                below = node.children[part] = Node("directory", layer)
+            if below.kind != "directory":
+                return None
+            below.layer = layer
+            node = below
+        return node
+
+    def _contest(self, parts: list[str], layer: int) -> None:
+        """Mark an entry below a non-directory as contested: some unpackers follow that parent and others replace it."""
+        node, depth = self._root, 0
+        while (below := node.children.get(parts[depth])) and below.kind == "directory":
+            node, depth = below, depth + 1
+        link = node.children[parts[depth]]
+        parent = _shown("/".join(parts[: depth + 1]))
+        link.contested = f"the image puts {_shown('/'.join(parts))} below {parent}, which is not a directory"
+        followed = self._walk(self._root, parts[:-1], "")
+        if followed is not None and followed.kind == "directory":
+            self._count()
+            implicit = Node("missing", layer)
+            implicit.contested = link.contested
+            followed.children[parts[-1]] = implicit
+
+    def _walk(self, start: Node, parts: list[str], way: str, *, last: bool = True) -> Node | None:
+        """Resolve a path as the kernel would with the image as root. If `way` is set, reject contested paths."""
+        stack, todo, links = [start], deque(parts), 0
+        while todo:
+            part = todo.popleft()
+            self._steps += 1
+            if self._steps > _STEPS_PER_ENTRY * self._limits.entries:
+                raise RejectedError("The image's links lead through too many directories.")
+            if stack[-1].kind != "directory":
+                return None
+            if part == "..":
+                del stack[max(1, len(stack) - 1) :]
+                continue
+            node = stack[-1].children.get(part)
+            if node is None:
+                return None
+            if node.contested and way:
+                raise RejectedError(f"{way} is ambiguous: {node.contested}.")
+            if node.kind != "symlink" or (not todo and not last):
+                stack.append(node)
+                continue
+            links += 1
+            if links > _MAX_LINKS or not node.target or len(node.target) > _MAX_PATH:
+                if not way:
+                    return None
+                raise RejectedError(f"{way} leads through too many links, or an empty one.")
+            stack = [start] if node.target.startswith("/") else stack
+            todo.extendleft(reversed(_split(node.target)))
+        return stack[-1]
+
+
+def _split(path: str) -> list[str]:
+    return [part for part in path.split("/") if part not in ("", ".")]
+
+
+def _shown(name: str) -> str:
+    return ascii(name if len(name) <= 120 else f"{name[:117]}…")

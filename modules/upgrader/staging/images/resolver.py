@@ -1,0 +1,92 @@
+"""Resolves a tag or pinned digest to the manifest for one architecture."""
+
+import contextlib
+
+import msgspec
+
+from beehive.errors import RejectedError
+from modules.net.reference import check_digest, content_digest, parse_repository
+from modules.net.registry import ImageNotFoundError
+from modules.upgrader.staging.images.images import Images
+from modules.upgrader.staging.images.manifest import (
+    Config,
+    Descriptor,
+    Index,
+    Manifest,
+    check_manifest,
+    choose,
+    read_config,
+    read_document,
+)
+from modules.upgrader.staging.images.request import ImageRequest, Limits, Resolved
+
+_NESTED = 3
+
+
+class Found(msgspec.Struct, frozen=True):
+    """A resolved image with its manifest and configuration. Its layers have not been read."""
+
+    image: Resolved
+    manifest: Manifest
+    config: Config
+    indexes: tuple[bytes, ...] = ()
+    """The indexes through which the manifest was found, outermost first."""
+    body: bytes = b""
+    """The manifest as it was received."""
+
+
+async def resolve_image(images: Images, request: ImageRequest, limits: Limits) -> Found:
+    """Resolve the request at one source, verifying every document on the way to the platform's manifest."""
+    tag = request.wanted_tag()
+    pin = check_digest(request.pin) if request.pin else ""
+    body, declared = await _pinned(images, pin, tag) if pin else await images.document(tag)
+    top = digest = content_digest(body)
+    document = read_document(body, declared)
+    indexes = []
+    for _ in range(_NESTED):
+        if not isinstance(document, Index):
+            break
+        entry = choose(document, request.architecture)
+        digest = check_digest(entry.digest)
+        indexes.append(body)
+        body = await _listed(images, entry)
+        document = read_document(body, entry.media_type)
+    if isinstance(document, Index):
+        raise RejectedError("The image's index is nested too deeply.")
+    size = check_manifest(document, limits)
+    config = read_config(await images.small(document.config), document, request.architecture)
+    image = Resolved(
+        reference=f"{parse_repository(request.image).name}:{tag}",
+        source=images.name,
+        index_digest=top if top != digest else None,
+        manifest_digest=digest if images.keeps_digests else None,
+        architecture=request.architecture,
+        layers=len(document.layers),
+        size=size,
+    )
+    return Found(image, document, config, tuple(indexes), body)
+
+
+async def _pinned(images: Images, pin: str, tag: str) -> tuple[bytes, str]:
+    """Fetch the pinned document, wherever the tag points. If it is missing, name the tag's digest in the error."""
+    try:
+        body, declared = await images.document(pin)
+    except ImageNotFoundError as error:
+        with contextlib.suppress(ImageNotFoundError):
+            now, _ = await images.document(tag)
+            raise RejectedError(
+                f"{images.name} has nothing with the pinned digest {pin}; its tag {tag} is {content_digest(now)}."
+            ) from error
+        raise
+    if content_digest(body) != pin:
+        raise RejectedError(
+            f"{images.name} returned a manifest with the digest {content_digest(body)} where {pin} is pinned."
+        )
+    return body, declared
+
+
+async def _listed(images: Images, entry: Descriptor) -> bytes:
+    body, _ = await images.document(entry.digest)
+    if len(body) != entry.size or content_digest(body) != entry.digest:
+        raise RejectedError(f"{images.name} returned a manifest that is not the one its index names ({entry.digest}).")
+    return body

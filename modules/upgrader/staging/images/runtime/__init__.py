@@ -1,0 +1,37 @@
+"""Finds out how this host's containerd, K3s or RKE2 reaches registries: its mirrors, CAs, certificates and logins.
+
+The files are read for each download, and with the meaning that the runtime gives them.
+"""
+
+from pathlib import Path
+
+from modules.net.reference import Repository
+from modules.upgrader.staging.images.runtime import containerd_config, rancher
+from modules.upgrader.staging.images.runtime.files import RuntimeFiles
+from modules.upgrader.staging.images.runtime.routes import Route, origin_of
+from modules.upgrader.staging.images.sources import RegistrySource, UnusableSource
+
+
+def registry_sources(
+    root: Path, repository: Repository, data_dir: str = ""
+) -> tuple[list[RegistrySource | UnusableSource], list[RegistrySource]]:
+    """Return the repository's mirrors, and the ways to reach its own registry. Blocks.
+
+    The runtimes do not share their settings, so each adds its own. `data_dir` is that of the target, if it has one.
+    """
+    files = RuntimeFiles(root)
+    routes = [route for program in rancher.PROGRAMS if (route := rancher.route(files, program, repository, data_dir))]
+    if own := containerd_config.route(files, files.below(containerd_config.CONFIG), repository):
+        routes.append(own)
+    mirrors = _distinct([mirror for route in routes for mirror in route.mirrors])
+    return [*map(UnusableSource, files.problems), *mirrors], _origins(routes, repository, files)
+
+
+def _origins(routes: list[Route], repository: Repository, files: RuntimeFiles) -> list[RegistrySource]:
+    if routes:
+        return _distinct([origin for route in routes for origin in route.origins])
+    return [origin_of(repository) if files.found_any else RegistrySource()]
+
+
+def _distinct(sources: list[RegistrySource]) -> list[RegistrySource]:
+    return [source for number, source in enumerate(sources) if source not in sources[:number]]

@@ -1,0 +1,111 @@
+"""Reads containerd's `config.toml` with the files that it imports."""
+
+import os
+from pathlib import Path
+from typing import Any
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from modules.net.reference import Repository
+from modules.upgrader.staging.images.runtime import hosts_directory
+from modules.upgrader.staging.images.runtime.files import RuntimeFiles, load_toml
+from modules.upgrader.staging.images.runtime.routes import (
+    HostConfig,
+    Mirror,
+    Registries,
+    Route,
+    TlsFiles,
+    is_localhost,
+    origin_of,
+    source_at,
+    split,
+)
+from modules.upgrader.staging.images.sources import RegistrySource
+
+CONFIG = "/etc/containerd/config.toml"
+_DEFAULT_PATH = "/etc/containerd/certs.d:/etc/docker/certs.d"
+_PLUGINS = ("cri", "io.containerd.grpc.v1.cri", "io.containerd.cri.v1.images")
+"""The plugin that has the table `registry` in versions 1, 2 and 3 of the file."""
+
+
+class _Grpc(Struct):
+    address: str = ""
+
+
+class _File(Struct):
+    imports: tuple[str, ...] = ()
+    root: str = ""
+    grpc: _Grpc = msgspec.field(default_factory=_Grpc)
+    plugins: dict[str, dict[str, Any]] = {}
+
+    def registry(self) -> dict[str, Any]:
+        tables = (self.plugins.get(name, {}).get("registry") for name in reversed(_PLUGINS))
+        return next(filter(None, tables), {})
+
+
+class Settings(Struct, frozen=True):
+    """What Beehive needs of containerd's configuration."""
+
+    root: str
+    socket: str
+    registries: Registries
+
+
+def load(files: RuntimeFiles, main: Path) -> Settings:
+    """Return the settings of a file and its imports. As in containerd 2, a later file replaces single values."""
+    root, socket = "/var/lib/containerd", "/run/containerd/containerd.sock"
+    registry: dict[str, Any] = {}
+    queue = [main]
+    for path in queue:
+        if found := files.read(path, _parse):
+            root, socket = found.root or root, found.grpc.address or socket
+            registry = _merged(registry, found.registry())
+            queue += [one for name in found.imports for one in _imported(files, path, name) if one not in queue]
+    registries = msgspec.convert(registry, Registries)
+    registries.tidy(files, main)
+    return Settings(root, socket, registries)
+
+
+def _parse(data: bytes) -> _File:
+    found = msgspec.convert(load_toml(data), _File)
+    msgspec.convert(found.registry(), Registries)  # An error then names the file that has it.
+    return found
+
+
+def _imported(files: RuntimeFiles, parent: Path, name: str) -> list[Path]:
+    path = Path(os.path.normpath(files.below(name) if name.startswith("/") else parent.parent / name)).absolute()
+    if "*" in name:
+        return sorted(Path("/").glob(str(path.relative_to("/")).replace("**", "*")))
+    if not os.path.exists(path):  # noqa: PTH110 - it never raises
+        files.note(f"{parent} imports {name}, which does not exist.")
+    return [path]
+
+
+def _merged(earlier: dict[str, Any], later: dict[str, Any]) -> dict[str, Any]:
+    tables = (key for key in later if isinstance(later[key], dict) and isinstance(earlier.get(key), dict))
+    return earlier | later | {key: _merged(earlier[key], later[key]) for key in tables}
+
+
+def route(files: RuntimeFiles, main: Path, repository: Repository) -> Route | None:
+    """Return how the containerd with this configuration reaches a repository, or None if nothing is set for it."""
+    settings = load(files, main).registries
+    if settings.config_path or not settings.mirrors:
+        roots = [files.below(path) for path in (settings.config_path or _DEFAULT_PATH).split(":") if path]
+        if found := hosts_directory.route(files, roots, repository, settings):
+            return found
+    mirror = settings.mirrors.get(repository.host) or settings.mirrors.get("*") or Mirror()
+    mirrors = [_mirror(url, repository, settings) for url in mirror.endpoint]
+    own = settings.config_of(repository.address)
+    if not mirrors and own == HostConfig() and not settings.headers:
+        return None
+    is_listed = any(not one.host for one in mirrors)
+    return Route(mirrors, [] if is_listed else [origin_of(repository, settings, (own.tls or TlsFiles()).tls())])
+
+
+def _mirror(url: str, repository: Repository, settings: Registries) -> RegistrySource:
+    """Return an endpoint of the table `mirrors`, which came before `hosts.toml`."""
+    parts = split(url, "http" if is_localhost(split(url, "https")) else "https")
+    source = source_at(parts, parts.path.rstrip("/") if parts.path else "/v2", repository, settings)
+    return replace(source, tls=(settings.config_of(parts.netloc).tls or TlsFiles()).tls())

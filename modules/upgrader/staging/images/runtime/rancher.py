@@ -1,0 +1,98 @@
+"""Reads the `registries.yaml` of K3s and RKE2, from which they write the configuration of their own containerd."""
+
+import os
+from typing import Any
+
+import msgspec
+from msgspec.structs import replace
+
+from modules.net.reference import Repository
+from modules.upgrader.host.rancher import BOOLEANS, Options, is_true
+from modules.upgrader.staging.images.runtime import containerd_config
+from modules.upgrader.staging.images.runtime.files import RuntimeFiles, load_yaml
+from modules.upgrader.staging.images.runtime.rewrite import rewritten
+from modules.upgrader.staging.images.runtime.routes import (
+    HostConfig,
+    Mirror,
+    Registries,
+    Route,
+    TlsFiles,
+    is_localhost,
+    origin_of,
+    source_at,
+    split,
+)
+from modules.upgrader.staging.images.sources import RegistrySource
+
+PROGRAMS = ("k3s", "rke2")
+
+
+def data_directories(files: RuntimeFiles, program: str, of_target: str) -> list[str]:
+    """Return where the program may keep its data. Only the target's directory is known from its unit."""
+    configured = _options(files, program).get("data-dir") or f"/var/lib/rancher/{program}"
+    is_installed = files.below(f"/etc/rancher/{program}").is_dir()
+    return list(dict.fromkeys([of_target, configured] if of_target and is_installed else [configured]))
+
+
+def route(files: RuntimeFiles, program: str, repository: Repository, data_dir: str) -> Route | None:
+    """Return how the program reaches a repository, or None if nothing is set for it."""
+    options = _options(files, program)
+    path = files.below(options.get("private-registry") or f"/etc/rancher/{program}/registries.yaml")
+    settings = files.read(path, parse_registries) or Registries()
+    settings.tidy(files, path)
+    for name in (repository.host, "*"):
+        if found := _route(files, settings, name, repository):
+            is_closed = name in settings.mirrors and is_true(options.get("disable-default-registry-endpoint"))
+            return replace(found, origins=[]) if is_closed else found
+    # The generated files also have what was given by a flag, by a template or by hand.
+    generated = (f"{one}/agent/etc/containerd/config.toml" for one in data_directories(files, program, data_dir))
+    config = next((one for one in map(files.below, generated) if os.path.exists(one)), None)  # noqa: PTH110
+    return containerd_config.route(files, config, repository) if config else None
+
+
+def _options(files: RuntimeFiles, program: str) -> Options:
+    return Options(files.below(f"/etc/rancher/{program}/config.yaml"))
+
+
+def _route(files: RuntimeFiles, settings: Registries, name: str, repository: Repository) -> Route | None:
+    """Return the route of the entries with this name. As in K3s, those of a registry hide all that `*` has."""
+    mirror, config = settings.mirrors.get(name) or Mirror(), settings.config_of(name)
+    if not mirror.endpoint and config == HostConfig():
+        return None
+    path, tls = rewritten(repository.path, mirror.rewrite, files.note), (config.tls or TlsFiles()).tls()
+    mirrors = [_endpoint(url, repository, settings) for url in mirror.endpoint]
+    origin = (
+        origin_of(repository, settings, tls) if name == "*" else _endpoint(repository.address, repository, settings)
+    )
+    is_listed = bool(mirrors) and mirrors[-1] == origin
+    mirrors = [replace(one, path=path) if mirror.rewrite else one for one in mirrors]
+    return Route(mirrors, [] if is_listed else [origin])
+
+
+def _endpoint(url: str, repository: Repository, settings: Registries) -> RegistrySource:
+    parts = split(url, "https")
+    parts = split(url, "http" if is_localhost(parts) and parts.port not in (None, 443) else "https")
+    tls = settings.config_of(parts.netloc).tls
+    source = source_at(parts, parts.path.rstrip("/") or "/v2", repository, settings)
+    source = replace(source, tls=(tls or TlsFiles()).tls())
+    if source.plain_http and tls and parts.port not in (None, 80):  # containerd then tries TLS first.
+        return replace(source, plain_http=False, http_fallback=True)
+    return source
+
+
+def parse_registries(data: bytes) -> Registries:
+    """Parse a `registries.yaml`. Raises ValueError, or an error of the parser."""
+    document = msgspec.convert(load_yaml(data) or {}, dict[str, Any])
+    return msgspec.convert(_typed({key: document.get(key) for key in ("mirrors", "configs")}), Registries)
+
+
+def _typed(value: Any, key: str = "") -> Any:
+    """Leave out what has no value, and convert the one Boolean setting."""
+    if isinstance(value, list):
+        return [_typed(item) for item in value if item]
+    if not isinstance(value, dict):
+        is_boolean = key == "insecure_skip_verify" and value.lower() in BOOLEANS
+        return is_true(value) if is_boolean else value
+    if key == "rewrite":
+        return {pattern: replacement or "" for pattern, replacement in value.items()}
+    return {name: _typed(item, name) for name, item in value.items() if item is not None}

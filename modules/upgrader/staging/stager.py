@@ -1,0 +1,421 @@
+"""Stages the new binary: checks image policy and disk space, fetches and extracts it, and checks its version."""
+
+import contextlib
+import logging
+from collections.abc import Callable, Sequence
+from pathlib import Path, PurePosixPath
+
+import anyio.to_thread
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from beehive.api.nodeupgradejob import DEFAULT_IMAGE, Build
+from beehive.api.version import same
+from beehive.errors import RejectedError, UnavailableError
+from modules.upgrader.config import Config, Images
+from modules.upgrader.host import checks, kubeadm, preflight, resources
+from modules.upgrader.host.backup import size_of_data, size_of_installed
+from modules.upgrader.host.checks import CheckFailure, DiskSpace
+from modules.upgrader.host.files import Files, digest_of
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.keadm import is_upstream_keadm
+from modules.upgrader.host.layout import KEADM, MANIFEST, Layout
+from modules.upgrader.host.sequence import next_number
+from modules.upgrader.host.tree import digest_of_tree, walk
+from modules.upgrader.host.version_probe import version_of
+from modules.upgrader.presets import PACKAGES_IN_IMAGE
+from modules.upgrader.staging import hub_mirror, signing
+from modules.upgrader.staging.images import (
+    Access,
+    ArchiveSource,
+    ImageRequest,
+    LayoutSource,
+    Limits,
+    RegistrySource,
+    Resolved,
+    Source,
+    WantedFile,
+    check_digest,
+    check_image,
+    containerd,
+    fetch,
+    host_architecture,
+    in_full,
+    parse_repository,
+    resolve,
+    runtime,
+)
+from modules.upgrader.staging.images.fetch import HubRefusedError
+from modules.upgrader.staging.images.pace import shared
+from modules.upgrader.staging.images.request import Evidence
+from modules.upgrader.staging.images.signatures import SignatureError, check_signed
+
+KEADM_IN_IMAGE = "/usr/local/bin/keadm"
+_log = logging.getLogger(__name__)
+
+
+class Extracted(Struct, frozen=True):
+    """The `manifest.json` stored with extracted files, which records their source image and digests."""
+
+    version: str
+    image: str
+    """The fully qualified repository and tag."""
+    manifest_digest: str | None
+    program: str
+    """The binary's digest, as `sha256:…`."""
+    size: int
+    keadm: str = ""
+    """The digest of the image's keadm, or empty if the image has none."""
+    number: int = 0
+    """A sequence number that increases with each extraction. It is 0 in manifests that predate the numbering."""
+    index_digest: str | None = None
+    evidence: Evidence = Evidence()
+    """The image's signatures, with which it is checked again without a network."""
+    fallback: str = ""
+    """Why the image's delta was not used, if it has one."""
+    companions: dict[str, str] = {}
+    """The digests of the programs that are installed together with the binary, by name."""
+
+
+def uses_image(host: Host, image: str) -> bool:
+    """Return whether a job with this image needs it. Without one of its own, packages come from the repositories."""
+    return not host.layout.packages or image not in ("", DEFAULT_IMAGE)
+
+
+def image_request(image: str, version: str, pins: dict[str, str] | None) -> ImageRequest:
+    """Build the request for the job's image on this architecture.
+
+    Raises RejectedError if the job pins digests but has no valid one for this architecture.
+    """
+    architecture = host_architecture()
+    pin = (pins or {}).get(architecture) or (pins or {}).get(architecture.partition("/")[0], "")
+    if pins and not pin:
+        raise RejectedError(f"The job pins image digests for {', '.join(sorted(pins))} but none for {architecture}")
+    pin = check_digest(pin) if pin else ""
+    return ImageRequest(image=image, version=version, architecture=architecture, pin=pin)
+
+
+def check_policy(images: Images, request: ImageRequest, target: str = "") -> None:
+    """Raise RejectedError if the host's policy does not allow a job to install this image as the named target."""
+    check_image(request.image, request.pin, allow=images.allow, require_digest=images.require_digest, target=target)
+
+
+async def resolve_image(host: Host, request: ImageRequest, access: Access | None = None) -> Resolved:
+    """Resolve the image without writing anything. Raises RejectedError or UnavailableError."""
+    sources = await anyio.to_thread.run_sync(sources_of, host.config, request)
+    signers = await anyio.to_thread.run_sync(signing.signers_of, host.config.images, request.image)
+    return await resolve(request, sources, access=access or access_of(host.config), signers=signers)
+
+
+async def find(host: Host, request: ImageRequest, access: Access | None = None) -> Resolved | Extracted:
+    """Resolve the request, and return the existing extraction instead if it came from the same image.
+
+    An extraction is never reused for another image of the same version or after its tag has moved. A matching name is
+    enough only when no source is reachable. One whose kept signatures no longer satisfy the host's keys needs new ones
+    from a source, with which it is then returned. Raises RejectedError or UnavailableError.
+    """
+    staged = await anyio.to_thread.run_sync(load_extracted, host.layout, request.version)
+    refusal = ""
+    if staged:
+        try:
+            await anyio.to_thread.run_sync(check_signature, host.config.images, request.image, staged)
+        except SignatureError as error:
+            refusal = error.reason
+    if staged and not refusal and request.pin and request.pin in (staged.manifest_digest, staged.index_digest):
+        return staged
+    try:
+        found = await resolve_image(host, request, access)
+    except (UnavailableError, HubRefusedError) as error:
+        if refusal and isinstance(error, UnavailableError):
+            raise type(error)(f"{refusal} {error.reason}", error.retry_after) from None
+        if staged and not refusal and not request.pin and staged.image == in_full(request.image, request.version):
+            return staged
+        raise
+    if not (staged and staged.manifest_digest and staged.manifest_digest == found.manifest_digest):
+        return found
+    evidence = found.evidence if found.evidence.signatures else staged.evidence
+    return replace(staged, index_digest=found.index_digest or staged.index_digest, evidence=evidence)
+
+
+async def stage(host: Host, request: ImageRequest, access: Access | None = None) -> Extracted:
+    """Fetch the image and extract the binary and the image's keadm into the version's staging directory.
+
+    The directory is built under a temporary name, so an error or power loss during extraction leaves the previous one
+    intact. Raises RejectedError, UnavailableError or OSError.
+    """
+    layout, images, directory = host.layout, host.config.images, host.layout.upgrade(request.version)
+    temporary = directory.with_name(f".{directory.name}.new")
+    await anyio.to_thread.run_sync(host.files.remove_tree, temporary)
+    program, keadm = temporary / layout.program, temporary / KEADM
+    tool = WantedFile(path=KEADM_IN_IMAGE, to=keadm, mode=0o755, policy="any", optional=True)
+    fetched = await fetch(
+        request,
+        (*_wanted(host, program), tool),
+        await anyio.to_thread.run_sync(sources_of, host.config, request),
+        layout.download(request.version),
+        access=access or access_of(host.config),
+        limits=Limits(reserve=host.config.limits.reserve_bytes, patch_memory=images.delta_memory_bytes),
+        signers=await anyio.to_thread.run_sync(signing.signers_of, images, request.image),
+        bases=await anyio.to_thread.run_sync(_delta_bases, layout) if images.deltas else (),
+    )
+    if delta := fetched.delta:
+        level = logging.INFO if delta.result == "applied" else logging.WARNING
+        _log.log(level, "%s: %s", fetched.image.reference, delta.text)
+    if layout.link:
+        await anyio.to_thread.run_sync(_make_readable, layout, program)
+    extracted = Extracted(
+        version=request.version,
+        image=fetched.image.reference,
+        manifest_digest=fetched.image.manifest_digest,
+        program=await anyio.to_thread.run_sync(_digest, layout, program),
+        size=sum(file.size for file in fetched.files if file.to == program or program in file.to.parents),
+        keadm=next((file.sha256 for file in fetched.files if file.to == keadm), ""),
+        number=next_number(layout.upgrades.glob(f"[!.]*/{MANIFEST}")),
+        index_digest=fetched.image.index_digest,
+        evidence=fetched.image.evidence,
+        fallback=fetched.delta.text if fetched.delta and fetched.delta.result != "applied" else "",
+        companions={file.to.name: file.sha256 for file in fetched.files if file.to.name in _companions(layout)},
+    )
+    await anyio.to_thread.run_sync(_save, host.files, temporary, extracted)
+    await anyio.to_thread.run_sync(_commit, host.files, temporary, directory)
+    return extracted
+
+
+def _companions(layout: Layout) -> tuple[str, ...]:
+    return kubeadm.COMPANIONS if layout.runs_kubeadm and not layout.packages else ()
+
+
+def _installed_companions(layout: Layout) -> list[Path]:
+    return list(kubeadm.companions(layout).values()) if layout.runs_kubeadm else []
+
+
+def _digest(layout: Layout, artefact: Path) -> str:
+    return digest_of_tree(artefact) if layout.link or layout.packages else digest_of(artefact)
+
+
+def _delta_bases(layout: Layout) -> list[Path]:
+    """Return the files that may have come from an older image: the program, and each copy of the image's keadm."""
+    keadms = [layout.keadm] if layout.is_kubeedge else []
+    return [layout.executable, *_installed_companions(layout), *keadms, *layout.upgrades.glob(f"[!.]*/{KEADM}")]
+
+
+def _save(files: Files, directory: Path, extracted: Extracted) -> None:
+    files.replace(directory / MANIFEST, msgspec.json.format(msgspec.json.encode(extracted), indent=1) + b"\n")
+
+
+def _commit(files: Files, temporary: Path, directory: Path) -> None:
+    files.remove_tree(directory)
+    files.rename(temporary, directory)
+    files.sync(directory.parent)
+
+
+def _wanted(host: Host, program: Path) -> tuple[WantedFile, ...]:
+    target, layout = host.config.target, host.layout
+    if layout.packages:
+        return (WantedFile(path=PACKAGES_IN_IMAGE, to=program, policy="any", directory=True),)
+    if layout.link is None:
+        beside = {PurePosixPath(target.image_path).with_name(name): name for name in _companions(layout)}
+        places = {target.image_path: program, **{str(path): program.with_name(name) for path, name in beside.items()}}
+        return tuple(WantedFile(path=path, to=to, mode=0o755, policy=target.format) for path, to in places.items())
+    inside = layout.executable.relative_to(layout.link)
+    started = WantedFile(path=f"{target.image_path}/{inside}", to=program / inside, mode=0o755, policy=target.format)
+    return started, WantedFile(path=target.image_path, to=program, policy="any", directory=True)
+
+
+def _make_readable(layout: Layout, program: Path) -> None:
+    """Make an extracted directory accessible to the unprivileged user that runs the version query."""
+    above = (layout.home.parent, layout.home) if layout.target else ()
+    for directory in (*above, layout.upgrades, program.parent):
+        directory.chmod(0o711)
+    for directory in (program, *(path for path in walk(program) if path.is_dir())):
+        directory.chmod(0o755)
+
+
+def check_program(host: Host, version: str) -> None:
+    """Check the extracted binary before the host is changed. Raises RejectedError unless it reports this version."""
+    output = version_of(host.layout.started(version), host.config.version_timeout)
+    if not same(output, version):
+        raise RejectedError(f"The program in the image reports version {output}, not {version}")
+    for name in _companions(host.layout):
+        if not same(output := version_of(host.layout.upgrade(version) / name, host.config.version_timeout), version):
+            raise RejectedError(f"The {name} in the image reports version {output}, not {version}")
+    preflight.check_flags(host, host.layout.started(version))
+
+
+def check_signature(images: Images, image: str, staged: Extracted) -> None:
+    """Check a staged image against the keys that are now listed for `image`. Blocks. Raises RejectedError."""
+    try:
+        check_signed(staged.evidence, staged.manifest_digest or "", signing.signers_of(images, image))
+    except SignatureError as error:
+        raise SignatureError(f"The staged {staged.image} cannot be used: {error.reason}.") from None
+
+
+def read_manifest(layout: Layout, version: str) -> Extracted | None:
+    """Return the manifest of a staged version without looking at its files, or None if it is missing or damaged."""
+    try:
+        return msgspec.json.decode((layout.upgrade(version) / MANIFEST).read_bytes(), type=Extracted)
+    except (OSError, msgspec.MsgspecError):
+        return None
+
+
+def load_extracted(layout: Layout, version: str) -> Extracted | None:
+    """Return the manifest of a staged version after verifying its digest, or None if it is missing or damaged."""
+    extracted = read_manifest(layout, version)
+    if extracted is None:
+        return None
+    intact = same(extracted.version, version) and _digest(layout, layout.artefact(version)) == extracted.program
+    beside = {name: digest_of(layout.upgrade(version) / name) for name in _companions(layout)}
+    return extracted if intact and beside == extracted.companions else None
+
+
+def extracted_digests(layout: Layout) -> set[str]:
+    """Return the digests of all staged binaries, as recorded in their manifests."""
+    found = set()
+    for manifest in layout.upgrades.glob(f"[!.]*/{MANIFEST}"):
+        try:
+            found.add(msgspec.json.decode(manifest.read_bytes(), type=Extracted).program)
+        except (OSError, msgspec.MsgspecError):
+            continue
+    return found
+
+
+def sources_of(config: Config, request: ImageRequest) -> list[Source]:
+    """Return the image's sources in the order in which they are tried. Blocks."""
+    images, root = config.images, Path(config.root)
+    sources: list[Source] = []
+    if images.layout:
+        sources.append(LayoutSource(directory=Path(images.layout)))
+    if images.archive:
+        sources.append(ArchiveSource(file=Path(images.archive)))
+    sources += [RegistrySource(host=one.host, prefix=one.prefix, mirrors=one.only_for) for one in images.mirrors]
+    repository = parse_repository(request.image)
+    hub = hub_mirror.sources(config, repository)
+    if not images.containerd:
+        return [*sources, *hub, RegistrySource()] if images.registry else [*sources, *hub]
+    stores = containerd.stores(root, config.target.data_dir)
+    if not images.registry:
+        return [*sources, *hub, *stores]
+    mirrors, origins = runtime.registry_sources(root, repository, config.target.data_dir)
+    return [*sources, *mirrors, *hub, *origins, *stores]
+
+
+def access_of(config: Config, on_progress: Callable[[int, int], None] | None = None) -> Access:
+    """Return the settings for connecting to registries during one upgrade."""
+    images = config.images
+    return Access(
+        proxy=config.proxy,
+        pace=shared(config.root, images.max_bytes_per_second),
+        documents={},
+        on_progress=on_progress,
+        plain_http=images.insecure_hosts,
+        ca_file=Path(images.ca_file) if images.ca_file else None,
+        auth_file=Path(images.auth_file) if images.auth_file else None,
+        attempts=images.attempts,
+        connect_timeout=float(images.connect_timeout),
+        read_timeout=float(images.read_timeout),
+    )
+
+
+def disk_space(host: Host, version: str, image: int) -> list[DiskSpace]:
+    """Return the free and required space for each file system involved.
+
+    `image` is the size of the version's layers in bytes, or 0 if the binary is already extracted.
+    """
+    times = 2 if image else 1  # The extracted copy, and a temporary one while the binary is replaced.
+    image = max(0, image - downloaded(host.layout.download(version)))
+    layout, reserve = host.layout, host.config.limits.reserve_bytes
+    keadm = layout.keadm.stat().st_size if layout.is_kubeedge and is_upstream_keadm(layout.keadm) else 0
+    beside = sum(path.stat().st_size for path in _installed_companions(layout))
+    needs = {"backup": size_of_installed(layout) + beside, "program": times * (host.program.size() + keadm + beside)}
+    # One copy is taken after the old version stops, and a temporary one is needed to restore it.
+    database = 2 * size_of_data(layout)
+    spaces = []
+    if _device(target := (layout.link or layout.executable.resolve()).parent) != _device(layout.etc):
+        spaces.append(_space_on(target, {"program": host.program.size()}))
+    if _device(layout.etc) == _device(layout.state):
+        return [_space_on(layout.etc, {"image": image, **needs, "database": database, "reserve": reserve}), *spaces]
+    return [
+        _space_on(layout.etc, {**needs, "reserve": reserve}),
+        _space_on(layout.state, {"image": image, "database": database, "reserve": reserve}),
+        *spaces,
+    ]
+
+
+def downloaded(directory: Path) -> int:
+    """Return the bytes left by an earlier download, which will be either reused or freed."""
+    return sum(part.stat().st_size for part in directory.glob("*"))
+
+
+def _space_on(path: Path, needs: dict[str, int]) -> DiskSpace:
+    return DiskSpace(str(path), resources.disk_free(path), needs)
+
+
+def _device(path: Path) -> int:
+    while not path.exists():
+        path = path.parent
+    return path.stat().st_dev
+
+
+async def ensure_staged(
+    host: Host, request: ImageRequest, access: Access | None = None, builds: Sequence[Build] = ()
+) -> Extracted | CheckFailure:
+    """Return the staged binary after checking its version, or the check failure if disk space is short.
+
+    An image is never fetched twice, because a retried job would repeat the download on every node. Raises RejectedError
+    or UnavailableError.
+    """
+    check_policy(host.config.images, request, host.layout.target)
+    access = access or access_of(host.config)
+    request, found = await _find_bound(host, request, access, builds)
+    size = 0 if isinstance(found, Extracted) else found.size
+    if failure := checks.check_disk_space(await anyio.to_thread.run_sync(disk_space, host, request.version, size)):
+        return failure
+    if not isinstance(found, Extracted):
+        found = await stage(host, request, access)
+    elif found != await anyio.to_thread.run_sync(read_manifest, host.layout, request.version):
+        await anyio.to_thread.run_sync(_save, host.files, host.layout.upgrade(request.version), found)
+    _check_bound(found, request, builds)
+    if not host.layout.packages:
+        await anyio.to_thread.run_sync(check_program, host, request.version)
+    return found
+
+
+async def _find_bound(
+    host: Host, request: ImageRequest, access: Access, builds: Sequence[Build]
+) -> tuple[ImageRequest, Resolved | Extracted]:
+    """Find the image by its tag. If that is not the one to which the job is bound, try the bound one's digests.
+
+    A source may hold the same program under other digests or under none, so a missing digest is no error yet. Without a
+    build of its own architecture, the host follows the index that another architecture has resolved.
+    """
+    found = await find(host, request, access)
+    own = next((one for one in builds if one.architecture == request.architecture), None)
+    pins = [pin for pin in ((own.index, own.manifest) if own else (one.index for one in builds)) if pin]
+    is_staged = own is not None and isinstance(found, Extracted) and found.program == own.program
+    if not is_staged and {found.manifest_digest, found.index_digest}.isdisjoint(pins):
+        for pinned in (replace(request, pin=pin) for pin in pins):
+            with contextlib.suppress(RejectedError, UnavailableError):
+                return pinned, await find(host, pinned, access)
+    return request, found
+
+
+def _check_bound(staged: Extracted, request: ImageRequest, builds: Sequence[Build]) -> None:
+    for build in builds:
+        if build.architecture == request.architecture and not build.matches(_build_of(staged, build.architecture)):
+            raise RejectedError(
+                f"{staged.image} has another program here than on the job's first node, and no source has that node's "
+                f"image {build.index or build.manifest or '(its source has no digest)'}. The tag has moved, or a "
+                "mirror is out of date"
+            )
+
+
+def read_build(layout: Layout, version: str) -> Build | None:
+    """Return the build of a staged version, or None if its manifest is missing."""
+    staged = read_manifest(layout, version)
+    return _build_of(staged, host_architecture()) if staged else None
+
+
+def _build_of(staged: Extracted, architecture: str) -> Build:
+    manifest, index = staged.manifest_digest or "", staged.index_digest or ""
+    return Build(architecture=architecture, program=staged.program, manifest=manifest, index=index)

@@ -1,0 +1,241 @@
+"""Builds the plan and the initial record of an attempt from its request and the current state of the host."""
+
+import contextlib
+
+from msgspec.structs import replace
+
+from beehive.api.version import same
+from beehive.errors import RejectedError
+from modules.upgrader.attempt.manual_rollback import reverted
+from modules.upgrader.attempt.phases import Phase
+from modules.upgrader.attempt.record import Plan, Record, all_records, load_record
+from modules.upgrader.attempt.request import Request
+from modules.upgrader.attempt.result import REVERT_REASON, rollback_to
+from modules.upgrader.host import preflight
+from modules.upgrader.host.backup import load_backup
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.layout import MANIFEST
+from modules.upgrader.host.names import attempt_key, keadm_command
+from modules.upgrader.host.rollback_points import rollback_points
+from modules.upgrader.host.sequence import sort_key
+from modules.upgrader.versions.fallback import fall_back, first_backup
+
+_LOST = "keadm's record of the attempt was lost, so the new version is unverified"
+
+
+def record_for(host: Host, request: Request) -> Record:
+    """Return the record from which keadm continues for a request. Raises RejectedError if a backup is unusable."""
+    record = load_record(host.layout, attempt_key(request.uid, request.attempt))
+    if request.reboot:
+        return record or Record(plan=replace(_upgrade(request, ""), reboot=True))
+    if record:
+        return _reopened(host, record) if is_revert_pending(request, record) else record
+    if request.revert:
+        return _rollback_without_record(host, request, REVERT_REASON)
+    if has_lost_record(host, request):
+        return _rollback_without_record(host, request, _LOST)
+    if not (request.undo or request.from_backup):
+        return Record(plan=_upgrade(request, host.current_digest()))
+    to = request.to_version if request.from_backup else request.from_version
+    installed = host.installed_or_none() or request.to_version
+    plan = rollback(host, request.uid, installed, to, job=request.job, attempt=request.attempt)
+    return Record(plan=replace(plan, as_upgrade=request.from_backup, timeout=request.timeout, origin=request.origin))
+
+
+def is_revert_pending(request: Request | None, record: Record | None) -> bool:
+    """Return whether the record still shows a success that the request asks to roll back."""
+    return bool(request and request.revert and record and record.result and record.result.step == "Upgrade")
+
+
+def has_lost_record(host: Host, request: Request) -> bool:
+    """Return whether keadm began this request although it has no readable record."""
+    key = attempt_key(request.uid, request.attempt)
+    if load_record(host.layout, key):
+        return False
+    replaces = not request.undo and not same(request.from_version, request.to_version)
+    return host.layout.record(key).exists() or (replaces and is_unverified(host, request.to_version))
+
+
+def is_unverified(host: Host, version: str) -> bool:
+    """Return whether the host is at this version although no attempt explains how it got there."""
+    last = next(reversed(all_records(host.layout).values()), None)
+    explained = last is not None and (last.result is None or same(last.result.to_version, version))
+    return not explained and same(host.current_or_none().version, version)
+
+
+def _upgrade(request: Request, old_digest: str) -> Plan:
+    return Plan(
+        job=request.job,
+        uid=request.uid,
+        attempt=request.attempt,
+        from_version=request.from_version,
+        to_version=request.to_version,
+        old_digest=old_digest,
+        new_digest=request.digest,
+        tool=request.tool,
+        image=request.image,
+        backup=request.from_version,
+        timeout=request.timeout,
+        origin=request.origin,
+        packages=request.packages,
+    )
+
+
+def _rollback_without_record(host: Host, request: Request, reason: str) -> Record:
+    """Rebuild a record that returns the host to the version from which the request started."""
+    digest = ""
+    with contextlib.suppress(RejectedError):
+        digest = load_backup(host.layout, request.from_version).executable.sha256
+    plan = replace(_upgrade(request, digest), new_digest=request.digest or host.program.digest())
+    return _rolling_back(host, Record(plan=plan, reason=reason))
+
+
+def _reopened(host: Host, record: Record) -> Record:
+    """Turn the record of a success into that of its rollback.
+
+    One write thus withdraws the success and starts the rollback, which any release can then resume. The probes and the
+    dependent units stay those of the upgrade.
+    """
+    record = replace(
+        record, result=None, acknowledged=False, reason=REVERT_REASON, saved_database="", down=0.0, ended=0.0
+    )
+    return _rolling_back(host, reverted(record, REVERT_REASON) if record.plan.event == "Rollback" else record)
+
+
+def _rolling_back(host: Host, record: Record) -> Record:
+    """Return the record at the start of a rollback, or at a terminal phase if the host must not be touched."""
+    plan, status = record.plan, host.services.status(host.service)
+    installed = host.installed_or_none()
+    if installed and not same(installed, plan.to_version):
+        if not same(installed, plan.from_version):
+            return _refused(record, f"the host has since moved to {installed}")
+        if host.runs_installed(status):
+            return replace(record, phase=Phase.ROLLED_BACK, dependents=())
+    try:
+        preflight.check_replaceable(host)
+        record = _with_usable_backup(host, record)
+    except RejectedError as error:
+        return _refused(record, error.reason)
+    return Record(
+        plan=record.plan,
+        fallback=record.fallback,
+        phase=Phase.UNDO_STOP,
+        reason=record.reason,
+        kept=record.kept,
+        probes=record.probes,
+        ignored_probes=record.ignored_probes,
+        dependents=record.dependents,
+        reboot_from=record.reboot_from,
+    )
+
+
+def _with_usable_backup(host: Host, record: Record) -> Record:
+    """Return the record with the digest of its backup's program. Raises RejectedError if that backup is damaged.
+
+    A host on which nothing runs well takes the last healthy backup instead.
+    """
+    plan = record.plan
+    try:
+        backup = load_backup(host.layout, plan.backup, first_backup(host.layout, plan))
+    except RejectedError as error:
+        if not host.is_healthy() and (other := fall_back(host, record, error.reason)):
+            return other
+        raise
+    return replace(record, plan=replace(plan, old_digest=backup.executable.sha256))
+
+
+def _refused(record: Record, problem: str) -> Record:
+    error = f"{problem}; nothing was changed"
+    return replace(record, phase=Phase.ROLLBACK_FAILED, rollback_error=error, dependents=())
+
+
+def manual_upgrade(host: Host, uid: str, from_version: str, to_version: str, digest: str) -> Plan:
+    """Return the plan for a manual upgrade."""
+    old = host.current_digest()
+    return Plan(
+        uid=uid,
+        from_version=from_version,
+        to_version=to_version,
+        old_digest=old,
+        new_digest=digest,
+        backup=from_version,
+        packages=host.layout.packages,
+    )
+
+
+def rollback(host: Host, uid: str, from_version: str, backup: str, *, job: str = "", attempt: int = 0) -> Plan:
+    """Return the plan for restoring a backup, whose binary is `old_digest`. Raises RejectedError if it is damaged."""
+    program = load_backup(host.layout, backup).file("executable")
+    assert program is not None
+    return Plan(
+        job=job,
+        uid=uid,
+        attempt=attempt,
+        event="Rollback",
+        from_version=from_version,
+        to_version=backup,
+        old_digest=program.sha256,
+        new_digest=host.program.digest(),
+        backup=backup,
+        packages=host.layout.packages,
+    )
+
+
+def repair_command(host: Host, backup: str) -> str:
+    """Return the command that repairs a failed rollback: restore this backup or the newest one, or reinstall."""
+    whole = [version for _, version, _ in _backups(host)]
+    target = host.layout.target
+    if not backup or backup in whole:
+        return rollback_to(backup, target)
+    return (
+        rollback_to(_preferred(host, whole), target)
+        if whole
+        else f"{keadm_command('upgrade', target)} --toVersion {backup}"
+    )
+
+
+def restart_command(host: Host) -> str:
+    """Return the command for a restored service that is down or hung. A restart covers both cases."""
+    return f"{'systemctl ' if host.config.service_manager == 'systemd' else ''}restart {host.service.name}"
+
+
+def matches_latest_backup(host: Host, installed: str) -> bool:
+    """Return whether the newest backup contains exactly the installed binary."""
+    found = _backups(host, replaced=False)
+    return bool(found) and found[-1][1] == installed and found[-1][2] == host.program.digest()
+
+
+def latest_backup(host: Host) -> str:
+    """Return the version of the newest intact backup that no rollback made, or an empty string."""
+    found = _backups(host, replaced=False)
+    return found[-1][1] if found else ""
+
+
+def last_backup(host: Host, installed: str) -> str:
+    """Return the newest intact backup's version other than `installed`, preferring those that were seen healthy.
+
+    Raises RejectedError if there is none.
+    """
+    others = [name for _, name, _ in _backups(host, replaced=False) if name != installed]
+    if not others:
+        raise RejectedError(f"There is no backup of another version in {host.layout.backups}; nothing to roll back to")
+    return _preferred(host, others)
+
+
+def _preferred(host: Host, oldest_first: list[str]) -> str:
+    points = rollback_points(host.layout)
+    return ([name for name in oldest_first if host.layout.backups / name in points] or oldest_first)[-1]
+
+
+def _backups(host: Host, *, replaced: bool = True) -> list[tuple[tuple[int, int], str, str]]:
+    """Return the sort key, version and binary digest of each intact backup, oldest first.
+
+    With `replaced=False`, backups made by a rollback are left out.
+    """
+    found = []
+    for directory in host.layout.backups.glob("[!.]*"):
+        with contextlib.suppress(RejectedError, OSError):
+            saved = load_backup(host.layout, directory.name)
+            if replaced or not saved.replaced:
+                found.append((sort_key(directory / MANIFEST), directory.name, saved.executable.sha256))
+    return sorted(found)

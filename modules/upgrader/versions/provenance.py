@@ -1,0 +1,35 @@
+"""Reads from keadm's records how a target got the version that it runs."""
+
+from collections.abc import Iterable
+
+from msgspec.structs import replace
+
+from beehive.api.installation import SUCCEEDED, Installation
+from beehive.api.version import is_newer, same
+from modules.upgrader.attempt.record import Plan, Record
+
+
+def list_changes(records: Iterable[Record]) -> list[Plan]:
+    """Return the plans of the attempts that left their new version running, in the order of the records."""
+    return [
+        one.plan for one in records if one.result and one.result.ok and same(one.result.to_version, one.plan.to_version)
+    ]
+
+
+def find_installation(changes: list[Plan]) -> Installation | None:
+    """Return the last of these changes that a rollout made."""
+    plan = next((one for one in reversed(changes) if one.origin), None)
+    if plan is None or plan.origin is None:
+        return None
+    return replace(plan.origin, from_version=plan.from_version, result=SUCCEEDED, runs=plan.to_version)
+
+
+def find_withdrawn(changes: list[Plan], running: str) -> str:
+    """Return the version that was last taken off the host without a rollout, if nothing was installed since."""
+    if not changes or not running:
+        return ""
+    last = changes[-1]
+    if not same(running, last.to_version):  # The program was replaced without keadm.
+        return last.to_version if is_newer(last.to_version, running) else ""
+    went_back = last.event == "Rollback" or is_newer(last.from_version, last.to_version)
+    return last.from_version if went_back and last.origin is None else ""

@@ -1,0 +1,108 @@
+"""Deletes old staged binaries and backups, which would otherwise fill an edge host's small disk."""
+
+import contextlib
+from collections.abc import Iterable, Sequence, Set
+from pathlib import Path
+
+from beehive.api.version import canonical
+from modules.upgrader.attempt.record import Plan, all_records
+from modules.upgrader.host.files import Files
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.layout import MANIFEST, Layout
+from modules.upgrader.host.names import checked_version
+from modules.upgrader.host.rollback_points import last_known_good
+from modules.upgrader.host.sequence import sort_key
+from modules.upgrader.staging import further_images
+from modules.upgrader.versions.provenance import find_installation, list_changes
+
+KEPT_VERSIONS = 2
+"""The number of staged versions to keep, and also the number of backups."""
+
+
+def outdated(newest_first: Sequence[str], needed: Set[str], keep: int = KEPT_VERSIONS) -> list[str]:
+    """Return the versions to delete. Needed versions are kept, plus the newest others up to `keep` in total."""
+    budget = max(0, keep - sum(version in needed for version in newest_first))
+    return [version for version in newest_first if version not in needed][budget:]
+
+
+def prune_versions(host: Host, ended: Plan) -> None:
+    """Delete old versions after the attempt `ended` has finished. The caller must hold the host lock.
+
+    Versions that unfinished attempts need are kept, and so are the last backup that was seen healthy, the one
+    that an undo restores, and directories without a Beehive manifest.
+    """
+    needed = {ended.from_version, ended.to_version, ended.backup} | _needed(host)
+    layout, good = host.layout, last_known_good(host.layout)
+    _remove_versions(host.files, layout.upgrades, outdated(list_versions(layout.upgrades), needed))
+    _remove_versions(
+        host.files, layout.backups, outdated(list_versions(layout.backups), needed | good | _way_back(layout))
+    )
+    if layout.last_good.name not in good and layout.last_good.exists():
+        _remove_versions(host.files, layout.backups, [layout.last_good.name])
+    further_images.prune(host, needed | set(list_versions(layout.backups)))
+    host.program.prune_others(KEPT_VERSIONS, _programs_newest_first(host.layout))
+
+
+def prune_staged(host: Host, installed: str, version: str) -> None:
+    """Delete old staged binaries before `version` is staged. The caller must hold the host lock.
+
+    This also covers cancelled upgrades, which never reach the cleanup at the end of an attempt.
+    """
+    coming = checked_version(version)
+    others = [other for other in list_versions(host.layout.upgrades) if other != coming]
+    needed = {coming, checked_version(installed)} | _needed(host)
+    _remove_versions(host.files, host.layout.upgrades, outdated([coming, *others], needed))
+
+
+def sweep(host: Host, version: str) -> None:
+    """Delete temporary files and partial downloads, except the download of `version`, which will be resumed.
+
+    The caller must hold the host lock, and no download may be in progress.
+    """
+    layout = host.layout
+    for left in (*layout.upgrades.glob(".*.new"), *layout.backups.glob(".*.new"), *layout.downloads.glob("*")):
+        if left != layout.download(version):
+            with contextlib.suppress(OSError):  # The next check retries the removal.
+                (host.files.remove_tree if left.is_dir() else host.files.remove)(left)
+
+
+def _needed(host: Host) -> set[str]:
+    """Return the versions that unfinished attempts need."""
+    orders = [record.plan for record in all_records(host.layout).values() if record.result is None]
+    return {version for plan in orders for version in (plan.from_version, plan.to_version, plan.backup)}
+
+
+def _way_back(layout: Layout) -> set[str]:
+    """Return the version that an undo of the last rollout restores, however many releases were abandoned since."""
+    last = find_installation(list_changes(all_records(layout).values()))
+    return {canonical(last.way_back)} if last else set()
+
+
+def _remove_versions(files: Files, path: Path, versions: Iterable[str]) -> None:
+    for version in versions:
+        with contextlib.suppress(OSError):  # The next attempt retries the removal.
+            _remove(files, path / version)
+
+
+def _programs_newest_first(layout: Layout) -> list[str]:
+    """Return the binary digests of the recorded attempts, newest first by sequence number rather than by time."""
+    orders = [record.plan for record in reversed(all_records(layout).values())]
+    return [digest for plan in orders for digest in (plan.new_digest, plan.old_digest) if digest]
+
+
+def list_versions(location: Path) -> list[str]:
+    """Return the versions that are backed up or staged in this directory, newest first."""
+    return [path.parent.name for path in sorted(_manifests(location), key=sort_key, reverse=True)]
+
+
+def _manifests(location: Path) -> Iterable[Path]:
+    return (path for path in location.glob(f"[!.]*/{MANIFEST}") if not path.parent.is_symlink())
+
+
+def _remove(files: Files, directory: Path) -> None:
+    """Rename a directory to a temporary name and delete it, so a crash leaves only files that `sweep` removes."""
+    temporary = directory.with_name(f".{directory.name}.new")
+    files.remove_tree(temporary)
+    files.rename(directory, temporary)
+    files.sync(directory.parent)
+    files.remove_tree(temporary)

@@ -1,0 +1,280 @@
+"""keadm runs a target's hooks, which are real commands here, and reboots an in-memory host."""
+
+import contextlib
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from beehive import config as configuration
+from beehive.config import Duration
+from beehive.errors import ConfigError
+from modules.upgrader.attempt.deferral import DeferredError
+from modules.upgrader.attempt.record import Record, all_records, load_record
+from modules.upgrader.attempt.request import Request, settings_of
+from modules.upgrader.config import Config, Hook, Hooks, NamedTarget, from_json, to_json
+from modules.upgrader.host import reboots
+from modules.upgrader.host.layout import Layout
+from modules.upgrader.keadm.attempts import executor_of, finish
+from modules.upgrader.keadm.recovery import at_boot
+from modules.upgrader.versions import planning
+from tests.support.fakes.memory_host import FILE, KUBELET, NEW, OLD, Killed, MemoryHost
+
+KEY = "6b1f-0"
+POINTS = ("before_stop", "after_install", "after_start", "after_rollback")
+NOTE = 'echo "$UPGRADE_HOOK $(cut -d" " -f1 {executable})" >> {root}/ran'
+
+
+@pytest.fixture(autouse=True)
+def quick(monkeypatch, caplog):
+    monkeypatch.setattr("os.fsync", lambda _: None)
+    monkeypatch.setattr("os.sync", lambda: None)
+    caplog.set_level("CRITICAL", logger="beehive.tool")
+
+
+def shell(script, timeout=60):
+    return Hook(run=("sh", "-c", script), timeout=Duration(timeout))
+
+
+def hooked(root, new=f"{NEW} good", target=FILE, reboot="Never", **scripts):
+    """Return a host whose hooks note their point and the installed version, and then run the given script."""
+    hooks = Hooks(**{point: (shell(f"{NOTE}; {scripts.get(point, ':')}"),) for point in POINTS})
+    return MemoryHost(root, new, target=replace(target, hooks=hooks, reboot=reboot))
+
+
+def ran(host):
+    path = host.layout.root / "ran"
+    return path.read_text().splitlines() if path.exists() else []
+
+
+def boot(host):
+    if host.disk.steps[-1:] != ["reboot"]:
+        host.power_cuts += 1
+    host.memory.running, host.disk.kill_before = "", -1
+    at_boot(host)
+    host.memory.boot()
+
+
+def run(host, record=None, key=KEY):
+    """Run keadm to the attempt's result, and boot the host whenever it goes down."""
+    host.files.directory(host.layout.etc)
+    record = record or host.record()
+    for _ in range(6):
+        with contextlib.suppress(Killed):
+            return finish(host, executor_of(host, key, load_record(host.layout, key) or record))
+        boot(host)
+    raise AssertionError("the host reboots in a loop")
+
+
+@pytest.mark.parametrize("target", [FILE, KUBELET], ids=["stopped", "replaced while it runs"])
+def test_hooks_surround_an_upgrade(tmp_path, target):
+    host = hooked(tmp_path, target=target)
+    assert run(host).step == "Upgrade"
+    assert ran(host) == [f"beforeStop {OLD}", f"afterInstall {NEW}", f"afterStart {NEW}"]
+    assert host.memory.starts == [OLD, NEW]
+
+
+def test_hook_gets_the_attempt_in_its_environment_and_text_stays_text(tmp_path):
+    show = Hook(run=("sh", "-c", 'env | grep ^UPGRADE_ | sort > {root}/env; echo "$0" >> {root}/env', "{version}; $x"))
+    host = MemoryHost(tmp_path, target=replace(FILE, hooks=Hooks(before_stop=(show,))))
+    run(host)
+    assert (tmp_path / "env").read_text().splitlines() == [
+        "UPGRADE_ACTION=Upgrade", "UPGRADE_ATTEMPT=0", f"UPGRADE_FROM_VERSION={OLD}", "UPGRADE_HOOK=beforeStop",
+        "UPGRADE_JOB=north", "UPGRADE_TARGET=edgecore", f"UPGRADE_TO_VERSION={NEW}", f"{NEW}; $x",
+    ]  # fmt: skip
+
+
+def test_failed_before_stop_touches_nothing_and_shows_its_output_without_secrets(tmp_path):
+    host = hooked(tmp_path, before_stop="echo password=hunter2hunter2; echo the arm is moving >&2; exit 4")
+    result = run(host)
+    assert (result.code, result.to_version) == ("HookFailed", OLD)
+    assert result.reason == 'beforeStop hook sh exited with code 4: "the arm is moving"; nothing was changed'
+    assert result.log[-1] == "beforeStop: the arm is moving"
+    assert "hunter2" not in host.layout.record(KEY).read_text()
+    assert (ran(host), host.memory.starts) == ([f"beforeStop {OLD}"], [OLD])
+
+
+@pytest.mark.parametrize(
+    ("hook", "said"),
+    [(shell("sleep 60", timeout=0.1), "timed out after 0.1 s"), (Hook(run=("/no/park",)), "/no/park cannot be run")],
+)
+def test_hook_that_hangs_or_is_missing_fails(tmp_path, hook, said):
+    result = run(MemoryHost(tmp_path, target=replace(FILE, hooks=Hooks(before_stop=(hook,)))))
+    assert (result.code, said in result.reason) == ("HookFailed", True)
+
+
+def test_deferred_attempt_leaves_no_record_and_begins_again(tmp_path):
+    host = hooked(tmp_path, before_stop="test -e {root}/idle || { echo shift ends at six; exit 75; }")
+    with pytest.raises(DeferredError) as deferred:
+        run(host)
+    assert deferred.value.line == "shift ends at six"
+    assert (all_records(host.layout), host.layout.report.exists(), host.memory.starts) == ({}, False, [OLD])
+    (tmp_path / "idle").touch()
+    assert run(host).step == "Upgrade"
+
+
+def test_what_an_earlier_hook_prepared_is_reversed_if_a_later_one_defers(tmp_path):
+    hooks = Hooks(before_stop=(shell(NOTE), shell("exit 75")), after_rollback=(shell(NOTE),))
+    host = MemoryHost(tmp_path, target=replace(FILE, hooks=hooks))
+    with pytest.raises(DeferredError):
+        run(host)
+    assert ran(host) == [f"beforeStop {OLD}", f"afterRollback {OLD}"]
+
+
+def test_failed_migration_is_rolled_back_with_its_data(tmp_path):
+    host = hooked(
+        tmp_path, after_install="echo half > {root}/var/lib/kubeedge/edgecore.db; echo no such table; exit 75"
+    )
+    result = run(host)
+    assert (result.code, "afterInstall: no such table" in result.log) == ("RolledBack", True)
+    assert host.layout.database.read_text() == "data of the owner"
+    assert ran(host) == [f"beforeStop {OLD}", f"afterInstall {NEW}", f"afterRollback {OLD}"]
+    assert host.memory.starts == [OLD, OLD]
+
+
+def test_failed_after_start_prepares_for_the_stop_again(tmp_path):
+    host = hooked(tmp_path, after_start="exit 1", before_stop=f"grep -q {OLD} {{executable}}")
+    assert run(host).code == "RolledBack"
+    assert ran(host)[2:] == [f"afterStart {NEW}", f"beforeStop {NEW}", f"afterRollback {OLD}"]
+
+
+def test_failed_after_rollback_is_reported_with_its_command(tmp_path):
+    hooks = Hooks(after_rollback=(Hook(run=("false", "a b")),))
+    host = MemoryHost(tmp_path, f"{NEW} crash", target=replace(FILE, hooks=hooks))
+    result = run(host)
+    assert (result.code, host.memory.running) == ("RollbackFailed", OLD)
+    assert result.reason.endswith("to fix: false 'a b'")
+
+
+@pytest.mark.parametrize("is_down", [False, True])
+def test_hook_prevents_a_requested_rollback_only_of_a_healthy_service(tmp_path, is_down):
+    host = hooked(tmp_path, before_stop=f"grep -q {OLD} {{executable}}")
+    run(host)
+    host.memory.running = "" if is_down else NEW
+    result = run(host, Record(plan=planning.rollback(host, "77", NEW, OLD)), "77-0")
+    expected = ("RolledBack", OLD) if is_down else ("HookFailed", NEW)
+    assert (result.code, result.to_version) == expected
+    assert host.memory.running == result.to_version
+
+
+@pytest.mark.parametrize(("new", "reboot"), [("good", "Never"), ("crash", "Always")])
+def test_power_cut_at_any_step_never_starts_a_version_without_its_migration(tmp_path, new, reboot):
+    for step in range(0, 1000, 2):
+        host = hooked(tmp_path / str(step), f"{NEW} {new}", reboot=reboot)
+        host.files.directory(host.layout.etc)
+        host.disk.kill_before = len(host.disk.steps) + step
+        started = host.memory.boot
+
+        def start(host=host, started=started):
+            assert host.installed() == OLD or f"afterInstall {NEW}" in ran(host)
+            started()
+
+        host.memory.boot = start
+        result = run(host)
+        last = f"afterStart {NEW}" if new == "good" else f"afterRollback {OLD}"
+        assert (result.ok, ran(host)[-1], host.memory.running) == (True, last, last.split()[1]), step
+        assert host.memory.reboots <= 2 * (reboot == "Always")
+        if len(host.disk.steps) < step:
+            break
+    assert 40 < step < 900
+
+
+@pytest.mark.parametrize(
+    ("reboot", "new", "hook", "reboots_made", "runs"),
+    [
+        ("Always", "good", ":", 1, NEW),
+        ("Always", "crash", ":", 2, OLD),
+        ("Always", "good", "exit 1", 0, OLD),
+        ("IfRequired", "good", ":", 0, NEW),
+        ("IfRequired", "good", "mkdir {root}/run; touch {root}/run/reboot-required", 1, NEW),
+        ("Never", "good", "mkdir {root}/run; touch {root}/run/reboot-required", 0, NEW),
+    ],
+)
+def test_host_reboots_at_most_once_each_way(tmp_path, reboot, new, hook, reboots_made, runs):
+    host = hooked(tmp_path, f"{NEW} {new}", reboot=reboot, after_install=hook)
+    assert run(host).ok
+    assert (host.memory.reboots, host.memory.running) == (reboots_made, runs)
+
+
+def test_reboot_that_does_not_happen_is_no_success(tmp_path):
+    host = hooked(tmp_path, reboot="Always")
+    host.config, host.memory.reboot = replace(host.config, reboot_timeout=Duration(0.01)), lambda: None
+    result = run(host)
+    assert (result.code, host.memory.running) == ("RolledBack", OLD)
+    assert "did not go down" in result.reason
+
+
+@pytest.mark.parametrize(
+    ("script", "pending"),
+    [("echo Reboot is required to fully utilize these updates.; exit 1", True), ("exit 1", False), ("exit 0", False)],
+)
+def test_needs_restarting_is_asked(tmp_path, script, pending):
+    program = tmp_path / "usr/bin/needs-restarting"
+    program.parent.mkdir(parents=True)
+    program.write_text(f"#!/bin/sh\n{script}\n")
+    program.chmod(0o755)
+    assert reboots.is_pending(Layout(Config(root=str(tmp_path)))) is pending
+
+
+def reboot_job(host):
+    request = Request(
+        job="kernel", uid="6b1f", attempt=0, from_version="v0.0.0", to_version="v0.0.0", digest="", reboot=True,
+        settings=settings_of(host.config),
+    )  # fmt: skip
+    return run(host, planning.record_for(host, request))
+
+
+def test_reboot_job_runs_the_hooks_and_is_no_upgrade(tmp_path):
+    host = hooked(tmp_path)
+    assert reboot_job(host).step == "Upgrade"
+    assert reboot_job(host).ok
+    assert (host.memory.reboots, ran(host)) == (1, [f"beforeStop {OLD}", f"afterStart {OLD}"])
+    assert (all_records(host.layout), host.layout.report.exists()) == ({}, False)
+
+
+def test_reboot_job_fails_if_a_target_does_not_return(tmp_path):
+    host = hooked(tmp_path)
+    host.config = replace(host.config, start_timeout=Duration(0.01))
+    host.memory.in_vain = [OLD]
+    result = reboot_job(host)
+    assert (result.code, result.reason) == ("RebootFailed", "edgecore was healthy before the reboot and is not now")
+    assert host.memory.reboots == 1
+
+
+@pytest.mark.parametrize(("attempt", "code"), [(run, "RolledBack"), (reboot_job, "RebootFailed")])
+def test_boot_id_that_never_changes_causes_no_loop(tmp_path, attempt, code):
+    host = hooked(tmp_path, reboot="Always")
+    host.boot = lambda: "the same"
+    result = attempt(host)
+    assert (result.code, host.memory.reboots, ran(host)[-1]) == (code, 1, f"afterRollback {OLD}")
+    assert "the boot ID has not changed" in result.reason
+
+
+def test_hook_defers_or_prevents_a_reboot_job(tmp_path):
+    host = hooked(tmp_path, before_stop="exit $(cat {root}/code)")
+    (tmp_path / "code").write_text("75")
+    with pytest.raises(DeferredError):
+        reboot_job(host)
+    (tmp_path / "code").write_text("1")
+    assert (reboot_job(host).code, host.memory.reboots) == ("HookFailed", 0)
+
+
+def test_settings_reach_keadm():
+    hooks = Hooks(before_stop=(Hook(run=("park",), timeout=Duration(120)),))
+    config = Config(targets={"kubelet": NamedTarget(hooks=hooks, reboot="IfRequired")})
+    assert from_json(to_json(config)) == config
+
+
+@pytest.mark.parametrize(
+    ("hooks", "said"),
+    [
+        ({"beforeStop": [{"run": []}]}, "beforeStop hook 1 has no command"),
+        ({"beforStop": [{"run": ["park"]}]}, "beforStop"),
+        ({"afterStart": [{"run": "resume --all"}]}, "run"),
+    ],
+)
+def test_bad_hook_is_refused(tmp_path: Path, hooks, said):
+    path = tmp_path / "edge.yaml"
+    path.write_text(str({"upgrader": {"targets": {"kubelet": {"hooks": hooks}}}}))
+    with pytest.raises(ConfigError, match=said):
+        configuration.load({"upgrader": Config}, configuration.read_source(path))

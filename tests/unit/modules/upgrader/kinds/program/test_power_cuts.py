@@ -1,0 +1,218 @@
+"""A power cut at any point leaves a host that recovers to a working old or new version.
+
+The tests enumerate every disk state that a cut can leave during an upgrade, a rollback or the recovery from an earlier
+cut. They boot the host from each state and check the outcome.
+"""
+
+import contextlib
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from msgspec.structs import replace
+
+from beehive.journal import Journal
+from modules.upgrader.attempt.record import Plan
+from modules.upgrader.attempt.request import write_request
+from modules.upgrader.config import Target
+from modules.upgrader.host.files import Files
+from modules.upgrader.keadm import attempts, logfile, recovery
+from modules.upgrader.keadm.reexec import request_of
+from tests.support.fakes.cut_disk import RecordingFiles, lay
+from tests.support.fakes.memory_host import FILE, K3S, KUBELET, NEW, OLD, TREE
+from tests.support.fakes.sqlite_data import OWNERS, said
+from tests.support.upgrader.power_cuts import (
+    ALL,
+    AS_BEFORE,
+    CRASHING,
+    DEAF,
+    FEW,
+    GOOD,
+    HOT,
+    LOGGED,
+    MIGRATING,
+    NONE,
+    CutHost,
+    execute_plan,
+    prepared,
+    sweep,
+)
+
+
+@pytest.fixture
+def place() -> Iterator[Path]:
+    """Provide a temporary directory, in memory if possible, because thousands of small hosts are written to it."""
+    memory = Path("/dev/shm")
+    with tempfile.TemporaryDirectory(prefix="beehive-cuts-", dir=memory if memory.is_dir() else None) as directory:
+        yield Path(directory)
+
+
+@pytest.fixture(autouse=True)
+def quick(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
+    """Disable fsync, since the recorder decides what is durable, and make the boot unit use the test's host."""
+    monkeypatch.setattr("os.fsync", lambda _: None)
+    for module in (recovery, attempts):
+        monkeypatch.setattr(module, "host_of", lambda host, _record: host)
+    monkeypatch.setattr(logfile, "capturing", lambda _: contextlib.nullcontext())  # recovery does not read the log
+    caplog.set_level("CRITICAL", logger="beehive.tool")
+
+
+CASES = [(MIGRATING, False), (CRASHING, False), (GOOD, True)]
+NAMES = ["upgrade", "upgrade that is rolled back", "rollback"]
+
+
+@pytest.mark.parametrize(("new", "rollback"), CASES, ids=NAMES)
+def test_any_cut_ends_in_a_working_version(place: Path, new: str, rollback: bool) -> None:
+    made = sweep(place, new, FEW, rollback=rollback)
+    assert made.states > 60
+    assert len(made.ends) == 1, "the same version whenever the power went"
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(
+    ("new", "rollback", "data"),
+    [(MIGRATING, False, HOT), (CRASHING, False, LOGGED), (GOOD, True, LOGGED)],
+    ids=NAMES,
+)
+def test_any_cut_preserves_the_database_rows(place: Path, new: str, rollback: bool, data: str) -> None:
+    made = sweep(place, new, FEW, rollback=rollback, data=data)
+    assert made.states > 60
+    assert len(made.ends) == 1
+
+
+@pytest.mark.long
+def test_any_cut_in_a_failing_rollback_ends_where_it_began(place: Path) -> None:
+    made = sweep(place, GOOD, FEW, rollback=True, wanted=f"{OLD} crash", data=LOGGED)
+    assert made.states > 60
+    assert set(made.ends) == {NEW}
+
+
+@pytest.mark.long
+def test_any_cut_restores_the_copy_from_a_failed_rollback(place: Path) -> None:
+    made = sweep(place, GOOD, FEW, rollback=True, data=LOGGED, failed=True)
+    assert made.states > 60
+    assert set(made.ends) == {OLD}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize(("wanted", "end"), [(f"{OLD} good", OLD), (f"{OLD} crash", AS_BEFORE)])
+def test_any_cut_in_a_same_version_rollback_loses_nothing(place: Path, wanted: str, end: str) -> None:
+    made = sweep(place, f"{OLD} good", FEW, rollback=True, wanted=wanted, data=LOGGED)
+    assert made.states > 60
+    assert set(made.ends) == {end}
+
+
+@pytest.mark.exhaustive
+@pytest.mark.long
+@pytest.mark.timeout(2400)  # tens of thousands of hosts, on a machine that may be busy
+@pytest.mark.parametrize(("new", "rollback"), CASES, ids=NAMES)
+def test_second_cut_during_recovery(place: Path, new: str, rollback: bool) -> None:
+    """A rollback has too many pairs of cuts with any number of unsynced changes, so only one cut has those."""
+    if rollback:
+        assert len(sweep(place / "single", new, ALL, rollback=True).ends) == 1
+    made = sweep(place, new, FEW if rollback else ALL, rollback=rollback, again=1)
+    assert made.states > 1000
+    assert len(made.ends) == 1
+
+
+@pytest.mark.exhaustive
+@pytest.mark.long
+@pytest.mark.timeout(600)  # thousands of hosts
+@pytest.mark.parametrize("target", [TREE, K3S], ids=["a tree behind a symlink", "K3s' agent"])
+@pytest.mark.parametrize("new", [GOOD, CRASHING], ids=["upgrade", "upgrade that is rolled back"])
+def test_any_cut_with_other_targets(place: Path, new: str, target: Target) -> None:
+    made = sweep(place, new, ALL, target=target)
+    assert made.states > (200 if target is TREE else 100)
+    assert set(made.ends) == {NEW if new == GOOD else OLD}
+
+
+@pytest.mark.long
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize("target", [TREE, K3S], ids=["to a tree", "of K3s' agent"])
+def test_any_cut_in_a_rollback_with_other_targets(place: Path, target: Target) -> None:
+    made = sweep(place, GOOD, FEW, rollback=True, target=target)
+    assert made.states > (100 if target is TREE else 60)
+    assert set(made.ends) == {OLD}
+
+
+@pytest.mark.exhaustive
+@pytest.mark.long
+@pytest.mark.timeout(600)  # thousands of hosts
+def test_repeated_cuts_end_in_a_rollback(place: Path) -> None:
+    made = sweep(place, GOOD, NONE, again=3)
+    assert set(made.ends) == {OLD, NEW}, "three boots in vain are enough"
+
+
+def test_recorder_covers_every_file_operation() -> None:
+    """No cut would be tried for an operation that the recorder does not override."""
+    composed = {"directory", "replace", "replace_with", "discard", "beside", "install", "build"}
+    steps = {name for kind in Files.__mro__[:-1] for name in vars(kind) if not name.startswith("_")} - composed
+    assert steps == {name for name in vars(RecordingFiles) if not name.startswith("_")} & steps
+
+
+# ---- the journal -------------------------------------------------------------------------------------------------
+
+
+def test_journal_record_is_atomic_under_any_cut(place: Path) -> None:
+    (place / "disk").mkdir()
+    files = RecordingFiles(place / "disk")
+    journal = Journal(place / "disk" / "lib" / "journal" / "taskmanager", files)
+    acknowledged = []
+    for number in range(3):
+        journal.save(
+            "attempt", Plan(uid=str(number), from_version="", to_version="", old_digest="", new_digest="", backup="")
+        )
+        acknowledged.append(len(files.changes))
+    journal.forget("attempt")
+    acknowledged.append(len(files.changes))
+    tried = 0
+    for cut in files.cuts():
+        lay(cut.tree, place / "cut")
+        found = Journal(place / "cut" / "lib" / "journal" / "taskmanager").load("attempt", Plan)
+        end = int(cut.after.partition(":")[0])
+        stands = sum(end >= at for at in acknowledged)
+        allowed = ({"none", "0"}, {"0", "1"}, {"1", "2"}, {"2", "none"}, {"none"})[stands]
+        assert (found.uid if found else "none") in allowed, f"cut after {cut.after}"
+        assert not list((place / "cut").rglob("*.bad"))
+        tried += 1
+    assert tried > 30
+
+
+def test_no_cut_lets_a_version_pass_that_never_serves(place: Path) -> None:
+    made = sweep(place, DEAF, FEW)
+    assert made.states > 60
+    assert set(made.ends) == {OLD}
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("field", ["revert", "from_backup"])
+def test_any_cut_in_a_rollback_that_the_cloud_requested_restores_the_backup(place: Path, field: str) -> None:
+    plan = prepared(place / "host", MIGRATING, FILE, rollback=False, wanted="", data="any file", failed=False)
+    execute_plan(place / "host", plan, FILE)
+    host = CutHost(place / "host")
+    host.memory.running, host.memory.serving = NEW, True
+    request = replace(request_of(plan, host.config), undo=True, revert=True)
+    if field == "from_backup":
+        request = replace(request, attempt=1, undo=False, revert=False, from_backup=True, to_version=OLD)
+        request = replace(request, from_version=NEW)
+    write_request(host.files, host.layout, request)
+    expected = attempts.run_request(host, request)
+    assert (expected.ok, expected.to_version, expected.code) == (True, OLD, "RolledBack" if request.revert else "")
+    cuts = list(host.record_of_disk.cuts(FEW))
+    assert len(cuts) > 30
+    for cut in cuts:
+        lay(cut.tree, place / "cut")
+        after = CutHost(place / "cut")
+        recovery.at_boot(after)
+        after.memory.boot()
+        result = replace(attempts.run_request(after, request), log=expected.log)  # a power cut may lose the log
+        assert result == expected, cut.after
+        assert (after.memory.running, said(after.layout.database)) == (OLD, OWNERS), cut.after
+
+
+@pytest.mark.parametrize(("new", "end"), [(GOOD, NEW), (DEAF, OLD)])
+def test_any_cut_with_a_target_that_is_replaced_while_it_runs(place: Path, new: str, end: str) -> None:
+    made = sweep(place, new, FEW, target=KUBELET)
+    assert made.states > 60
+    assert set(made.ends) == {end}
