@@ -239,15 +239,7 @@ def _shape(node: Node, kind: shapes.Type, path: str) -> Iterator[Problem]:
         members = [one for one in kind.types if not isinstance(one, shapes.NoneType)]
         kind = next((one for one in members if _TYPE_NAMES[type(one)][0] == documents.type_of(node)), members[0])
     if isinstance(kind, shapes.StructType) and isinstance(node, yaml.MappingNode):
-        fields = {one.encode_name: one for one in kind.fields}
-        yield from _unknown(node, tuple(fields), path)
-        yield from _duplicates(node, path)
-        children = dict(_children(node))
-        for name, field in fields.items():
-            if name in children and not (_is_null(children[name]) and not field.required):
-                yield from _shape(children[name], field.type, f"{path}.{name}")
-            elif field.required:
-                yield Problem(_line(node), f"{path}.{name}", "it is missing")
+        yield from _struct_shape(node, kind, path)
     elif isinstance(kind, shapes.VarTupleType) and isinstance(node, yaml.SequenceNode):
         for index, one in enumerate(node.value):
             yield from _shape(one, kind.item_type, f"{path}[{index}]")
@@ -257,6 +249,18 @@ def _shape(node: Node, kind: shapes.Type, path: str) -> Iterator[Problem]:
             yield from _shape(one, kind.value_type, f"{path}.{name}")
     else:
         yield from _leaf(node, kind, path)
+
+
+def _struct_shape(node: yaml.MappingNode, kind: shapes.StructType, path: str) -> Iterator[Problem]:
+    fields = {one.encode_name: one for one in kind.fields}
+    yield from _unknown(node, tuple(fields), path)
+    yield from _duplicates(node, path)
+    children = dict(_children(node))
+    for name, field in fields.items():
+        if name in children and (field.required or not _is_null(children[name])):
+            yield from _shape(children[name], field.type, f"{path}.{name}")
+        elif field.required:
+            yield Problem(_line(node), f"{path}.{name}", "it is missing")
 
 
 _TYPE_NAMES: Mapping[type[shapes.Type], tuple[str, str]] = {

@@ -88,17 +88,7 @@ class Config(Settings, frozen=True, kw_only=True):
 
     def problems(self) -> Iterator[tuple[str, str]]:
         """Yield the key and error message of each invalid setting."""
-        for url in (*self.endpoints, *((self.local_endpoint,) if self.local_endpoint else ())):
-            if not url.startswith(("https://", "http://")):
-                yield "endpoints", f'"{url}" is not a client URL of etcd; write one like https://10.0.0.1:2379'
-        if self.http_url and not _is_http(self.http_url.replace("{host}", "127.0.0.1")):
-            yield "httpUrl", f'"{self.http_url}" is not a URL with a port; write one like https://127.0.0.1:2382'
-        if bool(self.cert_file) != bool(self.key_file):
-            yield "certFile", "certFile and keyFile are used together; give both or neither"
-        if self.cert_file and not self.ca_file:
-            yield "caFile", "is required with a client certificate; give the CA of the members' certificates"
-        if self.local_endpoint and not self.endpoints:
-            yield "localEndpoint", "requires endpoints; list this URL there too"
+        yield from self._connection_problems()
         if not 0.05 <= self.probe_timeout <= 5:
             yield "probeTimeout", "must be from 50ms to 5s, below etcd's own limit of 7s"
         if self.period < 0.1:
@@ -116,6 +106,19 @@ class Config(Settings, frozen=True, kw_only=True):
                 yield "nodeSelector", f'"{key}: {value}" is not a label; write one like example.org/etcd: "true"'
         if self.report and not _CONFIG_MAP.fullmatch(self.report):
             yield "report", f'"{self.report}" is not NAMESPACE/NAME; write one like kubeedge/beehive-etcd'
+
+    def _connection_problems(self) -> Iterator[tuple[str, str]]:
+        for url in (*self.endpoints, *((self.local_endpoint,) if self.local_endpoint else ())):
+            if not url.startswith(("https://", "http://")):
+                yield "endpoints", f'"{url}" is not a client URL of etcd; write one like https://10.0.0.1:2379'
+        if self.http_url and not _is_http(self.http_url.replace("{host}", "127.0.0.1")):
+            yield "httpUrl", f'"{self.http_url}" is not a URL with a port; write one like https://127.0.0.1:2382'
+        if bool(self.cert_file) != bool(self.key_file):
+            yield "certFile", "certFile and keyFile are used together; give both or neither"
+        if self.cert_file and not self.ca_file:
+            yield "caFile", "is required with a client certificate; give the CA of the members' certificates"
+        if self.local_endpoint and not self.endpoints:
+            yield "localEndpoint", "requires endpoints; list this URL there too"
 
 
 def _is_http(url: str) -> bool:

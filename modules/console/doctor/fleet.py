@@ -56,23 +56,30 @@ async def agents(cluster: Cluster, check: Check) -> list[Finding]:
         found.append(check.warning(f"no agent has ever connected for {some(never)}", install))
     if away := [one.metadata.name for one in nodes if connection_of(one) and not is_connected(one)]:
         found.append(check.warning(f"the agent is not connected on {some(away)}", f"beehive node describe {away[0]}"))
-    versions = {one.metadata.name: known.agent_version if (known := inventory_of(one)) else None for one in connected}
-    if too_old := [name for name, version in versions.items() if version is None]:
-        found.append(
-            check.warning(
-                f"no job can upgrade the old agent on {some(too_old)}; the installer's Pod replaces it", install
-            )
-        )
-    if old := [
-        name for name, version in versions.items() if version and is_newer(cluster.version, clean_version(version))
-    ]:
-        allowed = at(await cluster.agent_request(), "config", "upgrader", "targets", "beehive", "allow") or [
-            "REPOSITORY"
-        ]
-        job = f"--target beehive --version v{cluster.version} --image {allowed[0]} --selector {EDGE_LABEL}"
+    found += await _outdated_agents(cluster, check, connected, install)
+    return [check.ok(f"{len(connected)} of {len(nodes)} agents are connected"), *found] if connected else found
+
+
+async def _outdated_agents(cluster: Cluster, check: Check, connected: list[Node], install: str) -> list[Finding]:
+    """Warn of agents that are older than the cloud side. `install` is the fix for those that no job can upgrade."""
+    too_old, old = [], []
+    for node in connected:
+        inventory = inventory_of(node)
+        if inventory is None:
+            too_old.append(node.metadata.name)
+        elif inventory.agent_version and is_newer(cluster.version, clean_version(inventory.agent_version)):
+            old.append(node.metadata.name)
+    found = []
+    if too_old:
+        message = f"no job can upgrade the old agent on {some(too_old)}; the installer's Pod replaces it"
+        found.append(check.warning(message, install))
+    if old:
+        allowed = at(await cluster.agent_request(), "config", "upgrader", "targets", "beehive", "allow")
+        image = allowed[0] if allowed else "REPOSITORY"
+        job = f"--target beehive --version v{cluster.version} --image {image} --selector {EDGE_LABEL}"
         fix = f"beehive job create agents {job}"
         found.append(check.warning(f"the agent is older than {cluster.version} on {some(old)}", fix))
-    return [check.ok(f"{len(connected)} of {len(nodes)} agents are connected"), *found] if connected else found
+    return found
 
 
 async def installer(cluster: Cluster, check: Check) -> list[Finding]:

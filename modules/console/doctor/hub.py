@@ -40,12 +40,7 @@ async def hub(cluster: Cluster, check: Check) -> list[Finding]:
     extension = x509.load_der_x509_certificate(server).extensions.get_extension_for_class(x509.SubjectAlternativeName)
     certified = [str(one.value) for one in extension.value]
     service = await cluster.get(cluster.path("services", "beehive-hub"))
-    is_node_port = at(service, "spec", "type") == "NodePort"
-    ports = {one["name"]: one["nodePort" if is_node_port else "port"] for one in at(service, "spec", "ports") or ()}
-    hosts = [f"[{name}]" if ":" in name else name for name in config.advertise if not name.startswith("*")]
-    given = at(await cluster.agent_request(), "config", "edgehub") or {}
-    urls = [given["cloud"]] if given else [f"https://{one}:{ports.get('https', config.https.port)}" for one in hosts]
-    servers = given.get("servers") or [f"{one}:{ports.get('websocket', config.websocket.port)}" for one in hosts]
+    urls, servers = await _host_addresses(cluster, service)
     names = dict.fromkeys(urlsplit(one).hostname or "" for one in (*urls, *(f"//{one}" for one in servers)))
     found = [
         check.error(
@@ -64,6 +59,18 @@ async def hub(cluster: Cluster, check: Check) -> list[Finding]:
         *(_https(cluster, check, url, ca) for url in urls), *(_port(cluster, check, one) for one in servers)
     )
     return [*found, *tried]
+
+
+async def _host_addresses(cluster: Cluster, service: object) -> tuple[list[str], list[str]]:
+    """Return the HTTPS URLs and the websocket addresses at which hosts reach the hub's Service."""
+    config = cluster.settings["cloudhub"]
+    is_node_port = at(service, "spec", "type") == "NodePort"
+    ports = {one["name"]: one["nodePort" if is_node_port else "port"] for one in at(service, "spec", "ports") or ()}
+    hosts = [f"[{name}]" if ":" in name else name for name in config.advertise if not name.startswith("*")]
+    given = at(await cluster.agent_request(), "config", "edgehub") or {}
+    urls = [given["cloud"]] if given else [f"https://{one}:{ports.get('https', config.https.port)}" for one in hosts]
+    servers = given.get("servers") or [f"{one}:{ports.get('websocket', config.websocket.port)}" for one in hosts]
+    return urls, servers
 
 
 def _advertise(cluster: Cluster, name: str) -> str:

@@ -183,6 +183,21 @@ def _waiting(job: NodeUpgradeJob, now: float) -> Iterator[str]:
     status, spec, name = job.status, job.spec, reference(job)
     running = [entry for entry in status.node_status or () if entry.phase == IN_PROGRESS]
     unconfirmed = [entry for entry in running if step_of(entry) == WAITING_CONFIRMATION]
+    yield from _progress(job, running, now)
+    if unconfirmed:
+        names = some(unconfirmed, lambda entry: entry.node_name)
+        yield f"Waiting for confirmation on {names}. On the host, run: beehive edge confirm {name}"
+    has_free_slot = status.pending and not spec.suspend and len(running) < spec.concurrency
+    drains = spec.drain is not None or spec.target == KUBERNETES_TARGET
+    may_be_draining = drains and any(not entry.action_flow for entry in running)
+    is_verifying = any(step_of(entry) == VERIFY for entry in running)
+    if status.waiting and (has_free_slot or may_be_draining or is_verifying):
+        yield f"Waiting: {relative(status.waiting, now)}."
+
+
+def _progress(job: NodeUpgradeJob, running: list[NodeEntry], now: float) -> Iterator[str]:
+    """Say why the job starts no further node, or else how many are in progress."""
+    status, spec, name = job.status, job.spec, reference(job)
     if job.metadata.deletion_timestamp:
         yield "It is being deleted: no further node is started, and nodes in progress are cancelled."
     elif spec.abort:
@@ -197,15 +212,6 @@ def _waiting(job: NodeUpgradeJob, now: float) -> Iterator[str]:
         yield f"Limited by concurrency: it is {spec.concurrency} and {slots} busy; {behind}."
     elif running:
         yield f"In progress: {nodes(len(running))}; {slowest(running, spec, now)}."
-    if unconfirmed:
-        names = some(unconfirmed, lambda entry: entry.node_name)
-        yield f"Waiting for confirmation on {names}. On the host, run: beehive edge confirm {name}"
-    has_free_slot = status.pending and not spec.suspend and len(running) < spec.concurrency
-    may_be_draining = (spec.drain is not None or spec.target == KUBERNETES_TARGET) and any(
-        not entry.action_flow for entry in running
-    )
-    if status.waiting and (has_free_slot or may_be_draining or any(step_of(entry) == VERIFY for entry in running)):
-        yield f"Waiting: {relative(status.waiting, now)}."
 
 
 def slowest(running: Sequence[NodeEntry], spec: NodeUpgradeJobSpec, now: float) -> str:

@@ -92,24 +92,28 @@ def _table(lines: Sequence[_Line], delimiter: str, above: Sequence[_Line], comme
         heading, rows = heading[:1], [(one.number, one.text.split()[:1]) for one in lines[1:]]
     found = []
     for number, cells in rows:
-        if not any(cells) or cells == heading:
-            continue
-        if any(cells[len(heading) :]) or (len(cells) < len(heading) and columns != [0]):
-            counts = f"the heading in line {first} has {len(heading)} columns, but this line has {len(cells)}"
-            raise DocumentError(f"{counts}; give it one value for each column", number)
-        name, *others = (cells[column].partition("#")[0].strip() for column in columns)
-        if any(other != name for other in others):
-            both = " and ".join(heading[column] for column in columns)
-            raise DocumentError(f"the columns {both} differ; rename the heading of the one without nodes", number)
-        if not name:
-            raise DocumentError(f"its column {heading[columns[0]]} is empty; name the node or remove the line", number)
-        found.append((number, _checked(name, number)))
+        if any(cells) and cells != heading:
+            found.append((number, _name_in_row(cells, number, heading, first, columns)))
     if not found and len(_words(lines[0].text)) > 1:  # not a table, but one line of names
         return _list([*above, lines[0]])
     notes = [f"line {one.number} is above the heading, and was skipped" for one in above]
     if columns[0]:  # The # may be the first character of another column's value.
         notes += [f"line {one.number} begins with #, and was skipped" for one in comments if delimiter in one.text]
     return NodeNames(tuple(name for _, name in found), tuple(notes), _unlikely_name(found))
+
+
+def _name_in_row(cells: Sequence[str], number: int, heading: Sequence[str], first: int, columns: list[int]) -> str:
+    """Return the node that line `number` names in `columns`. The heading is in line `first`."""
+    if any(cells[len(heading) :]) or (len(cells) < len(heading) and columns != [0]):
+        counts = f"the heading in line {first} has {len(heading)} columns, but this line has {len(cells)}"
+        raise DocumentError(f"{counts}; give it one value for each column", number)
+    name, *others = (cells[column].partition("#")[0].strip() for column in columns)
+    if any(other != name for other in others):
+        both = " and ".join(heading[column] for column in columns)
+        raise DocumentError(f"the columns {both} differ; rename the heading of the one without nodes", number)
+    if not name:
+        raise DocumentError(f"its column {heading[columns[0]]} is empty; name the node or remove the line", number)
+    return _checked(name, number)
 
 
 # ---- lists ----------------------------------------------------------------------------------------------------------

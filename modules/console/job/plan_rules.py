@@ -82,18 +82,23 @@ def rule_remarks(job: NodeUpgradeJob, status: JobStatus, nodes: Mapping[str, Nod
     if spec.drain and spec.target != AGENT_TARGET:
         result.append("Each node is drained first.")
     started = [nodes[entry.node_name] for entry in entries_of(status) if entry.phase in (IN_PROGRESS, PENDING)]
-    if count := sum(
-        bool((target := target_of(node, spec.target)) and target.reboots) for node in started if not work_of(spec)
-    ):
+    targets = [] if work_of(spec) else [target_of(node, spec.target) for node in started]
+    if count := sum(1 for target in targets if target and target.reboots):
         result.append(f"{count:,} of the hosts may reboot.")
     if not spec.drain and (drained := [node.metadata.name for node in started if drain_of(spec, node)]):
         result.append(f"These are drained first, because their minor version changes: {some(drained)}.")
-    if servers := [node.metadata.name for node in started if upgrades_control_plane(spec, node)]:
-        return [*result, *kubeadm_order(servers)]
-    steps = {is_control_plane(node): step for node in started if (step := step_of(spec, node))}
-    if len(steps) > 1:
-        result.append(f"The control-plane nodes go {'last' if steps[True].new < steps[True].old else 'first'}.")
-    return result
+    return [*result, *_control_plane_order(job, started)]
+
+
+def _control_plane_order(job: NodeUpgradeJob, started: list[Node]) -> list[str]:
+    """Say when the control-plane nodes have their turn, if the job has such nodes and the order matters."""
+    if servers := [node.metadata.name for node in started if upgrades_control_plane(job.spec, node)]:
+        return [*kubeadm_order(servers)]
+    steps = {is_control_plane(node): step for node in started if (step := step_of(job.spec, node))}
+    if len(steps) < 2:
+        return []
+    is_downgrade = steps[True].new < steps[True].old
+    return [f"The control-plane nodes go {'last' if is_downgrade else 'first'}."]
 
 
 def kubeadm_order(servers: Sequence[str]) -> list[str]:

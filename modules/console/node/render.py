@@ -32,20 +32,7 @@ def listing(nodes: Sequence[NodeSummary], now: float, *, wide: bool = False) -> 
 def described(node: Node, one: NodeSummary, entries: Sequence[JobEntry], now: float, screen: int | None) -> list[str]:
     """Format everything that is known about one node."""
     inventory = inventory_of(node)
-    unknown = "unknown; the agent is too old to report it" if one.connected is not None and not inventory else _NONE
-    facts = [
-        ["Name:", one.name],
-        ["Connected:", _connection(one, now)],
-        ["Ready:", _readiness(one)],
-        *([] if one.hold is None else [["Held:", _hold(one)]]),
-        ["Agent:", one.agent_version or unknown],
-        ["Platform:", ", ".join(filter(None, (one.os, one.architecture))) or _NONE],
-        *([["Kernel:", one.kernel]] if one.kernel else []),
-        *(["Warning:", one_line(ownership_warning(each.name, each.package))] for each in _packaged(inventory)),
-        ["Certificate ends:", f"{one.certificate_ends} ({_expiry(one, now)})" if one.certificate_ends else _NONE],
-        *(["Trusted CA:", one_line(digest)] for digest in (inventory.trusted_cas if inventory else ())),
-    ]
-    lines = table(facts, gap=2)
+    lines = table(_fact_rows(one, inventory, now), gap=2)
     if targets := list(_target_rows(node, one)):
         lines += ["", *table([["TARGET", "VERSION", "HISTORY"], *targets], screen=screen)]
     if ways := [row for target in (inventory.targets if inventory else ()) if (row := _way_back_row(target))]:
@@ -58,6 +45,22 @@ def described(node: Node, one: NodeSummary, entries: Sequence[JobEntry], now: fl
         ]  # fmt: skip
         lines += ["", *table([["JOB", "TARGET", "VERSION", "PHASE", "AGE", "WHY"], *rows], screen=screen)]
     return lines
+
+
+def _fact_rows(one: NodeSummary, inventory: Inventory | None, now: float) -> list[list[str]]:
+    unknown = "unknown; the agent is too old to report it" if one.connected is not None and not inventory else _NONE
+    return [
+        ["Name:", one.name],
+        ["Connected:", _connection(one, now)],
+        ["Ready:", _readiness(one)],
+        *([] if one.hold is None else [["Held:", _hold(one)]]),
+        ["Agent:", one.agent_version or unknown],
+        ["Platform:", ", ".join(filter(None, (one.os, one.architecture))) or _NONE],
+        *([["Kernel:", one.kernel]] if one.kernel else []),
+        *(["Warning:", one_line(ownership_warning(each.name, each.package))] for each in _packaged(inventory)),
+        ["Certificate ends:", f"{one.certificate_ends} ({_expiry(one, now)})" if one.certificate_ends else _NONE],
+        *(["Trusted CA:", one_line(digest)] for digest in (inventory.trusted_cas if inventory else ())),
+    ]
 
 
 def _packaged(inventory: Inventory | None) -> list[TargetInfo]:

@@ -164,6 +164,13 @@ def warnings(expected: Preview) -> list[str]:
         found.append(explain_newer(snapshot, newer))
     due = tuple(name for _, names in expected.stages for name in names)
     found += host_warnings(msgspec.structs.replace(snapshot.template, node_names=due), snapshot.observed.nodes)
+    return [*found, *_stage_warnings(expected)]
+
+
+def _stage_warnings(expected: Preview) -> list[str]:
+    """Return a warning for each stage that would wait for a node."""
+    snapshot = expected.snapshot
+    found = []
     has_due = len(snapshot.find(DUE)) > len(_find_reverting(snapshot))
     for index, (share, names) in enumerate(expected.stages):
         name = share.stage.name

@@ -210,14 +210,23 @@ class Snapshot:
         if self._is_at_version(seen.version):
             is_unhealthy = record and ended == installation.FAILED and not _has_recovered(seen, record)
             return FAILED if is_unhealthy else UPDATED, stage
-        if record and record.rollback and stage is not None and record.result == installation.SUCCEEDED:
-            if ended or (self.status.failure and self.status.failure.roll_back):
-                return RETURNED, stage
-        elif ended in (installation.FAILED, installation.DECLINED) and record and not record.rollback:
-            return FAILED if ended == installation.FAILED else DECLINED, stage
+        if record and stage is not None and (state := self._classify_result(record, ended)):
+            return state, stage
         if name not in self._reinstall and was_changed_by_hand(seen, self.status.version):
             return CHANGED, stage
         return self._classify_unstarted(name, seen)
+
+    def _classify_result(self, record: Installation, ended: str) -> str | None:
+        """Return the state that a record of this revision gives a node that lacks the version, if it gives one.
+
+        `ended` is the record's result, or empty if a retry has followed it.
+        """
+        if record.rollback:
+            is_undoing = self.status.failure is not None and self.status.failure.roll_back
+            return RETURNED if record.result == installation.SUCCEEDED and (ended or is_undoing) else None
+        if ended == installation.FAILED:
+            return FAILED
+        return DECLINED if ended == installation.DECLINED else None
 
     def _classify_unstarted(self, name: str, seen: ObservedNode) -> tuple[str, str | None]:
         if name not in self.selected:

@@ -33,6 +33,12 @@ def events(rollout: NodeRollout, new: RolloutStatus) -> Iterator[RecordEvent]:
         yield event(rollout, new.phase, new.waiting, warning=new.phase in _WARNING_PHASES)
     if not new.stage and new.revision and (old.stage or not old.revision):
         yield event(rollout, api.COMPLETED, f"all stages passed; {new.done} nodes are at {version}")
+    yield from _interference_events(rollout, old, new)
+
+
+def _interference_events(rollout: NodeRollout, old: RolloutStatus, new: RolloutStatus) -> Iterator[RecordEvent]:
+    """Yield a warning for each new obstacle: a stage that cannot continue, changes by hand, or another rollout."""
+    version = rollout.spec.template.version
     if new.reason != old.reason and new.reason in model.HELD:
         yield event(rollout, new.reason, new.waiting, warning=True)
     if new.changed_by_hand > old.changed_by_hand:

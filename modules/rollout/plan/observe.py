@@ -76,6 +76,16 @@ class _Observation(Struct, gc=False):
     is_online: bool
     seen: ObservedNode
 
+    def still_holds(self, node: Node, last: JobEntry | None, is_selected: bool, is_online: bool, now: float) -> bool:
+        """Return whether the same facts would follow from these inputs."""
+        return (
+            (self.seen.node is node or self.seen.node == node)
+            and (self.last is last or _is_same_entry(self.last, last))
+            and self.is_selected == is_selected
+            and (self.is_online == is_online or not self.seen.follows_presence)
+            and now < self.seen.valid_until
+        )
+
 
 class _Pass(NamedTuple):
     """What an earlier pass observed, and from what."""
@@ -116,21 +126,20 @@ def observe_nodes(
     for name in filter(matters, names):
         node, known = nodes[name], cache.get(name)
         is_selected, last, is_online = name in selected, started.get(name), name in online
-        if not (
-            known
-            and (known.seen.node is node or known.seen.node == node)
-            and (known.last is last or _is_same_entry(known.last, last))
-            and known.is_selected == is_selected
-            and (known.is_online == is_online or not known.seen.follows_presence)
-            and now < known.seen.valid_until
-        ):
+        if known is None or not known.still_holds(node, last, is_selected, is_online, now):
             seen = _observe_node(rollout, node, last, observed, unrecorded if is_selected else "")
             known = _Observation(last, is_selected, is_online, seen)
         known.last, this.observations[name], this.seen[name] = last, known, known.seen
         this.expiring.pop(name, None)
         if known.seen.valid_until < math.inf:
             this.expiring[name] = known.seen.valid_until
-    observed.cache["nodes"], found = this, dict(this.seen)
+    observed.cache["nodes"] = this
+    return _add_unstarted(this.seen, unstarted)
+
+
+def _add_unstarted(seen: dict[str, ObservedNode], unstarted: _Entries) -> dict[str, ObservedNode]:
+    """Return a copy of the facts in which each node has its entry that has not started."""
+    found = dict(seen)
     for name, waiting in unstarted.items():
         if name in found and not _was_replaced(found[name].node, waiting.entry):
             found[name] = replace(found[name], unstarted=waiting)
@@ -187,6 +196,30 @@ def _has_started(entry: NodeEntry) -> bool:
     return entry.phase not in (job_api.FAILURE, job_api.SKIPPED) or bool(entry.historic_version or entry.revision)
 
 
+class _Freshness(NamedTuple):
+    """How far a node's inventory can be trusted to show the result of its last attempt."""
+
+    is_reported: bool
+    """Whether the inventory mentions that attempt, or there was none."""
+    settles_at: float = 0.0
+    """From when an inventory that does not mention the attempt counts as current."""
+    follows_presence: bool = False
+    """Whether it matters that the agent is connected."""
+    is_settled: bool = False
+    """Whether the agent is connected and has had the time to report."""
+
+
+def _find_freshness(
+    node: Node, record: Installation | None, target: TargetInfo | None, observed: Observed
+) -> _Freshness:
+    if record is None or target is None:
+        return _Freshness(is_reported=record is None)
+    is_reported = target.installation is not None and target.installation.order >= record.order
+    settles_at = 0.0 if is_reported else seconds(record.ended) + _REPORT_DELAY
+    is_settled = node.metadata.name in observed.online and observed.now >= settles_at
+    return _Freshness(is_reported, settles_at, follows_presence=True, is_settled=is_settled)
+
+
 def _observe_node(
     rollout: NodeRollout,
     node: Node,
@@ -195,33 +228,40 @@ def _observe_node(
     unrecorded: str,
 ) -> ObservedNode:
     name, wanted = rollout.metadata.name, rollout.spec.template.target
-    target, shown = target_of(node, wanted), running_version(node, wanted)[: 2 * MAX_VERSION_LENGTH]
-    history, on_host = history_of(node, wanted), target.installation if target else None
-    record = _newest_record(node, installation_on(node, installation_key(node, wanted)), on_host, started, shown)
-    record = record or _infer_record(name, history, unrecorded)
-    is_reported = record is None or (on_host is not None and on_host.order >= record.order)
-    settles_at = 0.0 if record is None or is_reported or target is None else seconds(record.ended) + _REPORT_DELAY
-    follows_presence = record is not None and target is not None
-    is_settled = follows_presence and node.metadata.name in observed.online and observed.now >= settles_at
-    version = shown if record is None else _find_version(node, record, target, shown, history, is_reported, is_settled)
-    if record and record.result == SUCCEEDED and is_settled and _was_reinstalled(target, record):
+    target = target_of(node, wanted)
+    shown = running_version(node, wanted)[: 2 * MAX_VERSION_LENGTH]
+    history = history_of(node, wanted)
+
+    on_node = installation_on(node, installation_key(node, wanted))
+    on_host = target.installation if target else None
+    record = _newest_record(node, on_node, on_host, started, shown) or _infer_record(name, history, unrecorded)
+    freshness = _find_freshness(node, record, target, observed)
+    version = shown if record is None else _find_version(node, record, target, shown, history, freshness)
+    if record and record.result == SUCCEEDED and freshness.is_settled and _was_reinstalled(target, record):
         record, history = None, []
+
     is_in_doubt = record is not None and target is not None and not same(target.version, version)
+    settles_later = freshness.settles_at > observed.now
     return ObservedNode(
         node=node,
         version=version,
         has_target=target is not None or not wanted,
         is_ready=is_ready(node),
         is_control_plane=upgrades_control_plane(rollout.spec.template, node),
-        record=record if record and record.rollout == name else None,
-        last_success=on_host if on_host and on_host.rollout == name else None,
-        backups=target.backups if target and is_reported else None,
+        record=_own_record(record, name),
+        last_success=_own_record(on_host, name),
+        backups=target.backups if target and freshness.is_reported else None,
         withdrawn=_find_withdrawn(record, target, history, version),
         is_in_progress=started is not None and started.entry.phase == job_api.IN_PROGRESS,
-        follows_presence=follows_presence,
-        recheck_at=settles_at if is_in_doubt and settles_at > observed.now else None,
-        valid_until=settles_at if settles_at > observed.now else math.inf,
+        follows_presence=freshness.follows_presence,
+        recheck_at=freshness.settles_at if is_in_doubt and settles_later else None,
+        valid_until=freshness.settles_at if settles_later else math.inf,
     )
+
+
+def _own_record(record: Installation | None, rollout: str) -> Installation | None:
+    """Return the record unless it belongs to another rollout."""
+    return record if record and record.rollout == rollout else None
 
 
 def _newest_record(
@@ -268,8 +308,7 @@ def _find_version(
     target: TargetInfo | None,
     shown: str,
     history: Sequence[tuple[str, str]],
-    is_reported: bool,
-    is_settled: bool,
+    freshness: _Freshness,
 ) -> str:
     """Return the version that the last attempt left on a node, unless a later source differs.
 
@@ -277,16 +316,23 @@ def _find_version(
     """
     agent, left = target.version if target else "", record.runs
     if not left:
-        return agent if agent and is_settled else shown
+        return agent if agent and freshness.is_settled else shown
     if record.shown and shown and not same(shown, left):
         return shown
-    if agent and (is_reported or (is_settled and not same(shown, left))):
+    if agent and (freshness.is_reported or (freshness.is_settled and not same(shown, left))):
         return agent
     if record.result != SUCCEEDED:
         return shown if same(shown, record.version) else left
+    if record.shown or same(agent, left):
+        return left
+    return _latest_in_history(node, history, left)
+
+
+def _latest_in_history(node: Node, history: Sequence[tuple[str, str]], left: str) -> str:
+    """Return the last version in the Node's history, or `left` while the history does not include that version."""
     upgrades = [new for _, new in history]
     is_written = CORDON not in (node.metadata.annotations or {}) and any(same(one, left) for one in upgrades)
-    return upgrades[-1] if is_written and not (record.shown or same(agent, left)) else left
+    return upgrades[-1] if is_written else left
 
 
 def _was_reinstalled(target: TargetInfo | None, record: Installation) -> bool:

@@ -41,6 +41,12 @@ def advance(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequenc
     if failure := _check_health(row, unhealthy, len(watched), tolerated) or _check_queries(snapshot, stage, begun):
         return Step(reason=failure.reason, row=row, failure=failure)
     end = seconds(min(periods)) + stage.soak_seconds  # One node at least must have run the version for that long.
+    return _wait_or_pass(snapshot, stage, row, watched, end)
+
+
+def _wait_or_pass(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequence[str], end: float) -> Step:
+    """Return what a healthy stage whose soak lasts until `end` still waits for, or else that it has passed."""
+    now = snapshot.observed.now
     step = Step(reason="", row=row, queries=tuple(check.query for check in stage.checks or ()), soak_end=end)
     results = [(check.name, snapshot.observed.checks.get(check.query)) for check in stage.checks or ()]
     wake_at = end if now < end else None

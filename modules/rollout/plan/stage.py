@@ -30,7 +30,7 @@ from modules.rollout.plan.classify import (
     UPDATED,
     Snapshot,
 )
-from modules.rollout.plan.jobs import JOB_SIZE
+from modules.rollout.plan.jobs import JOB_SIZE, OwnedJob
 from modules.rollout.plan.model import Step
 from modules.rollout.plan.next_job import (
     build_upgrade_spec,
@@ -73,7 +73,9 @@ def advance(snapshot: Snapshot, row: StageStatus, share: Share) -> Step:
         )
     row = count_nodes(snapshot, row, share)
     failure, tolerated = check_failures(snapshot, row, share)
-    if failure := failure or (_fail_by_hand(snapshot, share) if row.failed + row.rolled_back > tolerated else None):
+    if failure is None and row.failed + row.rolled_back > tolerated:
+        failure = _fail_by_hand(snapshot, share)
+    if failure:
         return Step(reason=failure.reason, row=row, failure=failure)
     open_jobs, jobs = snapshot.find_open_jobs(stage.name), None
     if open_jobs or share.wanted:
@@ -87,6 +89,11 @@ def advance(snapshot: Snapshot, row: StageStatus, share: Share) -> Step:
     step = soak.advance(snapshot, stage, replace(row, scope=scope), watched, tolerated)
     if jobs is None or step.failure:
         return step
+    return _merge_steps(step, jobs, open_jobs, row)
+
+
+def _merge_steps(step: Step, jobs: Step, open_jobs: list[OwnedJob], row: StageStatus) -> Step:
+    """Combine the soak's step with that of the jobs for late nodes. The stage does not pass while a job is open."""
     if step.row and step.row.phase == api.PASSED:
         waiting = wait_for_jobs(open_jobs)
         return replace(step, reason=waiting.reason, waiting=waiting.waiting, row=row) if open_jobs else step

@@ -202,9 +202,14 @@ def _replaced(record: Record, attempt: Attempt, done: StepDone, now: Moment, pol
         return end(record, with_result(attempt, UPGRADE, False, done.reason, now), done.code, done.reason, log=done.log)
     if attempt.revert:
         return _reverted(record, attempt, done, now) if done.step == ROLL_BACK else Decision(record)
+    return _judge_result(record, attempt, done, now, policy)
+
+
+def _judge_result(record: Record, attempt: Attempt, done: StepDone, now: Moment, policy: Policy) -> Decision:
+    """Decide from keadm's result whether the change has succeeded, was rolled back, or must be rolled back now."""
     target = attempt.spec.version
     is_upgrade = attempt.spec.work is None
-    # keadm succeeded before the rollback
+    # A rollback can find that keadm had succeeded before it.
     succeeded = done.ok and not done.code and (not is_upgrade or same(done.to_version, target))
     if done.code in (ROLLED_BACK, ROLLBACK_FAILED) or (done.step == ROLL_BACK and not succeeded):
         return _rolled_back(record, attempt, done, now)

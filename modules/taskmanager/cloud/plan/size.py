@@ -8,7 +8,16 @@ from itertools import zip_longest
 
 import msgspec
 
-from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, PENDING, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
+from beehive.api.nodeupgradejob import (
+    FAILURE,
+    IN_PROGRESS,
+    PENDING,
+    SUCCESSFUL,
+    UNKNOWN,
+    ImageResult,
+    NodeEntry,
+    NodeUpgradeJob,
+)
 from beehive.api.size import MAX_OBJECT_SIZE, RESERVE, base_size, json_size
 from beehive.api.version import same
 from beehive.text import shortened
@@ -38,8 +47,7 @@ def fitted(entry: NodeEntry, job: NodeUpgradeJob, total: int, share: int) -> Nod
     if total > _LARGE and entry.phase not in (FAILURE, UNKNOWN) and (entry.action_flow or entry.reason):
         entry = _replace(entry, action_flow=None, reason="" if entry.phase == SUCCESSFUL else entry.reason)
     if (entry.image_status or entry.changes) and (total > _LARGE or size(entry) > share):
-        failed = tuple(one for one in entry.image_status or () if one.status == "False")
-        entry = _replace(entry, image_status=failed or None, changes=None)
+        entry = _replace(entry, image_status=_failed_images(entry) or None, changes=None)
     if size(entry) <= share:
         return entry
     entry = _replace(entry, action_flow=None)
@@ -55,6 +63,10 @@ def size(entry: NodeEntry) -> int:
     """Return an entry's stored size in bytes, including a comma and the zeros that the schema fills in."""
     zeros = (not entry.revision) * len(',"revision":0') + (not entry.attempt) * len(',"attempt":0')
     return json_size(entry) + zeros + 1
+
+
+def _failed_images(entry: NodeEntry) -> tuple[ImageResult, ...]:
+    return tuple(one for one in entry.image_status or () if one.status == "False")
 
 
 def _cut(entry: NodeEntry, over: int, share: int) -> NodeEntry:
