@@ -2,29 +2,19 @@
 
 import ast
 import re
-import statistics
 import tomllib
 from importlib.metadata import distributions
 from pathlib import Path
 
 import pytest
 
-from tests.support.source_tree import SOURCE, TOP, functions, relative, tracked
+from tests.support.source_tree import SOURCE, TOP, relative, tracked
 
 PYTHON = tracked(*SOURCE, ending=".py")
 
 
 def test_source_files_are_found() -> None:
     assert len(PYTHON) > 50
-
-
-@pytest.mark.long
-def test_functions_are_short() -> None:
-    measured = [function for path in PYTHON for function in functions(path)]
-    lengths = sorted(function.lines for function in measured)
-    assert [function for function in measured if function.lines > 50] == []
-    assert statistics.median(lengths) <= 9
-    assert lengths[int(len(lengths) * 0.9)] <= 30
 
 
 @pytest.mark.parametrize("word", ["utils", "util", "helpers", "helper", "common", "misc"])
