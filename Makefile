@@ -111,7 +111,7 @@ ARCHES = $(if $(filter command line,$(origin ARCH)),$(ARCH),amd64 arm64)
 ARTIFACTS = $(foreach arch,$(ARCHES),dist/beehive-$(VERSION)-linux-$(arch).tar.gz dist/beehive-edge-$(VERSION)-linux-$(arch))
 # Directories are listed too, so that a deleted file causes a new build.
 SHIPPED = $(shell find beehive modules cmd shipping configs -name __pycache__ -prune -o -print) \
-	pyproject.toml requirements.lock LICENSE README.md
+	pyproject.toml requirements.lock LICENSE
 BUILD = $(BIN)/python shipping/build.py
 # One build for all architectures shares most of the work.
 dist: | .venv/.made

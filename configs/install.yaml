@@ -5586,7 +5586,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   podSelector:
     matchLabels:
@@ -5610,7 +5610,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   minAvailable: 1
   selector:
@@ -5635,7 +5635,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 data:
   cloud.yaml: |
     admission:
@@ -5681,7 +5681,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [operations.kubeedge.io]
@@ -5700,7 +5700,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 rules:
   - apiGroups: [operations.kubeedge.io]
     resources: [nodeupgradejobs, imageprepulljobs]
@@ -5728,7 +5728,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 rules:
   - apiGroups: [operations.kubeedge.io]
     resources: [configupdatejobs]
@@ -5854,7 +5854,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   type: LoadBalancer
   externalTrafficPolicy: Local
@@ -5881,7 +5881,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
     beehive/port: metrics
 spec:
   clusterIP: None
@@ -5921,7 +5921,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.3.0"
+    app.kubernetes.io/version: "0.4.0"
 spec:
   replicas: 2
   # Replace one Pod at a time, and always keep one available.
@@ -5936,7 +5936,7 @@ spec:
         app.kubernetes.io/name: beehive
         app.kubernetes.io/component: cloud
         app.kubernetes.io/instance: beehive
-        app.kubernetes.io/version: "0.3.0"
+        app.kubernetes.io/version: "0.4.0"
       annotations:
         checksum/config: 4d439f88abd55a63ea0e31eabf684944a7c8183acda4a9fa9cd1e512da7c4399
     spec:
@@ -5951,7 +5951,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: beehive
-          image: beehive:0.3.0
+          image: beehive:0.4.0
           imagePullPolicy: IfNotPresent
           args: [--mode, cloud, --config, /etc/beehive/cloud.yaml]
           env:

@@ -6,7 +6,6 @@ prints which it read and what it lost.
 
 import enum
 import json
-import os
 import sys
 from collections.abc import Iterator
 from pathlib import Path
@@ -17,7 +16,7 @@ from msgspec import inspect
 
 from modules.upgrader.config import from_json, to_json
 from tests.compat.internals import internal
-from tests.compat.released import FIRST, MARK
+from tests.compat.released import source_is_at_least
 
 FORMATS = {
     "journal": ("modules.taskmanager.record:Record", "taskmanager/attempt.json"),
@@ -40,14 +39,30 @@ FORMATS = {
     "etcd-report": ("modules.etcdmanager.report:Report", ""),
 }
 """Name -> its type as first released, and the pattern of its files on a disk (empty if it has no file)."""
-if os.environ.get(MARK) != FIRST.version:
+if source_is_at_least("0.2.0"):
     FORMATS |= {
         "rollout": ("beehive.api.noderollout:NodeRollout", ""),
         "inventory": ("beehive.api.inventory:Inventory", ""),
         "hub-mirror": ("beehive.messages.uplink:HubMirror", "upgrader/hub-mirror.json"),
     }
+if source_is_at_least("0.3.0"):
+    FORMATS |= {
+        "package-transaction": ("modules.upgrader.packages.store:Transaction", "packages/transactions/*.json"),
+        "package-unfinished": ("modules.upgrader.packages.store:Unfinished", "packages/unfinished.json"),
+        "kubeadm-unfinished": ("modules.upgrader.host.kubeadm:Begun", "targets/kubernetes/unfinished.json"),
+        "staged-image": ("modules.upgrader.further_images:_Staged", ""),
+        "installation": ("beehive.api.installation:Installation", ""),
+        "job-release": ("beehive.api.rollout_records:JobRelease", ""),
+        "installer-request": ("modules.installer.pod.request:Request", ""),
+        "installer-saved-file": ("modules.installer.pod.trial:_Saved", ""),
+        "installer-refusal": ("modules.installer.pod.trial:_Refusal", ""),
+        "bridge-header": ("modules.bridge.codec:Header", ""),
+        "bridge-from-hub": ("modules.bridge.codec:FromHub", ""),
+        "bridge-to-hub": ("modules.bridge.codec:ToHub", ""),
+        "bridge-grant": ("modules.cloudhub.mirror.grants:Grant", ""),
+    }
 
-_VARIANTS = 32
+_VARIANTS = 64
 _SCALARS = {inspect.BytesType: b"\xff", inspect.BoolType: True, inspect.IntType: 7, inspect.FloatType: 2.5}
 
 
@@ -70,7 +85,8 @@ def _filled(kind: Any, name: str, variant: int) -> Any:
             return kind.cls(**values)
         case inspect.UnionType():
             choices = [one for one in kind.types if not isinstance(one, inspect.NoneType)]
-            return _filled(choices[variant % len(choices)], name, variant)
+            rest, chosen = divmod(variant, len(choices))  # A union within this one must not follow its choice.
+            return _filled(choices[chosen], name, rest)
         case inspect.LiteralType() | inspect.EnumType():
             choices = list(kind.cls) if isinstance(kind, inspect.EnumType) else sorted(kind.values)
             chosen = choices[variant % len(choices)]
@@ -124,6 +140,12 @@ def stored_files(directory: Path) -> Iterator[tuple[str, Path]]:
             yield name, path
 
 
+def content(path: Path) -> Any:
+    """The JSON value of a stored file, without the wrapper that hides some records from releases before 0.3.0."""
+    value = json.loads(path.read_bytes())
+    return value.get("wrapped", value)
+
+
 def misread(name: str, value: Any) -> list[str]:
     """What this source gets wrong in a value that a newer one wrote. It may ignore keys that it does not know."""
     try:
@@ -133,7 +155,7 @@ def misread(name: str, value: Any) -> list[str]:
 
 
 def _read_all(directory: Path) -> dict[str, Any]:
-    found = [(name, str(path), json.loads(path.read_bytes())) for name, path in stored_files(directory)]
+    found = [(name, str(path), content(path)) for name, path in stored_files(directory)]
     for name in FORMATS:
         for path in directory.glob(f"samples/{name}.json"):
             found += [(name, str(path), value) for value in json.loads(path.read_bytes())]

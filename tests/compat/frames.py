@@ -4,7 +4,6 @@
 """
 
 import json
-import os
 import sys
 from pathlib import Path
 from typing import Any
@@ -14,7 +13,7 @@ import msgspec
 from beehive.api.nodeupgradejob import ActionResult
 from beehive.messages import tasks, wire
 from beehive.messages.tasks import CancelTask, Hello, ReportSeen, SendSnapshot, StartTask, TaskReport, TaskSpec
-from tests.compat.released import FIRST, MARK
+from tests.compat.released import source_is_at_least
 
 NOW = 1_790_000_000.25
 UID = "6b1f2c34-0000-4000-8000-000000000000"
@@ -65,8 +64,10 @@ def written() -> dict[str, str]:
                "ToVersion": "v1.23.0", "Reason": "it crashed"}  # fmt: skip
     for status in ("upgrade_success", "upgrade_failed_rollback_success", "upgrade_failed_rollback_failed"):
         frames[f"post-{status}"] = json.dumps({**verdict, "Status": status}).encode()
-    if os.environ.get(MARK) != FIRST.version:
+    if source_is_at_least("0.2.0"):
         frames |= _added_in_0_2(attempt, spec, final, to)
+    if source_is_at_least("0.3.0"):
+        frames |= _added_in_0_3(attempt, spec, final, to)
     return {name: frame.decode() for name, frame in frames.items()}
 
 
@@ -94,6 +95,30 @@ def _added_in_0_2(attempt: dict[str, Any], spec: TaskSpec, final: TaskReport, to
         "up-prefetch-report": wire.to_cloud(tasks.PrefetchReport(**job, result="Failed", reason="no space"), *to),
         "up-report-log": wire.to_cloud(msgspec.structs.replace(final, log=("panic: é", "exit 2")), *to),
         "up-inventory": wire.inventory_frame(inventory, *to[1:]),
+    }
+
+
+def _added_in_0_3(attempt: dict[str, Any], spec: TaskSpec, final: TaskReport, to: tuple[Any, ...]) -> dict[str, bytes]:
+    from beehive.api.nodeupgradejob import Build, ImageResult  # noqa: PLC0415
+    from beehive.api.work import ConfigUpdate, Pull, Reboot  # noqa: PLC0415
+
+    def start(**fields: Any) -> bytes:
+        return wire.to_edge(StartTask(**attempt, spec=msgspec.structs.replace(spec, **fields), lease_seconds=1.0), *to)
+
+    def report(**fields: Any) -> bytes:
+        return wire.to_cloud(msgspec.structs.replace(final, **fields), *to)
+
+    build = Build(architecture="amd64", program="sha256:" + "d" * 64, manifest="sha256:" + "e" * 64)
+    pull = Pull(images=("nginx:1.27",), image_secrets="default/login", retry_times=2, pull_policy="Always", pin=True)
+    update = ConfigUpdate(update_fields={"maxPods": "57"}, restores=UID)
+    return {
+        "down-start-build": start(needs_build=True, builds=(build,)),
+        "down-start-pull": start(version="", image="", work=pull),
+        "down-start-config-update": start(version="", image="", target="kubelet", work=update),
+        "down-start-reboot": start(version="", image="", work=Reboot(if_required=True)),
+        "up-report-build": report(target="kubelet", build=build),
+        "up-report-pull": report(images=(ImageResult(image="nginx:1.27", status="True"),)),
+        "up-report-config-update": report(changes=("maxPods: (not set) -> 57",)),
     }
 
 

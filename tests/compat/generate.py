@@ -7,6 +7,7 @@ something more. A failing compatibility test is never fixed by changing a golden
 * `cluster/`, `disk/`: what a released cloud and agent stored on a real API server and a host, during one upgrade
   that succeeded and one that was rolled back, and during a rollout for a second target. Their keys and tokens were
   made for that run and protect nothing.
+* `kinds/`: what the release stored in its own tests of each kind of change (`kinds.py`). This part needs root.
 * `delta/`: an OCI layout with a delta that the release has made, and without the layer that the delta replaces.
 """
 
@@ -18,7 +19,7 @@ import tempfile
 from pathlib import Path
 from typing import Any
 
-from tests.compat.released import FIRST, MARK, RELEASES, Released
+from tests.compat.released import FIRST, MARK, RELEASES, WITH_KINDS, Released
 
 
 def write(path: Path, value: Any) -> None:
@@ -53,7 +54,7 @@ def record_settings(released: Released) -> None:
 
 
 def main(versions: list[str]) -> None:
-    from tests.compat import recording  # noqa: PLC0415 - it imports today's source
+    from tests.compat import kinds, recording  # noqa: PLC0415 - it imports today's source
 
     for release in RELEASES:
         if release.version in versions if versions else not release.golden.exists():
@@ -65,6 +66,8 @@ def main(versions: list[str]) -> None:
                 recording.record_processes(released, Path(temporary))
                 if release != FIRST:
                     recording.record_delta(released)
+                if release in WITH_KINDS:
+                    kinds.record(released, Path(temporary))
 
 
 if __name__ == "__main__":

@@ -36,10 +36,19 @@ class Release(NamedTuple):
 RELEASES = (
     Release("0.1.0", "60e62f8"),
     Release("0.2.0", "98f43fa"),
+    Release("0.3.0", "2d206f1d"),
 )
 """Oldest first. After adding a line, run `python -m tests.compat.generate`."""
 FIRST, *LATER = RELEASES
 """The first release has no rollouts, targets, inventory, prefetches or deltas."""
+WITH_KINDS = RELEASES[2:]
+"""The releases with pulls, configuration updates, reboots, packages, hooks, kubeadm and separate hubs."""
+
+
+def source_is_at_least(version: str) -> bool:
+    """Return whether this process runs the source of that release or a later one."""
+    versions = [one.version for one in RELEASES]
+    return os.environ.get(MARK) not in versions[: versions.index(version)]
 
 
 class MissingCommitError(Exception):

@@ -40,7 +40,7 @@ def test_the_files_of_a_released_host_are_read_whole(release):
         "journal", "outbox", "identity", "keadm-request", "keadm-record", "backup-manifest", "extracted-manifest",
     }  # fmt: skip
     for name, path in files:
-        value = json.loads(path.read_bytes())
+        value = formats.content(path)
         assert list(formats.lost(value, formats.reread(name, value))) == [], path
         if name == "keadm-request":
             _, settings = internal("modules.upgrader.tool.request:read_request")(path)

@@ -1,4 +1,4 @@
-"""A released keadm would resume a configuration update as an upgrade, and restore a program and a database."""
+"""A keadm before 0.3.0 would resume a configuration update as an upgrade, and restore a program and a database."""
 
 import json
 
@@ -10,11 +10,12 @@ from modules.upgrader.attempt.request import load_request, write_request
 from modules.upgrader.config import NamedTarget
 from modules.upgrader.keadm.reexec import request_of
 from modules.upgrader.kinds.configuration.plan import ConfigPlan, Location
+from tests.compat.released import WITH_KINDS
 from tests.support.fakes.memory_host import MemoryHost
 
 
 @pytest.mark.long
-def test_the_released_code_ignores_an_update_and_still_reads_an_upgrade(released, tmp_path):
+def test_a_release_reads_an_upgrade_and_an_update_only_if_it_knows_updates(released, tmp_path):
     host = MemoryHost(tmp_path)
     config = replace(host.config, targets={"kubelet": NamedTarget(config_fields=("maxPods",))})
     update = replace(host.plan(), uid="cf", config=ConfigPlan(fields={"a": "b"}, location=Location(path="/c")))
@@ -22,4 +23,6 @@ def test_the_released_code_ignores_an_update_and_still_reads_an_upgrade(released
         save_record(host.files, host.layout, f"{plan.uid}-0", Record(plan=plan))
         write_request(host.files, host.layout, request_of(plan, config))
     assert load_record(host.layout, "cf-0").plan.config == load_request(host.layout, "cf", 0).config == update.config
-    assert json.loads(released.run("tests.compat.config_update", tmp_path)) == ["record 6b1f-0", "request 6b1f-0"]
+    keys = ("6b1f-0", "cf-0") if released.release in WITH_KINDS else ("6b1f-0",)
+    read = json.loads(released.run("tests.compat.config_update", tmp_path))
+    assert read == [f"{kind} {key}" for kind in ("record", "request") for key in keys]

@@ -25,7 +25,7 @@ from tests.compat.released import FIRST, Release
 
 PARTS = (
     *("beehive", "modules", "cmd", "shipping", "configs"),
-    *("requirements.lock", "pyproject.toml", "LICENSE", "README.md"),
+    *("requirements.lock", "pyproject.toml", "LICENSE"),
 )
 KEPT = 8
 """The number of cached builds of each kind. Tests in another checkout may still be using an older one."""

@@ -1,0 +1,76 @@
+"""Today's code reads what a release stored for pulls, configuration updates, reboots, packages, hooks and kubeadm."""
+
+import json
+
+import msgspec
+import pytest
+
+from beehive.api.kinds import KINDS, decode_job
+from modules.upgrader.attempt.record import load_record, save_record
+from modules.upgrader.config import Config, Target
+from modules.upgrader.host.files import Files
+from modules.upgrader.host.layout import Layout
+from tests.compat import formats
+from tests.compat.released import WITH_KINDS
+
+pytestmark = pytest.mark.parametrize("old", WITH_KINDS, ids=str)
+
+KEADM = {"keadm-request", "keadm-record"}
+STORED = {
+    "pull": {"journal"},
+    "configuration": {"journal", *KEADM},
+    "kubeadm": {"kubeadm-unfinished", "backup-manifest", *KEADM},
+    "packages": {"journal", "package-transaction", "package-unfinished", "backup-manifest", *KEADM},
+    "hooks": {"journal", *KEADM},
+}
+
+
+@pytest.mark.parametrize("kind", STORED)
+def test_the_files_of_a_host_are_read_whole(old, kind):
+    files = list(formats.stored_files(old.golden / "kinds" / kind))
+    assert {name for name, _ in files} >= STORED[kind]
+    for name, path in files:
+        value = formats.content(path)
+        assert list(formats.lost(value, formats.reread(name, value))) == [], path
+        if name == "keadm-request":
+            settings = value["settings"]
+            assert list(formats.lost(settings, formats.reread("keadm-settings", settings))) == [], path
+
+
+@pytest.mark.parametrize("kind", [kind for kind, names in STORED.items() if names >= KEADM])
+def test_keadm_saves_a_record_as_it_found_it(old, kind, tmp_path):
+    """That includes the wrapper, without which a keadm before 0.3.0 would resume any change as an upgrade."""
+    target = Target(preset="kubernetes") if kind == "kubeadm" else Target()
+    copy = Layout(Config(root=str(tmp_path), target=target))
+    layouts = [Layout(Config(root=str(root))) for root in (old.golden / "kinds" / kind).glob("*/")]
+    records = [(layout, path.stem) for layout in layouts for path in layout.records.glob("*.json")]
+    assert records
+    for layout, key in records:
+        save_record(Files(), copy, key, load_record(layout, key))
+        before, after = (json.loads(one.record(key).read_bytes()) for one in (layout, copy))
+        assert list(formats.lost(before, after)) == [], layout.record(key)
+
+
+def without_zeros(value):
+    """Leave out empty values, which are the defaults."""
+    if isinstance(value, dict):
+        return {name: without_zeros(one) for name, one in value.items() if one}
+    return [without_zeros(one) for one in value] if isinstance(value, list) else value
+
+
+@pytest.mark.parametrize("kind", ["pull", "configuration"])
+def test_jobs_are_read_whole(old, kind):
+    jobs = old.recorded(f"kinds/{kind}/jobs.json")
+    assert jobs
+    for stored in jobs:
+        job = decode_job(KINDS[stored["kind"]], json.dumps(stored).encode())
+        status = json.loads(msgspec.json.encode(job.status))
+        assert list(formats.lost(without_zeros(stored["status"]), status)) == []
+
+        spec = stored["spec"].pop("imagePrePullTemplate", {}) | stored["spec"]
+        read = {
+            field.encode_name: getattr(part, field.name)
+            for part in (job.spec, job.spec.work)
+            for field in msgspec.structs.fields(part)
+        }
+        assert list(formats.lost(spec, json.loads(msgspec.json.encode(read)))) == []
