@@ -239,6 +239,8 @@ class PatchObject(Request[WriteResult], frozen=True, kw_only=True, gc=False, tag
     path: str
     """The API path, such as `/api/v1/namespaces/kubeedge/pods/beehive-0`."""
     patch: dict[str, Any]
+    strategic: bool = False
+    """Whether it is a strategic merge patch, which changes the named items of a list and keeps the rest."""
 
 
 class GetNodeLease(

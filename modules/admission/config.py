@@ -23,7 +23,7 @@ class Register(Struct, frozen=True, kw_only=True, rename="camel"):
 
     name: str = "beehive"
     """Name of the ValidatingWebhookConfiguration and the MutatingWebhookConfiguration (`configs/webhooks.yaml`).
-    Beehive reconciles their webhooks and the conversion address in the CRD.
+    Beehive writes only the address and the CA bundle, there and in the CRDs.
     """
     service: str = ""
     """Name of the Service in front of this process, if it runs inside the cluster."""

@@ -21,6 +21,7 @@ from modules.admission.config import Register
 
 VALIDATE_PATH, MUTATE_PATH = "/validate", "/mutate"
 VALIDATING, MUTATING = "ValidatingWebhookConfiguration", "MutatingWebhookConfiguration"
+_WEBHOOK_NAMES = {VALIDATING: f"{PLURAL}.admission.beehive", MUTATING: f"{PLURAL}.defaults.beehive"}
 _REGISTRATIONS = "/apis/admissionregistration.k8s.io/v1"
 _DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 _TIMEOUT_SECONDS = 5
@@ -80,7 +81,7 @@ def webhooks(kind: str, client: Client) -> list[dict[str, Any]]:
     more = {} if validating else {"reinvocationPolicy": "Never"}
     return [
         {
-            "name": f"{PLURAL}.{'admission' if validating else 'defaults'}.beehive",
+            "name": _WEBHOOK_NAMES[kind],
             "clientConfig": dict(client),
             "rules": [
                 {
@@ -115,15 +116,16 @@ def configuration(kind: str, name: str, client: Client) -> dict[str, Any]:
 def patches(register: Register, cas: Sequence[bytes]) -> tuple[PatchObject, ...]:
     """Return the patches for both webhook configurations and the CRDs, or none if registration is disabled."""
     built = []
+    no_address = {"service": None, "url": None}
     for kind, path in ((VALIDATING, VALIDATE_PATH), (MUTATING, MUTATE_PATH)):
         client = client_of(register, path)
         if client is not None:
             address = f"{_REGISTRATIONS}/{kind.lower()}s/{register.name}"
-            built.append(PatchObject(path=address, patch={"webhooks": webhooks(kind, trusting(client, cas))}))
+            webhook = {"name": _WEBHOOK_NAMES[kind], "clientConfig": no_address | trusting(client, cas)}
+            built.append(PatchObject(path=address, patch={"webhooks": [webhook]}, strategic=True))
     client = client_of(register, CONVERT_PATH)
     if client is not None:
-        whole = {"service": None, "url": None, **trusting(client, cas)}
-        stanza = {"spec": {"conversion": {"webhook": {"clientConfig": whole}}}}
+        stanza = {"spec": {"conversion": {"webhook": {"clientConfig": no_address | trusting(client, cas)}}}}
         built.append(PatchObject(path=f"{_DEFINITIONS}/{CRD}", patch=stanza))
         built.append(PatchObject(path=OPTIONAL_CRD, patch=stanza))
     return tuple(built)

@@ -21,7 +21,7 @@ from beehive.messages.kubernetes import (
     Unreachable,
     WriteResult,
 )
-from modules.informer.client import JSON_PATCH, MERGE_PATCH, Client
+from modules.informer.client import JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH, Client
 from modules.informer.responses import error_message, is_missing, succeeded, write_failure
 
 
@@ -53,7 +53,7 @@ class UncachedObjects:
             if is_missing(reply):
                 return Secret({}, "")
             if not succeeded(reply):
-                hint = "; apply configs/rbac.yaml" if reply.status == 403 else ""
+                hint = "; apply configs/rbac.yaml with this name in its resourceNames" if reply.status == 403 else ""
                 return Unreachable(f"Secret {self._namespace}/{request.name}: {error_message(reply)}{hint}")
             body = _read_secret(reply.body)
             data = {key: base64.b64decode(value, validate=True) for key, value in (body.data or {}).items()}
@@ -114,8 +114,9 @@ class UncachedObjects:
         """Apply a merge patch to the object at the request's path."""
         if not is_api_path(request.path):
             return Rejected(f"{request.path!r} is not the API path of an object")
+        kind = STRATEGIC_PATCH if request.strategic else MERGE_PATCH
         try:
-            reply = await self._client.patch(request.path, msgspec.json.encode(request.patch), MERGE_PATCH)
+            reply = await self._client.patch(request.path, msgspec.json.encode(request.patch), kind)
         except UnavailableError as error:
             return Unreachable(error.reason)
         return write_failure(reply) or Patched()

@@ -12,6 +12,7 @@ from beehive.messages.drain import CheckDrainAccess
 from beehive.messages.kubernetes import Jobs, Nodes, NotFound, Patched, PatchObject, Rejected, WriteResult
 from modules.admission.config import Config, Register
 from modules.admission.module import Admission
+from modules.informer.client import STRATEGIC_PATCH
 from tests import TOP
 from tests.support.admission.serving import Secrets, answering, listens, until
 from tests.support.fakes.peers import alone
@@ -76,7 +77,8 @@ async def webhook(
     done: list[WriteResult] = []
 
     async def patched(request: PatchObject) -> WriteResult:
-        answer = await call(server, "PATCH", request.path, request.patch, token=token, kind=MERGE)
+        kind = STRATEGIC_PATCH if request.strategic else MERGE
+        answer = await call(server, "PATCH", request.path, request.patch, token=token, kind=kind)
         refused = NotFound() if answer.status == 404 else Rejected(answer.body.decode())
         done.append(Patched() if answer.status == 200 else refused)
         return done[-1]

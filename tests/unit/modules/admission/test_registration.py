@@ -235,7 +235,7 @@ async def test_registrations_and_certificate_use_service() -> None:
         assert base64.b64decode(client_config["caBundle"]) == module.ca
     assert clients["/convert"]["url"] is None, "a merge patch must take the other way to the webhook away"
     assert "strategy" not in kept[CRD]["spec"]["conversion"], "that is the choice of who installed the CRD"
-    assert {kept[path]["webhooks"][0]["failurePolicy"] for path in (VALIDATING, MUTATING)} == {"Ignore"}
+    assert {key for path in (VALIDATING, MUTATING) for key in kept[path]["webhooks"][0]} == {"name", "clientConfig"}
     ca, server = Pair(secrets.data["ca.crt"]), Pair(secrets.data["tls.crt"], secrets.data["tls.key"])
     assert is_valid(
         Pair(ca.certificate, secrets.data["ca.key"]), server, ("beehive-admission.edge-system.svc",), ENVIRONMENT.now()
@@ -275,7 +275,8 @@ def test_shipped_manifest_matches_runtime_registration() -> None:
     for shipped_one, address in ((validating, VALIDATING), (mutating, MUTATING)):
         (hook,) = kept[address]["webhooks"]
         del hook["clientConfig"]["caBundle"]
-        assert shipped_one["webhooks"] == [hook]
+        assert hook["clientConfig"].pop("url") is None
+        assert [{key: one[key] for key in hook} for one in shipped_one["webhooks"]] == [hook]
     place = kept[CRD]["spec"]["conversion"]["webhook"]["clientConfig"]["service"]
     assert crd()["spec"]["conversion"]["webhook"]["clientConfig"]["service"] == place  # type: ignore[index]
 
