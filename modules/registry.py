@@ -10,7 +10,7 @@ import functools
 from collections.abc import Sequence
 from typing import Any
 
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from beehive.module import Make, ModuleSpec
 from modules import (
@@ -45,16 +45,19 @@ MODULES = (
 
 
 def arranged(settings: dict[str, Any]) -> Sequence[ModuleSpec]:
-    """Return the modules for these settings. With `bridge.servers`, the bridge takes the hub's place in the cloud."""
-    if not settings["bridge"].servers:
-        return MODULES
+    """Return the modules for these settings.
+
+    The informer watches only the hub's Secrets. With `bridge.servers`, the bridge takes the hub's place in the cloud.
+    """
     hub: cloudhub.Config = settings["cloudhub"]
     secrets = hub.secrets
-    make_bridge = functools.partial(
-        bridge.make_controller,
-        writable_secrets=(secrets.ca, secrets.server, secrets.tokens),
-        read_only_secrets=(secrets.revoked,),
-        agent_account=hub.agent_account,
-    )
-    makers: dict[str, Make] = {"bridge": make_bridge, "cloudhub": cloudhub.make_lookups}
+    makers: dict[str, Make] = {"informer": functools.partial(informer.make, secrets=astuple(secrets))}
+    if settings["bridge"].servers:
+        makers["cloudhub"] = cloudhub.make_lookups
+        makers["bridge"] = functools.partial(
+            bridge.make_controller,
+            writable_secrets=(secrets.ca, secrets.server, secrets.tokens),
+            read_only_secrets=(secrets.revoked,),
+            agent_account=hub.agent_account,
+        )
     return [replace(spec, cloud=makers.get(spec.name, spec.cloud)) for spec in MODULES]

@@ -6,6 +6,8 @@ The pure logic is in `watch.py` (when to list, watch and back off), `cache.py` (
 `connection.py` and `client.py` perform the I/O.
 """
 
+from collections.abc import Sequence
+
 from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.module import Module
@@ -14,8 +16,12 @@ from modules.informer.config import Config
 __all__ = ["Config", "make"]
 
 
-def make(config: Config, world: Environment, journal: Journal) -> Module:
-    """Create the module. The Kubernetes client library is not imported before this call."""
+def make(config: Config, world: Environment, journal: Journal, *, secrets: Sequence[str] = ()) -> Module:
+    """Create the module. The Kubernetes client library is not imported before this call.
+
+    `secrets` names the Secrets whose changes are published. Without any, all in the namespace are watched, which the
+    shipped permissions do not allow.
+    """
     from modules.informer.module import Informer  # noqa: PLC0415 - the import costs a second and 70 MB
 
-    return Informer(config, world)
+    return Informer(config, world, secrets=secrets)

@@ -3,6 +3,7 @@
 import hashlib
 from collections.abc import Callable
 from typing import Generic, TypeVar
+from urllib.parse import urlencode
 
 import msgspec
 from msgspec import Struct
@@ -185,7 +186,9 @@ ROLLOUTS: Kind[NodeRollout] = Kind(
 )
 
 
-def secrets_in(namespace: str) -> Kind[SecretDigest]:
-    """Return the Kind for the Secrets in one namespace."""
+def secrets_in(namespace: str, name: str = "") -> Kind[SecretDigest]:
+    """Return the Kind for the Secrets in one namespace. With `name`, it needs a permission for only that Secret."""
     path = f"/api/v1/namespaces/{namespace}/secrets"
+    if name:
+        path += "?" + urlencode({"fieldSelector": f"metadata.name={name}"})
     return Kind(title="Secrets", path=path, read=_read_secret, equivalent=same_secret, page=100)

@@ -1,6 +1,6 @@
 """The informer's I/O layer. It serves requests concurrently with the reflectors, leader election and Event writes."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import Any
 
 import anyio
@@ -124,8 +124,13 @@ class Informer:
     asks = ()
 
     def __init__(
-        self, config: Config, environment: Environment, client: Callable[[Connection, float], Client] = Client
+        self,
+        config: Config,
+        environment: Environment,
+        client: Callable[[Connection, float], Client] = Client,
+        secrets: Sequence[str] = (),
     ) -> None:
+        self._secrets = secrets
         self._config = checked(config)
         self._environment = environment
         self._make_client = client
@@ -145,7 +150,9 @@ class Informer:
         """
         async with Connection(self._config) as connection:
             client = self._make_client(connection, self._config.request_timeout)
-            run = _Run(endpoint, client, self._config, self._environment, self.metrics, self._foreign_writers)
+            run = _Run(
+                endpoint, client, self._config, self._environment, self.metrics, self._foreign_writers, self._secrets
+            )
             try:
                 await run.run()
             except BaseExceptionGroup as failures:
@@ -169,6 +176,7 @@ class _Run:
         environment: Environment,
         metrics: ModuleMetrics,
         foreign_writers: ForeignWriters,
+        secrets: Sequence[str],
     ) -> None:
         self._endpoint = endpoint
         self._metrics = metrics
@@ -180,10 +188,13 @@ class _Run:
         )
         self._jobs = self._all_jobs.upgrades
         self._nodes = Reflector(NODES, client, config, environment, self._publish_nodes, self._on_restored)
-        self._secrets = Reflector(secrets_in(config.namespace), client, config, environment, self._publish_secrets)
+        watched = [secrets_in(config.namespace, name) for name in secrets] or [secrets_in(config.namespace)]
+        self._secrets = [Reflector(kind, client, config, environment, self._publish_secrets) for kind in watched]
         self._required: tuple[Reflector[Any], ...] = (self._nodes,) if config.nodes_only else (self._nodes, self._jobs)
         """The reflectors whose first lists the module needs to be ready."""
-        self._reflectors = self._required if config.nodes_only else (self._jobs, self._nodes, self._secrets)
+        self._reflectors: tuple[Reflector[Any], ...] = (
+            self._required if config.nodes_only else (self._jobs, self._nodes, *self._secrets)
+        )
         self._leader_label = LeaderLabel(client, config.namespace, config.pod, leader_until) if config.pod else None
         nodes = Patcher(self._nodes, client, leader_until, self._publish_nodes, config.max_concurrent_writes)
         self._recorder = Recorder(client, environment, leader_until, nodes.is_busy)

@@ -43,7 +43,7 @@ async def found(config: Config) -> Found:
     plain, size = await _plainly(config)
     gc.collect()
     before, began = resident(), time.monotonic()
-    async with alone(Informer(config, Environment())) as peers:
+    async with alone(Informer(config, Environment(), secrets=("beehive-tokens",))) as peers:
         sync = time.monotonic() - began
         nodes = await peers.ask(ListNodes())
         await peers.ask(ListJobs())

@@ -51,7 +51,7 @@ class ApiFixture:
         return msgspec.structs.replace(self.reach, **settings)
 
     def informer(self, **changes: Any) -> Informer:
-        return Informer(self.config(**changes), Environment())
+        return Informer(self.config(**changes), Environment(), secrets=("beehive-tokens",))
 
     async def ok(self, reply: Awaitable[Reply]) -> Object:
         """Return the body of a successful response. Any other response fails the test."""

@@ -39,8 +39,9 @@ class InformerOthersContract:
     # ---- other writes ------------------------------------------------------------------------------------------
 
     async def test_secrets_are_compared_and_swapped(self, kube: ApiFixture) -> None:
-        name = fresh("secret")
+        name = "beehive-hub"  # named in the RBAC rules
         path = f"/api/v1/namespaces/{kube.namespace}/secrets/{name}"
+        await kube.client.delete(path)
         async with alone(kube.informer()) as peers:
             assert await peers.ask(GetSecret(name=name)) == Secret({}, "")
             first = PutSecret(name=name, data={"ca.key": b"\x00\xff"}, resource_version="")
@@ -60,9 +61,11 @@ class InformerOthersContract:
             assert await peers.ask(second) == NotFound()
 
     async def test_secret_change_is_published_by_name_only(self, kube: ApiFixture) -> None:
-        name = fresh("secret")
+        name = "beehive-tokens"
         path = f"/api/v1/namespaces/{kube.namespace}/secrets"
+        await kube.client.delete(f"{path}/{name}")
         async with alone(kube.informer()) as peers:
+            await kube.make(path, {"metadata": {"name": fresh("unwatched")}})
             await kube.make(path, {"metadata": {"name": name}, "data": {"a": "MQ=="}})
             await receive(peers, SecretChanged, lambda said: said.name == name)
             await kube.merge(f"{path}/{name}", {"metadata": {"labels": {"no": "news"}}})
@@ -70,7 +73,7 @@ class InformerOthersContract:
             await receive(peers, SecretChanged, lambda said: said.name == name)
             await kube.delete(f"{path}/{name}")
             await receive(peers, SecretChanged, lambda said: said.name == name)
-            assert [said.name for said in peers.all_of(SecretChanged)].count(name) == 3
+            assert [said.name for said in peers.all_of(SecretChanged)] == [name] * 3
 
     async def test_single_objects_are_merge_patched_and_read(self, kube: ApiFixture) -> None:
         path, name = f"/api/v1/namespaces/{kube.namespace}/configmaps", "beehive-etcd"  # named in the RBAC rules
