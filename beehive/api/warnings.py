@@ -34,11 +34,22 @@ def _spec_warnings(spec: NodeUpgradeJobSpec) -> Iterator[str]:
             'spec.failureTolerate: "1" is a ratio and lets all nodes fail, not one node; '
             'write "0" to stop at the first failure, or "100%" if you mean all'
         )
+    yield from _token_warnings(spec)
     yield from retry_warnings(0, spec.retry)
     names = spec.node_names or ()
     if len(set(names)) < len(names):
         twice = [name for name, count in Counter(names).items() if count > 1]
         yield f"spec.nodeNames: {listed(twice)} listed more than once; duplicates are ignored"
+
+
+def _token_warnings(spec: NodeUpgradeJobSpec) -> Iterator[str]:
+    """Yield a warning if the spec holds a registry's token."""
+    pins = spec.image_digest_gatter
+    if pins and pins.registry_api and pins.registry_api.token:
+        yield (
+            "spec.imageDigestGatter.registryAPI.token: everyone with the role view can read it; "
+            'write "" and have an administrator put the login in a Secret (digests.authFile)'
+        )
 
 
 def retry_warnings(before: int, after: int) -> Iterator[str]:

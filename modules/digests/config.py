@@ -25,6 +25,8 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     """
     ca_file: str = ""
     """PEM file with the CAs to trust instead of the system's. It is read for each lookup."""
+    auth_file: str = ""
+    """Logins in the format of Docker's `config.json`, for jobs whose token is empty. It is read for each lookup."""
     layout: str = ""
     """A directory in the OCI image layout. If it has a job's image, no registry is asked. If empty, it is
     `cloudhub.mirror.layout`.

@@ -71,7 +71,7 @@ class DigestsModule:
             return NoDigests(f"registry {host} is not on the allowlist; an administrator must add it to digests.hosts")
         name, tag = repository(request.image), image_tag(request.version)
         try:
-            response = await fetch_manifest(host, name, tag, request.token, config.ca_file, config.timeout)
+            response = await fetch_manifest(host, name, tag, request.token, config)
         except (RejectedError, UnavailableError) as error:
             return NoDigests(str(error), may_pass=isinstance(error, UnavailableError))
         return parse_response(response, f"registry {host}", f"{name}:{tag}")

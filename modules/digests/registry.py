@@ -1,29 +1,35 @@
 """Fetch a manifest with the shared registry client, within a time limit."""
 
+from functools import partial
 from pathlib import Path
 
 import anyio
 
 from beehive.errors import RejectedError, UnavailableError
+from modules.digests.config import Config
 from modules.digests.manifest import RegistryResponse
 from modules.net import oci, registry
-from modules.net.credentials import canonical
+from modules.net.credentials import canonical, credentials_for
 
 _CONNECT_SHARE = 0.45
 """The share of the timeout for TCP connect, and again for TLS. httpx leaks connections cancelled mid-handshake."""
 _FIELD = "spec.imageDigestGatter.registryAPI.token"
+_SETTING = "digests.authFile"
 
 
-async def fetch_manifest(
-    host: str, repository: str, tag: str, token: str, ca_file: str, timeout: float
-) -> RegistryResponse:
+async def fetch_manifest(host: str, repository: str, tag: str, token: str, config: Config) -> RegistryResponse:
     """Return the registry's manifest. Raise UnavailableError (transient) or RejectedError (permanent)."""
+    ca_file, timeout = config.ca_file, config.timeout
+    login = None
+    if config.auth_file and not token:
+        login = partial(credentials_for, host, Path(config.auth_file), repository, _SETTING)
     endpoint = registry.Endpoint(
         address=canonical(host),
         tls=registry.Tls(ca_files=(Path(ca_file),), system_cas=False) if ca_file else registry.Tls(),
         token=token,
-        missing_login=f"set {_FIELD}",
-        denied_login=f"check {_FIELD}",
+        login=login,
+        missing_login=f"set {_FIELD} or {_SETTING}",
+        denied_login=f"check {_SETTING if login else _FIELD}",
         connect_timeout=timeout * _CONNECT_SHARE,
         read_timeout=timeout,
     )

@@ -40,6 +40,10 @@ SAID: list[tuple[dict[str, Any], list[str]]] = [
         for image in ("a/b:v1", "r.io:5000/a/b:v1", "a/b@sha256:" + "a" * 64)
     ),
     ({"image": "r.io:5000/a/b"}, []),
+    ({"imageDigestGatter": {"registryAPI": {"host": "r.io", "token": ""}}}, []),
+    ({"imageDigestGatter": {"registryAPI": {"host": "r.io", "token": "t"}}},
+     [("spec.imageDigestGatter.registryAPI.token: everyone with the role view can read it; "
+       'write "" and have an administrator put the login in a Secret (digests.authFile)')]),
     ({"timeoutSeconds": 0}, ["spec.timeoutSeconds: 0 is read as 300; omit it"]),
     ({"nodeNames": ["edge-a"] * 3}, ["spec.nodeNames: edge-a listed more than once; duplicates are ignored"]),
     ({"nodeNames": ["edge-a", "ghost"]},
