@@ -3,6 +3,19 @@
 {{- if gt (int (.Values.hub.replicas | default 0)) 0 }}true{{ end -}}
 {{- end -}}
 
+{{- /* The hubs' `replicas`, or nothing if the field is left to the autoscaler. A field that leaves the manifest is reset
+  to 1, so a release that has set it repeats the present number. Older charts set it unless there was an autoscaler. */ -}}
+{{- define "beehive.hub.replicas" -}}
+{{- if not .Values.hub.autoscaling.enabled -}}
+{{- .Values.hub.replicas -}}
+{{- else -}}
+{{- with lookup "apps/v1" "Deployment" .Release.Namespace "beehive-hub" -}}
+{{- $autoscaler := lookup "autoscaling/v2" "HorizontalPodAutoscaler" $.Release.Namespace "beehive-hub" -}}
+{{- if or (not $autoscaler) (dig "annotations" "beehive/sets-replicas" "" .metadata) }}{{ .spec.replicas }}{{ end -}}
+{{- end -}}
+{{- end -}}
+{{- end -}}
+
 {{- define "beehive.ownNats" -}}
 {{- if and (include "beehive.separate" .) (not .Values.nats.servers) }}true{{ end -}}
 {{- end -}}

@@ -16,9 +16,13 @@ metadata:
   name: beehive-hub
   namespace: {{ .Release.Namespace }}
   labels: {{- include "beehive.hub.labels" . | nindent 4 }}
+  {{- $replicas := include "beehive.hub.replicas" . }}
+  {{- if $replicas }}
+  annotations: { beehive/sets-replicas: "true" }
+  {{- end }}
 spec:
-  {{- if not .Values.hub.autoscaling.enabled }}
-  replicas: {{ .Values.hub.replicas }}
+  {{- with $replicas }}
+  replicas: {{ . }}
   {{- end }}
   strategy: { type: RollingUpdate, rollingUpdate: { maxUnavailable: 0, maxSurge: 1 } }
   minReadySeconds: 30 # A Deployment does not wait for a terminating Pod, which is still handing its nodes over.
