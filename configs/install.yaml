@@ -1,6 +1,7 @@
 # Beehive's cloud components. `make manifests` generates this file from configs/helm/beehive; do not edit it.
 #   kubectl get namespace kubeedge || kubectl create namespace kubeedge
 #   kubectl apply --server-side -f configs/install.yaml
+#   kubectl apply --server-side -f configs/policies.yaml  # on Kubernetes 1.30 and later
 # First set your image and the names by which edge hosts reach the hub. The chart offers more options.
 # The namespace is not in this file, so that `kubectl delete -f` does not remove KubeEdge's CloudCore with it.
 ---
@@ -5784,14 +5785,18 @@ rules:
     resources: [validatingwebhookconfigurations, mutatingwebhookconfigurations]
     resourceNames: [beehive]
     verbs: [get, patch]
-  - apiGroups: [apiextensions.k8s.io] # updates the caBundle of the conversion webhooks, and notices a deleted CRD
+  - apiGroups: [apiextensions.k8s.io] # updates the caBundle of the conversion webhooks
     resources: [customresourcedefinitions]
     resourceNames:
       - nodeupgradejobs.operations.kubeedge.io
       - imageprepulljobs.operations.kubeedge.io
+    verbs: [get, patch]
+  - apiGroups: [apiextensions.k8s.io] # notices a deleted CRD
+    resources: [customresourcedefinitions]
+    resourceNames:
       - configupdatejobs.operations.kubeedge.io
       - noderebootjobs.beehive.kubeedge.io
-    verbs: [get, patch]
+    verbs: [get]
 ---
 # Source: beehive/templates/rbac.yaml
 apiVersion: rbac.authorization.k8s.io/v1
@@ -5814,9 +5819,13 @@ metadata:
   name: beehive
   namespace: kubeedge
 rules:
-  - apiGroups: [""] # certificate authority, hub certificate, join tokens
+  - apiGroups: [""] # the Secrets that the settings admission.secret and cloudhub.secrets name
     resources: [secrets]
-    verbs: [get, list, watch, create, patch]
+    resourceNames: ["beehive-admission","beehive-ca","beehive-hub","beehive-revoked","beehive-tokens"]
+    verbs: [get, list, watch, patch]
+  - apiGroups: [""] # RBAC cannot limit this verb by name
+    resources: [secrets]
+    verbs: [create]
   - apiGroups: [""] # the label by which the hub's Service selects the leader
     resources: [pods]
     verbs: [list, patch]
@@ -5893,23 +5902,20 @@ spec:
     - { name: admin, port: 10350, targetPort: admin }
 ---
 # Source: beehive/templates/webhook.yaml
-# The webhook adds warnings, checks that a schema cannot express, and missing defaults. This file is generated.
-# Apply it together with configs/crd/ and configs/rbac.yaml: kubectl apply -f configs/webhooks.yaml
-# If admission.register.service is set, the process fills in caBundle here and in the CRD.
 apiVersion: v1
 kind: Service
 metadata:
   name: beehive-admission
   namespace: kubeedge
 spec:
-  selector:
-    app.kubernetes.io/name: beehive
-    app.kubernetes.io/component: cloud
   ports:
   - name: webhook
     port: 443
     targetPort: 9443
   publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/component: cloud
+    app.kubernetes.io/name: beehive
 ---
 # Source: beehive/templates/deployment.yaml
 apiVersion: apps/v1
@@ -6008,13 +6014,18 @@ kind: MutatingWebhookConfiguration
 metadata:
   name: beehive
 webhooks:
-- name: nodeupgradejobs.defaults.beehive
+- admissionReviewVersions:
+  - v1
   clientConfig:
     service:
       name: beehive-admission
       namespace: kubeedge
-      port: 443
       path: /mutate
+      port: 443
+  failurePolicy: Ignore
+  matchPolicy: Equivalent
+  name: nodeupgradejobs.defaults.beehive
+  reinvocationPolicy: Never
   rules:
   - apiGroups:
     - operations.kubeedge.io
@@ -6034,13 +6045,8 @@ webhooks:
     resources:
     - noderollouts
     scope: Cluster
-  failurePolicy: Ignore
-  matchPolicy: Equivalent
   sideEffects: None
   timeoutSeconds: 5
-  admissionReviewVersions:
-  - v1
-  reinvocationPolicy: Never
 ---
 # Source: beehive/templates/webhook.yaml
 apiVersion: admissionregistration.k8s.io/v1
@@ -6048,13 +6054,17 @@ kind: ValidatingWebhookConfiguration
 metadata:
   name: beehive
 webhooks:
-- name: nodeupgradejobs.admission.beehive
+- admissionReviewVersions:
+  - v1
   clientConfig:
     service:
       name: beehive-admission
       namespace: kubeedge
-      port: 443
       path: /validate
+      port: 443
+  failurePolicy: Ignore
+  matchPolicy: Equivalent
+  name: nodeupgradejobs.admission.beehive
   rules:
   - apiGroups:
     - operations.kubeedge.io
@@ -6106,9 +6116,5 @@ webhooks:
     resources:
     - noderebootjobs
     scope: Cluster
-  failurePolicy: Ignore
-  matchPolicy: Equivalent
   sideEffects: None
   timeoutSeconds: 5
-  admissionReviewVersions:
-  - v1

@@ -1,4 +1,5 @@
 # The minimal permissions of the cloud process. Apply them with: kubectl apply -f configs/rbac.yaml
+# On Kubernetes 1.30 and later, configs/policies.yaml adds the limits that RBAC cannot express.
 # Never pass this file to `kubectl delete`: it contains the namespace, in which KubeEdge's CloudCore may run.
 apiVersion: v1
 kind: Namespace
@@ -50,14 +51,18 @@ rules:
     resources: [validatingwebhookconfigurations, mutatingwebhookconfigurations]
     resourceNames: [beehive]
     verbs: [get, patch]
-  - apiGroups: [apiextensions.k8s.io] # updates the caBundle of the conversion webhooks, and notices a deleted CRD
+  - apiGroups: [apiextensions.k8s.io] # updates the caBundle of the conversion webhooks
     resources: [customresourcedefinitions]
     resourceNames:
       - nodeupgradejobs.operations.kubeedge.io
       - imageprepulljobs.operations.kubeedge.io
+    verbs: [get, patch]
+  - apiGroups: [apiextensions.k8s.io] # notices a deleted CRD
+    resources: [customresourcedefinitions]
+    resourceNames:
       - configupdatejobs.operations.kubeedge.io
       - noderebootjobs.beehive.kubeedge.io
-    verbs: [get, patch]
+    verbs: [get]
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
@@ -78,9 +83,13 @@ metadata:
   name: beehive
   namespace: kubeedge
 rules:
-  - apiGroups: [""] # certificate authority, hub certificate, join tokens
+  - apiGroups: [""] # the Secrets that the settings admission.secret and cloudhub.secrets name
     resources: [secrets]
-    verbs: [get, list, watch, create, patch]
+    resourceNames: [beehive-admission, beehive-ca, beehive-hub, beehive-revoked, beehive-tokens]
+    verbs: [get, list, watch, patch]
+  - apiGroups: [""] # RBAC cannot limit this verb by name
+    resources: [secrets]
+    verbs: [create]
   - apiGroups: [""] # the label by which the hub's Service selects the leader
     resources: [pods]
     verbs: [list, patch]

@@ -1,4 +1,4 @@
-"""Renders the Helm chart to the plain manifest configs/install.yaml: `python shipping/manifests.py --helm HELM`."""
+"""Renders the Helm chart to the plain manifests in configs/: `python shipping/manifests.py --helm HELM`."""
 
 import argparse
 import subprocess
@@ -9,15 +9,23 @@ from pathlib import Path
 SOURCE = Path(__file__).resolve().parents[1]
 CHART = SOURCE / "configs" / "helm" / "beehive"
 INSTALL = SOURCE / "configs" / "install.yaml"
+POLICIES = SOURCE / "configs" / "policies.yaml"
 KUBERNETES = "1.34.4"
 """The Kubernetes version to render for. The chart declares which versions it supports."""
+_WITHOUT_POLICIES = ("--kube-version", "1.29.0")
 
 _HEAD = """\
 # Beehive's cloud components. `make manifests` generates this file from configs/helm/beehive; do not edit it.
 #   kubectl get namespace kubeedge || kubectl create namespace kubeedge
 #   kubectl apply --server-side -f configs/install.yaml
+#   kubectl apply --server-side -f configs/policies.yaml  # on Kubernetes 1.30 and later
 # First set your image and the names by which edge hosts reach the hub. The chart offers more options.
 # The namespace is not in this file, so that `kubectl delete -f` does not remove KubeEdge's CloudCore with it.
+"""
+_POLICIES_HEAD = """\
+# The limits that RBAC cannot express, and the role that relies on them. `make manifests` generates this file.
+# Apply it after configs/install.yaml or configs/rbac.yaml, and only on Kubernetes 1.30 and later:
+#   kubectl apply --server-side -f configs/policies.yaml
 """
 
 
@@ -33,16 +41,29 @@ def render(helm: Path, *options: str) -> str:
 
 
 def install(helm: Path) -> str:
-    """Return the content of configs/install.yaml."""
-    rendered = render(helm, "--include-crds")
+    """Return the content of configs/install.yaml, which every supported version of Kubernetes accepts."""
+    return _HEAD + "".join(_documents(render(helm, "--include-crds", *_WITHOUT_POLICIES)))
+
+
+def policies(helm: Path) -> str:
+    """Return the content of configs/policies.yaml: what differs in a cluster that has admission policies."""
+    common = _documents(render(helm, *_WITHOUT_POLICIES))
+    added = [one for one in _documents(render(helm)) if one not in common]
+    return _POLICIES_HEAD + "".join(sorted(added, key=lambda one: "kind: ClusterRole" in one))
+
+
+def _documents(rendered: str) -> list[str]:
+    """Split Helm's output into its documents, without the labels that name Helm."""
     lines = (line for line in rendered.splitlines() if "managed-by:" not in line and "helm.sh/chart:" not in line)
-    return f"{_HEAD}{chr(10).join(lines)}\n"
+    return [f"---\n{one}\n" for one in "\n".join(("", *lines)).split("\n---\n") if one]
 
 
 def main(arguments: Sequence[str]) -> int:
-    parser = argparse.ArgumentParser(prog="shipping/manifests.py", description="Write configs/install.yaml.")
+    parser = argparse.ArgumentParser(prog="shipping/manifests.py", description="Write the plain manifests.")
     parser.add_argument("--helm", type=Path, required=True, help="path of the helm executable")
-    INSTALL.write_text(install(parser.parse_args(arguments).helm), encoding="utf-8")
+    helm = parser.parse_args(arguments).helm
+    INSTALL.write_text(install(helm), encoding="utf-8")
+    POLICIES.write_text(policies(helm), encoding="utf-8")
     return 0
 
 

@@ -8,7 +8,14 @@ import tomllib
 from pathlib import Path
 
 SOURCE = Path(__file__).resolve().parents[1]
-COPIES = ("Dockerfile", "README.md", "configs/helm/beehive/Chart.yaml", "configs/install.yaml", "docs/**/*.md")
+COPIES = (
+    "Dockerfile",
+    "README.md",
+    "configs/helm/beehive/Chart.yaml",
+    "configs/install.yaml",
+    "configs/policies.yaml",
+    "docs/**/*.md",
+)
 
 _PREFIXES = (
     r"^(?:version|appVersion): ",

@@ -91,7 +91,8 @@ class LeaderLabel:
     async def _label(self, pod: str, value: str | None, leader_until: LeaderUntil | None) -> None:
         body = msgspec.json.encode({"metadata": {"labels": {LABEL: value}}})
         reply = await self._client.patch(f"{self._pods}/{pod}", body, MERGE_PATCH, leader_until)
-        if reply.status != 404 or pod == self._pod:  # another Pod that no longer exists has no label to remove
+        # Another Pod may be gone, or not be one of the cloud side's, which the Service does not select either.
+        if reply.status not in (403, 404) or pod == self._pod:
             _require_success(reply)
 
 

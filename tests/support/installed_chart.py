@@ -8,18 +8,25 @@ from typing import Any
 from modules.demo.cloud import Cloud
 from shipping.manifests import CHART
 from tests.support.servers.apiserver import ApiServer
-from tests.support.servers.build import HELM
+from tests.support.servers.build import HELM, Packaged
 
 OWN = ("-n", "kubeedge")
 
 
-def helm_install(server: ApiServer, directory: Path, *values: str) -> None:
-    """Install or upgrade the chart with exactly these values."""
-    command = [str(HELM.path()), "upgrade", "--install", "beehive", str(CHART), *OWN, "--create-namespace"]
+def helm(server: ApiServer, directory: Path, *arguments: str, program: Packaged = HELM) -> None:
+    """Run Helm in Beehive's namespace. It must succeed."""
     environment = {"PATH": "/usr/bin:/bin", "HOME": str(directory), "KUBECONFIG": str(server.kubeconfig)}
-    command += ["--reset-values", *(f"--set={one}" for one in values)]
+    command = [str(program.path()), *arguments, *OWN]
     done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False, timeout=200)
     assert done.returncode == 0, done.stderr
+
+
+def helm_install(
+    server: ApiServer, directory: Path, *values: str, chart: Path = CHART, program: Packaged = HELM
+) -> None:
+    """Install or upgrade the chart with exactly these values."""
+    options = ("--install", "--create-namespace", "--reset-values", *(f"--set={one}" for one in values))
+    helm(server, directory, "upgrade", "beehive", str(chart), *options, program=program)
 
 
 def cloud_with_the_charts_permissions(server: ApiServer, directory: Path) -> Cloud:

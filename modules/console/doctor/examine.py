@@ -24,6 +24,7 @@ _CHECKS: tuple[tuple[str, Examination, bool], ...] = (
     ("crds", installation.crds, False),
     ("cloud", installation.cloud, False),
     ("permissions", permissions.permissions, False),
+    ("limits", permissions.limits, True),
     ("leader", installation.leader, True),
     ("webhooks", installation.webhooks, True),
     ("hub", hub.hub, True),

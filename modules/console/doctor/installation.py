@@ -12,6 +12,7 @@ from beehive.api.node import Node
 from beehive.api.nodeupgradejob import GROUP, KIND, PLURAL
 from beehive.api.version import numbers
 from beehive.errors import RejectedError
+from modules.admission import registration
 from modules.console.doctor.cluster import CHART, Cluster, Object, at, has_condition
 from modules.console.doctor.findings import Check, Finding
 from modules.console.output import format_duration, parse_time
@@ -175,6 +176,10 @@ async def webhooks(cluster: Cluster, check: Check) -> list[Finding]:
             found.append(check.error(f"{name} is missing", cluster.helm()))
         elif not all(at(one, "clientConfig", "caBundle") for one in registered.get("webhooks") or [{}]):
             found.append(check.error(f"{name} has no CA, which a running replica fills in", logs))
+        elif missing := sorted(
+            _resources(registration.webhooks(registered["kind"], {})) - _resources(registered["webhooks"])
+        ):
+            found.append(check.warning(f"{name} is outdated, and omits {', '.join(missing)}", cluster.helm()))
     spec = {"version": "v1.0.0", "nodeNames": ["beehive-doctor"]}
     job = {"apiVersion": f"{GROUP}/v1alpha1", "kind": KIND, "metadata": {"generateName": "doctor-"}, "spec": spec}
     reply = await cluster.client.create(f"/apis/{GROUP}/v1alpha1/{PLURAL}?dryRun=All", msgspec.json.encode(job))
@@ -184,3 +189,7 @@ async def webhooks(cluster: Cluster, check: Check) -> list[Finding]:
     elif not (succeeded(reply) or found):
         raise RejectedError(error_message(reply))
     return check.or_ok(found, "the API server reaches the webhook")
+
+
+def _resources(hooks: list[Object]) -> set[str]:
+    return {name for hook in hooks for rule in hook.get("rules", ()) for name in rule["resources"]}

@@ -1,10 +1,11 @@
-"""The check of the cloud side's permissions for the features in use, or of the user's for an installation."""
+"""The checks that the cloud side has the permissions that it needs and no more, or that the user may install it."""
 
 import asyncio
 from collections.abc import Iterator
 from typing import NamedTuple
 
 import msgspec
+from msgspec.structs import astuple
 
 from beehive.api.kinds import OPTIONAL_KINDS
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE
@@ -37,7 +38,7 @@ _ALWAYS = (
     Need("patch", "nodes/status"),
     Need("get", "leases.coordination.k8s.io"),
     Need("create patch", "events"),
-    Need("get list watch create patch", "secrets", namespaced=True),
+    Need("create", "secrets", namespaced=True),
     Need("list patch", "pods", namespaced=True),
     Need("create update", "leases.coordination.k8s.io", namespaced=True),
     Need("get patch", "configmaps", "beehive-etcd", namespaced=True),
@@ -60,6 +61,15 @@ _INSTALL = (
     Need("create", "deployments.apps", namespaced=True),
     Need("create", "daemonsets.apps", namespaced=True),
 )
+_ADMISSION = "/apis/admissionregistration.k8s.io/v1"
+_UNGUARDED = {
+    "beehive-pods": "change every Pod in its namespace, which with the installer's is root on the hosts",
+    "beehive-secrets": "obtain the token of every ServiceAccount in its namespace",
+    "beehive-webhooks": "turn its webhooks on every object in the cluster",
+    "beehive-crds": "change the schemas of its CRDs",
+    "beehive-nodes": "change the labels and taints of every Node",
+}
+"""What the cloud side can do without each admission policy."""
 
 
 async def permissions(cluster: Cluster, check: Check) -> list[Finding]:
@@ -81,6 +91,33 @@ async def permissions(cluster: Cluster, check: Check) -> list[Finding]:
     return check.or_ok(found, f"{account} has what it needs for {', '.join(name for name, _, _ in features)}")
 
 
+async def limits(cluster: Cluster, check: Check) -> list[Finding]:
+    """Name what the cloud side and the operators can do beyond their tasks."""
+    served = at(await cluster.get(_ADMISSION), "resources") or ()
+    fix = f"{cluster.helm()}  # without Helm: kubectl apply --server-side -f configs/policies.yaml"
+    if not any(one["name"] == "validatingadmissionpolicies" for one in served):
+        fix = f"upgrade the control plane to 1.30 or later, which has admission policies, then: {fix}"
+    found = [
+        check.warning(f"without the admission policy {name}, the cloud side can {text}", fix)
+        for name, text in _UNGUARDED.items()
+        if not await _is_enforced(cluster, name)
+    ]
+    rules = at(await cluster.get("/apis/rbac.authorization.k8s.io/v1/clusterroles/beehive-operator"), "rules") or ()
+    if any("hold" in rule["verbs"] for rule in rules) and not await _is_enforced(cluster, "beehive-holds"):
+        found.append(check.error("without the admission policy beehive-holds, beehive-operator can edit Nodes", fix))
+    user = f"system:serviceaccount:{cluster.namespace}:beehive"
+    if len(await _denied(cluster, user, (Need("get list", "secrets", namespaced=True),))) < 2:
+        fix = f"take {cluster.namespace} out of pullSecrets.namespaces, and remove other roles that grant this"
+        found.append(check.warning(f"the cloud side can read every Secret in {cluster.namespace}", fix))
+    return check.or_ok(found, "admission policies limit the cloud side's account")
+
+
+async def _is_enforced(cluster: Cluster, name: str) -> bool:
+    policy = await cluster.get(f"{_ADMISSION}/validatingadmissionpolicies/{name}")
+    binding = await cluster.get(f"{_ADMISSION}/validatingadmissionpolicybindings/{name}")
+    return policy is not None and "Deny" in (at(binding, "spec", "validationActions") or ())
+
+
 async def _open_specs(cluster: Cluster) -> list[Object]:
     """Return the job specs that may still run. A job that was rejected for a missing permission counts too."""
     specs = [at(one, "spec", "template") for one in await cluster.items(ROLLOUTS, Object)]
@@ -93,7 +130,12 @@ async def _open_specs(cluster: Cluster) -> list[Object]:
 
 def _features(cluster: Cluster, specs: list[Object]) -> Iterator[tuple[str, tuple[Need, ...], tuple[str, ...]]]:
     """Yield each feature in use, its needs, and the chart values that grant them."""
-    yield "jobs", _ALWAYS, ()
+    secrets = [
+        Need("get list watch patch", "secrets", name, True) for name in astuple(cluster.settings["cloudhub"].secrets)
+    ]
+    if not cluster.settings["admission"].files.certificate:
+        secrets.append(Need("get patch", "secrets", cluster.settings["admission"].secret, True))
+    yield "jobs", (*_ALWAYS, *secrets), ()
     if cluster.settings["admission"].register.service:
         yield "webhooks", _WEBHOOKS, ("webhook.enabled=true",)
     if cluster.settings["cloudhub"].agent_account:
@@ -110,7 +152,11 @@ async def _denied(cluster: Cluster, user: str, needs: tuple[Need, ...]) -> list[
     for answer in answers:
         if isinstance(answer, BaseException):
             raise answer
-    return [f"{verb} {need.resource}" for (verb, need), allowed in zip(asked, answers, strict=True) if not allowed]
+    return [
+        f"{verb} {need.resource} {need.name}".rstrip()
+        for (verb, need), allowed in zip(asked, answers, strict=True)
+        if not allowed
+    ]
 
 
 async def _is_allowed(cluster: Cluster, user: str, verb: str, need: Need) -> bool:

@@ -13,9 +13,10 @@ import pytest
 import yaml
 
 from modules.demo.children import COMMAND
+from shipping.manifests import INSTALL
 from tests.support.installed_chart import OWN, add_pod, cloud_with_the_charts_permissions, helm_install
 from tests.support.servers.apiserver import ApiServer
-from tests.support.servers.build import KUBECTL
+from tests.support.servers.build import KUBECTL, OLD_KUBE_APISERVER
 from tests.support.servers.processes import wait_until
 
 JOB = {"apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "NodeUpgradeJob"}
@@ -187,10 +188,24 @@ def test_separate_hubs_that_are_not_ready(installed, doctor):
 
 def test_broken_installation(installed, doctor):
     server, cloud, upgrade = installed
-    upgrade("agent.config.edgehub.servers={localhost:1,127.0.0.2:1}", "webhook.enabled=true", "etcd.distribution=k3s")
+    upgrade(
+        "agent.config.edgehub.servers={localhost:1,127.0.0.2:1}",
+        "webhook.enabled=true",
+        "etcd.distribution=k3s",
+        "pullSecrets.namespaces={kubeedge}",
+    )
     server.kubectl("delete", "clusterrolebinding", "beehive-pod-join")
+    server.kubectl("delete", "validatingadmissionpolicybinding", "beehive-pods", "beehive-holds")
+    outdated = '[{"op": "remove", "path": "/webhooks/0/rules/1"}, {"op": "add", "path": "%s", "value": "QQ=="}]'
+    outdated %= "/webhooks/0/clientConfig/caBundle"
+    server.kubectl("patch", "mutatingwebhookconfiguration", "beehive", "--type=json", "-p", outdated)
     cloud.end()
     found = doctor(server)
+    assert "can change every Pod" in starting(found, "warning limits")
+    assert "can read every Secret in kubeedge" in starting(found, "warning limits")
+    assert "beehive-crds" not in starting(found, "warning limits")
+    assert "beehive-operator can edit Nodes" in starting(found, "error limits")
+    assert "omits noderollouts" in starting(found, "warning webhooks")
     assert "hub.advertise={127.0.0.1,127.0.0.2}" in starting(found, "error hub: hosts connect to 127.0.0.2, but")
     assert "localhost, but" not in starting(found, "error hub")
     assert "create tokenreviews" in starting(found, "error permissions: for joining from Pods")
@@ -203,3 +218,17 @@ def test_broken_installation(installed, doctor):
     assert "cloudhub.keepalive" in starting(doctor(server), "error settings")
     upgrade()
     assert "cannot reach" in starting(doctor(server), "warning hub")
+
+
+@pytest.mark.exhaustive
+def test_cluster_without_admission_policies(doctor, tmp_path, request):
+    server = ApiServer.started(tmp_path, OLD_KUBE_APISERVER)
+    request.addfinalizer(server.remove)
+    helm_install(server, tmp_path)
+    server.kubectl("apply", "--server-side", "--force-conflicts", "--dry-run=server", "-f", str(INSTALL))
+    server.kubectl("create", "clusterrolebinding", "operator", "--clusterrole=beehive-operator", "--user=operator")
+    found = doctor(server)
+    assert starting(found, "warning limits").count("upgrade the control plane to 1.30") == 5
+    assert not starting(found, "error limits")
+    answers = [server.kubectl_result("auth", "can-i", verb, "nodes", "--as=operator") for verb in ("get", "patch")]
+    assert [one.stdout.strip() for one in answers] == ["yes", "no"]

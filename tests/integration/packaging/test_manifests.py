@@ -20,7 +20,7 @@ from modules.etcdmanager.config import effective
 from modules.etcdmanager.distributions import DISTRIBUTIONS
 from modules.informer.leader_label import LABEL, LEADER
 from modules.registry import MODULES
-from shipping.manifests import CHART, INSTALL, install, render
+from shipping.manifests import CHART, INSTALL, POLICIES, install, policies, render
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import HELM
 from tests.support.servers.processes import wait_until
@@ -117,6 +117,7 @@ def test_kube_apiserver_accepts_the_plain_manifest(cluster: ApiServer) -> None:
 
 def test_plain_manifest_matches_chart(helm: Path) -> None:
     assert INSTALL.read_text(encoding="utf-8") == install(helm), "run make manifests"
+    assert POLICIES.read_text(encoding="utf-8") == policies(helm), "run make manifests"
 
 
 @pytest.mark.parametrize(
@@ -417,6 +418,20 @@ def test_hubs_have_their_own_settings_certificate_and_no_token(rendered: Callabl
         for rule in ingress
     ] == [([{"port": 4222}], ["cloud", "hub"]), ([{"port": 6222}], ["nats"])]
 
-    changed = rendered({"hub": {"replicas": 2}, "config": {"taskmanager": {"cloud": {"offlineAfter": "2m"}}}})
+    changed = rendered(
+        {
+            "hub": {"replicas": 3, "autoscaling": {"enabled": True}, "image": hubs["spec"]["containers"][0]["image"]},
+            "config": {"taskmanager": {"cloud": {"offlineAfter": "2m"}}},
+            "image": {"tag": "next"},
+            "replicas": 3,
+            "resources": {"limits": {"memory": "2Gi"}},
+            "secretMounts": {"etcd-client": "/etc/beehive-etcd"},
+            "webhook": {"enabled": False},
+            "etcd": {"distribution": "k3s"},
+            "pullSecrets": {"namespaces": ["shop"]},
+            "allowDrain": True,
+        }
+    )
+    assert of(changed, "Service", "beehive-hub") == of(documents, "Service", "beehive-hub")
     assert of(changed, "Deployment", "beehive-hub")["spec"]["template"] == hubs
     assert of(changed, "Deployment")["spec"]["template"] != of(documents, "Deployment")["spec"]["template"]

@@ -79,6 +79,8 @@ OLD_KUBE_APISERVER = kubernetes("kube-apiserver", "1.29.4")
 """The oldest API server that is tested."""
 KUBECTL = kubernetes("kubectl")
 HELM = Packaged("helm", "kubernetes-helm", "3.19.0")
+HELM_4 = Packaged("helm", "kubernetes-helm", "4.2.0")
+"""Helm 4 applies on the server, where each field has an owner."""
 COSIGN = Packaged("cosign", "cosign", "3.0.4")
 COREDNS = Packaged("coredns", "coredns", "1.8.4")
 ETCD = Program("etcd", "v3.6.16", "etcd", "go.etcd.io/etcd/server/v3")
@@ -87,7 +89,7 @@ TOXIPROXY = Program("toxiproxy", "v2.12.0", "toxiproxy", "github.com/Shopify/tox
 NATS = Program("nats-server", "v2.14.10", "nats", "github.com/nats-io/nats-server/v2")
 ZOT = Program("zot", "2024-10-20", "zot", "zotregistry.dev/zot/cmd/zot")
 """A registry with the referrers API. It takes minutes to build, so only the exhaustive tests that use it do that."""
-PROGRAMS = (ETCD, ETCDCTL, KUBECTL, KUBE_APISERVER, OLD_KUBE_APISERVER, HELM, COSIGN, TOXIPROXY, NATS)
+PROGRAMS = (ETCD, ETCDCTL, KUBECTL, KUBE_APISERVER, OLD_KUBE_APISERVER, HELM, HELM_4, COSIGN, TOXIPROXY, NATS)
 
 
 def cache_directory() -> Path:

@@ -31,6 +31,11 @@ rules:
   - apiGroups: [""] # beehive job plan and validate read the Nodes
     resources: [nodes]
     verbs: [get, list, watch]
+  {{- if include "beehive.hasPolicies" . }}
+  - apiGroups: [""] # beehive node hold; the policy beehive-holds limits whoever has the verb `hold` to that annotation
+    resources: [nodes]
+    verbs: [patch, hold]
+  {{- end }}
   - apiGroups: [""] # a job's Events are in `default`
     resources: [events]
     verbs: [get, list, watch]
