@@ -10,11 +10,14 @@ This package only parses arguments and sets exit codes. The logic is in `modules
 import sys
 from pathlib import Path
 
+from beehive.terminal import escape_output
+
 
 def main() -> None:
     """Run the command that the executable's name selects, then exit."""
     if getattr(sys, "frozen", False) and started_as_python():
         return
+    escape_output()
     name = Path(sys.argv[0]).name
     arguments = sys.argv[1:]
     if name == "keadm":

@@ -10,6 +10,7 @@ import msgspec
 import yaml
 
 from beehive.environment import from_rfc3339
+from beehive.terminal import escaped, escaped_line
 
 _MIN_WIDTH = 24
 """The minimum width for wrapping the last column. With less space, its text moves below the row."""
@@ -23,7 +24,8 @@ def serialized(value: object, output: str) -> str:
     encoded = msgspec.json.encode(value)
     if output == "json":
         return msgspec.json.format(encoded, indent=2).decode()
-    text = yaml.safe_dump(msgspec.json.decode(encoded), sort_keys=False, allow_unicode=True, width=120)
+    is_plain = escaped(encoded.decode()) == encoded.decode()  # Otherwise YAML's own escapes must keep the value.
+    text = yaml.safe_dump(msgspec.json.decode(encoded), sort_keys=False, allow_unicode=is_plain, width=120)
     return text.removesuffix("\n")
 
 
@@ -37,6 +39,7 @@ def table(rows: Sequence[Sequence[str]], *, screen: int | None = None, gap: int 
 
 def aligned(rows: Sequence[Sequence[str]], screen: int | None, gap: int, margin: str = "") -> list[list[str]]:
     """Return the lines of each row. A name in the first column that would push the rest off the screen has its own."""
+    rows = [[escaped_line(cell) for cell in row] for row in rows]
     widths = [max(len(row[column]) for row in rows) + gap for column in range(len(rows[0]) - 1)]
     if screen and widths:
         last = min(_MIN_WIDTH, max(len(row[-1]) for row in rows))
@@ -64,7 +67,7 @@ def hanging_indent(start: str, text: str, width: int) -> list[str]:
 
 def wrapped(lines: Iterable[str], screen: int | None, further: int = 2) -> Iterator[str]:
     """Wrap lines to the terminal width `screen`, indenting continuations by `further`. None disables wrapping."""
-    for line in lines:
+    for line in map(escaped_line, lines):
         if screen is None or len(line) <= screen:
             yield line
             continue

@@ -11,6 +11,7 @@ from rich.live import Live
 from rich.text import Text
 
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
+from modules.console.drawing import EscapingConsole
 from modules.console.view import COLOURS, Row, fitted, lines, message_of, row, whole
 
 Running = Callable[[str], str]
@@ -49,7 +50,7 @@ class LiveTable:
 
     def __init__(self, tolerated: int, running: Running, notes: Notes, console: Console | None = None) -> None:
         self._tolerated, self._running, self._notes = tolerated, running, notes
-        self._live = Live(console=console or Console(highlight=False), refresh_per_second=8, transient=True)
+        self._live = Live(console=console or EscapingConsole(), refresh_per_second=8, transient=True)
 
     def __enter__(self) -> "LiveTable":
         self._live.start()

@@ -10,8 +10,7 @@ from collections.abc import Iterator
 from fractions import Fraction
 from pathlib import Path
 
-from rich.console import Console
-
+from modules.console.drawing import EscapingConsole
 from modules.console.output import columns, hanging_indent, wrapped
 from modules.console.rollout import watch as rollout_watch
 from modules.console.view import summary
@@ -58,7 +57,7 @@ def _run_job(name: str, runner: ScenarioRunner, as_json: bool) -> bool:
 
 
 def _run_rollout(name: str, runner: ScenarioRunner, as_json: bool) -> bool:
-    progress = Console(highlight=False, markup=False, stderr=as_json or not wants_terminal())
+    progress = EscapingConsole(stderr=as_json or not wants_terminal())
     with rollout_watch.display(progress) as show:
         outcome = run_stages(runner, show, lambda text: progress.print(text, soft_wrap=True))
     if as_json:
@@ -93,7 +92,7 @@ def _print_result(name: str, outcome: Outcome, runner: ScenarioRunner, as_json: 
     if as_json:
         print(json.dumps({"scene": name, **outcome.as_json()}), flush=True)
         return
-    console = Console(highlight=False, soft_wrap=True, markup=False)
+    console = EscapingConsole(soft_wrap=True)
     table = rows(outcome.job, lambda name: runner.hosts[name].reported_version(), runner.notes)
     for line in ended(outcome.job, table, columns() or _UNCUT):
         console.print(line)
@@ -101,7 +100,7 @@ def _print_result(name: str, outcome: Outcome, runner: ScenarioRunner, as_json: 
 
 
 def _print_conclusion(name: str, result: str, deviations: list[str]) -> None:
-    console = Console(highlight=False, soft_wrap=True, markup=False)
+    console = EscapingConsole(soft_wrap=True)
     for text in wrapped(["", result, *_conclusion(deviations)], columns()):
         console.print(text)
     if not deviations:

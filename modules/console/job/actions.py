@@ -5,8 +5,6 @@ import contextlib
 import sys
 from typing import Any
 
-from rich.console import Console
-
 from beehive.api.kinds import kind_of, reference
 from beehive.api.noderollout import STOPPED_LABEL, owner_of, refuse_retry, retry_command
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, SKIPPED, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
@@ -14,6 +12,7 @@ from beehive.api.work import summary_of
 from beehive.errors import RejectedError
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.text import some
+from modules.console.drawing import EscapingConsole
 from modules.console.job import plan
 from modules.console.job.build import Manifest, job_of
 from modules.console.job.client import Jobs
@@ -148,7 +147,7 @@ async def watch(jobs: Jobs, name: str, timeout: float | None, *, require_all: bo
     """
     from modules.console.job.watch import final_summary, screen  # noqa: PLC0415 - only needed for the live view
 
-    console = Console(highlight=False)
+    console = EscapingConsole()
     last: NodeUpgradeJob | None = None
     try:
         async with asyncio.timeout(timeout):

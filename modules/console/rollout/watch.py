@@ -14,6 +14,7 @@ from rich.text import Text
 from beehive.api import noderollout as api
 from beehive.api.noderollout import NodeRollout
 from beehive.errors import RejectedError
+from modules.console.drawing import EscapingConsole
 from modules.console.rollout import render
 from modules.console.rollout.client import Rollouts
 
@@ -38,7 +39,7 @@ async def watch(rollouts: Rollouts, name: str, timeout: float | None) -> bool:
     """Display the rollout until it has settled, and return whether it is Completed. Raise RejectedError on timeout."""
     try:
         async with asyncio.timeout(timeout), contextlib.aclosing(rollouts.follow(name, _warn)) as following:
-            with display(Console(highlight=False)) as show:
+            with display(EscapingConsole()) as show:
                 async for rollout in following:
                     show(rollout)
                     if has_settled(rollout):
