@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 import yaml
 
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
+from beehive.text import some
 from modules import control, upgrader
 from modules.console.doctor.findings import Check, Finding
 from modules.console.doctor.host_images import registries
@@ -24,6 +25,7 @@ from modules.net.proxy import choose, for_hub
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.host.agent_probe import agent_link
 from modules.upgrader.host.resources import disk_free, disk_percent
+from modules.upgrader.kinds.configuration.location import allowed_fields_that_run_programs
 from modules.upgrader.redaction import describe_error
 from modules.upgrader.staging.stager import disk_space
 
@@ -49,7 +51,8 @@ class HostDoctor:
         checks: dict[str, Callable[[Check], Iterator[Finding]]] = {
             "agent": self._agent, "identity": self._identity, "proxy": self._proxy, "hub": self._hub,
             "clock": self._clock, "registry": lambda check: registries(self._hosts, check), "disk": self._disk,
-            "targets": self._targets, "probes": self._probes, "kubeedge": self._kubeedge,
+            "targets": self._targets, "probes": self._probes, "signatures": self._signatures,
+            "kubeedge": self._kubeedge,
         }  # fmt: skip
         found: list[Finding] = []
         for name, function in checks.items():
@@ -197,6 +200,20 @@ class HostDoctor:
                     yield check.warning(text, f"journalctl -u {host.service.name}")
                 else:
                     yield check.ok(f"{name} passes probe {probe.name}")
+
+    def _signatures(self, check: Check) -> Iterator[Finding]:
+        if not self._settings["upgrader"].images.signatures:
+            return
+        found = [
+            check.warning(
+                f"this host requires signatures, but lets jobs set {name}'s {some(fields, limit=1)}, "
+                "so the cloud side, a hub or NATS can run an unsigned program",
+                f"list only the fields that jobs need in {host.layout.setting}.configFields, or set it to []",
+            )
+            for name, host in self._hosts.installed().items()
+            if (fields := allowed_fields_that_run_programs(host))
+        ]
+        yield from check.or_ok(found, "configuration updates may set no field that is known to run programs")
 
     def _kubeedge(self, check: Check) -> Iterator[Finding]:
         host = self._hosts.installed().get("edgecore")

@@ -12,13 +12,34 @@ from modules.upgrader import presets
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.rancher import flag
 from modules.upgrader.kinds.configuration import edgecore_fields, schema, tree
-from modules.upgrader.kinds.configuration.editing import Rules, flag_names
+from modules.upgrader.kinds.configuration.editing import Rules, covers, flag_names
 from modules.upgrader.kinds.configuration.plan import Location
 from modules.upgrader.kinds.configuration.tree import Tree
 
 _DROP_IN = "99-beehive"
 _OWN_DIRECTORIES = ("/etc/beehive", "/var/lib/beehive")
 _MAX_SIZE = 1024 * 1024
+_ROOTS = {presets.EDGECORE: schema.EDGECORE, presets.KUBELET: schema.KUBELET}
+_RUN_PROGRAMS = {
+    schema.EDGECORE: """
+        modules.edged.tailoredKubeletConfig.staticPodPath modules.edged.tailoredKubeletConfig.volumePluginDir
+        modules.edged.tailoredKubeletConfig.containerRuntimeEndpoint modules.edged.experimentalMounterPath
+        modules.edged.tailoredKubeletConfig.imageServiceEndpoint modules.edged.podSandboxImage
+        modules.edgeHub.websocket.server modules.edgeHub.quic.server modules.edgeHub.httpServer
+        modules.edgeStream.server modules.taskManager.enable database.dataSource
+    """,
+    schema.KUBELET: """
+        staticPodPath staticPodURL volumePluginDir containerRuntimeEndpoint imageServiceEndpoint
+        authentication.anonymous.enabled authentication.x509.clientCAFile authorization.mode
+    """,
+    schema.ANY: """
+        kubelet-arg server data-dir datastore-endpoint container-runtime-endpoint image-service-endpoint
+        image-credential-provider-bin-dir private-registry system-default-registry kubelet-path pause-image
+        runtime-image etcd-image kube-apiserver-image kube-controller-manager-image kube-scheduler-image
+        kube-proxy-image cloud-controller-manager-image kube-apiserver-arg etcd-arg
+    """,
+}
+"""The fields that choose what the host runs, or whom it obeys. The last ones are those of K3s and RKE2."""
 
 
 def locate(host: Host) -> Location:
@@ -55,7 +76,7 @@ def read(location: Location) -> bytes:
 
 def rules_of(host: Host, location: Location, version: str) -> Rules:
     """Return the rules for the file of a target at this version. Raises OSError or RejectedError."""
-    kind, allowed = _kind(host), host.config.target.config_fields
+    kind = _kind(host)
     is_edgecore = kind == presets.EDGECORE
     below: Tree = {}
     above: dict[str, Tree] = {}
@@ -67,16 +88,35 @@ def rules_of(host: Host, location: Location, version: str) -> Rules:
         else:
             below = tree.merged(below, settings)
     return Rules(
-        root=schema.EDGECORE if is_edgecore else schema.KUBELET if kind == presets.KUBELET else schema.ANY,
+        root=_ROOTS.get(kind, schema.ANY),
         strict=is_edgecore,
         is_newer=(numbers(version) or ())[:2] > edgecore_fields.VERSION,
-        allowed=(("*",) if is_edgecore else ()) if allowed is None else allowed,
+        allowed=_allowed(host),
         setting=f"{host.layout.setting}.configFields",
         is_drop_in=location.is_drop_in,
         below=below,
         above=above,
         flags=location.flags,
     )
+
+
+def allowed_fields_that_run_programs(host: Host) -> list[str]:
+    """Return the allowed fields through which a job could run any program. Only those of the presets are known."""
+    kind = _kind(host)
+    if not (kind in _ROOTS or _is_rancher(kind)):
+        return []
+    root, entries = _ROOTS.get(kind, schema.ANY), [entry.removesuffix("+") for entry in _allowed(host)]
+    return [
+        path
+        for path in _RUN_PROGRAMS[root].split()
+        if any(covers(entry, tuple(path.split(".")), root, any_item=True) for entry in entries)
+    ]
+
+
+def _allowed(host: Host) -> tuple[str, ...]:
+    if host.config.target.config_fields is not None:
+        return host.config.target.config_fields
+    return ("*",) if _kind(host) == presets.EDGECORE else ()
 
 
 @contextlib.contextmanager
