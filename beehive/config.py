@@ -36,7 +36,9 @@ __all__ = [
 
 S = TypeVar("S", bound=Struct)
 
-_SERVICE = re.compile(r"[A-Z0-9_]+_(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?|PORT_[0-9]+_(TCP|UDP|SCTP)(_[A-Z]+)?)")
+_SERVICE = re.compile(
+    r"(?=[A-Z0-9_]++\Z).+_(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?|PORT_[0-9]+_(TCP|UDP|SCTP)(_[A-Z]+)?)"
+)
 
 
 @runtime_checkable

@@ -2,9 +2,9 @@
 
 import re
 
-_STRING = r""""(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'|`[^`]*`"""
+_STRING = r""""(?:\\.|[^"\\])*"?|'(?:\\.|[^'\\])*'?|`[^`]*`"""
 _NAME = r"[A-Za-z_:][A-Za-z0-9_:]*"
-_WORD = re.compile(rf"#[^\n]*|{_STRING}|\[[^\]]*\]|\.?[0-9][A-Za-z0-9_.]*|{_NAME}|[=!]~|[=!<>]=|\S")
+_WORD = re.compile(rf"#[^\n]*|{_STRING}|\[[^\]]*\]?|\.?[0-9][A-Za-z0-9_.]*|{_NAME}|[=!]~|[=!<>]=|\S")
 _BEFORE_LABELS = frozenset({"by", "without", "on", "ignoring", "group_left", "group_right"})
 _KEYWORDS = _BEFORE_LABELS | {"and", "or", "unless", "atan2", "bool", "offset", "inf", "nan"}
 

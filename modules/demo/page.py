@@ -42,7 +42,9 @@ def run_page(runner: ScenarioRunner, tell: Callable[[str], None], *, keep: bool)
     arguments = (*COMMAND, "ui", "--kubeconfig", str(cluster.directory / "kubeconfig"))
     page = Child("beehive ui", arguments, cluster.directory / "ui.log")
     try:
-        address = wait_until(lambda: re.search(r"(http://\S+)/(#\S+)\n", page.log.read_text()), 60, "The page", page)
+        address = wait_until(
+            lambda: re.search(r"(http://[^\s/]+)/(#[^\s/]+)\n", page.log.read_text()), 60, "The page", page
+        )
         assert address is not None
         cluster.create_rollout(JOB, _ROLLOUT)
         tell(f" Open {address[1]}/rollouts/{JOB}{address[2]}")

@@ -15,7 +15,7 @@ from beehive.messages.tasks import FEATURES
 from modules.edgehub import identity
 from modules.edgehub.config import Config
 
-_CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----.*?-----END CERTIFICATE-----", re.DOTALL)
+_CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[^-]*-----END CERTIFICATE-----")
 
 
 def inventory_of(host: HostDescribed, config: Config) -> Inventory:

@@ -9,8 +9,8 @@ import msgspec
 
 from beehive.errors import RejectedError
 
-_SCHEME: Final = re.compile(r"\s*,?\s*([A-Za-z0-9._~+/-]+)(?:\s+|$)")
-_PARAMETER: Final = re.compile(r'\s*,?\s*([A-Za-z0-9._~+-]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s,"]+))')
+_SCHEME: Final = re.compile(r"\s*+,?\s*+([A-Za-z0-9._~+/-]+)(?:\s+|$)")
+_PARAMETER: Final = re.compile(r'\s*+,?\s*+([A-Za-z0-9._~+-]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s,"]+))')
 _MAX_LENGTH: Final = 8192
 
 

@@ -18,9 +18,10 @@ from modules.console.manifests import read, with_version_hint
 
 Manifest = dict[str, Any]
 _TERM = re.compile(
-    r"\s*(?P<key>[^\s=!,()]+)\s*(?:(?P<op>==?|!=)\s*(?P<value>[^\s,()=!]*)|(?P<set>in|notin)\s*\((?P<values>[^()]*)\))?\s*"
+    r"\s*(?P<key>[^\s=!,()]+)\s*+(?:(?P<op>==?|!=)\s*+(?P<value>[^\s,()=!]*)"
+    r"|(?P<set>in|notin)\s*\((?P<values>[^()]*)\))?\s*"
 )
-_WINDOW = re.compile(r"(?P<days>[^0-9]*)(?P<start>[0-9][^\s–-]*)\s*[–-]\s*(?P<end>\S+)\s*(?P<zone>.*)")
+_WINDOW = re.compile(r"(?P<days>[^0-9]*)(?P<start>[0-9][^\s–-]*)\s*[–-]\s*(?P<end>\S++)\s*+(?P<zone>.*)")
 _MAX_STEM_LENGTH = 50
 
 
@@ -86,7 +87,7 @@ def selector(text: str) -> dict[str, Any]:
 
 def _terms(text: str) -> Iterator[str]:
     """Split a selector at the commas outside parentheses."""
-    for term in re.split(r",(?![^(]*\))", text):
+    for term in re.findall(r"((?:\([^()]*\)|[^,])*+)(?:,|\Z)", f"{text},")[:-1]:
         if not term.strip():
             raise ValueError("an empty requirement; write key=value")
         yield term.strip()
@@ -107,7 +108,7 @@ def window(text: str) -> dict[str, Any]:
     if not found:
         example = "Sat,Sun 22:00-04:00 Europe/Berlin"
         raise ValueError(f'"{text}" is not a window, because it has no start and end; write one like "{example}"')
-    days = re.sub(r"\s*[–-]\s*", "-", found["days"]).replace(",", " ").split()
+    days = re.sub(r" ?[–-] ?", "-", " ".join(found["days"].split())).replace(",", " ").split()
     result = {"days": days, "start": found["start"], "end": found["end"], "timeZone": found["zone"]}
     return window_spelling.in_window({key: value for key, value in result.items() if value})
 

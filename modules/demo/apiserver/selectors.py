@@ -46,7 +46,8 @@ def parse(label_selector: str, field_selector: str, known_fields: frozenset[str]
 
 def _split(selector: str) -> list[str]:
     """Split at commas outside parentheses."""
-    return [part.strip() for part in re.split(r",(?![^(]*\))", selector)] if selector.strip() else []
+    parts = re.findall(r"((?:\([^()]*\)|[^,])*+)(?:,|\Z)", f"{selector},")[:-1]
+    return [part.strip() for part in parts] if selector.strip() else []
 
 
 def _requirement(text: str) -> Callable[[Labels], bool]:

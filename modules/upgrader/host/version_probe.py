@@ -61,7 +61,9 @@ _QUERIES = {
     "k8s.io/kubernetes/cmd/kubeadm": _Query(("version", "--output=short"), re.compile(r"^v.*", re.MULTILINE)),
     "k8s.io/kubernetes/cmd/kubectl": _Query(("version", "--client"), re.compile(r"Client Version: .*")),
 }
-_REJECTED_FLAG = re.compile(r"unknown (?:shorthand )?flag: [^\s\"]+|invalid argument .* for \S+ flag")
+_REJECTED_FLAG = re.compile(
+    r"unknown (?:shorthand )?flag: [^\s\"]+|invalid argument (?:(?!invalid argument ).)* for \S+ flag"
+)
 
 
 def version_in(output: str) -> str:

@@ -22,7 +22,7 @@ _NEWLINE = re.compile(r"\r\n?|\n")
 _TAIL = re.compile(r"^(?:---|\.\.\.)(?=\s|\Z)", re.MULTILINE)
 _PLAIN = re.compile(r"[A-Za-z/][\w./:=@-]*(?<!:)|[0-9]+[g-z][a-z0-9]*", re.ASCII)
 """Text that both YAML 1.1 and 1.2 read as text without quotes, unless it is one of their words."""
-_NESTED = r"^( *)[^\s#-][^\n]*:[ \t]*(?:#.*)?\n(?:[ \t]*(?:#.*)?\n)*\1"
+_NESTED = r"^( *)[^\s#-](?>[^\n]*:[ \t]*(?:#.*|$))\n(?:[ \t]*(?:#.*)?\n)*\1"
 _WIDTH = 2**20
 
 

@@ -16,8 +16,8 @@ _RANGES = {"uint8": (0, 2**8), "uint32": (0, 2**32), "int32": (-(2**31), 2**31),
 _INTEGER = re.compile(r"[+-]?[0-9]{1,20}")
 _FLOAT = re.compile(r"[+-]?(?:[0-9]{1,20}\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]{1,2})?")
 _UNITS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
-_DURATION_PART = re.compile(rf"([0-9]+(?:\.[0-9]*)?|\.[0-9]+)({'|'.join(_UNITS)})")
-_TOKEN = re.compile(r'"(?:[^"\\]|\\.)*"|.', re.DOTALL)
+_DURATION_PART = re.compile(rf"((?<![0-9])[0-9]+(?:\.[0-9]*)?|\.[0-9]+)({'|'.join(_UNITS)})")
+_TOKEN = re.compile(r'(?<!\\)"(?:[^"\\]|\\.)*+"|.', re.DOTALL)
 _MAX_DEPTH = 32
 
 
@@ -100,11 +100,12 @@ def _items(text: str) -> list[str] | None:
 
 def _split(text: str, separator: str) -> list[str]:
     """Split at each separator that is outside quotes, braces and brackets."""
-    parts, depth = [""], 0
+    parts: list[list[str]] = [[]]
+    depth = 0
     for token in _TOKEN.findall(text):
         depth += (token in ("{", "[")) - (token in ("}", "]"))
         if token == separator and depth == 0:
-            parts.append("")
+            parts.append([])
         else:
-            parts[-1] += token
-    return parts
+            parts[-1].append(token)
+    return ["".join(tokens) for tokens in parts]

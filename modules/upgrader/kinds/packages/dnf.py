@@ -18,8 +18,8 @@ _DNF = "dnf-3"
 _FORMAT = "%{NAME} %{ARCH} %{EVR}\n"
 _UPGRADE = ("rpm", "--upgrade", "--oldpackage", "--replacepkgs")
 _VERSION = re.compile(r"[\w.:+~^-]+")
-_NEEDED = re.compile(r"^\s+(\S+).* is needed by ", re.MULTILINE)
-_REPLACED = re.compile(r"^\s+replacing\s+(\S+)\.\w+\s", re.MULTILINE)
+_NEEDED = re.compile(r"^[ \t]+(\S++).* is needed by ", re.MULTILINE)
+_REPLACED = re.compile(r"^[ \t]+replacing\s+(\S+)\.\w+\s", re.MULTILINE)
 _EDITED = re.compile(r"^..5\S*\s+c (/.*)", re.MULTILINE)
 _SIDE_BY_SIDE = re.compile(r"^(installonlypkg\(|kernel(\s|$))", re.MULTILINE)
 
