@@ -28,7 +28,7 @@ _UNITS = {
     "h": 3600.0,
     "d": 86400.0,
 }
-_DURATION = re.compile(r"([0-9]+(?:\.[0-9]*)?|\.[0-9]+)(ns|us|\u00b5s|\u03bcs|ms|s|m|h|d)")
+_DURATION = re.compile(r"((?<![0-9])[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(ns|us|\u00b5s|\u03bcs|ms|s|m|h|d)")
 
 
 class Duration(float):
@@ -250,7 +250,8 @@ def _explain(value: object, kind: Any, error: Exception) -> str:
     if get_origin(kind) is Literal:
         return f"{value!r} is not one of {', '.join(str(one) for one in get_args(kind))}"
     text = str(error).partition(" - at `$`")[0]
-    return text if "has no unit" in text or "duration" in text else f"{value!r} is invalid: {_lower(text)}"
+    shown = "the value" if isinstance(value, dict | list) else repr(value)  # It may contain a command's password.
+    return text if "has no unit" in text or "duration" in text else f"{shown} is invalid: {_lower(text)}"
 
 
 def _lower(text: str) -> str:

@@ -1,13 +1,15 @@
 """Records messages while tracing is on, and shows the causes and effects of one message.
 
-The number of entries, the text of each and the length of the output are all bounded. Bytes, and strings in fields with
-a name such as `token`, are redacted before they are stored.
+The number of entries, the text of each and the length of the output are all bounded. Any local user can read a
+trace, and any text can be a secret, so only names, versions, states and numbers are stored.
 """
 
 import re
 import time
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from enum import Enum
+from itertools import islice
 from typing import Any, NamedTuple
 
 import msgspec
@@ -20,7 +22,16 @@ _MAX_LIST = 20
 _MAX_LINES = 500
 _MAX_ANCESTORS = 20
 _MAX_INDENT = 30
-_SECRET = re.compile(r"token|password|secret|authorization|private", re.IGNORECASE)
+_SHOWN_FIELDS = """
+    action agent_version api_version architecture capabilities code completion_time creation_timestamp critical_nodes
+    current_version deletion_timestamp digest done features finalizers from_version historic_version host image images
+    installed job kind kubelet_version message_id name names namespace node node_name node_names nodes op outcome owner
+    path phase reason_code resource_version rollout service since stage start_time status step target time to_version
+    type uid version
+"""
+_SHOWN = frozenset(_SHOWN_FIELDS.split())
+"""The fields of Structs whose text is shown, if it has the form of a name. A map's keys never count as fields."""
+_NAME = re.compile(r"[\w./:+~-]*(?:@sha256:[0-9a-f]{64})?")
 
 
 class Entry(NamedTuple):
@@ -153,20 +164,32 @@ def _named(body: object) -> str:
 
 def format_body(body: object) -> str:
     """Render a message or response as compact JSON, without default values and secrets, and with long lists cut."""
-    return msgspec.json.encode(_slim(msgspec.to_builtins(body, builtin_types=(bytes,)))).decode()
+    return msgspec.json.encode(_slim(body)).decode()
 
 
-def _slim(value: Any, name: str = "") -> Any:
-    if isinstance(value, dict):
-        return {key: _slim(below, str(key)) for key, below in value.items() if below not in _DEFAULTS}
-    if isinstance(value, list | tuple):
+def _slim(value: Any, field: str = "") -> Any:
+    if isinstance(value, msgspec.Struct):
+        config = value.__struct_config__
+        shown = {config.tag_field: config.tag} if config.tag_field else {}
+        for name, key in zip(value.__struct_fields__, value.__struct_encode_fields__, strict=True):
+            if (below := _slim(getattr(value, name), name)) not in _DEFAULTS:
+                shown[key] = below
+        return shown
+    if isinstance(value, Mapping):
+        return {str(key): _slim(below) for key, below in value.items() if below not in _DEFAULTS}
+    if isinstance(value, list | tuple | set | frozenset):
         more = [f"… {len(value) - _MAX_LIST} more"] if len(value) > _MAX_LIST else []
-        return [_slim(below, name) for below in value[:_MAX_LIST]] + more
-    if isinstance(value, bytes):
-        return f"({len(value)} bytes)"
-    if isinstance(value, str) and _SECRET.search(name):
-        return "(redacted)"
-    return value
+        return [_slim(below, field) for below in islice(value, _MAX_LIST)] + more
+    return _scalar(value, field)
+
+
+def _scalar(value: object, field: str) -> object:
+    if value is None or value is msgspec.UNSET:
+        return None
+    if isinstance(value, bytes | msgspec.Raw):
+        return f"({len(value)} bytes)" if len(value) else ""
+    is_name = isinstance(value, str) and (not value or (field in _SHOWN and _NAME.fullmatch(value)))
+    return value if is_name or isinstance(value, int | float | Enum) else "(redacted)"
 
 
 _DEFAULTS: tuple[object, ...] = ("", None, [], {}, (), 0, False, b"")

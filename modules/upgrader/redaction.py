@@ -1,9 +1,12 @@
-"""Pure functions that sanitise messages leaving this host: bounded, one line, no control characters, no secrets."""
+"""Functions that sanitise messages leaving this host: bounded, one line, no control characters, no secrets."""
 
+import itertools
+import os
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 from beehive.api.limits import MAX_LOG_LINE_LENGTH, MAX_LOG_LINES
+from beehive.api.version import is_version
 from beehive.text import shortened
 
 MAX_REASON = 256
@@ -15,20 +18,22 @@ _HIDDEN = "[removed]"
 _CONTROL = re.compile(
     r"\x1b\[[0-9;?]*[ -/]*[@-~]|[\x00-\x1f\x7f-\x9f\u200b-\u200f\u2028-\u202e\u2066-\u2069\ud800-\udfff]+"
 )
-_NAMED = (
-    r"[\w.-]*(?:pass(?:wd|word|phrase)?|secret|token|api[_-]?key|access[_-]?key|private[_-]?key|credentials?|cookie)"
-    r"[\w.-]*"
-)
+_NAMED = r"(?=[\w.-]*?(?:pass|secret|token|(?:api|access|private)[_-]?key|credential|cookie))[\w.-]++"
+"""A name that suggests a secret. Try it only at the start of a word, so that each word is scanned once."""
 _SECRETS = (
     re.compile(r"-----BEGIN [A-Z ]+-----.*"),
     re.compile(r"(?i)\b(authorization\"?\s*[:=]\s*\"?)(?:\w+\s+)?[^\s\",;]+"),
     re.compile(r"(?i)\b((?:bearer|basic)\s+)[A-Za-z0-9._~+/=-]{6,}"),
-    re.compile(rf"(?i)\b({_NAMED}[\"']?\s*[:=]\s*)(?:\"[^\"]*\"|'[^']*'|[^\s,;&\"']+)"),
-    re.compile(rf"(?i)(--{_NAMED}[ =])\S+"),
-    re.compile(r"\b([a-z][a-z0-9+.-]*://[^/\s:@]*:)[^@\s]+(?=@)"),
+    re.compile(rf"(?i)(?<![\w.-])({_NAMED}[\"']?\s*[:=]\s*)(?:\"[^\"]*\"|'[^']*'|[^\s,;&\"']+)"),
+    re.compile(rf"(?i)(?<![\w.-])(--{_NAMED}[ =])\S+"),
+    re.compile(r"(://[^/\s:@]*:)(?:(?!://)[^@\s])++(?=@)"),
     re.compile(r"\beyJ[A-Za-z0-9_-]{8,}(?:\.[A-Za-z0-9_-]*)*"),
     re.compile(r"\bK10[0-9a-f]{64}::\S+"),
 )
+_MIN_SECRET = 6
+"""Shorter values, such as `true` or `1883`, occur in too much other text to be removed from it."""
+_SEPARATORS = re.compile(r"""[:=&?@,{}\[\]"'\n]""")
+_SUBCOMMAND = re.compile(r"[a-z][a-z-]*")
 
 
 def one_line(text: str) -> str:
@@ -41,6 +46,36 @@ def without_secrets(text: str) -> str:
     for pattern in _SECRETS:
         text = pattern.sub(lambda found: (found[1] if found.re.groups else "") + _HIDDEN, text)
     return text
+
+
+def arguments_of(argv: Sequence[str]) -> set[str]:
+    """Return what may be secret in a command line: all but the program, its subcommands and the names of its flags."""
+    found: set[str] = set()
+    for argument in itertools.dropwhile(_SUBCOMMAND.fullmatch, argv[1:]):
+        value = argument
+        if argument.startswith("-"):
+            value = argument.partition("=")[2] if argument.startswith("--") else argument[2:]
+        found |= {value} if " " in value else parts_of(value)  # The parts of a script are the messages that it prints.
+    return found
+
+
+def parts_of(value: str) -> set[str]:
+    """Return a value and what a program may take out of it, such as the items of a list or a URL's password."""
+    return {value, *(part.strip() for part in _SEPARATORS.split(value))}
+
+
+def without_values(text: str, values: Iterable[str]) -> str:
+    """Remove these values from a program's output, except for short ones, versions, and paths on this host."""
+    for value in sorted(values, key=len, reverse=True):
+        if len(value) >= _MIN_SECRET and value in text and not (is_version(value) or _is_path(value)):
+            text = text.replace(value, _HIDDEN)
+    return text
+
+
+def _is_path(value: str) -> bool:
+    """A key in base64 can begin with a slash too, but not with the name of a directory."""
+    root, top, *_ = (*value.split("/"), "")
+    return not root and bool(top) and " " not in value and os.path.isdir(f"/{top}")  # noqa: PTH112 - never raises
 
 
 def describe_error(error: Exception) -> str:

@@ -11,3 +11,25 @@ def yardstick() -> float:
     for number in range(20_000):
         msgspec.json.decode(msgspec.json.encode({"a": number, "b": "as long as a name"}))
     return time.process_time() - begun
+
+
+def grows_linearly(function, head: str, part: str, tail: str = "") -> bool:
+    """Return whether ten times as many repetitions of `part` cost about ten times as much CPU time, and not 100 times.
+
+    A disturbed measurement is repeated, and only the lowest cost at each size counts.
+    """
+
+    def cost(count: int) -> int:
+        text = head + part * count + tail
+        begun = time.thread_time_ns()
+        function(text)
+        return time.thread_time_ns() - begun
+
+    count = max(20, 200 // len(part))
+    small, large = [], []
+    for _ in range(7):
+        small.append(cost(count))
+        large.append(cost(10 * count))
+        if min(large) < 35 * min(small):
+            return True
+    return False

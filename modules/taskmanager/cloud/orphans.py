@@ -43,7 +43,8 @@ class OrphanRecorder:
             code = report.code if codes.is_final(report.code) else codes.UNEXPLAINED
             old, new = (codes.clean_version(agent_version(one)) for one in (report.from_version, report.to_version))
             change = Change(old, new, self._find_target(report))
-            self._record(node, report.job, (report.uid, report.attempt, code), change, report.reason)
+            reason = "" if report.changes else report.reason  # That of a configuration update can quote values.
+            self._record(node, report.job, (report.uid, report.attempt, code), change, reason)
         if report.final and node in self._cordons.late:
             self._unacknowledged.setdefault(node, {})[bool(pending.message.ticket)] = pending, outcome
         else:

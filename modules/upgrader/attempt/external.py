@@ -10,6 +10,7 @@ from typing import IO, NamedTuple
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import KEADM
 from modules.upgrader.host.service import COMMAND_ENVIRONMENT, signal_name
+from modules.upgrader.redaction import arguments_of, without_values
 
 _TAIL = 16 * 1024
 
@@ -22,7 +23,7 @@ class Ended(NamedTuple):
     failure: str
     """How it failed, to follow its name, or an empty string if it succeeded."""
     output: list[str]
-    """The last lines of its standard output and error."""
+    """The last lines of its standard output and error, without its arguments."""
 
 
 def run_external(argv: Sequence[str], environment: Mapping[str, str], timeout: float) -> Ended:
@@ -42,15 +43,15 @@ def run_external(argv: Sequence[str], environment: Mapping[str, str], timeout: f
         except subprocess.TimeoutExpired:
             os.killpg(child.pid, signal.SIGKILL)
             child.wait()
-            return Ended(None, f"timed out after {timeout:g} s", _tail(output))
+            return Ended(None, f"timed out after {timeout:g} s", _tail(output, argv))
         failure = f"was killed by {signal_name(-code)}" if code < 0 else f"exited with code {code}" if code else ""
-        return Ended(code, failure, _tail(output))
+        return Ended(code, failure, _tail(output, argv))
 
 
-def _tail(output: IO[bytes]) -> list[str]:
+def _tail(output: IO[bytes], argv: Sequence[str]) -> list[str]:
     size = output.seek(0, os.SEEK_END)
     output.seek(max(0, size - _TAIL))
-    return output.read().decode("utf-8", "replace").splitlines()[-20:]
+    return without_values(output.read().decode("utf-8", "replace"), arguments_of(argv)).splitlines()[-20:]
 
 
 def placeholders(host: Host, version: str, image: str) -> dict[str, str]:

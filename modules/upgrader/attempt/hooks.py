@@ -28,7 +28,7 @@ class HookError(RejectedError):
     """A hook failed."""
 
     command = ""
-    """The hook's command, as an administrator would type it."""
+    """What an administrator has to run. It goes into the job's status, so it lacks the hook's arguments."""
     deferral = ""
     """What a `beforeStop` hook said when it exited with code 75. It is empty for any other failure."""
 
@@ -78,7 +78,8 @@ class HookRunner:
         if ended.failure:
             self._kill(point)
             failure = HookError(with_last_log_line(f"{point} hook {argv[0]} {ended.failure}", output))
-            failure.command = shlex.join(argv)
+            arguments = f" with its arguments in {host.layout.setting}.hooks.{point}" if argv[1:] else ""
+            failure.command = shlex.quote(argv[0]) + arguments
             if point == BEFORE_STOP and ended.code == _NOT_NOW:
                 failure.deferral = sanitised(output[-1] if output else f"{argv[0]} exited with code {_NOT_NOW}")
             raise failure

@@ -51,7 +51,7 @@ class Host:
         self.config = config = discovery.resolved(self._settings, self.services)
         self.layout = Layout(config)
         self.program = program_of(self.files, self.layout)
-        self.service = Service(config.target.service, _start_command(config, self.layout))
+        self.service = Service(config.target.service, _start_command(config, self.layout), records=self.layout.records)
 
     def boot(self) -> str:
         """Return the ID of the current boot, as the init process sees it.

@@ -18,7 +18,14 @@ from modules.upgrader.config import Probe
 from modules.upgrader.host import syscalls
 from modules.upgrader.host.agent_probe import agent_link
 from modules.upgrader.host.service import COMMAND_ENVIRONMENT, signal_name
-from modules.upgrader.redaction import describe_error, one_line, with_last_log_line
+from modules.upgrader.redaction import (
+    arguments_of,
+    describe_error,
+    one_line,
+    parts_of,
+    with_last_log_line,
+    without_values,
+)
 
 HTTP, TCP, COMMAND, LEASE, CONNECTED = "http", "tcp", "command", "lease", "connected"
 _MAX_OUTPUT = 4096
@@ -152,11 +159,13 @@ def _get(probe: ProbeSpec) -> None:
             connection.request("GET", (url.path or "/") + (f"?{url.query}" if url.query else ""))
             with connection.getresponse() as response:
                 if not 200 <= response.status < 400:
-                    lines = response.read1(_MAX_OUTPUT).decode("utf-8", "replace").splitlines()
+                    body = response.read1(_MAX_OUTPUT).decode("utf-8", "replace")
+                    lines = without_values(body, parts_of(url.query)).splitlines()
                     failed = [line for line in lines if line.startswith("[-]")]  # Kubernetes marks failed checks so.
                     raise UnavailableError(with_last_log_line(f"HTTP {response.status}", failed or lines))
     except http.client.HTTPException as error:
-        raise UnavailableError(f"invalid HTTP response: {one_line(str(error)) or type(error).__name__}") from error
+        cause = one_line(without_values(str(error), parts_of(url.query)))
+        raise UnavailableError(f"invalid HTTP response: {cause or type(error).__name__}") from error
 
 
 def _connect(probe: ProbeSpec) -> None:
@@ -184,4 +193,5 @@ def _execute(probe: ProbeSpec) -> None:
         if code:
             output.seek(max(0, output.seek(0, os.SEEK_END) - _MAX_OUTPUT))
             how = f"exited with code {code}" if code > 0 else f"was killed by {signal_name(-code)}"
-            raise UnavailableError(with_last_log_line(how, output.read().decode("utf-8", "replace").splitlines()))
+            text = without_values(output.read().decode("utf-8", "replace"), arguments_of(probe.arguments))
+            raise UnavailableError(with_last_log_line(how, text.splitlines()))

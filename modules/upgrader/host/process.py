@@ -18,6 +18,7 @@ from modules.upgrader.host.files import Files
 from modules.upgrader.host.kill import unmarked
 from modules.upgrader.host.names import checked_name
 from modules.upgrader.host.service import Service, Status, Unit
+from modules.upgrader.host.service_log import without_given_values
 
 _MAX_LOG_SIZE = 1024 * 1024
 _TAIL = 64 * 1024
@@ -116,7 +117,7 @@ class ProcessServices:
                 text = file.read(_TAIL).decode("utf-8", "replace")
         except FileNotFoundError:
             return []
-        return text.splitlines()[-lines:]
+        return without_given_values(service, text.splitlines()[-lines:])
 
     def forget(self, service: Service) -> None:
         for path in (self._state_file(service), self._spec(service)):

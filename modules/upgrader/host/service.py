@@ -2,6 +2,7 @@
 
 import signal as signals
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Protocol
 
 from msgspec import Struct
@@ -29,6 +30,8 @@ class Service(Struct, frozen=True):
     """The bound in seconds on the unit's own start and stop timeouts, which may be infinite. 0 allows no extra time."""
     limit_name: str = ""
     """What sets `limit`, for the error message."""
+    records: Path | None = None
+    """For a target, the directory of keadm's records. The values that they set are removed from its log lines."""
 
 
 class Status(Struct, frozen=True):

@@ -11,6 +11,7 @@ from pathlib import Path
 from beehive.errors import UnavailableError
 from modules.upgrader.host.names import checked_name
 from modules.upgrader.host.service import Service, Status, Unit
+from modules.upgrader.host.service_log import without_given_values
 from modules.upgrader.redaction import with_last_log_line
 
 _COMMAND_TIMEOUT = 20.0
@@ -94,6 +95,9 @@ class SystemdServices:
         return read_status(_show(_STATUS_PROPERTIES, service))
 
     def log_tail(self, service: Service, lines: int) -> list[str]:
+        return without_given_values(service, self._last_lines(service, lines))
+
+    def _last_lines(self, service: Service, lines: int) -> list[str]:
         run = self._last_run(service)
         output = _journal(lines, (f"_SYSTEMD_INVOCATION_ID={run}",)) if run else []
         if output:
@@ -283,7 +287,8 @@ def _unit_problem(shown: dict[str, str]) -> str:
 def _seconds(span: str) -> float:
     """Parse a time span such as `1min 30s`. `infinity`, and anything from a day upwards, is unlimited."""
     return sum(
-        float(number or 1) * _SECONDS.get(unit, math.inf) for number, unit in re.findall(r"([\d.]*)([a-z]+)", span)
+        float(number or 1) * _SECONDS.get(unit, math.inf)
+        for number, unit in re.findall(r"(?<![\d.])([\d.]*)([a-z]+)", span)
     )
 
 

@@ -69,7 +69,7 @@ hubb:
     assert problems(text) == [
         ("line 3", "hub.websocket.port", "100000 is not a port; give 1 to 65535"),
         ("line 4", "hub.websocket.idleAfter", '"soon" is not a duration; write one like 30s, 5m or 1h'),
-        ("line 5", "hub.names", "['a', 1] is invalid: expected `str`, got `int` - at `$[1]`"),
+        ("line 5", "hub.names", "the value is invalid: expected `str`, got `int` - at `$[1]`"),
         ("line 8", "tasks.flusch", "no such setting; did you mean flush?"),
         ("line 9", "tasks.flush", "is set twice, first in line 7; remove one"),
         ("line 10", "hubb", "no such section; did you mean hub?"),
@@ -95,7 +95,11 @@ def test_error_text_lists_problems_in_file_order() -> None:
         ("- a\n- b\n", "line 1", "expected settings below it"),
         ("hub: yes please", "line 1", "expected settings below it"),
         ("hub: !!python/object/apply:os.system [id]", "line 1", "expected settings below it"),
-        ("tasks: {version: !!python/object/apply:os.system [id]}", "line 1", "['id'] is invalid"),
+        (
+            "tasks: {version: !!python/object/apply:os.system [id]}",
+            "line 1",
+            "the value is invalid: expected `str`, got `array`",
+        ),
         ("hub: \x00", "file", "not YAML: "),
     ],
 )

@@ -95,9 +95,14 @@ def test_secret_names(name: str) -> None:
     assert "hunter2" not in format_body({"outer": [{name: "hunter2"}, {name: ["hunter2"]}]})
 
 
+@pytest.mark.parametrize("body", [Keep(text="hunter2"), {"name": "hunter2"}, Credentials("", "me:hunter2@registry")])
+def test_text_under_a_harmless_name_is_redacted(body) -> None:
+    assert "hunter2" not in format_body(body)
+
+
 def test_large_message_is_truncated() -> None:
     record = TraceBuffer()
-    for body in (Keep(names=tuple(f"node-{n}" for n in range(5000))), Keep(text="x" * 100_000)):
+    for body in (Keep(names=tuple(f"node-{n}" for n in range(5000))), Keep(names=("x" * 100_000,))):
         record.posted("b", Envelope("a", body, None, 1, 0))
         assert len(record.entries[-1].text) <= 1000
     assert "… 4980 more" in record.entries[0].text

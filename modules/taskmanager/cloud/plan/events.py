@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import Struct
 
-from beehive.api.kinds import UPGRADES, JobKind, kind_of
+from beehive.api.kinds import CONFIG_UPDATES, UPGRADES, JobKind, kind_of
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import (
     COMPLETED,
@@ -181,6 +181,9 @@ def _message(entry: NodeEntry, job: NodeUpgradeJob) -> str:
     version = job.spec.version_for(entry.node_name)
     if entry.phase == SUCCESSFUL:
         return entry.reason or _success(job, version)
+    is_from_host = entry.phase == FAILURE and codes.is_final(entry.reason_code)
+    if is_from_host and kind_of(job) is CONFIG_UPDATES:  # It can quote values, and more people read Events and logs.
+        return f"{entry.reason_code}; the job's status has the host's message"
     return entry.reason or codes.explain(entry.phase, entry.reason_code, version)
 
 

@@ -3,7 +3,7 @@
 import contextlib
 import itertools
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Any
 
@@ -61,7 +61,7 @@ def update(content: bytes, fields: Mapping[str, str], rules: Rules) -> Edit:
             wanted = _set(wanted, keys, kind, fields[path], rules)
     if rules.is_drop_in and rules.root == schema.KUBELET and wanted != current:
         wanted = _KUBELET_HEADER | wanted
-    return _edit(content, wanted, rules)
+    return _edit(content, wanted, rules, fields.values())
 
 
 def undo(content: bytes, earlier: Edit, rules: Rules) -> Edit:
@@ -72,9 +72,8 @@ def undo(content: bytes, earlier: Edit, rules: Rules) -> Edit:
             _check_allowed(change.keys, rules, any_item=True)
             value = tree.get(current, change.keys)
             if not (_holds(value, change.new) or _holds(value, change.old)):
-                raise RejectedError(
-                    f"it was changed to {tree.shown(change.keys, value)} after that job; set it with a new job instead"
-                )
+                shown = tree.shown(change.keys, _disclosed(change.keys, value, rules, ()))
+                raise RejectedError(f"it was changed to {shown} after that job; set it with a new job instead")
     after = taken_back(content, earlier)
     return Edit(content, after, _described(current, tree.load(after), rules))
 
@@ -188,16 +187,36 @@ def _check_outranked(keys: Keys, rules: Rules) -> None:
             raise RejectedError(f"{path} sets it too and is applied later; remove it there first")
 
 
-def _edit(content: bytes, wanted: Tree, rules: Rules) -> Edit:
+def _edit(content: bytes, wanted: Tree, rules: Rules, given: Collection[str]) -> Edit:
     from modules.upgrader.kinds.configuration.document import rewritten  # noqa: PLC0415 - loads ruamel.yaml
 
-    changes = _described(tree.load(content), wanted, rules)
+    changes = _described(tree.load(content), wanted, rules, given)
     return Edit(content, rewritten(content, wanted) if changes else content, changes)
 
 
-def _described(current: Tree, wanted: Tree, rules: Rules) -> tuple[str, ...]:
+def _described(current: Tree, wanted: Tree, rules: Rules, given: Collection[str] = ()) -> tuple[str, ...]:
     found = tree.differences(tree.merged(rules.below, current), tree.merged(rules.below, wanted))
-    return tuple(one.describe() for one in found if not _is_header(one))
+    return tuple(
+        Difference(keys, _disclosed(keys, old, rules, given), _disclosed(keys, new, rules, given)).describe()
+        for keys, old, new in itertools.filterfalse(_is_header, found)
+    )
+
+
+def _disclosed(keys: Keys, value: Any, rules: Rules, given: Collection[str]) -> Any:
+    """Return a value without the texts that a job's reader may not learn from the host's file.
+
+    Only the name of a known field tells whether it is secret. Any other text is shown only if the job has `given` it.
+    """
+    if isinstance(value, dict):
+        return {key: _disclosed((*keys, str(key)), inner, rules, given) for key, inner in value.items()}
+    if isinstance(value, list):
+        return [_disclosed((*keys, at), inner, rules, given) for at, inner in enumerate(value)]
+    if not (value and isinstance(value, str | bytes)) or any(str(value) in text for text in given):
+        return value
+    with contextlib.suppress(RejectedError):
+        if schema.resolve(show(keys), rules.root, strict=False)[1] != schema.ANY:
+            return value
+    return "[removed]"
 
 
 @contextlib.contextmanager

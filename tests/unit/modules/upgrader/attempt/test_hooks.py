@@ -143,7 +143,7 @@ def test_failed_after_rollback_is_reported_with_its_command(tmp_path):
     host = MemoryHost(tmp_path, f"{NEW} crash", target=replace(FILE, hooks=hooks))
     result = run(host)
     assert (result.code, host.memory.running) == ("RollbackFailed", OLD)
-    assert result.reason.endswith("to fix: false 'a b'")
+    assert result.reason.endswith("to fix: false with its arguments in upgrader.target.hooks.afterRollback")
 
 
 @pytest.mark.parametrize("is_down", [False, True])
