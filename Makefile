@@ -5,20 +5,23 @@ ARGS =
 TIERS =
 K =
 RESUME = same
+SHARD =
 UNIT = tests/unit tests/scenarios tests/architecture tests/compat
 BIN = .venv/bin
 INSTALL = $(BIN)/python -m pip install -q --disable-pip-version-check
 LOCK = $(BIN)/uv pip compile pyproject.toml -q --group build --universal --python-version 3.11 --generate-hashes \
 	--no-header --no-emit-index-url --no-emit-find-links $(if $(UPGRADE),--upgrade)
 
-.PHONY: help setup docs site demo check format-check lint imports types unit test test-all bench mutants servers dist image images \
-	manifests version screenshot lock clean
+.PHONY: help setup docs site demo check format-check lint imports types complexity unit test test-all coverage durations \
+	bench mutants servers dist image images manifests version screenshot lock clean
 
 help:
 	@echo 'make demo [ARGS=--json]         upgrade five simulated hosts on this machine (needs Python 3.11 or newer)'
 	@echo 'make test [TIERS=...] [K=...]   install what is missing and run the tests (needs root; docs/contributing.md)'
-	@echo 'make test-all [TIERS=...]       the same, including the exhaustive tests; it continues where it stopped'
-	@echo 'make check                      check format, lint, types and imports, and run the quick unit tests'
+	@echo 'make test-all [SHARD=2/9]       the same, including the exhaustive tests; it continues where it stopped'
+	@echo 'make check                      check format, lint, types, imports and complexity, and run the quick unit tests'
+	@echo 'make coverage [TIERS=...]       report the branch coverage of the unit and integration tiers'
+	@echo 'make durations                  store the times of the last test runs, which choose quick tests and shards'
 	@echo 'make setup                      create .venv from the lock files'
 	@echo 'make bench NAME=bus             run a benchmark, print a table and write .bench/NAME.json'
 	@echo 'make mutants [K=words]          inject faults one at a time and check that a test fails for each'
@@ -62,7 +65,7 @@ demo: .venv/.runtime
 	@$(BIN)/beehive demo $(ARGS)
 
 check: .venv/.dev
-	@$(MAKE) -j2 -k -O format-check lint imports types unit
+	@$(MAKE) -j2 -k -O unit types format-check lint imports complexity
 
 format-check: .venv/.dev
 	@$(BIN)/ruff format --check -q .
@@ -72,15 +75,31 @@ imports: .venv/.dev
 	@$(BIN)/lint-imports
 types: .venv/.dev
 	@$(BIN)/mypy
+complexity: .venv/.dev
+	@$(BIN)/python -m tests.architecture.complexity
 unit: .venv/.dev
 	@PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -q -n 2 --dist worksteal -m "not long and not exhaustive" $(UNIT)
-	@echo "The tests marked long were left out; make test runs them."
+	@echo "The tests that tests/durations.json lists were left out; make test runs them."
 
 test: .venv/.dev
-	@$(BIN)/python -m tests.tiers $(TIERS) $(if $(K),-k '$(K)')
+	@$(BIN)/python -m tests.tiers --resume no $(TIERS) $(if $(K),-k '$(K)')
 
 test-all: .venv/.dev
-	@$(BIN)/python -m tests.tiers --all --resume $(RESUME) $(TIERS) $(if $(K),-k '$(K)')
+	@$(BIN)/python -m tests.tiers --all --resume $(RESUME) $(if $(SHARD),--shard '$(SHARD)') $(TIERS) $(if $(K),-k '$(K)')
+
+durations: .venv/.dev
+	@$(BIN)/python -m tests.support.durations
+
+# Child processes inherit these variables. The other tiers run Beehive on booted hosts, which cannot write here.
+# Tests of memory and CPU cost may fail while they are traced, so the report follows in any case.
+coverage: export COVERAGE_TOP = $(CURDIR)
+coverage: .venv/.dev
+	@rm -rf build/coverage
+	-@COVERAGE_PROCESS_START='$(CURDIR)/pyproject.toml' PYTEST_TIMEOUT=900 \
+		$(BIN)/python -m tests.tiers $(or $(TIERS),unit integration) $(if $(K),-k '$(K)')
+	@$(BIN)/coverage combine -q
+	@$(BIN)/coverage report
+	@$(BIN)/coverage html
 
 # Figures are comparable only within one run. No benchmark is part of the tests.
 NAME = bus

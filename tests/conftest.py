@@ -1,5 +1,6 @@
 """Set-up for every tier: virtual time, the option that regenerates transcripts, and a check for secrets in logs."""
 
+import gc
 import os
 from collections.abc import Iterator
 
@@ -10,7 +11,7 @@ from beehive.environment import Environment
 from tests.support.fakes.virtual_time import VirtualLoop, virtual_environment
 from tests.support.servers.secret_leaks import leaked_secrets
 
-pytest_plugins = ["tests.support.timeouts"]
+pytest_plugins = ["tests.support.durations", "tests.support.timeouts"]
 
 # Hypothesis' timings depend on the load of the machine, not on the product.
 # Examples are generated from a fixed seed, so that a change fails only for its own faults. `make test-all` explores.
@@ -27,18 +28,14 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--rewrite", action="store_true", help="regenerate the transcripts in tests/scenarios")
 
 
-LONG = ("tests/unit/modules/demo/", "tests/unit/modules/informer/", "tests/unit/modules/upgrader/")
-"""Test directories that use real sockets, disks and processes. All of their tests are marked as long."""
-
-
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    for item in items:
-        if any(directory in item.path.as_posix() for directory in LONG):
-            item.add_marker(pytest.mark.long)
+def pytest_collection_finish() -> None:
+    """Keep the collected tests out of garbage collections, each of which would otherwise walk them all."""
+    gc.collect()
+    gc.freeze()
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "long: left out of `make check`, which must stay quick; `make test` runs it")
+    config.addinivalue_line("markers", "long: set from tests/durations.json; left out of `make check`")
     config.addinivalue_line("markers", "exhaustive: left out of `make test`; `make test-all` runs it")
     config.addinivalue_line("markers", "virtual_time: run on a loop that leaps from timer to timer")
 

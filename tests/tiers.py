@@ -5,6 +5,7 @@
 counts as failed, with a message that says what to install. To add a tier, add an entry to ``TIERS``.
 
 With ``--resume``, each tier leaves out the tests that have passed in an earlier run (``tests/support/progress.py``).
+With ``--shard``, only a part of the files runs (``tests/support/shards.py``).
 """
 
 import argparse
@@ -23,7 +24,7 @@ from pathlib import Path
 from typing import IO
 from xml.etree import ElementTree
 
-from tests.support import progress, stopping
+from tests.support import progress, shards, stopping
 from tests.support.servers import build
 from tests.support.servers.go import BuildError, install_go
 
@@ -83,7 +84,7 @@ _HOST_PROGRAMS = {
 TIERS = {
     "unit": Tier(
         ("tests/unit", "tests/scenarios", "tests/architecture", "tests/compat"),
-        checks=("ruff format --check -q .", "ruff check -q .", "lint-imports", "mypy"),
+        checks=("ruff format --check -q .", "ruff check -q .", "lint-imports", "mypy", "python -m tests.architecture.complexity"),
     ),
     "integration": Tier(
         ("tests/integration",),
@@ -198,25 +199,25 @@ def run(name: str, tier: Tier, expression: str, exhaustive: bool = False, logs: 
     return _test(name, tier, expression, exhaustive, logs)
 
 
-def run_all(names: Sequence[str], expression: str, exhaustive: bool, logs: Path | None = None) -> dict[str, str]:
+def run_all(tiers: Mapping[str, Tier], expression: str, exhaustive: bool, logs: Path | None = None) -> dict[str, str]:
     """Run the tiers in order, with the first background tier beside the others. Return each tier's result."""
-    beside = next((name for name in names if TIERS[name].background), "") if len(names) > 1 else ""
+    beside = next((name for name in tiers if tiers[name].background), "") if len(tiers) > 1 else ""
     with ThreadPoolExecutor() as pool, tempfile.TemporaryFile("w+", errors="replace") as output:
         started: Future[str] | None = None
         if beside:
             with contextlib.suppress(CannotRunError):  # it then takes its turn, and `run` reports the problem
-                prepare(beside, TIERS[beside])
-                started = pool.submit(_test, beside, TIERS[beside], expression, exhaustive, logs, output)
+                prepare(beside, tiers[beside])
+                started = pool.submit(_test, beside, tiers[beside], expression, exhaustive, logs, output)
         results = {
-            name: run(name, TIERS[name], expression, exhaustive, logs)
-            for name in names
+            name: run(name, tiers[name], expression, exhaustive, logs)
+            for name in tiers
             if not (started and name == beside) and not stopping.STOPPED.is_set()
         }
         if started:
             results[beside] = started.result()
             output.seek(0)
             sys.stdout.write(f"== {beside}\n{output.read()}")
-    return {name: results[name] for name in names if name in results}
+    return {name: results[name] for name in tiers if name in results}
 
 
 def _test(
@@ -284,6 +285,24 @@ def succeeded(results: Mapping[str, str]) -> bool:
     return "passed" in results.values() and set(results.values()) <= {"passed", "nothing selected"}
 
 
+def split_into(count: int, tiers: Mapping[str, Tier]) -> shards.Split:
+    """Split the files of these tiers into shards. A tier with several workers is taken to use both cores."""
+    seconds = {}
+    for tier in tiers.values():
+        speed = 2 if tier.workers else 1
+        seconds |= {file: alone / speed for file, alone in shards.seconds_by_file(tier.directories).items()}
+    return shards.Split(seconds, count)
+
+
+def limit_to(files: Sequence[str], tiers: Mapping[str, Tier]) -> dict[str, Tier]:
+    """Return the tiers that have any of these files, each with only those."""
+    limited = {}
+    for name, tier in tiers.items():
+        if own := sorted(file for file in files if any(map(Path(file).is_relative_to, tier.directories))):
+            limited[name] = replace(tier, directories=tuple(own))
+    return limited
+
+
 def main(arguments: Sequence[str]) -> int:
     """Run the tiers named in ``arguments``. Return 0 if all passed."""
     parser = argparse.ArgumentParser(prog="make test")
@@ -291,20 +310,32 @@ def main(arguments: Sequence[str]) -> int:
     parser.add_argument("-k", dest="expression", default="")
     parser.add_argument("--all", action="store_true", help="include the exhaustive tests")
     parser.add_argument("--resume", choices=progress.RESUME, help="the source whose earlier passes are not repeated")
+    parser.add_argument("--shard", type=shards.parse, help="run only this part of the files, such as 2/5")
     asked = parser.parse_args(arguments)
+    if asked.shard and (asked.tiers or asked.expression or asked.resume == "any" or not asked.all):
+        parser.error("a shard of make test-all runs whole on one source: leave out TIERS, K and RESUME=any")
     asked.tiers = ["integration" if name == "real" else name for name in asked.tiers]  # its former name
     if unknown := [name for name in asked.tiers if name not in TIERS]:
         parser.error(f"{unknown[0]} is not a tier: choose from {', '.join(TIERS)}")
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # or each of the many processes would compile the project again
     if asked.all:
         os.environ.update(EXHAUSTIVE | dict(os.environ))
-    names = dict.fromkeys(asked.tiers or default_tiers())
+    tiers, split = {name: TIERS[name] for name in asked.tiers or default_tiers()}, None
+    if asked.shard:
+        tiers = {name: tier for name, tier in TIERS.items() if not tier.variables}  # the same on every machine
+        split = split_into(asked.shard.of, tiers)
+        tiers = limit_to(split.files[asked.shard.number], tiers)
+        sys.stdout.write(f"{split.forecast(asked.shard.number)}\n")
     logs = progress.DIRECTORY / ("test-all" if asked.all else "test") if asked.resume else None
     warning = progress.open_logs(logs, asked.resume) if logs else ""
     with stopping.stoppable():
-        results = run_all(list(names), asked.expression, asked.all, logs)
+        results = run_all(tiers, asked.expression, asked.all, logs)
     sys.stdout.writelines(f"{line}\n" for line in (*TIMES, warning, *FAILURES, summary(results)) if line)
-    return 0 if succeeded(results) and not stopping.STOPPED.is_set() else 1
+    passed = succeeded(results) and not stopping.STOPPED.is_set()
+    if split:
+        split.record(asked.shard.number, passed=passed)
+        sys.stdout.write(f"{split.summary()}\n")
+    return 0 if passed else 1
 
 
 if __name__ == "__main__":

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests import TOP, tiers
-from tests.support import progress
+from tests.support import durations, progress, shards
 from tests.tiers import CannotRunError, Tier
 
 
@@ -144,8 +144,8 @@ def test_failed_check_fails_tier_unless_tests_are_selected(project: Path) -> Non
     assert tiers.run("unit", tier, "nothing_like_it") == "nothing selected"
 
 
-@pytest.mark.parametrize("arguments", [["units"], ["unit", "hots"]])
-def test_unknown_tier_is_usage_error(arguments: list[str]) -> None:
+@pytest.mark.parametrize("arguments", [["units"], ["unit", "hots"], ["--all", "--shard", "6/5"], ["--all", "--shard", "1/5", "unit"]])
+def test_unknown_tier_or_shard_is_usage_error(arguments: list[str]) -> None:
     done = subprocess.run(
         [sys.executable, "-m", "tests.tiers", *arguments], capture_output=True, text=True, check=False
     )
@@ -162,7 +162,7 @@ def test_background_tier_runs_beside_the_others_and_its_failure_counts(project, 
     (project / "test_second.py").write_text("def test_fails():\n    open('begun', 'w').close()\n    assert False\n")
     first, second = Tier(("test_first.py",), workers=0), Tier(("test_second.py",), workers=0, background=True)
     monkeypatch.setattr(tiers, "TIERS", {"first": first, "second": second})
-    assert tiers.run_all(["first", "second"], "", False) == {"first": "passed", "second": "failed: pytest"}
+    assert tiers.run_all(tiers.TIERS, "", False) == {"first": "passed", "second": "failed: pytest"}
     assert "test_fails" in capfd.readouterr().out.partition("== second")[2]
 
 
@@ -231,3 +231,42 @@ def test_stopped_run_cleans_up_and_names_what_did_not_run(project):
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout.splitlines()[-1]) == (1, "tiers: first stopped; not run: second")
     assert (project / "cleaned").exists()
+
+
+def test_shards_run_each_file_once_and_count_only_for_their_source(project, monkeypatch, capfd):
+    def run(shard, source):
+        monkeypatch.setattr(progress, "source_digest", lambda: source)
+        code = tiers.main(["--all", "--resume", "same", "--shard", shard])
+        return code, capfd.readouterr().out.splitlines()[-1].partition("on this source: ")[2]
+
+    (project / "test_it.py").write_text(COUNTING)
+    (project / "test_other.py").write_text("def test_good(): open('runs', 'a').write('o')\n")
+    monkeypatch.setattr(tiers, "TIERS", {"only": Tier((".",), workers=0)})
+    monkeypatch.setattr(tiers, "EXHAUSTIVE", {})
+    monkeypatch.setattr(progress, "DIRECTORY", project / "progress")
+    assert run("2/2", "first") == (0, "2; left: 1")
+    assert run("1/2", "first") == (1, "2; left: 1")
+    (project / "repaired").touch()
+    assert run("1/2", "first") == (0, "1, 2; left: none")
+    assert (project / "runs").read_text() == "ox"
+    assert run("1/2", "second") == (0, "1; left: 2")
+
+
+def test_shards_are_balanced_and_an_edit_during_the_run_voids_a_pass(tmp_path, monkeypatch):
+    monkeypatch.setattr(progress, "DIRECTORY", tmp_path)
+    monkeypatch.setattr(progress, "source_digest", iter(["before", "after"]).__next__)
+    split = shards.Split({"a": 600, "b": 3000, "c": 1200}, 2)
+    assert split.files == {1: ["b"], 2: ["c", "a"]}
+    assert ["use more shards" in split.forecast(number) for number in (1, 2)] == [True, False]
+    split.record(1, passed=True)
+    assert split.summary().endswith("none; left: 1, 2")
+
+
+def test_durations_follow_the_last_passes():
+    slow, quick, failed = (
+        f"tests/architecture/test_tiers.py::{name}"
+        for name in ("test_hosts_tier_needs_root", "test_tier_directories_exist", "test_summary_line_and_exit_code")
+    )
+    known = {quick: 9.0, failed: 4.0, "tests/gone.py::test_it": 9.0}
+    logged = [(f"{slow}[a]", "passed", 1), (f"{slow}[b]", "passed", 3), (quick, "passed", 0), (failed, "failed", 300)]
+    assert durations.merge(known, (progress.Entry(*one) for one in logged)) == {slow: 2.0, failed: 4.0}

@@ -1,0 +1,68 @@
+"""The measured time of each test function, by which `make check` chooses its tests and `make test-all` its shards.
+
+`make durations` runs this module, which updates `tests/durations.json` from the logs of the last runs. As a pytest
+plugin, it marks the slow tests `long`. A test that has not been measured counts as quick.
+"""
+
+import json
+import statistics
+import sys
+from collections import defaultdict
+from collections.abc import Iterable, Mapping
+
+import pytest
+
+from tests import TOP
+from tests.support import progress
+
+FILE = TOP / "tests/durations.json"
+LONG = 0.1
+"""The seconds for one case from which a test is recorded, and left out of `make check`."""
+
+
+def function_of(node_id: str) -> str:
+    """Return a test's ID without its parameters."""
+    return node_id.partition("[")[0]
+
+
+def load() -> dict[str, float]:
+    """Return the mean seconds of one case, by the ID of its function."""
+    files = json.loads(FILE.read_text())
+    return {f"{file}::{name}": seconds for file, tests in files.items() for name, seconds in tests.items()}
+
+
+def merge(known: Mapping[str, float], entries: Iterable[progress.Entry]) -> dict[str, float]:
+    """Return the durations with those of the tests that passed, and without quick tests and those that are gone."""
+    cases = defaultdict(list)
+    for name, seconds in {one.name: one.seconds for one in entries if one.outcome == progress.PASSED}.items():
+        cases[function_of(name)].append(seconds)
+    merged = {**known, **{name: statistics.mean(times) for name, times in cases.items()}}
+    return {name: round(seconds, 1) for name, seconds in merged.items() if seconds >= LONG and _exists(name)}
+
+
+def _exists(function: str) -> bool:
+    file, name, *_ = function.split("::")
+    text = (TOP / file).read_text() if (TOP / file).exists() else ""
+    return name in text or " import *" in text  # The contract tests are imported so.
+
+
+def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+    slow = load()
+    for item in items:
+        if function_of(item.nodeid) in slow:
+            item.add_marker(pytest.mark.long)
+
+
+def main() -> None:
+    logs = sorted(progress.DIRECTORY.glob("test*/*.jsonl"), key=lambda log: log.stat().st_mtime)
+    if not logs:
+        sys.exit("No test has been timed in this checkout. Run `make test` or `make test-all` first.")
+    files = defaultdict(dict)
+    for function, seconds in merge(load(), (entry for log in logs for entry in progress.read(log))).items():
+        file, _, name = function.partition("::")
+        files[file][name] = seconds
+    FILE.write_text(json.dumps(files, indent=1, sort_keys=True) + "\n")
+
+
+if __name__ == "__main__":
+    main()
