@@ -22,6 +22,7 @@ STORED = {
     "kubeadm": {"kubeadm-unfinished", "backup-manifest", *KEADM},
     "packages": {"journal", "package-transaction", "package-unfinished", "backup-manifest", *KEADM},
     "hooks": {"journal", *KEADM},
+    "reboot": {"journal", *KEADM},
 }
 
 
@@ -58,7 +59,7 @@ def without_zeros(value):
     return [without_zeros(one) for one in value] if isinstance(value, list) else value
 
 
-@pytest.mark.parametrize("kind", ["pull", "configuration"])
+@pytest.mark.parametrize("kind", ["pull", "configuration", "reboot"])
 def test_jobs_are_read_whole(old, kind):
     jobs = old.recorded(f"kinds/{kind}/jobs.json")
     assert jobs
