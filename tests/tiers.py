@@ -84,7 +84,13 @@ _HOST_PROGRAMS = {
 TIERS = {
     "unit": Tier(
         ("tests/unit", "tests/scenarios", "tests/architecture", "tests/compat"),
-        checks=("ruff format --check -q .", "ruff check -q .", "lint-imports", "mypy", "python -m tests.architecture.complexity"),
+        checks=(
+            "ruff format --check -q .",
+            "ruff check -q .",
+            "lint-imports",
+            "mypy",
+            "python -m tests.architecture.complexity",
+        ),
     ),
     "integration": Tier(
         ("tests/integration",),
@@ -318,6 +324,7 @@ def main(arguments: Sequence[str]) -> int:
     if unknown := [name for name in asked.tiers if name not in TIERS]:
         parser.error(f"{unknown[0]} is not a tier: choose from {', '.join(TIERS)}")
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # or each of the many processes would compile the project again
+    os.environ.setdefault("GOGC", "400")  # The servers then use more memory and less CPU.
     if asked.all:
         os.environ.update(EXHAUSTIVE | dict(os.environ))
     tiers, split = {name: TIERS[name] for name in asked.tiers or default_tiers()}, None

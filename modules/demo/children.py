@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import ssl
 import subprocess
 import sys
 import time
@@ -70,17 +71,27 @@ def command(*arguments: str, environment: Mapping[str, str] | None = None) -> st
     return done.stdout
 
 
+def http_get(url: str, timeout: float = 10) -> httpx.Response:
+    """Request a child's plain HTTP port, without the CA bundle that `httpx.get` would load for every poll."""
+    return httpx.get(url, timeout=timeout, trust_env=False, verify=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+
+
+def pause_after_poll(began: float, at_least: float) -> None:
+    """Sleep longer after an expensive poll, so that polling leaves the CPU to the process that it waits for."""
+    time.sleep(max(at_least, min(2 * (time.monotonic() - began), 0.5)))
+
+
 def wait_until(condition: Callable[[], T], seconds: float, what: str, *children: Child) -> T:
     """Poll `condition` until it returns a true value. Raise RuntimeFailedError on timeout or if a child exits."""
     end = time.monotonic() + seconds
-    while time.monotonic() < end:
+    while (began := time.monotonic()) < end:
         for child in children:
             child.must_run()
         with contextlib.suppress(OSError, httpx.HTTPError):
             found = condition()
             if found:
                 return found
-        time.sleep(0.05)
+        pause_after_poll(began, 0.05)
     logs = "\n".join(f"  {child.name}:\n{tail(child.log)}" for child in children)
     raise RuntimeFailedError(f"{what} did not happen within {seconds:g} s.\n{logs}")
 

@@ -7,9 +7,7 @@ import weakref
 from pathlib import Path
 from typing import Any
 
-import httpx
-
-from modules.demo.children import COMMAND, Child, command, wait_until
+from modules.demo.children import COMMAND, Child, command, http_get, wait_until
 
 
 def reserved_port(holder: object) -> int:
@@ -58,7 +56,7 @@ class Cloud:
 
     def readyz(self) -> str:
         """Return the response of `/readyz?verbose`."""
-        return httpx.get(f"http://{self._admin()}/readyz?verbose", timeout=10, trust_env=False).text
+        return http_get(f"http://{self._admin()}/readyz?verbose").text
 
     def end(self) -> None:
         """Stop the process."""
@@ -73,7 +71,7 @@ class Cloud:
         return (self.directory / "data" / "admin.address").read_text(encoding="utf-8").strip()
 
     def _is_ready(self) -> bool:
-        return httpx.get(f"http://{self._admin()}/readyz", timeout=10, trust_env=False).status_code == 200
+        return http_get(f"http://{self._admin()}/readyz").status_code == 200
 
     def _settings(self) -> dict[str, Any]:
         return {

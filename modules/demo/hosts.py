@@ -9,11 +9,9 @@ import time
 from pathlib import Path
 from typing import Any
 
-import httpx
-
 from beehive.config import Source, load
 from beehive.errors import BeehiveError
-from modules.demo.children import COMMAND, Child, command
+from modules.demo.children import COMMAND, Child, command, http_get
 from modules.demo.cloud import Cloud
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host as UpgraderHost
@@ -191,7 +189,7 @@ class Host:
     def is_connected(self) -> bool:
         """Return whether the agent has a session with the cloud."""
         address = (self.directory / "var/lib/beehive/admin.address").read_text(encoding="utf-8").strip()
-        return httpx.get(f"http://{address}/readyz", timeout=5, trust_env=False).status_code == 200
+        return http_get(f"http://{address}/readyz", timeout=5).status_code == 200
 
     def is_upgrading(self) -> bool:
         """Return whether keadm has a record without a result, meaning that it is replacing or verifying the binary."""

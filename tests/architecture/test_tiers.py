@@ -144,7 +144,9 @@ def test_failed_check_fails_tier_unless_tests_are_selected(project: Path) -> Non
     assert tiers.run("unit", tier, "nothing_like_it") == "nothing selected"
 
 
-@pytest.mark.parametrize("arguments", [["units"], ["unit", "hots"], ["--all", "--shard", "6/5"], ["--all", "--shard", "1/5", "unit"]])
+@pytest.mark.parametrize(
+    "arguments", [["units"], ["unit", "hots"], ["--all", "--shard", "6/5"], ["--all", "--shard", "1/5", "unit"]]
+)
 def test_unknown_tier_or_shard_is_usage_error(arguments: list[str]) -> None:
     done = subprocess.run(
         [sys.executable, "-m", "tests.tiers", *arguments], capture_output=True, text=True, check=False

@@ -42,8 +42,7 @@ def merge(known: Mapping[str, float], entries: Iterable[progress.Entry]) -> dict
 
 def _exists(function: str) -> bool:
     file, name, *_ = function.split("::")
-    text = (TOP / file).read_text() if (TOP / file).exists() else ""
-    return name in text or " import *" in text  # The contract tests are imported so.
+    return (TOP / file).exists() and name in (TOP / file).read_text()
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:

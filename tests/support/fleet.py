@@ -36,7 +36,7 @@ class Fleet:
     def __init__(self, server: ApiServer, registry: Registry, build: Build, directory: Path) -> None:
         self.server, self.registry, self._build, self._directory = server, registry, build, directory
         self.hosts: dict[str, Host] = {}
-        server.kubectl("apply", "-f", "-", stdin=beehive("crd").stdout)
+        server.kubectl("apply", "-f", str(TOP / "configs/crd/nodeupgradejobs.yaml"))
         server.kubectl("wait", "--for=condition=Established", "crd/nodeupgradejobs.operations.kubeedge.io")
         token = server.service_account_token("beehive", "kubeedge", TOP / "configs" / "rbac.yaml")
         (directory / "token").write_text(token)
@@ -93,14 +93,14 @@ class Fleet:
         self.server.apply({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", "metadata": metadata})
 
     def job(self, name: str) -> Any:
-        return json.loads(self.server.kubectl("get", "nuj", name, "-o", "json"))
+        return self.server.get(f"/apis/operations.kubeedge.io/v1alpha2/nodeupgradejobs/{name}")
 
     def entries(self, name: str) -> dict[str, Any]:
         """Return a job's status entries by node name."""
         return {entry["nodeName"]: entry for entry in self.job(name).get("status", {}).get("nodeStatus", [])}
 
     def node(self, name: str) -> Any:
-        return json.loads(self.server.kubectl("get", "node", name, "-o", "json"))
+        return self.server.get(f"/api/v1/nodes/{name}")
 
     def apply_job(self, name: str, **spec: Any) -> None:
         """Create a job with `kubectl apply`."""

@@ -17,6 +17,7 @@ from pathlib import Path
 import httpx
 import pytest
 
+from modules.demo.children import http_get
 from modules.demo.cloud import Cloud
 from tests.support.fakes.edges import names
 from tests.support.rollout import RolloutEnvironment
@@ -85,7 +86,7 @@ class Replicas:
 def connected(cloud: Cloud) -> int:
     """Return the number of connected nodes from the cloud's metrics, or -1 if it does not respond."""
     try:
-        text = httpx.get(f"http://{cloud._admin()}/metrics", timeout=5, trust_env=False).text
+        text = http_get(f"http://{cloud._admin()}/metrics", timeout=5).text
     except (OSError, httpx.HTTPError):
         return -1
     line = next(one for one in text.splitlines() if one.startswith('beehive_connected_nodes{peer="beehive"}'))

@@ -5,9 +5,7 @@ import os
 import re
 import shutil
 
-import httpx
-
-from modules.demo.children import wait_until
+from modules.demo.children import http_get, wait_until
 from modules.demo.cloud import reserved_port
 from tests.support.fleet import NEW, OLD, REPOSITORY, assert_runs
 from tests.support.servers.images import installation_package
@@ -64,6 +62,6 @@ def test_download_resumes_at_a_new_leader_and_a_refused_image_comes_from_the_reg
 def read_from(host):
     """Return the bytes that the agent has downloaded, by kind of source."""
     address = (host.directory / "var/lib/beehive/admin.address").read_text().strip()
-    text = httpx.get(f"http://{address}/metrics", timeout=30, trust_env=False).text
+    text = http_get(f"http://{address}/metrics", timeout=30).text
     found = re.findall(r'^beehive_download_bytes_total\{source="(\w+)"\} (\S+)', text, re.MULTILINE)
     return {source: float(size) for source, size in found}

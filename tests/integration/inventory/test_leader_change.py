@@ -5,9 +5,9 @@ import os
 import sys
 import time
 
-import httpx
 import pytest
 
+from modules.demo.children import http_get
 from tests.support.fakes.edges import edge_node, names
 from tests.support.rollout import RolloutEnvironment
 
@@ -18,7 +18,7 @@ OFFLINE_AFTER = 60 + len(NODES) // 40
 
 def sessions(cloud):
     address = next(cloud.directory.rglob("admin.address")).read_text().strip()
-    lines = httpx.get(f"http://{address}/metrics", timeout=60, trust_env=False).text.splitlines()
+    lines = http_get(f"http://{address}/metrics", timeout=60).text.splitlines()
     return sum(float(line.split()[-1]) for line in lines if line.startswith("beehive_connected_nodes{"))
 
 

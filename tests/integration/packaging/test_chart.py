@@ -12,6 +12,7 @@ import httpx
 import pytest
 import yaml
 
+from modules.demo.children import http_get
 from modules.demo.hosts import Host
 from shipping.manifests import CHART
 from tests.support.servers.apiserver import ApiServer
@@ -148,7 +149,7 @@ class Pod:
         """Run this probe as the kubelet would, and return whether it succeeds."""
         path = self._probes[name]
         try:
-            return httpx.get(f"http://127.0.0.1:{self._admin}{path}", timeout=10, trust_env=False).status_code == 200
+            return http_get(f"http://127.0.0.1:{self._admin}{path}").status_code == 200
         except httpx.HTTPError:
             return False
 

@@ -5,9 +5,7 @@ import json
 import shutil
 import subprocess
 
-import httpx
-
-from modules.demo.children import wait_until
+from modules.demo.children import http_get, wait_until
 from tests.support.fleet import NEW, OLD, REPOSITORY, assert_runs
 from tests.support.servers.images import installation_package
 from tests.support.servers.standins import Variant
@@ -67,7 +65,7 @@ def test_two_hosts_with_one_identity_are_reported_and_not_upgraded(fleet):
     clone.start_agent()
     wait_until(lambda: "DuplicateIdentity" in fleet.server.kubectl("describe", "node", "edge-1"), 60, "the Event")
     address = (fleet.cloud.directory / "data/admin.address").read_text().strip()
-    assert "beehive_duplicate_identities 1.0" in httpx.get(f"http://{address}/metrics", trust_env=False).text
+    assert "beehive_duplicate_identities 1.0" in http_get(f"http://{address}/metrics").text
     fleet.apply_job("north", nodeNames=["edge-1"], failureTolerate="0")
     fleet.wait_for_end("north", "Failed")
     entry = fleet.entries("north")["edge-1"]

@@ -30,7 +30,8 @@ class Namespace:
         self, *argv: str | Path, stdin: str = "", environment: Mapping[str, str] | None = None, timeout: float = 330
     ) -> subprocess.CompletedProcess[str]:
         """Run a command in the namespace with a clean environment: no proxy setting of this machine applies."""
-        clean = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": str(self._directory), **(environment or {})}
+        clean = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": str(self._directory), "GOGC": "400"}
+        clean |= environment or {}
         return subprocess.run(
             [*self.enter, *argv], input=stdin, env=clean, capture_output=True, text=True, timeout=timeout, check=False
         )
@@ -42,7 +43,7 @@ class Namespace:
 
     def start(self, name: str, *argv: str | Path) -> Daemon:
         """Start a server in the namespace; it is stopped by `close`."""
-        clean = ("env", "-i", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", f"HOME={self._directory}")
+        clean = ("env", "-i", "GOGC=400", "PATH=/usr/sbin:/usr/bin:/sbin:/bin", f"HOME={self._directory}")
         daemon = Daemon(name, [*self.enter, *clean, *argv], self._directory)
         self._daemons.append(daemon)
         daemon.start()

@@ -10,9 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-import httpx
-
-from modules.demo.children import COMMAND, Child, wait_until
+from modules.demo.children import COMMAND, Child, http_get, wait_until
 from modules.demo.cloud import Cloud
 from tests import TOP
 from tests.support.servers.apiserver import ApiServer
@@ -134,7 +132,7 @@ def memory(cloud: Cloud) -> int:
 def counted(cloud: Cloud) -> dict[str, int]:
     """Return the counters of the cloud's etcdmanager from its metrics."""
     address = (cloud.directory / "data" / "admin.address").read_text(encoding="utf-8").strip()
-    text = httpx.get(f"http://{address}/metrics", timeout=10, trust_env=False).text
+    text = http_get(f"http://{address}/metrics").text
     return {what: int(float(number)) for what, number in COUNTED.findall(text)}
 
 

@@ -10,6 +10,7 @@ import uuid
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
+from modules.demo.children import pause_after_poll
 from tests.support.hosts import groups, remains
 from tests.support.hosts.network import Network
 from tests.support.hosts.root import HostsError
@@ -288,11 +289,13 @@ def wait_until(
 
 
 def _until(condition: Callable[[], object], what: str, seconds: float, seen: Callable[[], str] = str) -> None:
-    deadline = time.monotonic() + seconds
+    began = time.monotonic()
+    deadline = began + seconds
     while not condition():
         if time.monotonic() > deadline:
             raise HostsError(f"not within {seconds:g} s: {what}. {seen()}")
-        time.sleep(_POLL)
+        pause_after_poll(began, _POLL)
+        began = time.monotonic()
 
 
 def _child_of(pid: int) -> int:

@@ -5,10 +5,9 @@ import re
 from pathlib import Path
 from typing import Any
 
-import httpx
 import msgspec
 
-from modules.demo.children import COMMAND, Child
+from modules.demo.children import COMMAND, Child, http_get
 from modules.demo.cloud import Cloud
 from tests.support.rollout import RolloutEnvironment
 from tests.support.servers.nats import NatsCluster
@@ -40,7 +39,7 @@ def add_hub(field: RolloutEnvironment, nats: NatsCluster, **cloudhub: Any) -> Hu
 
 def metric(process: Cloud, name: str) -> float:
     """Return the sum of the series that begin like this."""
-    text = httpx.get(f"http://{process._admin()}/metrics", timeout=120, trust_env=False).text
+    text = http_get(f"http://{process._admin()}/metrics", timeout=120).text
     return sum(float(value) for value in re.findall(rf"^{re.escape(name)}\S* (\S+)$", text, re.MULTILINE))
 
 

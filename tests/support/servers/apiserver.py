@@ -111,7 +111,7 @@ class ApiServer:
 
     def remove(self) -> None:
         """Stop the server and its etcd, and delete their data."""
-        self.process.stop(2)
+        self.process.kill()
         self.etcd.remove()
 
     def request(
@@ -131,6 +131,12 @@ class ApiServer:
         except urllib.error.HTTPError as refusal:
             with refusal:
                 return HttpResponse(refusal.code, refusal.read())
+
+    def get(self, path: str) -> Any:
+        """Return an object, which must exist. Prefer this to kubectl in a poll, because it starts no process."""
+        response = self.request("GET", path)
+        assert response.status == 200, response.body
+        return response.json()
 
     def tls(self) -> ssl.SSLContext:
         """Return a TLS context that trusts only this server."""
@@ -162,6 +168,7 @@ class ApiServer:
         environment = {
             "HOME": str(self._directory),
             "PATH": "/usr/bin:/bin",
+            "GOGC": "400",
             "KUBECONFIG": str(kubeconfig or self.kubeconfig),
         }
         return subprocess.run(

@@ -15,6 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
 from modules.bridge.config import Config
+from modules.demo.children import http_get
 from modules.demo.cloud import reserved_port
 from tests import TOP
 from tests.support.servers.build import NATS
@@ -62,7 +63,7 @@ class NatsCluster:
 
     def _monitor(self, number: int, page: str) -> Any:
         try:
-            return httpx.get(f"http://127.0.0.1:{self._ports[number][2]}/{page}", trust_env=False, timeout=30).json()
+            return http_get(f"http://127.0.0.1:{self._ports[number][2]}/{page}", timeout=30).json()
         except httpx.TransportError:
             return None
 

@@ -9,6 +9,7 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TypeVar
 
+from modules.demo.children import pause_after_poll
 from modules.demo.cloud import reserved_port
 
 T = TypeVar("T")
@@ -102,7 +103,7 @@ class Daemon:
                 raise kind(f"{self.name} ended before it was ready:\n{self.tail()}")
             if time.monotonic() > end:
                 raise StartError(f"{self.name} was not ready after {seconds:g} s:\n{self.tail()}")
-            time.sleep(0.02)
+            time.sleep(0.1)
 
     def tail(self, characters: int = 3000) -> str:
         """Return the end of the log."""
@@ -176,9 +177,10 @@ def wait_until(check: Callable[[], T], seconds: float, what: str, pause: float =
     """Poll ``check`` and return its first true result. After ``seconds``, fail with its last result."""
     end = time.monotonic() + seconds
     while True:
+        began = time.monotonic()
         answer = check()
         if answer:
             return answer
         if time.monotonic() > end:
             raise AssertionError(f"not within {seconds:g} s: {what}; seen instead: {answer!r}")
-        time.sleep(pause)
+        pause_after_poll(began, pause)

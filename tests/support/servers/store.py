@@ -41,6 +41,8 @@ class Etcd:
             f"--data-dir={self.data}",
             "--unsafe-no-fsync",
             "--log-level=warn",
+            "--heartbeat-interval=40",
+            "--election-timeout=200",  # Even a single member waits for this before it elects itself.
         ]
         argv += [f"--listen-client-urls={client}", f"--advertise-client-urls={client}"]
         argv += [
@@ -71,5 +73,5 @@ class Etcd:
 
     def remove(self) -> None:
         """Stop the member and delete its data."""
-        self.process.stop()
+        self.process.kill()
         shutil.rmtree(self.data, ignore_errors=True)

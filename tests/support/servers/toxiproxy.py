@@ -7,6 +7,7 @@ from typing import Any
 
 import httpx
 
+from modules.demo.children import http_get
 from tests.support.servers.build import TOXIPROXY
 from tests.support.servers.processes import Daemon, with_free_ports
 
@@ -55,6 +56,6 @@ def toxiproxy(directory: Path) -> Iterator[httpx.Client]:
 
 def _answers(port: int) -> bool:
     try:
-        return httpx.get(f"http://127.0.0.1:{port}/version", trust_env=False).status_code == 200
+        return http_get(f"http://127.0.0.1:{port}/version").status_code == 200
     except httpx.TransportError:
         return False
