@@ -18,7 +18,7 @@ from modules.console.image.delta import DeltaMaker, StoredPatch
 from modules.console.image.release import place
 from modules.console.image.repository import Location, create_layout, opened
 from modules.console.output import serialized, table
-from modules.net.reference import parse_repository, tag_of, without_tag
+from modules.oci.reference import parse_repository, tag_of, without_tag
 
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 

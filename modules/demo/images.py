@@ -10,7 +10,7 @@ from typing import Any
 
 import msgspec
 
-from modules.net import oci
+from modules import oci
 
 Content = bytes | Path
 """The content of a file in the image, or the path of a local file with that content."""

@@ -5,8 +5,13 @@ from msgspec import Struct
 
 from beehive.api.limits import MAX_ARCHITECTURES
 from beehive.messages.images import Digests, DigestsResult, NoDigests
-from modules.net.oci import INDEX, INDEX_TYPES, MANIFEST, MANIFEST_TYPES
-from modules.net.reference import content_digest
+from modules.oci import INDEX, INDEX_TYPES, MANIFEST, MANIFEST_TYPES
+from modules.oci.model import (
+    Outline,
+    PartialPlatform,
+    PlatformEntry,
+)
+from modules.oci.reference import content_digest
 
 _DEFAULT_ARCHITECTURES = ("amd64", "arm64")
 """The architectures pinned for a single manifest, which names no platform. v1alpha1's `value` pins the same ones."""
@@ -40,23 +45,7 @@ class RegistryResponse(Struct, frozen=True):
     body: bytes = b""
 
 
-class _Platform(Struct, frozen=True):
-    architecture: str = ""
-    os: str = ""
-    variant: str = ""
-
-
-class _Entry(Struct, frozen=True):
-    platform: _Platform | None = None
-
-
-class _Document(Struct, frozen=True, rename="camel"):
-    media_type: str = ""
-    manifests: tuple[_Entry, ...] | None = None
-    layers: tuple[msgspec.Raw, ...] | None = None
-
-
-_document = msgspec.json.Decoder(_Document).decode
+_document = msgspec.json.Decoder(Outline).decode
 
 
 def parse_response(response: RegistryResponse, source: str, image: str) -> DigestsResult:
@@ -77,7 +66,7 @@ def parse_response(response: RegistryResponse, source: str, image: str) -> Diges
     return NoDigests(f"{source} did not return an image manifest")
 
 
-def _of_index(entries: tuple[_Entry, ...], digest: str, source: str, image: str) -> DigestsResult:
+def _of_index(entries: tuple[PlatformEntry, ...], digest: str, source: str, image: str) -> DigestsResult:
     platforms = [one.platform for one in entries if one.platform is not None and one.platform.os == "linux"]
     names = sorted({_name(one) for one in platforms if one.architecture.isascii() and one.architecture.isalnum()})
     if not names:
@@ -87,7 +76,7 @@ def _of_index(entries: tuple[_Entry, ...], digest: str, source: str, image: str)
     return Digests(dict.fromkeys(names, digest))
 
 
-def _name(platform: _Platform) -> str:
+def _name(platform: PartialPlatform) -> str:
     """Return the platform's key in a job's digests. Only 32-bit `arm` includes its variant; arm64 is always v8."""
     variant = platform.variant if platform.variant.isascii() and platform.variant.isalnum() else ""
     return f"{platform.architecture}/{variant}" if variant and platform.architecture == "arm" else platform.architecture

@@ -15,9 +15,9 @@ from beehive.router import Kinds
 from modules.digests.config import Config, checked
 from modules.digests.manifest import RegistryResponse, address, parse_response, repository
 from modules.digests.registry import fetch_manifest
-from modules.net.layout import Layout
-from modules.net.reference import parse_repository
-from modules.net.registry import ImageNotFoundError
+from modules.oci.layout import Layout
+from modules.oci.reference import parse_repository
+from modules.oci.registry import ImageNotFoundError
 
 _MAX_CONCURRENT_LOOKUPS = 8
 

@@ -15,9 +15,9 @@ from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.logins import Logins, ReadLogins, RegistryLogin
 from modules.informer.client import Client
 from modules.informer.responses import error_message, is_missing, succeeded
-from modules.net import credentials
-from modules.net.credentials import Credentials
-from modules.net.reference import Repository, parse_repository
+from modules.oci import credentials
+from modules.oci.credentials import Credentials
+from modules.oci.reference import Repository, parse_repository
 
 LABEL = "beehive/pull-secret"
 _TYPE, _KEY = "kubernetes.io/dockerconfigjson", ".dockerconfigjson"

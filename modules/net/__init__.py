@@ -1,4 +1,4 @@
-"""The network code that several modules share: proxy selection, trust stores, and the client for image registries.
+"""The network code that several modules share: proxy selection, trust stores, and HTTP.
 
 This is a library, not a module on the bus. It imports httpx only when a request is made.
 """

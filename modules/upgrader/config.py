@@ -11,7 +11,7 @@ from msgspec import Struct
 
 from beehive.config import Duration, Settings, Source, text_of
 from beehive.errors import RejectedError
-from modules.net.reference import parse_tagged
+from modules.oci.reference import parse_tagged
 
 PRESET_NAMES = ("edgecore", "kubelet", "kubernetes", "k3s", "k3s-agent", "rke2-server", "rke2-agent", "beehive")
 _TARGET_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")

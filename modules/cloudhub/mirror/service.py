@@ -12,7 +12,6 @@ from modules.cloudhub.metrics import MirrorUsage
 from modules.cloudhub.mirror.blob import Blob
 from modules.cloudhub.mirror.cache import BlobCache
 from modules.cloudhub.mirror.connections import Connections
-from modules.cloudhub.mirror.documents import Document
 from modules.cloudhub.mirror.errors import DeniedError
 from modules.cloudhub.mirror.grants import GrantSource
 from modules.cloudhub.mirror.image import Image
@@ -20,6 +19,7 @@ from modules.cloudhub.mirror.permissions import Grant
 from modules.cloudhub.mirror.shared_calls import CLOSED, SharedCalls
 from modules.cloudhub.mirror.sources import Sources
 from modules.cloudhub.mirror.transfer import Pacer
+from modules.oci.documents import Document
 
 
 class Wanted(Struct, frozen=True):

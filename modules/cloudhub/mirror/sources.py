@@ -7,18 +7,18 @@ from pathlib import Path
 from typing import Protocol
 
 from beehive.errors import RejectedError, UnavailableError
+from modules import oci
 from modules.cloudhub.config import Mirror
-from modules.cloudhub.mirror import documents
 from modules.cloudhub.mirror.blob import Blob, is_intact
 from modules.cloudhub.mirror.cache import BlobCache
 from modules.cloudhub.mirror.errors import DeniedError
 from modules.cloudhub.mirror.permissions import Grant
 from modules.cloudhub.mirror.shared_calls import SharedCalls
-from modules.net import credentials, oci, registry
-from modules.net.layout import Layout
-from modules.net.reference import Repository, matches
-from modules.net.referrers import referrers_index
-from modules.net.registry import ImageNotFoundError
+from modules.oci import credentials, documents, registry
+from modules.oci.layout import Layout
+from modules.oci.reference import Repository, matches
+from modules.oci.referrers import referrers_index
+from modules.oci.registry import ImageNotFoundError
 
 _ATTEMPTS = 4
 """How often in a row a blob's download may fail without progress."""

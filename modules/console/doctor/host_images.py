@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from beehive.errors import BeehiveError, RejectedError
 from modules.console.doctor.findings import Check, Finding
-from modules.net.reference import parse_repository
-from modules.net.registry import ImageNotFoundError
+from modules.oci.reference import parse_repository
+from modules.oci.registry import ImageNotFoundError
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.config import Config
 from modules.upgrader.staging.images import ImageRequest, RegistrySource, registry

@@ -10,12 +10,13 @@ import anyio.to_thread
 import msgspec
 
 from beehive.errors import RejectedError
+from modules import oci
 from modules.console.image.repository import Writer, describe
-from modules.net import oci
-from modules.net.reference import content_digest
-from modules.net.registry import ImageNotFoundError
+from modules.oci.manifest import read_document
+from modules.oci.model import Descriptor, Index
+from modules.oci.reference import content_digest
+from modules.oci.registry import ImageNotFoundError
 from modules.upgrader.staging.images.images import Images
-from modules.upgrader.staging.images.manifest import Descriptor, Index, read_document
 
 Json = dict[str, object]
 

@@ -8,15 +8,16 @@ from msgspec import Struct
 
 from beehive.errors import RejectedError
 from modules.console.image.repository import Writer, describe
-from modules.net.reference import tag_of
-from modules.net.registry import ImageNotFoundError
+from modules.oci.manifest import CONFIG, decode, read_document
+from modules.oci.model import Index
+from modules.oci.reference import tag_of
+from modules.oci.registry import ImageNotFoundError
 from modules.upgrader import presets
 from modules.upgrader.config import Target
 from modules.upgrader.staging.images import delta as artifact
 from modules.upgrader.staging.images.delta import Delta, Patch
 from modules.upgrader.staging.images.images import Images
 from modules.upgrader.staging.images.layers import Tree
-from modules.upgrader.staging.images.manifest import CONFIG, Index, decode, read_document
 from modules.upgrader.staging.images.request import ImageRequest, Limits, WantedFile
 from modules.upgrader.staging.images.resolver import Found, resolve_image
 from modules.upgrader.staging.images.unpack import Layer, extract, read_layer, read_tree

@@ -10,14 +10,13 @@ from typing import Any, Protocol
 import msgspec
 
 from beehive.errors import RejectedError
-from modules.net import registry
-from modules.net.credentials import credentials_for
-from modules.net.layout import NAMES, is_name
-from modules.net.oci import MANIFEST
-from modules.net.reference import Repository, content_digest
+from modules.oci import MANIFEST, registry
+from modules.oci.credentials import credentials_for
+from modules.oci.layout import NAMES, is_name
+from modules.oci.model import Descriptor
+from modules.oci.reference import Repository, content_digest
 from modules.upgrader.staging.images.images import Images
 from modules.upgrader.staging.images.layout import read_layout
-from modules.upgrader.staging.images.manifest import Descriptor
 from modules.upgrader.staging.images.registry import RegistryImages
 from modules.upgrader.staging.images.request import Limits
 from modules.upgrader.staging.images.sources import Access

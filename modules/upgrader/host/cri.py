@@ -17,7 +17,7 @@ from pure_protobuf.message import BaseMessage
 
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.logins import RegistryLogin
-from modules.net.reference import parse_repository
+from modules.oci.reference import parse_repository
 
 PIN_LABEL = "io.cri-containerd.pinned"
 _IMAGES = "/runtime.v1.ImageService"

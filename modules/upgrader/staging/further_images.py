@@ -15,7 +15,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.net.reference import DEFAULT_HOST, Tagged, parse_tagged, tag_of
+from modules.oci.reference import DEFAULT_HOST, Tagged, parse_tagged, tag_of
 from modules.upgrader.host import checks, resources
 from modules.upgrader.host.checks import CheckFailure, DiskSpace
 from modules.upgrader.host.files import digest_of

@@ -10,8 +10,8 @@ import msgspec
 
 from beehive.files import Files
 from beehive.messages.uplink import HubMirror
-from modules.net.reference import Repository
-from modules.net.registry import Tls
+from modules.oci.reference import Repository
+from modules.oci.registry import Tls
 from modules.upgrader.config import Config
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.staging.images import RegistrySource

@@ -17,8 +17,8 @@ from modules.cloudhub import metrics
 from modules.cloudhub.config import Mirror
 from modules.edgehub import identity
 from modules.net import trust
-from modules.net.reference import parse_repository
-from modules.net.registry import Tls
+from modules.oci.reference import parse_repository
+from modules.oci.registry import Tls
 from modules.upgrader.staging.images import Access, ImageRequest, RegistrySource, WantedFile, fetch
 from tests.support.hub.loopback import Hub, Secrets, hub
 

@@ -11,9 +11,9 @@ from urllib.parse import parse_qs
 
 import msgspec
 
-from modules.cloudhub.mirror import documents
-from modules.net import oci
-from modules.net.layout import NAMES
+from modules import oci
+from modules.oci import documents
+from modules.oci.layout import NAMES
 from tests.support.fakes.listener import listening
 from tests.support.upgrader.image_builder import REPOSITORY
 

@@ -12,7 +12,7 @@ _WITHOUT_THE_EXCLUDED = """
 import importlib, pkgutil, sys
 from shipping.contents import EDGE, EXCLUDED
 sys.modules.update(dict.fromkeys(EXCLUDED[EDGE]))
-for name in ("control", "edgehub", "net", "upgrader", "taskmanager.edge", "installer"):
+for name in ("control", "edgehub", "net", "oci", "upgrader", "taskmanager.edge", "installer"):
     for module in pkgutil.walk_packages(importlib.import_module(f"modules.{name}").__path__, f"modules.{name}."):
         if not module.name.endswith("__main__"):
             importlib.import_module(module.name)

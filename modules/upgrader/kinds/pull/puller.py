@@ -17,7 +17,7 @@ from beehive.backoff import doubling
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.logins import RegistryLogin
 from beehive.text import shortened
-from modules.net.reference import PodImage, parse_pod_image
+from modules.oci.reference import PodImage, parse_pod_image
 from modules.upgrader.config import Config
 from modules.upgrader.host.cri import Cri, UnsupportedError
 from modules.upgrader.kinds.pull import through_hub

@@ -11,7 +11,7 @@ import anyio.to_thread
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
-from modules.net.reference import PodImage
+from modules.oci.reference import PodImage
 from modules.upgrader.config import Config
 from modules.upgrader.host import checks, resources
 from modules.upgrader.host.checks import DiskSpace

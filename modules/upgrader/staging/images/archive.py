@@ -11,12 +11,13 @@ import anyio.to_thread
 import msgspec
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.net.oci import DOCKER_CONFIG, DOCKER_LAYER, DOCKER_MANIFEST
-from modules.net.reference import Repository, content_digest, parse_repository
-from modules.net.registry import ImageNotFoundError
+from modules.oci import DOCKER_CONFIG, DOCKER_LAYER, DOCKER_MANIFEST
+from modules.oci.manifest import CONFIG, decode
+from modules.oci.model import Descriptor
+from modules.oci.reference import Repository, content_digest, parse_repository
+from modules.oci.registry import ImageNotFoundError
 from modules.upgrader.staging.images.images import Images
 from modules.upgrader.staging.images.layout import LayoutImages, read_all
-from modules.upgrader.staging.images.manifest import CONFIG, Descriptor, decode
 from modules.upgrader.staging.images.request import Limits
 from modules.upgrader.staging.images.tar import TarReader
 from modules.upgrader.staging.images.unpack import Extent, open_extent

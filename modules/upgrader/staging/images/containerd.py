@@ -5,10 +5,10 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from modules.net.reference import Repository, Tagged
-from modules.net.registry import ImageNotFoundError
+from modules.oci.model import Descriptor
+from modules.oci.reference import Repository, Tagged
+from modules.oci.registry import ImageNotFoundError
 from modules.upgrader.staging.images.layout import DirectoryFiles, LayoutImages
-from modules.upgrader.staging.images.manifest import Descriptor
 from modules.upgrader.staging.images.request import Limits
 from modules.upgrader.staging.images.runtime import containerd_config, rancher
 from modules.upgrader.staging.images.runtime.files import RuntimeFiles

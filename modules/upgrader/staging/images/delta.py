@@ -11,9 +11,10 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError
-from modules.net import oci
-from modules.net.reference import check_digest
-from modules.upgrader.staging.images.manifest import Descriptor, decode
+from modules import oci
+from modules.oci.manifest import decode
+from modules.oci.model import Descriptor
+from modules.oci.reference import check_digest
 
 ARTIFACT_TYPE: Final = "application/vnd.beehive.delta.v1+json"
 PATCH_TYPE: Final = "application/vnd.beehive.delta.patch.v1.hdiff"

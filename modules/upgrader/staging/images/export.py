@@ -11,11 +11,11 @@ from pathlib import Path
 
 import msgspec
 
-from modules.net import oci
-from modules.net.layout import NAMES
-from modules.net.reference import content_digest
+from modules import oci
+from modules.oci.layout import NAMES
+from modules.oci.manifest import read_document
+from modules.oci.reference import content_digest
 from modules.upgrader.staging.images.decompress import CHUNK
-from modules.upgrader.staging.images.manifest import read_document
 from modules.upgrader.staging.images.unpack import Layer, open_extent
 
 

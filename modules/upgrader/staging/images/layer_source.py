@@ -10,13 +10,13 @@ import anyio.from_thread
 import anyio.to_thread
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.net.registry import ImageNotFoundError, RegistryUnavailableError
+from modules.oci.model import Descriptor
+from modules.oci.registry import ImageNotFoundError, RegistryUnavailableError
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.staging.images import partial, patcher
 from modules.upgrader.staging.images.containerd import StoreImages
 from modules.upgrader.staging.images.delta import Delta, Patch, best_patch, read_delta, tag_for
 from modules.upgrader.staging.images.images import Images
-from modules.upgrader.staging.images.manifest import Descriptor
 from modules.upgrader.staging.images.registry import RegistryImages
 from modules.upgrader.staging.images.request import DeltaUse, Limits
 from modules.upgrader.staging.images.resolver import Found

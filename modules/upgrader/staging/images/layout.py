@@ -7,11 +7,12 @@ import anyio.from_thread
 import anyio.to_thread
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.net.layout import NAMES, fit
-from modules.net.reference import Repository, check_digest, content_digest
-from modules.net.registry import ImageNotFoundError
+from modules.oci.layout import NAMES, fit
+from modules.oci.manifest import read_document
+from modules.oci.model import Descriptor, Index
+from modules.oci.reference import Repository, check_digest, content_digest
+from modules.oci.registry import ImageNotFoundError
 from modules.upgrader.staging.images.decompress import CHUNK, Measured
-from modules.upgrader.staging.images.manifest import Descriptor, Index, read_document
 from modules.upgrader.staging.images.request import Limits
 from modules.upgrader.staging.images.unpack import Extent, open_extent
 

@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import Final
 
 from beehive.errors import RejectedError
+from modules.oci.model import Descriptor
 from modules.upgrader.staging.images.install import make_directories
-from modules.upgrader.staging.images.manifest import Descriptor
 from modules.upgrader.staging.images.unpack import Extent
 
 _SUFFIX: Final = ".part"

@@ -5,19 +5,11 @@ import contextlib
 import msgspec
 
 from beehive.errors import RejectedError
-from modules.net.reference import check_digest, content_digest, parse_repository
-from modules.net.registry import ImageNotFoundError
+from modules.oci.manifest import check_manifest, choose, read_config, read_document
+from modules.oci.model import Config, Descriptor, Index, Manifest
+from modules.oci.reference import check_digest, content_digest, parse_repository
+from modules.oci.registry import ImageNotFoundError
 from modules.upgrader.staging.images.images import Images
-from modules.upgrader.staging.images.manifest import (
-    Config,
-    Descriptor,
-    Index,
-    Manifest,
-    check_manifest,
-    choose,
-    read_config,
-    read_document,
-)
 from modules.upgrader.staging.images.request import ImageRequest, Limits, Resolved
 
 _NESTED = 3

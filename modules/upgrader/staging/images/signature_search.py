@@ -15,12 +15,13 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.net.oci import MANIFEST_TYPES
-from modules.net.reference import check_digest, content_digest
-from modules.net.registry import ImageNotFoundError
+from modules.oci import MANIFEST_TYPES
+from modules.oci.manifest import decode, read_document
+from modules.oci.model import Descriptor, Index
+from modules.oci.reference import check_digest, content_digest
+from modules.oci.registry import ImageNotFoundError
 from modules.upgrader.staging.images.containerd import StoreImages
 from modules.upgrader.staging.images.images import Images
-from modules.upgrader.staging.images.manifest import Descriptor, Index, decode, read_document
 from modules.upgrader.staging.images.request import Evidence, ImageRequest, Signature
 from modules.upgrader.staging.images.resolver import Found
 from modules.upgrader.staging.images.signatures import IN_TOTO, SIGN_PREDICATE, SignatureError, Signers, check_signed

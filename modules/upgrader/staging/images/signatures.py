@@ -12,9 +12,10 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError
-from modules.net.reference import content_digest
+from modules.oci.manifest import read_document
+from modules.oci.model import Index
+from modules.oci.reference import content_digest
 from modules.upgrader.staging.images import ed25519ph
-from modules.upgrader.staging.images.manifest import Index, read_document
 from modules.upgrader.staging.images.request import Evidence, Signature
 
 if TYPE_CHECKING:

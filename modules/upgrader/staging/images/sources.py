@@ -8,8 +8,8 @@ from pathlib import Path
 
 import msgspec
 
-from modules.net.credentials import Credentials
-from modules.net.registry import Tls
+from modules.oci.credentials import Credentials
+from modules.oci.registry import Tls
 from modules.upgrader.staging.images.pace import Pace
 from modules.upgrader.staging.images.request import DeltaUse
 

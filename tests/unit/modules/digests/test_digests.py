@@ -19,7 +19,7 @@ from beehive.messages.images import Digests, DigestsResult, LookUpDigests, NoDig
 from modules.digests.config import Config
 from modules.digests.manifest import address, repository
 from modules.digests.module import DigestsModule
-from modules.net.oci import INDEX_TYPES, MANIFEST_TYPES, MAX_MANIFEST_BYTES
+from modules.oci import INDEX_TYPES, MANIFEST_TYPES, MAX_MANIFEST_BYTES
 from tests.support.fakes.listener import listening
 from tests.support.fakes.peers import alone
 from tests.vectors import vector

@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from modules.net.reference import Repository
+from modules.oci.reference import Repository
 from modules.upgrader.host.rancher import BOOLEANS, Options, is_true
 from modules.upgrader.staging.images.runtime import containerd_config
 from modules.upgrader.staging.images.runtime.files import RuntimeFiles, load_yaml

@@ -8,9 +8,9 @@ from urllib.parse import SplitResult, urlsplit
 from msgspec import Struct
 from msgspec.structs import replace
 
-from modules.net.credentials import Credentials, Login, canonical
-from modules.net.reference import Repository, address_of
-from modules.net.registry import Tls
+from modules.oci.credentials import Credentials, Login, canonical
+from modules.oci.reference import Repository, address_of
+from modules.oci.registry import Tls
 from modules.upgrader.staging.images.runtime.files import InvalidError, RuntimeFiles
 from modules.upgrader.staging.images.sources import RegistrySource
 

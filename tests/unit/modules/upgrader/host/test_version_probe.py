@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from beehive.errors import RejectedError
+from modules.oci import manifest
 from modules.upgrader.config import Target
 from modules.upgrader.host import kill, version_probe
 from modules.upgrader.host.version_probe import runs_from, version_in, version_of, version_of_running
-from modules.upgrader.staging.images import manifest
 
 
 @pytest.fixture

@@ -17,8 +17,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.net import challenge, error_text, http, proxy, trust
-from modules.net.credentials import Credentials
+from modules.net import http, proxy, trust
+from modules.oci import challenge, error_text
+from modules.oci.credentials import Credentials
 
 if TYPE_CHECKING:
     import httpx

@@ -5,7 +5,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from beehive.errors import RejectedError
-from modules.net.reference import check_digest, parse_repository, tag_of, without_tag
+from modules.oci.reference import check_digest, parse_repository, tag_of, without_tag
 
 DIGEST = "sha256:" + "a" * 64
 

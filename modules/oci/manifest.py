@@ -3,14 +3,19 @@
 It supports the OCI image specification 1.1 and Docker's schema 2, which differ only in their media types.
 """
 
-from typing import Final, TypeVar
+from typing import Final, Protocol, TypeVar
 
 import msgspec
 
 from beehive.errors import RejectedError
-from modules.net.oci import CONFIG_TYPES, INDEX_TYPES, LAYER_TYPES, MANIFEST_TYPES
-from modules.net.reference import check_digest
-from modules.upgrader.staging.images.request import Limits
+from modules.oci import CONFIG_TYPES, INDEX_TYPES, LAYER_TYPES, MANIFEST_TYPES
+from modules.oci.model import (
+    Config,
+    Descriptor,
+    Index,
+    Manifest,
+)
+from modules.oci.reference import check_digest
 
 _KERNEL_NAMES: Final = {
     "x86_64": "amd64",
@@ -26,53 +31,14 @@ _KERNEL_NAMES: Final = {
 _USUAL_VARIANT: Final = {"arm": "v7", "arm64": "v8", "amd64": "v1"}
 
 
-class Platform(msgspec.Struct, frozen=True):
-    """The platform that a manifest targets."""
+class Limits(Protocol):
+    """How large an image may be."""
 
-    architecture: str
-    os: str
-    variant: str = ""
+    @property
+    def layers(self) -> int: ...
 
-
-class Descriptor(msgspec.Struct, frozen=True, rename="camel"):
-    """A reference to a document or layer by media type, digest and size in bytes."""
-
-    media_type: str
-    digest: str
-    size: int
-    platform: Platform | None = None
-    annotations: dict[str, str] | None = None
-    artifact_type: str | msgspec.UnsetType = msgspec.UNSET
-
-
-class Index(msgspec.Struct, frozen=True, rename="camel"):
-    """A list of manifests, one for each platform."""
-
-    manifests: tuple[Descriptor, ...]
-    media_type: str = ""
-
-
-class Manifest(msgspec.Struct, frozen=True, rename="camel"):
-    """One platform's image: its configuration and its layers, lowest first."""
-
-    config: Descriptor
-    layers: tuple[Descriptor, ...]
-    media_type: str = ""
-
-
-class RootFs(msgspec.Struct, frozen=True):
-    """The digests of the uncompressed layers."""
-
-    diff_ids: tuple[str, ...]
-
-
-class Config(msgspec.Struct, frozen=True):
-    """The fields of an image configuration that the client uses."""
-
-    architecture: str
-    os: str
-    rootfs: RootFs
-    variant: str = ""
+    @property
+    def download(self) -> int: ...
 
 
 class _Kind(msgspec.Struct, frozen=True, rename="camel"):

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from beehive.errors import RejectedError
-from modules.net.credentials import credentials_for, parse
+from modules.oci.credentials import credentials_for, parse
 
 AUTH = base64.b64encode(b"bee:hi:ve").decode()
 

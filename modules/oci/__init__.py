@@ -1,4 +1,8 @@
-"""The media types and limits of the OCI image specification 1.1, and their equivalents in Docker's schema 2."""
+"""OCI images for every part of Beehive: their documents and names, the registry client, and the layout on disk.
+
+This is a library, not a module on the bus. This file has the media types and limits of the OCI image specification 1.1,
+and their equivalents in Docker's schema 2.
+"""
 
 from typing import Final
 

@@ -3,17 +3,15 @@
 from typing import Final
 
 import msgspec
-from msgspec import Struct
 
 from beehive.errors import RejectedError
-from modules.net import oci
-from modules.net.registry import ImageNotFoundError, RegistryHttp, read_bounded
+from modules import oci
+from modules.oci.model import (
+    Listing,
+)
+from modules.oci.registry import ImageNotFoundError, RegistryHttp, read_bounded
 
 _MAX_PAGES: Final = 256
-
-
-class _Page(Struct):
-    manifests: list[msgspec.Raw] | None = None
 
 
 async def referrers_index(client: RegistryHttp, digest: str, limit: int = oci.MAX_MANIFEST_BYTES) -> bytes:
@@ -40,8 +38,8 @@ async def referrers_index(client: RegistryHttp, digest: str, limit: int = oci.MA
     raise RejectedError(f"{client.name} lists more than {_MAX_PAGES} pages or {limit:,} bytes of referrers.")
 
 
-def _entries(body: bytes, name: str) -> list[msgspec.Raw]:
+def _entries(body: bytes, name: str) -> tuple[msgspec.Raw, ...]:
     try:
-        return msgspec.json.decode(body, type=_Page).manifests or []
+        return msgspec.json.decode(body, type=Listing[msgspec.Raw]).manifests or ()
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
         raise RejectedError(f"{name} returned a list that is not an OCI index.") from None

@@ -4,27 +4,13 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError
-from modules.net.oci import INDEX, INDEX_TYPES, MANIFEST, MANIFEST_TYPES
-from modules.net.reference import check_digest, content_digest
+from modules.oci import INDEX, INDEX_TYPES, MANIFEST, MANIFEST_TYPES
+from modules.oci.model import (
+    Links,
+)
+from modules.oci.reference import check_digest, content_digest
 
-
-class _Descriptor(Struct, frozen=True, rename="camel"):
-    digest: str
-    size: int
-    media_type: str = ""
-
-
-class _Fields(Struct, frozen=True, rename="camel"):
-    media_type: str = ""
-    artifact_type: str = ""
-    manifests: tuple[_Descriptor, ...] | None = None
-    config: _Descriptor | None = None
-    layers: tuple[_Descriptor, ...] | None = None
-    subject: _Descriptor | None = None
-    annotations: dict[str, str] | None = None
-
-
-_FIELDS = msgspec.json.Decoder(_Fields)
+_FIELDS = msgspec.json.Decoder(Links)
 
 
 class Document(Struct, frozen=True):

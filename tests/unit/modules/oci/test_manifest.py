@@ -5,16 +5,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from beehive.errors import RejectedError
-from modules.net.oci import INDEX_TYPES, MANIFEST_TYPES
-from modules.upgrader.staging.images.manifest import (
-    Descriptor,
-    Index,
-    Platform,
-    acceptable,
-    architecture_of,
-    choose,
-    read_document,
-)
+from modules.oci import INDEX_TYPES, MANIFEST_TYPES
+from modules.oci.manifest import acceptable, architecture_of, choose, read_document
+from modules.oci.model import Descriptor, Index, Platform
 from modules.upgrader.staging.images.request import Limits
 
 

@@ -4,24 +4,18 @@ from collections.abc import Mapping
 from pathlib import Path
 
 import msgspec
-from msgspec import Struct
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.net.oci import MAX_MANIFEST_BYTES
-from modules.net.reference import Repository, check_digest, content_digest, parse_repository
-from modules.net.registry import ImageNotFoundError
+from modules.oci import MAX_MANIFEST_BYTES
+from modules.oci.model import (
+    Listing,
+    NamedEntry,
+)
+from modules.oci.reference import Repository, check_digest, content_digest, parse_repository
+from modules.oci.registry import ImageNotFoundError
 
 NAMES = ("io.containerd.image.name", "org.opencontainers.image.ref.name")
 """The annotations in which an index names an image."""
-
-
-class _Entry(Struct, frozen=True):
-    digest: str
-    annotations: dict[str, str] | None = None
-
-
-class _Index(Struct, frozen=True):
-    manifests: tuple[_Entry, ...] | None = None
 
 
 class Layout:
@@ -66,10 +60,10 @@ class Layout:
             raise RejectedError(f"Layout {self._directory} has several images under the name {repository.name}:{tag}.")
         return found.pop()
 
-    def _entries(self) -> tuple[_Entry, ...]:
+    def _entries(self) -> tuple[NamedEntry, ...]:
         path = self._directory / "index.json"
         try:
-            return msgspec.json.decode(_read(path), type=_Index).manifests or ()
+            return msgspec.json.decode(_read(path), type=Listing[NamedEntry]).manifests or ()
         except ImageNotFoundError:
             return ()
         except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError) as error:  # It may be half written.
