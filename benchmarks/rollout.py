@@ -26,7 +26,7 @@ from beehive.api.size import MAX_OBJECT_SIZE
 from benchmarks.measure import spread, table, write
 from benchmarks.wave import WORK, cpu_of, outcome, peak_of, requests, until_quiet
 from modules.demo.cloud import Cloud
-from modules.informer import kinds
+from modules.kube import kinds
 from tests.support.fakes.edges import names
 from tests.support.noderollouts import REST, ROLLOUTS, install, manifest
 from tests.support.rollout import RolloutEnvironment

@@ -35,7 +35,7 @@ from beehive.api.limits import MAX_NODES
 from benchmarks.measure import spread, table, write
 from benchmarks.wave_floor import CLIENT_CPU, PATCHES, floor
 from modules.demo.cloud import Cloud, reserved_port
-from modules.informer import kinds
+from modules.kube import kinds
 from tests.support.fakes.edges import names
 from tests.support.rollout import JOBS, TOP, RolloutEnvironment, job_for
 from tests.support.servers.apiserver import ApiServer

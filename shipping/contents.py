@@ -52,7 +52,7 @@ IMPORTED_BY_NAME = (
 
 def roots(program: str, ours: list[str]) -> list[str]:
     """Return the modules from which the build follows imports. `ours` lists all of Beehive's modules."""
-    skipped = (*EXCLUDED[program], *((*_CLOUD_MODULES, "modules.console") if program == EDGE else ()))
+    skipped = (*EXCLUDED[program], *((*_CLOUD_MODULES, "modules.console", "modules.kube") if program == EDGE else ()))
     return sorted(name for name in (*ours, *IMPORTED_BY_NAME) if not _is_within(name, skipped))
 
 

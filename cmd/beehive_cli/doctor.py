@@ -10,7 +10,7 @@ from beehive_cli import doctor_output
 from beehive_cli.job_options import Cluster, now, where
 from modules.console.doctor.cluster import Cluster as Examined
 from modules.console.doctor.examine import collect, examine
-from modules.informer.client import Client
+from modules.kube.client import Client
 
 
 @click.command()

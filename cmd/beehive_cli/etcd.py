@@ -13,7 +13,7 @@ from modules.console.etcd import fetch, healthy, lines, probe, stale
 from modules.console.output import columns
 from modules.etcdmanager.config import Config
 from modules.etcdmanager.report import Report
-from modules.informer.config import Config as ApiConfig
+from modules.kube.config import Config as ApiConfig
 
 
 @click.group()

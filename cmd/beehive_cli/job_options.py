@@ -19,7 +19,7 @@ from modules.console.job import render
 from modules.console.job.client import Found, Jobs
 from modules.console.kube_client import reached
 from modules.console.output import columns, serialized
-from modules.informer.client import Client
+from modules.kube.client import Client
 from modules.registry import MODULES
 from modules.taskmanager.codes import one_line
 

@@ -19,7 +19,7 @@ from modules.console.node.client import change_node, get_node, list_jobs, list_n
 from modules.console.node.summary import entries_by_node, summary
 from modules.console.output import columns
 from modules.console.resource import Patch
-from modules.informer.client import Client
+from modules.kube.client import Client
 
 T = TypeVar("T")
 

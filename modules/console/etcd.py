@@ -14,9 +14,9 @@ from modules.etcdmanager.config import Config, effective
 from modules.etcdmanager.reader import NOBODY_PROBES
 from modules.etcdmanager.report import MemberLine, Report
 from modules.etcdmanager.verdict import decode, lifetime, no_verdict, verdict
-from modules.informer.client import Client
-from modules.informer.config import Config as ApiConfig
-from modules.informer.responses import error_message, succeeded
+from modules.kube.client import Client
+from modules.kube.config import Config as ApiConfig
+from modules.kube.responses import error_message, succeeded
 
 HEADER = ("NODE", "MEMBER", "ROLE", "VOTER", "LAG", "DB", "WHY")
 _PROBE = re.compile(r"failed to check etcd member status: https?://\S+ ")

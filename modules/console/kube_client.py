@@ -4,9 +4,9 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 
 from beehive.errors import UnavailableError
-from modules.informer.client import Client
-from modules.informer.config import Config
-from modules.informer.connection import Connection
+from modules.kube.client import Client
+from modules.kube.config import Config
+from modules.kube.connection import Connection
 
 
 @asynccontextmanager

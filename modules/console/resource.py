@@ -12,9 +12,9 @@ from beehive.api.meta import ObjectMeta
 from beehive.api.validate import is_text, printable
 from beehive.backoff import doubling
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
-from modules.informer.client import MERGE_PATCH, Client
-from modules.informer.kinds import WatchLine
-from modules.informer.responses import Reply, succeeded
+from modules.kube.client import MERGE_PATCH, Client
+from modules.kube.kinds import WatchLine
+from modules.kube.responses import Reply, succeeded
 
 _PAGE = 500
 _WATCH = 60.0

@@ -16,8 +16,8 @@ from modules.cloudhub.revocations import Revocation
 from modules.cloudhub.secret_store import SecretStore
 from modules.cloudhub.tokens import Token
 from modules.console.kube_client import reached
-from modules.informer.config import Config as ApiConfig
-from modules.informer.uncached import UncachedObjects
+from modules.kube.config import Config as ApiConfig
+from modules.kube.uncached import UncachedObjects
 
 
 class PkiAdmin:

@@ -1,9 +1,8 @@
 """The informer module, which handles all communication with kube-apiserver.
 
 It lists and watches objects, applies guarded patches, writes Events, holds the Lease and accesses Beehive's Secrets.
-The pure logic is in `watch.py` (when to list, watch and back off), `cache.py` (which updates are changes),
-`responses.py` (what an HTTP response means), `lease.py` (leader election) and `events.py` (Event aggregation).
-`connection.py` and `client.py` perform the I/O.
+The pure logic is in `lease.py` (leader election) and `events.py` (Event aggregation).
+The client itself is the library `modules.kube`.
 """
 
 from collections.abc import Sequence

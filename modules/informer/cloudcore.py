@@ -8,8 +8,8 @@ from collections.abc import Callable
 import anyio
 
 from beehive.errors import UnavailableError
-from modules.informer.client import Client
-from modules.informer.responses import succeeded
+from modules.kube.client import Client
+from modules.kube.responses import succeeded
 
 GROUP = "/apis/reliablesyncs.kubeedge.io"
 _INTERVAL = 30.0

@@ -2,12 +2,12 @@
 
 from collections.abc import Iterator
 from typing import ClassVar
-from urllib.parse import urlsplit
 
 from msgspec import Struct
 
-from beehive.config import Duration, Settings
+from beehive.config import Duration
 from beehive.config import checked as validated
+from modules.kube.config import Config as ApiConfig
 
 
 class Lease(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -34,7 +34,7 @@ class Lease(Struct, frozen=True, kw_only=True, rename="camel"):
             yield "duration", "must be at least 1s"
 
 
-class Config(Settings, frozen=True, kw_only=True):
+class Config(ApiConfig, frozen=True, kw_only=True):
     """The address of kube-apiserver, the credentials and the timeouts.
 
     Without `server` and `kubeconfig`, the informer uses what kubectl would: the files in `$KUBECONFIG` or else
@@ -43,18 +43,6 @@ class Config(Settings, frozen=True, kw_only=True):
 
     FORMER_NAMES: ClassVar = {"writes": "max_concurrent_writes"}
 
-    server: str = ""
-    """URL of kube-apiserver, such as `https://10.0.0.1:6443`. Use it with `tokenFile` and `caFile`."""
-    token_file: str = ""
-    """File with a bearer token, which is reloaded when it changes. It requires `server`."""
-    ca_file: str = ""
-    """File with the CAs to trust for kube-apiserver's certificate. If empty, the system's are used."""
-    kubeconfig: str = ""
-    """Path of a kubeconfig file to use instead of `server`."""
-    context: str = ""
-    """Context in the kubeconfig. If empty, its current context is used."""
-    namespace: str = "kubeedge"
-    """Namespace of Beehive's Secrets and its Lease."""
     pod: str = ""
     """Name of this process's Pod. If set, the Pod's label `beehive/role` shows whether it leads, and the hub's Service
     selects on that label. Leave it empty outside a cluster.
@@ -66,37 +54,14 @@ class Config(Settings, frozen=True, kw_only=True):
     pull_secret_namespaces: tuple[str, ...] = ()
     """The namespaces whose labelled pull Secrets an ImagePrePullJob may use; see docs/image-pulls.md."""
     lease: Lease = Lease()
-    request_timeout: Duration = Duration(8)
-    """Timeout for one request to kube-apiserver."""
-    list_timeout: Duration = Duration(60)
-    """Timeout for one page of a list."""
-    watch_timeout: Duration = Duration(30)
-    """A watch is restarted after this long. Its connection counts as dead after 1.5 times as long without data."""
     max_concurrent_writes: int = 32
     """Maximum number of concurrent writes to Nodes."""
 
     def problems(self) -> Iterator[tuple[str, str]]:
         """Yield the key and error message of each invalid setting."""
-        if self.server and self.kubeconfig:
-            yield "server", "give server or kubeconfig, not both"
-        if self.server and not _is_url(self.server):
-            yield "server", f'"{self.server}" is not the URL of an API server; write one like https://10.0.0.1:6443'
-        if (self.token_file or self.ca_file) and not self.server:
-            yield "server", "tokenFile and caFile need it; give the URL"
+        yield from super().problems()
         if self.max_concurrent_writes < 1:
             yield "maxConcurrentWrites", "must be at least 1"
-        for name in ("request_timeout", "list_timeout", "watch_timeout"):
-            if getattr(self, name) < 0.1:
-                first, _, second = name.partition("_")
-                yield f"{first}{second.title()}", "must be at least 100ms"
-
-
-def _is_url(text: str) -> bool:
-    try:
-        parts = urlsplit(text)
-        return parts.scheme in ("http", "https") and bool(parts.hostname) and (parts.port is None or parts.port > 0)
-    except ValueError:
-        return False
 
 
 def checked(config: Config) -> Config:

@@ -9,9 +9,9 @@ from beehive.api.meta import ObjectMeta
 from beehive.errors import UnavailableError
 from beehive.messages.drain import Evicted, EvictPod, ListNodePods, NodePod, NodePods
 from beehive.messages.kubernetes import Rejected, Unreachable
-from modules.informer.client import Client
-from modules.informer.deadline import LeaderUntil
-from modules.informer.responses import budget_cause, error_message, is_missing, succeeded
+from modules.kube.client import Client
+from modules.kube.deadline import LeaderUntil
+from modules.kube.responses import budget_cause, error_message, is_missing, succeeded
 
 _NO_ACCESS = Rejected("Beehive may not list and evict Pods; set the chart value allowDrain=true", may_pass=True)
 _ACCESS_REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"

@@ -14,15 +14,15 @@ from beehive.api.kinds import KINDS, OPTIONAL_KINDS, UPGRADES, JobKind
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
-from modules.informer.cache import Change
-from modules.informer.client import Client
 from modules.informer.config import Config
-from modules.informer.deadline import LeaderUntil
 from modules.informer.foreign_writers import ForeignWriters
-from modules.informer.kinds import jobs_of
-from modules.informer.optional import OptionalKind
 from modules.informer.patcher import Patcher
-from modules.informer.reflector import Reflector
+from modules.kube.cache import Change
+from modules.kube.client import Client
+from modules.kube.deadline import LeaderUntil
+from modules.kube.kinds import jobs_of
+from modules.kube.optional import OptionalKind
+from modules.kube.reflector import Reflector
 
 OnChanges = Callable[[list[Change[NodeUpgradeJob]]], None]
 

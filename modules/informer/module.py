@@ -49,15 +49,11 @@ from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from modules.informer import metrics as declared
-from modules.informer.cache import Change, Gone
-from modules.informer.client import Client
 from modules.informer.cloudcore import CloudCoreDetector
 from modules.informer.config import Config, checked
-from modules.informer.connection import Connection
 from modules.informer.evictions import check_drain_access, evict_pod, list_node_pods
 from modules.informer.foreign_writers import ForeignWriters, warning
 from modules.informer.jobs import JobStore
-from modules.informer.kinds import NODES, SecretDigest, secrets_in
 from modules.informer.leader_election import LeaderElector
 from modules.informer.leader_label import LeaderLabel
 from modules.informer.monitor import JobMonitor
@@ -66,11 +62,15 @@ from modules.informer.node_metrics import by_version
 from modules.informer.patcher import Patcher
 from modules.informer.pull_secrets import read_logins
 from modules.informer.recorder import Recorder
-from modules.informer.reflector import Reflector
 from modules.informer.rollouts import RolloutStore, create_job
-from modules.informer.server_version import get_server_version
 from modules.informer.token_review import review_pod_token
-from modules.informer.uncached import UncachedObjects
+from modules.kube.cache import Change, Gone
+from modules.kube.client import Client
+from modules.kube.connection import Connection
+from modules.kube.kinds import NODES, SecretDigest, secrets_in
+from modules.kube.reflector import Reflector
+from modules.kube.server_version import get_server_version
+from modules.kube.uncached import UncachedObjects
 
 _WRITE_DRAIN_TIMEOUT = 5.0
 _EVENT_FLUSH_TIMEOUT = 1.0

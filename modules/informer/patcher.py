@@ -29,13 +29,13 @@ from beehive.messages.kubernetes import (
     Unreachable,
     WriteResult,
 )
-from modules.informer.cache import Cache, Change
-from modules.informer.client import JSON_PATCH, STRATEGIC_PATCH, Client
-from modules.informer.crd_check import FOREIGN_CRD, STRICT, check_operations, crd_path, foreign_crd
-from modules.informer.deadline import LeaderUntil
-from modules.informer.kinds import Kind
-from modules.informer.reflector import Reflector
-from modules.informer.responses import Reply, error_message, is_missing, succeeded, write_failure
+from modules.kube.cache import Cache, Change
+from modules.kube.client import JSON_PATCH, STRATEGIC_PATCH, Client
+from modules.kube.crd_check import FOREIGN_CRD, STRICT, check_operations, crd_path, foreign_crd
+from modules.kube.deadline import LeaderUntil
+from modules.kube.kinds import Kind
+from modules.kube.reflector import Reflector
+from modules.kube.responses import Reply, error_message, is_missing, succeeded, write_failure
 
 T = TypeVar("T", NodeUpgradeJob, Node)
 Guarded = PatchJobStatus | PatchJob | PatchNode

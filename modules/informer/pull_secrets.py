@@ -13,8 +13,8 @@ from msgspec import Struct
 from beehive.api.meta import ObjectMeta
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.logins import Logins, ReadLogins, RegistryLogin
-from modules.informer.client import Client
-from modules.informer.responses import error_message, is_missing, succeeded
+from modules.kube.client import Client
+from modules.kube.responses import error_message, is_missing, succeeded
 from modules.oci import credentials
 from modules.oci.credentials import Credentials
 from modules.oci.reference import Repository, parse_repository

@@ -16,10 +16,10 @@ import msgspec
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import RecordEvent
-from modules.informer.client import MERGE_PATCH, Client
-from modules.informer.deadline import LeaderUntil
 from modules.informer.events import NAMESPACE, AggregatedEvent, EventAggregator, Key, repeat_patch
-from modules.informer.responses import Reply, error_message, succeeded
+from modules.kube.client import MERGE_PATCH, Client
+from modules.kube.deadline import LeaderUntil
+from modules.kube.responses import Reply, error_message, succeeded
 
 _PATH = f"/api/v1/namespaces/{NAMESPACE}/events"
 _MAX_QUEUED = 24_000

@@ -6,8 +6,8 @@ from msgspec import Struct
 
 from beehive.api.kinds import CONFIG_UPDATES
 from beehive.errors import UnavailableError
-from modules.informer.client import Client
-from modules.informer.responses import succeeded
+from modules.kube.client import Client
+from modules.kube.responses import succeeded
 
 _REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"
 _VALID_SECONDS = 15.0

@@ -26,7 +26,7 @@ from modules.console.rollout import actions as rollout_actions
 from modules.console.rollout import plan as rollout_plan
 from modules.console.rollout.client import Rollouts
 from modules.console.rollout.plan import snapshot_of
-from modules.informer.client import Client
+from modules.kube.client import Client
 from modules.taskmanager.codes import nodes
 from modules.ui import new_rollout
 from modules.ui.access import Permission

@@ -13,7 +13,7 @@ from starlette.routing import Route
 
 from beehive.environment import Environment
 from beehive.errors import BeehiveError
-from modules.informer.client import Client
+from modules.kube.client import Client
 from modules.ui import actions, new_rollout
 from modules.ui.access import Access
 from modules.ui.cluster import ClusterView, Snapshot

@@ -16,11 +16,11 @@ from beehive.errors import BeehiveError, UnavailableError
 from modules.console import etcd
 from modules.console.rollout.plan import Cluster
 from modules.etcdmanager.report import Report
-from modules.informer.client import Client
-from modules.informer.config import Config
-from modules.informer.kinds import JOBS, NODES, ROLLOUTS, Kind, jobs_of
-from modules.informer.optional import OptionalKind
-from modules.informer.reflector import Reflector
+from modules.kube.client import Client
+from modules.kube.config import Config
+from modules.kube.kinds import JOBS, NODES, ROLLOUTS, Kind, jobs_of
+from modules.kube.optional import OptionalKind
+from modules.kube.reflector import Reflector
 
 T = TypeVar("T", Node, NodeUpgradeJob, NodeRollout)
 _OTHER_JOBS = tuple(map(jobs_of, OPTIONAL_KINDS))

@@ -8,8 +8,8 @@ from msgspec import Struct
 
 from beehive.errors import UnavailableError
 from modules.console.job.logs import Event
-from modules.informer.client import Client
-from modules.informer.responses import error_message, succeeded
+from modules.kube.client import Client
+from modules.kube.responses import error_message, succeeded
 
 _VALID_SECONDS = 4.0
 _MAX_EVENTS = 20

@@ -7,10 +7,10 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import BeehiveError
-from modules.informer import kubeconfig
-from modules.informer.client import Client
-from modules.informer.config import Config
-from modules.informer.responses import succeeded
+from modules.kube import kubeconfig
+from modules.kube.client import Client
+from modules.kube.config import Config
+from modules.kube.responses import succeeded
 
 _REVIEWS = "/apis/authentication.k8s.io/v1/selfsubjectreviews"
 

@@ -11,7 +11,7 @@ import uvicorn
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from modules.console.kube_client import reached
-from modules.informer.config import Config
+from modules.kube.config import Config
 from modules.ui.app import Page
 from modules.ui.cluster import ClusterView
 from modules.ui.guard import Guard

@@ -11,7 +11,7 @@ from beehive.messages.kubernetes import (
     RecordEvent,
 )
 from modules.informer import Config
-from modules.informer.client import MERGE_PATCH, Client
+from modules.kube.client import MERGE_PATCH, Client
 from tests.support.contracts.api_fixture import Object
 from tests.support.contracts.informer import guards, op
 

@@ -24,9 +24,9 @@ from beehive.errors import RuntimeFailedError
 from modules.cloudhub import pki
 from modules.demo.children import wait_until
 from modules.demo.cloud import Cloud
-from modules.informer.client import Client
 from modules.informer.config import Config
-from modules.informer.connection import Connection
+from modules.kube.client import Client
+from modules.kube.connection import Connection
 from tests import TOP
 from tests.support.fakes.edges import Records, Settings, edge_node, issue
 from tests.support.fakes.jobs import NEW

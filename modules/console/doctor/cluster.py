@@ -7,8 +7,8 @@ import msgspec
 
 from beehive.errors import BeehiveError, RejectedError
 from modules.console.resource import Kind, list_items
-from modules.informer.client import Client
-from modules.informer.responses import Reply, error_message, succeeded
+from modules.kube.client import Client
+from modules.kube.responses import Reply, error_message, succeeded
 
 Object = dict[str, Any]
 T = TypeVar("T")

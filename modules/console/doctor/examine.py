@@ -14,7 +14,7 @@ from beehive.runtime import sections
 from modules.console.doctor import fleet, hub, installation, kubeedge, permissions
 from modules.console.doctor.cluster import Cluster, Object, at
 from modules.console.doctor.findings import Check, Finding
-from modules.informer.responses import error_message, succeeded
+from modules.kube.responses import error_message, succeeded
 from modules.registry import MODULES
 
 Examination = Callable[[Cluster, Check], Awaitable[list[Finding]]]

@@ -16,7 +16,7 @@ from modules.admission import registration
 from modules.console.doctor.cluster import CHART, Cluster, Object, at, has_condition
 from modules.console.doctor.findings import Check, Finding
 from modules.console.output import format_duration, parse_time
-from modules.informer.responses import error_message, succeeded
+from modules.kube.responses import error_message, succeeded
 
 EDGE_LABEL = "node-role.kubernetes.io/edge"
 NODES = "/api/v1/nodes"

@@ -14,7 +14,7 @@ from beehive.text import some
 from modules.console.doctor.cluster import Cluster, Object, at
 from modules.console.doctor.findings import Check, Finding
 from modules.console.doctor.fleet import JOBS, ROLLOUTS
-from modules.informer.responses import error_message, succeeded
+from modules.kube.responses import error_message, succeeded
 
 
 class Need(NamedTuple):

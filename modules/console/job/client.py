@@ -20,9 +20,9 @@ from modules.console.etcd import stored_verdict
 from modules.console.job.errors import error_for
 from modules.console.resource import Kind, Patch, Resource, list_items
 from modules.etcdmanager.config import Config as EtcdConfig
-from modules.informer.client import Client
-from modules.informer.responses import is_missing
-from modules.informer.server_version import get_server_version
+from modules.kube.client import Client
+from modules.kube.responses import is_missing
+from modules.kube.server_version import get_server_version
 
 JOBS = f"/apis/{API_VERSION}/{PLURAL}"
 NODES = "/api/v1/nodes"

@@ -2,7 +2,7 @@
 
 from beehive.api.kinds import UPGRADES, JobKind
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
-from modules.informer.responses import Reply, error_message, status_of
+from modules.kube.responses import Reply, error_message, status_of
 
 
 def error_for(reply: Reply, verb: str, what: str, where: str, kind: JobKind = UPGRADES) -> BeehiveError:

@@ -10,8 +10,8 @@ from beehive.errors import RejectedError
 from modules.console.job.client import JOB_KIND, NODE_KIND
 from modules.console.job.errors import error_for
 from modules.console.resource import Patch, Resource, decoded, list_items, path_of
-from modules.informer.client import Client
-from modules.informer.responses import is_missing, succeeded
+from modules.kube.client import Client
+from modules.kube.responses import is_missing, succeeded
 
 _PAGE = 2000
 

@@ -12,8 +12,8 @@ from beehive.errors import BeehiveError, RejectedError
 from modules.console.job import errors as job_errors
 from modules.console.job.client import Jobs
 from modules.console.resource import Kind, Patch, Resource
-from modules.informer.client import Client
-from modules.informer.responses import Reply, error_message, status_of
+from modules.kube.client import Client
+from modules.kube.responses import Reply, error_message, status_of
 
 ROLLOUTS = f"/apis/{API_VERSION}/{PLURAL}"
 _KEPT_METADATA = ("name", "generateName", "labels", "annotations")

@@ -10,11 +10,11 @@ import msgspec
 from beehive.config import Duration
 from beehive.environment import Environment
 from modules.informer import Config
-from modules.informer.client import MERGE_PATCH, STRATEGIC_PATCH, Client
 from modules.informer.config import Lease
-from modules.informer.connection import Connection
 from modules.informer.module import Informer
-from modules.informer.responses import Reply
+from modules.kube.client import MERGE_PATCH, STRATEGIC_PATCH, Client
+from modules.kube.connection import Connection
+from modules.kube.responses import Reply
 
 Object = dict[str, Any]
 NODES = "/api/v1/nodes"

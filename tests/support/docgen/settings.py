@@ -72,7 +72,8 @@ def page(sections: Mapping[str, type[Struct]]) -> str:
 
 
 def _leaves(kind: type[Struct], path: str) -> Iterator[tuple[str, str, str]]:
-    descriptions = explained(kind)
+    bases = [base for base in reversed(kind.__mro__) if getattr(base, "__struct_fields__", ())]
+    descriptions = {name: text for base in bases for name, text in explained(base).items()}
     for field in msgspec.structs.fields(kind):
         below = f"{path}.{field.encode_name}"
         if is_struct(field.type):

@@ -21,10 +21,10 @@ from beehive.messages.tasks import CancelTask, ReportAck, StartTask, TaskReport
 from modules.demo.apiserver import builtin
 from modules.demo.apiserver.application import Application
 from modules.demo.apiserver.kinds import from_crd
-from modules.informer.client import Client
 from modules.informer.config import Config, Lease
-from modules.informer.connection import Connection
 from modules.informer.module import Informer
+from modules.kube.client import Client
+from modules.kube.connection import Connection
 from modules.taskmanager.cloud import CloudTaskManager
 from modules.taskmanager.config import CloudConfig
 from tests.support.contracts.api_fixture import JOBS, NODES, Object

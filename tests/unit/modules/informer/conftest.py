@@ -1,31 +1,5 @@
-"""Fixtures for an embedded API server per test and a fault-injecting proxy in front of it."""
+"""An embedded API server for each test, behind a proxy that injects faults."""
 
-from collections.abc import AsyncIterator
+from tests.support.proxied_apiserver import kube, proxy, server
 
-import pytest
-
-from beehive.api.crd import crd
-from modules.demo.apiserver.server import Config as ServerConfig
-from modules.demo.apiserver.server import Server
-from modules.informer import Config
-from tests.support.contracts.api_fixture import ApiFixture
-from tests.support.contracts.faults import Proxy
-
-
-@pytest.fixture
-async def server() -> AsyncIterator[Server]:
-    async with Server(ServerConfig(crds=[crd()], namespaces=["kubeedge"])) as running:
-        yield running
-
-
-@pytest.fixture
-async def proxy(server: Server) -> AsyncIterator[Proxy]:
-    async with Proxy(server.address) as running:
-        yield running
-
-
-@pytest.fixture
-async def kube(server: Server, proxy: Proxy) -> AsyncIterator[ApiFixture]:
-    """Connect the admin client directly to the server, and the informer through the proxy."""
-    async with ApiFixture(Config(server=server.address), Config(server=proxy.address)) as opened:
-        yield opened
+__all__ = ["kube", "proxy", "server"]

@@ -7,10 +7,10 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 
 from modules.demo.apiserver.server import Server
-from modules.informer.client import Client
 from modules.informer.config import Config
-from modules.informer.connection import Connection
 from modules.informer.leader_label import LeaderLabel
+from modules.kube.client import Client
+from modules.kube.connection import Connection
 from tests.support.informer import Pods
 
 

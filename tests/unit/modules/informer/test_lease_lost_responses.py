@@ -12,8 +12,8 @@ from beehive.environment import Environment
 from modules.demo.apiserver import builtin
 from modules.demo.apiserver.application import Application
 from modules.informer.config import Config
-from modules.informer.connection import Connection
 from modules.informer.leader_election import LeaderElector
+from modules.kube.connection import Connection
 from tests.support.fakes.memory_api import MemoryClient
 
 pytestmark = pytest.mark.virtual_time

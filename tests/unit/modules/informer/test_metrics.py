@@ -6,13 +6,13 @@ from beehive.api.nodeupgradejob import ActionResult, Drain, JobStatus, NodeEntry
 from beehive.environment import Environment, rfc3339
 from beehive.module_metrics import ModuleMetrics
 from modules.informer import Config, metrics
-from modules.informer.client import Client
-from modules.informer.connection import Connection
 from modules.informer.foreign_writers import ForeignWriters, warning
-from modules.informer.kinds import JOBS
 from modules.informer.monitor import JobMonitor
 from modules.informer.node_metrics import MAX_SERIES, by_version
 from modules.informer.recorder import Recorder
+from modules.kube.client import Client
+from modules.kube.connection import Connection
+from modules.kube.kinds import JOBS
 from tests.support.fakes.jobs import START, a_job, a_node, with_spec, with_status
 
 

@@ -9,9 +9,9 @@ from typing import Any, cast
 import pytest
 
 from beehive.environment import Environment
-from modules.informer.client import Client
 from modules.informer.recorder import Recorder
-from modules.informer.responses import Reply
+from modules.kube.client import Client
+from modules.kube.responses import Reply
 from tests.support.informer import numbered_event
 
 pytestmark = pytest.mark.virtual_time

@@ -10,7 +10,7 @@ from beehive.api.nodeupgradejob import JobStatus
 from beehive.environment import Environment, rfc3339
 from beehive.errors import RejectedError
 from modules.informer.config import Config
-from modules.informer.responses import Reply
+from modules.kube.responses import Reply
 from modules.ui import actions
 from modules.ui.app import changes
 from modules.ui.cluster import ClusterView, Snapshot

@@ -13,7 +13,7 @@ from beehive.errors import RejectedError, UnavailableError
 from modules.console.job.build import from_text, job_of, manifest, selector, spec
 from modules.console.job.client import Jobs
 from modules.console.job.errors import error_for
-from modules.informer.responses import Reply
+from modules.kube.responses import Reply
 
 GOOD = """
 apiVersion: operations.kubeedge.io/v1alpha2

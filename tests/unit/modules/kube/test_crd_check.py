@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from beehive.messages.kubernetes import PatchJob, PatchJobStatus, PatchNode, Rejected
-from modules.informer.crd_check import FOREIGN_CRD, check_operations
-from modules.informer.responses import Reply, write_failure
+from modules.kube.crd_check import FOREIGN_CRD, check_operations
+from modules.kube.responses import Reply, write_failure
 
 WRITE: dict[str, Any] = {"name": "a", "uid": "u", "resource_version": "7", "operations": ()}
 STRICT = (

@@ -11,7 +11,7 @@ from msgspec import Struct
 from beehive.api.meta import Status
 from beehive.messages.kubernetes import Conflict, NotFound, Rejected, Unreachable
 from beehive.text import shortened
-from modules.informer import crd_check
+from modules.kube import crd_check
 
 _MAX_RETRY_AFTER = 60.0
 _WARNING = re.compile(r'299 \S+ "((?:[^"\\]|\\.)*)"')

@@ -16,9 +16,9 @@ import msgspec
 import yarl
 
 from beehive.errors import UnavailableError
-from modules.informer.connection import Connection, explain, untrusted
-from modules.informer.deadline import CallDeadline, LeaderUntil
-from modules.informer.responses import Reply, budget_cause, retry_after, warning_texts
+from modules.kube.connection import Connection, explain, untrusted
+from modules.kube.deadline import CallDeadline, LeaderUntil
+from modules.kube.responses import Reply, budget_cause, retry_after, warning_texts
 
 JSON = "application/json"
 JSON_PATCH = "application/json-patch+json"

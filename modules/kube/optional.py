@@ -8,9 +8,9 @@ from typing import Generic
 import anyio
 
 from beehive.errors import UnavailableError
-from modules.informer.client import Client
-from modules.informer.reflector import Reflector, T
-from modules.informer.responses import error_message, succeeded
+from modules.kube.client import Client
+from modules.kube.reflector import Reflector, T
+from modules.kube.responses import error_message, succeeded
 
 _PROBE_INTERVAL = 10.0
 """Seconds between attempts to list the kind while its CRD or the permission is missing."""

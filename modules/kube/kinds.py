@@ -15,7 +15,7 @@ from beehive.api.meta import ObjectMeta
 from beehive.api.node import Node, NodeCondition
 from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, NodeUpgradeJob
-from modules.informer.cache import HasMetadata
+from modules.kube.cache import HasMetadata
 
 T = TypeVar("T", bound=HasMetadata)
 _STRING_FIELDS = ("node_name", "phase", "since", "historic_version", "current_version", "reason_code", "reason")

@@ -18,9 +18,9 @@ from kubernetes_asyncio.config import ConfigException, load_kube_config_from_dic
 from beehive.documents import DocumentError, read_text
 from beehive.errors import UnavailableError
 from beehive.text import shortened
-from modules.informer import kubeconfig
-from modules.informer.config import Config
-from modules.informer.deadline import CURRENT_CALL
+from modules.kube import kubeconfig
+from modules.kube.config import Config
+from modules.kube.deadline import CURRENT_CALL
 from modules.net import trust
 from modules.net.proxy import Proxy, choose, parse
 

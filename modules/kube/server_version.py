@@ -5,8 +5,8 @@ from msgspec import Struct
 
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import Unreachable
-from modules.informer.client import Client
-from modules.informer.responses import error_message, succeeded
+from modules.kube.client import Client
+from modules.kube.responses import error_message, succeeded
 
 
 class _Version(Struct, frozen=True, rename="camel"):

@@ -10,12 +10,12 @@ import msgspec
 
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
-from modules.informer import watch
-from modules.informer.cache import Cache, Change, HasMetadata
-from modules.informer.client import Client
-from modules.informer.config import Config
-from modules.informer.kinds import Kind, ListBody, WatchLine, header, line_of, page_of
-from modules.informer.responses import Reply, error_message, status_of, succeeded
+from modules.kube import watch
+from modules.kube.cache import Cache, Change, HasMetadata
+from modules.kube.client import Client
+from modules.kube.config import Config
+from modules.kube.kinds import Kind, ListBody, WatchLine, header, line_of, page_of
+from modules.kube.responses import Reply, error_message, status_of, succeeded
 
 T = TypeVar("T", bound=HasMetadata)
 

@@ -7,8 +7,8 @@ from hypothesis import strategies as st
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import Node, NodeCondition, NodeInfo, NodeSpec, NodeStatus
 from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob, NodeUpgradeJobSpec
-from modules.informer.cache import Cache, Change, Changed, Gone
-from modules.informer.kinds import same_job, same_node
+from modules.kube.cache import Cache, Change, Changed, Gone
+from modules.kube.kinds import same_job, same_node
 
 
 def node(name: str, version: int, uid: str = "u", *, cordoned: bool = False, beat: str = "") -> Node:

@@ -3,7 +3,7 @@
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
-from modules.informer.watch import (
+from modules.kube.watch import (
     Begin,
     Delays,
     Due,

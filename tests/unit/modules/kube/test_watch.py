@@ -2,7 +2,7 @@
 
 import pytest
 
-from modules.informer.watch import (
+from modules.kube.watch import (
     Begin,
     Delays,
     Due,

@@ -16,9 +16,9 @@ import pytest
 import trustme
 
 from beehive.errors import UnavailableError
-from modules.informer import Config
-from modules.informer.client import JSON_PATCH, Client
-from modules.informer.connection import Connection
+from modules.kube.client import JSON_PATCH, Client
+from modules.kube.config import Config
+from modules.kube.connection import Connection
 from tests.support.informer import kubeconfig
 
 HEAD = b"HTTP/1.1 200 OK\r\n"

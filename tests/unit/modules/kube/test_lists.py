@@ -10,10 +10,10 @@ from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import ListNodes, NodeChanged
-from modules.informer.cache import Change
-from modules.informer.kinds import JOBS
-from modules.informer.reflector import Reflector
-from modules.informer.responses import Reply
+from modules.kube.cache import Change
+from modules.kube.kinds import JOBS
+from modules.kube.reflector import Reflector
+from modules.kube.responses import Reply
 from tests.support.contracts.api_fixture import ApiFixture, until
 from tests.support.contracts.faults import Proxy, streams, watches
 from tests.support.fakes.peers import alone

@@ -7,7 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from beehive.messages.kubernetes import Conflict, Rejected, Unreachable
-from modules.informer.responses import Reply, error_message, retry_after, write_failure
+from modules.kube.responses import Reply, error_message, retry_after, write_failure
 
 NOW = datetime(2026, 1, 1, tzinfo=UTC)
 FAILED_TEST = (

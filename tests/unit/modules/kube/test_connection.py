@@ -8,10 +8,10 @@ from aiohttp import web
 
 from beehive.errors import ConfigError
 from modules.demo.apiserver.server import Server
-from modules.informer import Config
-from modules.informer.client import Client
-from modules.informer.connection import Connection
-from modules.informer.kubeconfig import select
+from modules.kube.client import Client
+from modules.kube.config import Config
+from modules.kube.connection import Connection
+from modules.kube.kubeconfig import select
 from tests.support.contracts.faults import Proxy, answers
 from tests.support.informer import kubeconfig
 

@@ -21,8 +21,8 @@ from beehive.messages.kubernetes import (
     Unreachable,
     WriteResult,
 )
-from modules.informer.client import JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH, Client
-from modules.informer.responses import error_message, is_missing, succeeded, write_failure
+from modules.kube.client import JSON_PATCH, MERGE_PATCH, STRATEGIC_PATCH, Client
+from modules.kube.responses import error_message, is_missing, succeeded, write_failure
 
 
 class _SecretBody(Struct, frozen=True):
