@@ -1,7 +1,7 @@
 """Performs upgrade steps on the edge host. No other module touches its files, service manager or image sources.
 
-The package implements each step and inspects the host after a restart. It contains the image client (`images/`), access
-to the host (`host/`), and Beehive's `keadm` (`tool/`), which replaces the binary and rolls back in a separate process.
+The package implements each step and inspects the host after a restart. It contains Beehive's `keadm`, which makes
+each change and rolls it back in a separate process. ARCHITECTURE.md lists its layers and its kinds of change.
 The taskmanager module orders and journals the steps, and the edgehub module connects to the cloud.
 """
 
@@ -34,10 +34,10 @@ def state_on(config: Config, now: float) -> HostState:
 
 def decide_on(config: Config, word: GiveConfirmation) -> ConfirmationResult:
     """Persist the host administrator's confirmation or rejection for the agent to read later. Raises OSError."""
-    from modules.upgrader.agent import status  # noqa: PLC0415
+    from modules.upgrader.attempt import confirmation  # noqa: PLC0415
     from modules.upgrader.attempt.hosts import Hosts  # noqa: PLC0415
 
-    return status.decide(Hosts(config).any(), word)
+    return confirmation.decide(Hosts(config).any(), word)
 
 
 def logs_on(config: Config, lines: int) -> LogLines:

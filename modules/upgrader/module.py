@@ -1,15 +1,16 @@
 """The upgrader's message loop. It runs one step at a time in a separate task, so it can always answer requests."""
 
 import logging
+import pkgutil
 from collections import Counter
 from collections.abc import Callable
+from typing import Protocol
 
 import anyio
 import anyio.abc
 import anyio.to_thread
 
 from beehive.api.nodeupgradejob import ROLL_BACK
-from beehive.api.work import PULL, Pull, Reboot
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.message import Envelope
@@ -37,11 +38,13 @@ from modules.upgrader import metrics
 from modules.upgrader.agent import status
 from modules.upgrader.agent.inventory import Describer
 from modules.upgrader.agent.prefetch import Prefetcher
-from modules.upgrader.agent.steps import STOPPABLE, Steps, Task
-from modules.upgrader.attempt import inspection
+from modules.upgrader.agent.steps import STOPPABLE, StepRunner, step_done
+from modules.upgrader.attempt import confirmation
 from modules.upgrader.attempt.hosts import Hosts
+from modules.upgrader.attempt.kind import Outcome, Step, Task
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
+from modules.upgrader.kinds.table import row_for
 from modules.upgrader.staging import hub_mirror
 from modules.upgrader.staging.logins import HeldLogins
 from modules.upgrader.targets import NoSuchTargetError
@@ -49,6 +52,16 @@ from modules.upgrader.targets import NoSuchTargetError
 _DESCRIBE_INTERVAL = 15.0
 """Seconds between two checks for a target that was changed by hand."""
 _UNTOUCHED = ObservedState(installed="", healthy=True, complete=True, unit_runs=False)
+
+
+class _Runner(Protocol):
+    """The runner of one step."""
+
+    async def run(self) -> StepDone:
+        """Run the step and return its result."""
+
+    async def stopped(self) -> StepDone:
+        """Clean up after a step that its job has cancelled, and return its result."""
 
 
 class Upgrader:
@@ -81,7 +94,7 @@ class Upgrader:
         self._has_connected = False
         """Whether there has been a session with the cloud. Until then, nobody needs a description of the host."""
         self._described: HostDescribed | None = None
-        self._running: Steps | None = None
+        self._running: _Runner | None = None
         self._task: Task | None = None
         """The running step."""
         self._scope: anyio.CancelScope | None = None
@@ -131,15 +144,16 @@ class Upgrader:
             logging.getLogger(__name__).warning("the address of the hub's mirror cannot be stored: %s", error)
 
     def _observe(self, request: Inspect) -> ObservedState:
-        if isinstance(request.work, Pull):  # The runtime stops a pull when the agent's connection closes.
+        scope = row_for(self._hosts.layout, request.work).scope
+        if scope == "agent":  # Such work ends with the agent, as the runtime stops a pull when its connection closes.
             return _UNTOUCHED
-        if isinstance(request.work, Reboot):
-            return inspection.observe(self._hosts.whole(), request.uid, request.attempt, "", self._environment.now())
+        if scope == "machine":
+            return status.observe(self._hosts.whole(), request.uid, request.attempt, "", self._environment.now())
         try:
             host = self._hosts.of_attempt(request.target, request.uid, request.attempt)
         except NoSuchTargetError:  # keadm has not begun, so nothing was changed. The repeated step says why it ends.
             return _UNTOUCHED
-        return inspection.observe(host, request.uid, request.attempt, request.version, self._environment.now())
+        return status.observe(host, request.uid, request.attempt, request.version, self._environment.now())
 
     async def _watch_targets(self, endpoint: Endpoint, scope: anyio.CancelScope) -> None:
         with scope:
@@ -172,7 +186,7 @@ class Upgrader:
             self._next = task
         else:
             reason = f"job {current.job}, attempt {current.attempt}, step {current.step}"
-            endpoint.publish(_done(task, code="Busy", reason=reason))
+            endpoint.publish(step_done(task, Outcome(False, code="Busy", reason=reason)))
 
     async def _steps(self, endpoint: Endpoint, task: Task, scope: anyio.CancelScope) -> None:
         await self._prefetcher.stopped()
@@ -182,61 +196,48 @@ class Upgrader:
             await self._step(endpoint, self._task, self._scope)
 
     async def _step(self, endpoint: Endpoint, task: Task, scope: anyio.CancelScope) -> None:
-        if isinstance(task.spec.work, Pull):
-            await self._pull_step(endpoint, task, task.spec.work, scope)
-            return
-        done = steps = None
+        done = None
         try:
-            steps = self._running = Steps(
-                await self._host_of(task), endpoint.publish, self._environment.now, self._downloaded
-            )
+            runner = self._running = await self._runner_for(endpoint, task)
             with scope:
-                done = await steps.run(task)
+                done = await runner.run()
                 if task.step not in STOPPABLE:  # The next job should find the new version in the inventory.
                     await self._describe(endpoint)
+            if done is None and not endpoint.inbox.closed:
+                done = await runner.stopped()
         except NoSuchTargetError as error:
-            done = _done(task, code="NoSuchTarget", reason=error.reason)
+            done = step_done(task, Outcome(False, code="NoSuchTarget", reason=error.reason))
         finally:
             self._task = self._running = None
-        if done is None and steps and not endpoint.inbox.closed:
-            steps.stopped(task)
-            done = _done(task, code="Aborted", reason="stopped because the job was cancelled")
         if done is not None:
             endpoint.publish(done)
 
-    async def _pull_step(self, endpoint: Endpoint, task: Task, work: Pull, scope: anyio.CancelScope) -> None:
-        from modules.upgrader.kinds.pull.steps import PullStep  # noqa: PLC0415 - loads grpclib
-
-        step, done = PullStep(self._config, task, work, self._logins, endpoint.publish, self._downloaded), None
-        try:
-            with scope:
-                done = await step.run()
-            if done is None and not endpoint.inbox.closed:
-                done = await step.stopped()
-        finally:
-            self._task = None
-        if done is not None:
-            endpoint.publish(done)
-
-    async def _host_of(self, task: Task) -> Host:
-        if isinstance(task.spec.work, Reboot):
-            return await anyio.to_thread.run_sync(self._hosts.whole)
-        if known := self._hosts.known(task.spec.target):
-            return known
-        return await anyio.to_thread.run_sync(self._hosts.of_attempt, task.spec.target, task.uid, task.attempt)
+    async def _runner_for(self, endpoint: Endpoint, task: Task) -> _Runner:
+        hosts, spec = self._hosts, task.spec
+        row = row_for(hosts.layout, spec.work)
+        if row.scope == "agent":
+            make: Callable[..., _Runner] = pkgutil.resolve_name(row.place)
+            return make(self._config, task, spec.work, self._logins, endpoint.publish, self._downloaded)
+        if row.scope == "machine":
+            host = await anyio.to_thread.run_sync(hosts.whole)
+        elif known := hosts.known(spec.target):
+            host = known
+        else:
+            host = await anyio.to_thread.run_sync(hosts.of_attempt, spec.target, task.uid, task.attempt)
+        return StepRunner(Step(host, task, endpoint.publish, self._environment.now, self._downloaded))
 
     def _stop(self, stop: StopStep) -> None:
         current = self._task
         same = current is not None and (current.uid, current.attempt) == (stop.uid, stop.attempt)
-        if same and self._scope and current and current.step in (*STOPPABLE, PULL):
+        if same and self._scope and current and current.step in STOPPABLE:
             self._scope.cancel()
 
     async def _decide(self, endpoint: Endpoint, envelope: Envelope, decision: GiveConfirmation) -> None:
         try:
-            decided = await anyio.to_thread.run_sync(lambda: status.decide(self._hosts.any(), decision))
+            decided = await anyio.to_thread.run_sync(lambda: confirmation.decide(self._hosts.any(), decision))
         except OSError as error:
             decided = ConfirmationResult(problem=f"the decision cannot be saved: {error.strerror or error}")
-        if self._running:
+        if isinstance(self._running, StepRunner):
             self._running.notify_decision()
         endpoint.reply(envelope, decided)
 
@@ -244,7 +245,3 @@ class Upgrader:
 async def _reply(endpoint: Endpoint, envelope: Envelope, query: Callable[..., object], *arguments: object) -> None:
     """Reply with the result of a blocking call, run in a worker thread that is abandoned on shutdown."""
     endpoint.reply(envelope, await anyio.to_thread.run_sync(query, *arguments, abandon_on_cancel=True))
-
-
-def _done(task: Task, *, code: str, reason: str) -> StepDone:
-    return StepDone(uid=task.uid, attempt=task.attempt, step=task.step, ok=False, code=code, reason=reason)

@@ -17,7 +17,6 @@ from beehive.config import Duration
 from beehive.errors import ConfigError, RejectedError
 from modules.upgrader import presets
 from modules.upgrader.config import Config, NamedTarget, Target, target_problems
-from modules.upgrader.host.layout import Layout
 
 _log = logging.getLogger(__name__)
 _USUAL_KUBELET = presets.PRESETS[presets.KUBERNETES].executable
@@ -39,7 +38,7 @@ class _Enabled(Struct, frozen=True, kw_only=True):
 
 def enabled_file(config: Config) -> Path:
     """Return the path of the file in which the installer lists the targets that it has found."""
-    return Layout(config).below(config.targets_file)
+    return Path(config.root) / config.targets_file.lstrip("/")
 
 
 def load_enabled(config: Config) -> dict[str, NamedTarget]:

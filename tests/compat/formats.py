@@ -112,6 +112,8 @@ def reread(name: str, value: Any) -> Any:
         read = from_json(json.dumps(value).encode())
     else:
         kind = internal(FORMATS[name][0])
+        if hasattr(kind, "reread"):
+            return kind.reread(json.dumps(value).encode())
         read = msgspec.json.decode(json.dumps(value), type=kind, dec_hook=lambda custom, plain: custom(plain))
     return json.loads(encode(name, read))
 

@@ -22,9 +22,9 @@ MOVED: dict[str, str] = {
     "modules.upgrader.further_images:_Staged": "modules.upgrader.staging.further_images:_Staged",
     "modules.upgrader.staging:Extracted": "modules.upgrader.staging.stager:Extracted",
     "modules.upgrader.confirmation:Decision": "modules.upgrader.attempt.confirmation:Decision",
-    "modules.upgrader.tool.request:Request": "modules.upgrader.attempt.request:Request",
+    "modules.upgrader.tool.request:Request": "tests.compat.keadm_formats:Request",
     "modules.upgrader.tool.request:read_request": "modules.upgrader.attempt.request:read_request",
-    "modules.upgrader.tool.record:Record": "modules.upgrader.attempt.record:Record",
+    "modules.upgrader.tool.record:Record": "tests.compat.keadm_formats:Record",
     "modules.upgrader.tool.record:load_record": "modules.upgrader.attempt.record:load_record",
     "modules.upgrader.tool.cli:_parser": "modules.upgrader.keadm.cli:_parser",
 }

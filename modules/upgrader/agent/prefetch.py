@@ -15,9 +15,10 @@ from beehive.messages.host import RunStep
 from beehive.messages.tasks import PrefetchReport, PrefetchTask, TaskSpec
 from beehive.messages.uplink import SendToCloud
 from beehive.module import Endpoint
-from modules.upgrader.agent.steps import PREFETCH, Steps
+from modules.upgrader.agent.steps import StepRunner
 from modules.upgrader.attempt import inspection
 from modules.upgrader.attempt.hosts import Hosts
+from modules.upgrader.attempt.kind import PREFETCH, Step
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import current_holder
 from modules.upgrader.targets import NoSuchTargetError
@@ -92,11 +93,11 @@ class Prefetcher:
         def progressed(_: object) -> None:
             self._group.start_soon(self._report, task)
 
-        steps = Steps(host, progressed, self._now, self._downloaded)
+        request = RunStep(job=task.job, uid=task.uid, attempt=task.attempt, step=PREFETCH, spec=spec)
         problem = "keadm is running on the host"
         async with anyio.create_task_group() as group:
             group.start_soon(_cancel_when_locked, host, group.cancel_scope)
-            done = await steps.run(RunStep(job=task.job, uid=task.uid, attempt=task.attempt, step=PREFETCH, spec=spec))
+            done = await StepRunner(Step(host, request, progressed, self._now, self._downloaded)).run()
             problem = "" if done.ok else done.reason
             group.cancel_scope.cancel()
         return problem

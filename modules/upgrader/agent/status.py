@@ -1,4 +1,4 @@
-"""Reports host state and logs and records confirmations for the host administrator, with or without a running agent."""
+"""Reports the state of the host and of its attempts, and its logs, with or without a running agent."""
 
 import contextlib
 from collections.abc import Callable
@@ -6,18 +6,23 @@ from collections.abc import Callable
 from msgspec.structs import replace
 
 from beehive.errors import BeehiveError
-from beehive.messages.host import ConfirmationResult, GiveConfirmation, HostState, LastAttempt, LogLines, TargetState
+from beehive.messages.host import (
+    HostState,
+    LastAttempt,
+    LogLines,
+    ObservedState,
+    TargetState,
+)
 from modules.upgrader.attempt import confirmation
 from modules.upgrader.attempt.hosts import Hosts
-from modules.upgrader.attempt.record import Record, host_records
+from modules.upgrader.attempt.inspection import busy_with, is_healthy, record_of, result_of, unit_runs
+from modules.upgrader.attempt.record import Record, host_records, open_records
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import current_holder
 from modules.upgrader.host.service import Service, Status
 from modules.upgrader.redaction import one_line, without_secrets
 from modules.upgrader.targets import NoSuchTargetError
-
-_NOTHING_WAITING = "there are no valid upgrade tasks to execute"
-"""The same message that KubeEdge returns in this case."""
+from modules.upgrader.versions.planning import is_complete, lost_from
 
 
 def state_of_all(hosts: Hosts, now: float, version_of: Callable[[str, Host], str] | None = None) -> HostState:
@@ -58,29 +63,10 @@ def host_state(host: Host, now: float) -> HostState:
         pid=status.pid,
         version=host.installed_or_none(),
         digest=host.program.digest(),
-        waiting=confirmation.waiting(host.layout),
+        waiting=confirmation.load_waiting(host.layout),
         holder=holder.describe(now) if holder else "",
         last=_last(host),
     )
-
-
-def decide(host: Host, decision: GiveConfirmation) -> ConfirmationResult:
-    """Persist the administrator's decision on the waiting upgrade. Raises OSError if it could not be stored."""
-    waiting = confirmation.waiting(host.layout)
-    if waiting is None:
-        return ConfirmationResult(problem=_NOTHING_WAITING)
-    if decision.job and decision.job != waiting.job:
-        return ConfirmationResult(
-            problem=f"job {one_line(decision.job)[:64]} is not waiting on this host; job {waiting.job} is"
-        )
-    final = confirmation.save_decision(
-        host.files, host.layout, waiting, confirmed=decision.confirmed, reason=decision.reason
-    )
-    if final.confirmed != decision.confirmed:
-        before = "confirmed" if final.confirmed else "rejected"
-        problem = f"job {waiting.job} was already {before}, and the first decision is final"
-        return ConfirmationResult(job=waiting.job, version=waiting.version, confirmed=final.confirmed, problem=problem)
-    return ConfirmationResult(job=waiting.job, version=waiting.version, confirmed=final.confirmed)
 
 
 def recent_logs(host: Host, lines: int) -> LogLines:
@@ -134,3 +120,20 @@ def _result(record: Record) -> str:
         return "rollback_failed"
     how = "success" if record.result.ok else "failed"
     return f"rollback_{how}" if record.plan.event == "Rollback" else f"upgrade_failed_rollback_{how}"
+
+
+def observe(host: Host, uid: str, attempt: int, version: str, now: float) -> ObservedState:
+    """Return the observed state of an attempt. Blocks while it queries the binary and the service manager."""
+    record = record_of(host, uid, attempt)
+    result = result_of(host, uid, attempt)
+    is_upgrade = bool(version)  # A configuration file is replaced by one rename, so it is always complete.
+    return ObservedState(
+        installed=host.installed_or_none(),
+        healthy=is_healthy(host),
+        complete=not is_upgrade or is_complete(host, record),
+        unit_runs=unit_runs(host, uid, attempt),
+        verdict=result,
+        undecided=result is None
+        and bool(open_records(host.layout) or record or (is_upgrade and lost_from(host, uid, attempt, version))),
+        busy_with=busy_with(current_holder(host.layout.lock), uid, attempt, now),
+    )

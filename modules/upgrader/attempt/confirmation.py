@@ -6,13 +6,16 @@ from pathlib import Path
 import msgspec
 from msgspec import Struct
 
-from beehive.messages.host import Waiting
+from beehive.messages.host import ConfirmationResult, GiveConfirmation, Waiting
 from modules.upgrader.host.files import Files
+from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import attempt_key
-from modules.upgrader.redaction import sanitised
+from modules.upgrader.redaction import one_line, sanitised
 
 _WAITING = "waiting.json"
+_NOTHING_WAITING = "there are no valid upgrade tasks to execute"
+"""The same message that KubeEdge returns in this case."""
 
 
 class Decision(Struct, frozen=True, kw_only=True):
@@ -28,7 +31,7 @@ def wait_for(files: Files, layout: Layout, request: Waiting) -> Waiting:
     Decisions about other attempts are deleted: a host runs one attempt at a time, and the results of finished attempts
     are stored elsewhere.
     """
-    before = waiting(layout)
+    before = load_waiting(layout)
     if before and (before.uid, before.attempt) == (request.uid, request.attempt):
         return before
     files.directory(layout.confirmations)
@@ -39,7 +42,7 @@ def wait_for(files: Files, layout: Layout, request: Waiting) -> Waiting:
     return request
 
 
-def waiting(layout: Layout) -> Waiting | None:
+def load_waiting(layout: Layout) -> Waiting | None:
     """Return the upgrade that awaits confirmation, if any."""
     with contextlib.suppress(OSError, msgspec.MsgspecError):
         return msgspec.json.decode((layout.confirmations / _WAITING).read_bytes(), type=Waiting)
@@ -72,3 +75,20 @@ def load_decision(layout: Layout, uid: str, attempt: int) -> Decision | None:
 
 def _decision_path(layout: Layout, uid: str, attempt: int) -> Path:
     return layout.confirmations / f"word-{attempt_key(uid, attempt)}.json"
+
+
+def decide(host: Host, decision: GiveConfirmation) -> ConfirmationResult:
+    """Persist the administrator's decision on the waiting upgrade. Raises OSError if it could not be stored."""
+    waiting = load_waiting(host.layout)
+    if waiting is None:
+        return ConfirmationResult(problem=_NOTHING_WAITING)
+    if decision.job and decision.job != waiting.job:
+        return ConfirmationResult(
+            problem=f"job {one_line(decision.job)[:64]} is not waiting on this host; job {waiting.job} is"
+        )
+    final = save_decision(host.files, host.layout, waiting, confirmed=decision.confirmed, reason=decision.reason)
+    if final.confirmed != decision.confirmed:
+        before = "confirmed" if final.confirmed else "rejected"
+        problem = f"job {waiting.job} was already {before}, and the first decision is final"
+        return ConfirmationResult(job=waiting.job, version=waiting.version, confirmed=final.confirmed, problem=problem)
+    return ConfirmationResult(job=waiting.job, version=waiting.version, confirmed=final.confirmed)

@@ -1,497 +1,218 @@
 """Executes the phases of one attempt, persisting each transition before the next phase starts.
 
-What the attempt changes, and how that is undone, is its `Change`.
+What the phases do, and which one follows which, is the `Workflow` that the attempt's kind supplies.
 """
 
 import contextlib
+import errno
 import logging
 import time
 from collections.abc import Callable
+from pathlib import Path
+from typing import Protocol, runtime_checkable
 
 from msgspec.structs import replace
 
-from beehive.api.limits import MAX_LOG_LINES
-from beehive.errors import BeehiveError, UnavailableError
+from beehive.errors import BeehiveError
 from beehive.messages.host import AttemptResult
-from modules.upgrader.attempt.change import MANUAL_LIMIT, Change
-from modules.upgrader.attempt.deferral import DeferredError
-from modules.upgrader.attempt.hooks import (
-    AFTER_INSTALL,
-    AFTER_ROLLBACK,
-    AFTER_START,
-    BEFORE_STOP,
-    HookError,
-    HookRunner,
-)
-from modules.upgrader.attempt.manual_rollback import reverted, rollback_transition
-from modules.upgrader.attempt.phases import (
-    BEFORE_SWAP,
-    TERMINAL,
-    UNDO,
-    Observed,
-    Phase,
-    Progress,
-    after,
-    first_rollback_phase,
-    resume,
-)
-from modules.upgrader.attempt.record import Record, delete_record, numbered, save_record
-from modules.upgrader.attempt.result import HOOK_FAILED, result_of, rollback_reason
-from modules.upgrader.attempt.verify import baseline
-from modules.upgrader.host import reboots
-from modules.upgrader.host.boot_order import order_recovery
+from modules.upgrader.attempt.manual_rollback import given_up
+from modules.upgrader.attempt.phases import MAX_INTERRUPTIONS, TERMINAL, UNDO, Phase
+from modules.upgrader.attempt.record import Plan, Record, numbered, save_record
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.process import boot_id, uptime
-from modules.upgrader.host.service import Service, Status
-from modules.upgrader.kinds.configuration.change import ConfigChange
-from modules.upgrader.kinds.program.change import ProgramChange
-from modules.upgrader.kinds.reboot.workflow import check_rebooted, reboot
-from modules.upgrader.redaction import describe_error, log_excerpt, sanitised
-from modules.upgrader.versions.planning import restart_command
-from modules.upgrader.versions.report_file import announced
+from modules.upgrader.redaction import describe_error, sanitised
 
 _log = logging.getLogger("beehive.tool")
 _SAVE_TRIES = 20
 _SAVE_RETRY_DELAY = 0.25
 
 
-class UpgradeExecutor:
+class Attempt:
+    """What a workflow and its parts see of the executor. What they put into `record` is persisted when a phase ends."""
+
+    def __init__(self, host: Host, key: str, record: Record) -> None:
+        self.host, self.key, self.record = host, key, record
+        self.expendable: Path | None = None
+        """A directory that a rollback does not need, and deletes from a full disk."""
+        self.is_restored = False
+        """Whether a failed rollback has restored everything, and only the service does not start."""
+
+    def save(self) -> None:
+        """Persist the record. This must happen before a phase starts."""
+        host, record = self.host, self.record
+        if record.phase in (Phase.START, Phase.VERIFY):
+            record = replace(record, data_untouched=False)
+        if record.phase in UNDO | TERMINAL:
+            self.write_making_space(lambda: save_record(host.files, host.layout, self.key, record))
+        else:
+            save_record(host.files, host.layout, self.key, record)
+        self.record = record
+
+    def save_if_possible(self) -> None:
+        """Persist the record, but continue if the disk is full."""
+        with contextlib.suppress(OSError):
+            self.save()
+
+    def write_making_space(self, write: Callable[[], None]) -> None:
+        """Call `write`. If the disk is full, delete what is expendable and try again."""
+        try:
+            write()
+        except OSError as error:
+            if error.errno not in (errno.ENOSPC, errno.EDQUOT) or not (self.expendable and self.expendable.exists()):
+                raise
+            _log.warning("the disk is full; deleting %s", self.expendable)
+            self.host.files.remove_tree(self.expendable)
+            write()
+
+
+class Part:
+    """A part of an attempt, such as its workflow or its change. This class only shortens the access to the attempt."""
+
+    def __init__(self, attempt: Attempt) -> None:
+        self.attempt = attempt
+        self.host = attempt.host
+        self.layout = attempt.host.layout
+        self.files = attempt.host.files
+
+    @property
+    def record(self) -> Record:
+        """The attempt's record."""
+        return self.attempt.record
+
+    @record.setter
+    def record(self, record: Record) -> None:
+        self.attempt.record = record
+
+    @property
+    def plan(self) -> Plan:
+        """The attempt's plan."""
+        return self.attempt.record.plan
+
+
+class Workflow(Protocol):
+    """The phases of an attempt and their order. It chooses the next one by setting the record's `phase`."""
+
+    phases: dict[Phase, Callable[[], None]]
+    """What each phase does. It may run again after a power cut, and fails by raising BeehiveError or OSError."""
+
+    def resume(self, *, undo: bool) -> None:
+        """Choose the phase at which this run of keadm begins, from the record and the state of the host."""
+
+    def advance(self, error: Exception | None) -> None:
+        """Choose what follows the phase that has just succeeded or failed. Raises DeferredError."""
+
+    def handle_unwritable(self, error: OSError) -> None:
+        """Choose another phase if need be, because the record of this one, or its result, cannot be written."""
+
+    def conclude(self) -> AttemptResult:
+        """Return the result of the terminal phase."""
+
+
+@runtime_checkable
+class ChangesDisk(Protocol):
+    """The further ability of a workflow that changes the disk, and so has work at boot and after its result."""
+
+    def can_run_at_boot(self) -> bool:
+        """Return whether the record's phase can run early in the boot, before any service."""
+
+    def before_start(self) -> None:
+        """Prepare for the start of the service, which comes next."""
+
+    def clean_up(self) -> None:
+        """Delete what the result has made unnecessary."""
+
+
+class Executor(Attempt):
     """One keadm run for one attempt. The caller must hold the host lock."""
 
-    def __init__(self, host: Host, key: str, record: Record, now: Callable[[], float] = time.time) -> None:
-        self.host = host
-        self.layout = host.layout
-        self.files = host.files
-        self.key = key
-        self.record = record
-        self.now = now
-        self.change: Change = _change_of(self)
-        self.hooks = HookRunner(self, self._save_for_hook)
-        self._hook_error: HookError | None = None
-        self._is_applied = False  # True if an earlier run made the change, but its afterInstall hooks did not finish.
-        self._restored = False  # True if everything was restored but the service does not start.
-        self._phases: dict[Phase, Callable[[], None]] = {
-            Phase.PREPARE: self._prepare,
-            Phase.STOP: self._stop,
-            Phase.SAVE: self.change.save,
-            Phase.SWAP: self._swap,
-            Phase.START: self._start,
-            Phase.VERIFY: self._verify_new,
-            Phase.UNDO_STOP: self._stop_failed,
-            Phase.UNDO_KEEP: self.change.keep,
-            Phase.UNDO_RESTORE: self.change.restore,
-            Phase.UNDO_START: self._start,
-            Phase.UNDO_VERIFY: self._verify_old,
-        }
+    def __init__(
+        self,
+        host: Host,
+        key: str,
+        record: Record,
+        workflow: Callable[[Attempt], Workflow],
+        now: Callable[[], float] = time.time,
+    ) -> None:
+        super().__init__(host, key, record)
+        self.workflow, self._now = workflow(self), now
 
     def run(self, *, undo: bool = False) -> AttemptResult:
         """Finish or roll back the attempt.
 
-        Raises DeferredError, and OSError only if its very first record cannot be written.
+        Raises DeferredError, and OSError if a record that the attempt cannot do without cannot be written.
         """
-        if self.record.result:
-            return self._clean_up(self.record.result)
-        self._resume(undo)
+        if self.record.result is None:
+            self._resume(undo)
         while self.record.result is None:
-            phase = self.record.phase
-            if phase in TERMINAL:
+            if self.record.phase in TERMINAL:
                 self._end()
             else:
-                problem = self._perform(phase)
-                if phase is Phase.PREPARE and self._hook_error and not self._is_repeating(phase):
-                    self._end_untouched(self._hook_error)
-                else:
-                    self._advance(phase, problem)
-        return self._clean_up(self.record.result)
+                self._advance()
+        if isinstance(self.workflow, ChangesDisk):
+            self.workflow.clean_up()
+        return self.record.result
 
-    # ---- Phase transitions ------------------------------------------------------------------------------------------
-
-    def save(self) -> None:
-        """Persist the record. This must happen before a phase starts."""
-        record = self.record
-        if record.phase in (Phase.START, Phase.VERIFY):
-            record = replace(record, data_untouched=False)
-        if record.phase in UNDO | TERMINAL:
-            self.change.making_space(lambda: save_record(self.files, self.layout, self.key, record))
-        else:
-            save_record(self.files, self.layout, self.key, record)
-        self.record = record
-
-    def _save_for_hook(self) -> None:
-        """A rollback runs its hooks even if the disk is full."""
-        if self.record.phase in UNDO | TERMINAL:
-            self._save_if_possible()
-        else:
-            self.save()
+    def run_at_boot(self) -> None:
+        """Count the boot and run the on-disk phases until the service can safely start. Raises OSError."""
+        if not isinstance(self.workflow, ChangesDisk):
+            return
+        boots = self.record.boots + 1
+        undo = boots >= MAX_INTERRUPTIONS
+        if undo:
+            reason = f"this host booted {boots} times without a result, last in {self.record.phase.value}"
+            self.record = given_up(self.record, reason)
+        # Offset the increment in `_resume`, because a boot does not count as a keadm start.
+        self.record = replace(self.record, boots=boots, starts=self.record.starts - 1)
+        self.host.program.sweep()
+        self._resume(undo)
+        while self.workflow.can_run_at_boot():
+            self._advance()
+        self.workflow.before_start()  # systemd starts the service next, as part of the boot.
 
     def _resume(self, undo: bool) -> None:
-        self.hooks.interrupt()
-        if self.record.phase is Phase.SWAP and (stuck := self.change.interrupt()):
-            undo, self.record = True, replace(self.record, reason=self.record.reason or stuck)
-        found = self._observe()
-        starts = self.record.starts + 1
-        requested = self.record.plan.event == "Rollback"
-        progress = Progress(self.record.phase, starts, bool(self.record.rollback_error), requested)
-        phase, reason = resume(progress, found), self.record.reason
-        if undo and not requested and phase not in UNDO | TERMINAL:  # `undo` adds nothing to a requested rollback.
-            phase, reason = first_rollback_phase(progress, found), reason or "a rollback was requested"
-        if phase is Phase.UNDO_START and self._is_repeating(self.record.phase):
-            phase = Phase.UNDO_STOP
-        phase = self._repeating_hooks(phase)
-        if phase in UNDO and not reason:
-            reason = rollback_reason(self.record, starts)
-        record = numbered(self.layout, self.record)
-        began = record.began or self.now()
-        self.record = replace(record, phase=phase, starts=starts, reason=reason, began=began)
+        self.record = replace(self.record, starts=self.record.starts + 1)
+        self.workflow.resume(undo=undo)
+        record = numbered(self.host.layout, self.record)
+        self.record = replace(record, began=record.began or self._now())
         if record.began:  # The service may be stopped, so continue even if the disk is full.
-            self._save_if_possible()
+            self.save_if_possible()
         else:
             self.save()
 
-    def _is_repeating(self, phase: Phase) -> bool:
-        """Return whether this early phase follows an interrupted change, so that its failure needs a whole rollback."""
-        return phase in BEFORE_SWAP and self.change.is_partly_applied()
-
-    def _repeating_hooks(self, phase: Phase) -> Phase:
-        """Return an earlier phase to resume at, if hooks did not finish or their effect may be gone."""
-        if self.record.phase is Phase.SWAP and phase in (Phase.START, Phase.VERIFY) and self.hooks.has(AFTER_INSTALL):
-            self._is_applied = True
-            return Phase.SWAP
-        if phase is Phase.STOP and self.hooks.has(BEFORE_STOP) and self._is_up():  # It may have been started again.
-            self.record = replace(self.record, stopped_at=0.0)
-            return Phase.PREPARE
-        return phase
-
-    def _observe(self) -> Observed:
-        old, new = self.change.observe()
+    def _advance(self) -> None:
+        """Run the record's phase, and persist the one that follows."""
+        self.workflow.advance(self._perform(self.record.phase))
         try:
-            status = self.host.services.status(self.host.service)
-        except UnavailableError:
-            status = Status()
-        started = bool(status.run) and self.record.last_run not in (None, status.run)
-        ended = not status.active and (status.exit_code is not None or status.signal > 0 or started)
-        return Observed(old=old, new=new, ended=ended, started=started)
-
-    def _perform(self, phase: Phase) -> str:
-        """Run one phase and return its error message, or an empty string on success."""
-        _log.info("phase %s started", phase.value)
-        try:
-            self._phases[phase]()
-        except HookError as error:
-            problem, self._hook_error = error.reason, error
-        except (BeehiveError, OSError) as error:
-            problem = describe_error(error)
-        except Exception as error:  # A bug in keadm must not leave the host between two versions.
-            _log.exception("internal error in phase %s", phase.value)
-            problem = f"internal error of keadm in {phase.value}: {type(error).__name__}: {error}"
-        else:
-            return ""
-        problem = sanitised(problem)
-        _log.warning("%s failed: %s", phase.value, problem)
-        return problem
-
-    def _advance(self, phase: Phase, problem: str) -> None:
-        if phase is Phase.UNDO_RESTORE and problem:
-            self.record = replace(self.record, rollback_error=problem)
-        following = after(phase, ok=not problem, undo_failed=bool(self.record.rollback_error))
-        if self.record.plan.event == "Rollback":
-            self.record, following = rollback_transition(self.record, phase, following, problem)
-        following = self._after_early_failure(phase, following, problem) if problem else following
-        if other := self.change.fall_back(following, problem):
-            self.record, problem = other, ""
-            following = Phase.UNDO_STOP if following is Phase.ROLLBACK_FAILED else following
-        self._enter(phase, following, problem)
-        try:
-            if following not in TERMINAL:
+            if self.record.phase not in TERMINAL:
                 self.save()
         except OSError as error:
-            if following not in UNDO:
-                problem = _unwritable(error)
-                fallback = self._after_early_failure(following, after(following, ok=False), problem)
-                self._enter(following, fallback, problem)
-            self._save_if_possible()
+            self.workflow.handle_unwritable(error)
 
-    def _after_early_failure(self, phase: Phase, following: Phase, problem: str) -> Phase:
-        """Adjust the next phase after a failure that came before the program was replaced."""
-        plan = self.record.plan
-        if self._is_repeating(phase):
-            return Phase.UNDO_STOP
-        if phase is Phase.PREPARE and (plan.event == "Upgrade" or plan.as_upgrade) and self._is_up():
-            reason = f"{problem}; nothing was changed"
-            self.record = reverted(self.record, reason) if plan.as_upgrade else replace(self.record, reason=reason)
-            return Phase.ROLLED_BACK
-        if phase in (Phase.STOP, Phase.SAVE) and not self.change.observe()[0]:
-            return Phase.UNDO_STOP  # The file on disk is not the version that was running.
-        return following
-
-    def _is_up(self) -> bool:
-        with contextlib.suppress(UnavailableError):
-            return self.host.services.status(self.host.service).active
-        return False
-
-    def _enter(self, phase: Phase, following: Phase, problem: str) -> None:
-        record = self.record
-        reason = problem if problem and phase not in UNDO and not record.reason else record.reason
-        undo = record.rollback_error
-        if following is Phase.ROLLBACK_FAILED and problem and not undo:
-            undo, self._restored = problem, phase is not Phase.PREPARE
-        self.record = replace(record, phase=following, reason=reason, rollback_error=undo)
-
-    def _save_if_possible(self) -> None:
-        with contextlib.suppress(OSError):
-            self.save()
-
-    def _end_untouched(self, error: HookError) -> None:
-        """End an attempt whose `beforeStop` hook failed. Raises DeferredError if the hook asked for that."""
-        reason = f"{error.reason}; nothing was changed"
-        record = reverted(self.record, reason) if self.record.plan.event == "Rollback" else self.record
-        if error.deferral and not self._after_rollback():
-            with contextlib.suppress(OSError):
-                self.change.release()
-            delete_record(self.files, self.layout, self.key)
-            raise DeferredError(error.deferral)
-        self.record = replace(record, phase=Phase.ROLLED_BACK, reason=reason)
-        self._end(HOOK_FAILED)
-
-    def _after_rollback(self) -> HookError | None:
-        """Run the hooks unless neither a hook nor keadm has touched the service, and return their failure."""
+    def _perform(self, phase: Phase) -> Exception | None:
+        """Run one phase and return its error, if it fails."""
+        _log.info("phase %s started", phase.value)
         try:
-            if self.record.prepared_by_hooks or self.record.stopped_at:
-                self.hooks.run(AFTER_ROLLBACK)
-        except HookError as error:
-            return error
-        return None
+            self.workflow.phases[phase]()
+        except (BeehiveError, OSError) as error:
+            failure = error
+        except Exception as error:  # A bug in keadm must not leave the host between two versions.
+            _log.exception("internal error in phase %s", phase.value)
+            failure = BeehiveError(f"internal error of keadm in {phase.value}: {type(error).__name__}: {error}")
+        else:
+            return None
+        _log.warning("%s failed: %s", phase.value, sanitised(describe_error(failure)))
+        return failure
 
-    def _end(self, code: str = "") -> None:
-        """Record the result. A success that cannot be recorded becomes a rollback, as nothing could prove it later."""
-        repair = ""
-        if self.record.phase is Phase.ROLLBACK_FAILED:
-            self._start_dependents()
-            repair = restart_command(self.host) if self._restored else self.change.repair_command()
-        elif self.record.phase is Phase.ROLLED_BACK and (failure := self._after_rollback()):
-            repair = failure.command
-            self.record = replace(self.record, phase=Phase.ROLLBACK_FAILED, rollback_error=failure.reason)
-        result = result_of(self.record, self.host.installed_or_none(), self.host.running_or_none(), repair)
-        if code and result.ok:  # KubeEdge's report to the cloud would call it a rollback, so only the agent reports it.
-            result, self.record = replace(result, code=code), replace(self.record, acknowledged=True)
-        result = self.change.conclude(replace(result, log=self._log_of(result)))
-        self.record = replace(self.record, result=result, log=(), hook_log=(), ended=self.now())
-        with contextlib.suppress(OSError):
-            self.change.release()
-        for last in range(_SAVE_TRIES, 0, -1):
+    def _end(self) -> None:
+        """Record the result."""
+        result = self.workflow.conclude()
+        self.record = replace(self.record, result=result, log=(), hook_log=(), ended=self._now())
+        for left in reversed(range(_SAVE_TRIES)):
             try:
                 self.save()
                 break
             except OSError as error:
                 _log.warning("the result cannot be written: %s", error)
-                if last > 1:
+                if left:
                     time.sleep(_SAVE_RETRY_DELAY)
-                elif self.record.phase is Phase.DONE:
-                    self.record = replace(self.record, phase=Phase.UNDO_STOP, result=None, reason=_unwritable(error))
-
-    def _log_of(self, result: AttemptResult) -> tuple[str, ...]:
-        """Return the log that explains a failure. If the rollback failed too, half of it is the old version's."""
-        if result.ok and not result.code:
-            return ()
-        hooks = self.record.hook_log[-MAX_LOG_LINES // 2 :] if self.record.log else self.record.hook_log
-        return (*self._service_log(result), *hooks)[-MAX_LOG_LINES:]
-
-    def _service_log(self, result: AttemptResult) -> tuple[str, ...]:
-        if result.ok:
-            return self.record.log
-        half, latest = MAX_LOG_LINES // 2, log_excerpt(self._log_tail())
-        if latest == self.record.log or not self.record.log:
-            return latest
-        return (*self.record.log[1 - half :], "--- after the rollback ---", *latest[-half:])
-
-    def _clean_up(self, result: AttemptResult) -> AttemptResult:
-        self.change.clean_up(restored=self._restored)
-        return result
-
-    # ---- Upgrade phases ---------------------------------------------------------------------------------------------
-
-    def _prepare(self) -> None:
-        """Do everything that is slow or may fail while the service still runs."""
-        plan = self.record.plan
-        requested = plan.event == "Rollback"
-        was_running = self.host.current_or_none().running
-        self.change.prepare()
-        order_recovery(self.host)
-        probes, ignored = baseline(self.host, wait=not requested, by_job=bool(plan.job) and not requested)
-        was_running = was_running or self.host.current_or_none().running  # It may have been starting.
-        local = [probe for probe in self.host.probes(self.host.services.status(self.host.service)) if probe.is_local]
-        self.record = replace(self.record, was_healthy=was_running and set(local) <= set(probes))
-        if not plan.config and self.host.config.target.reboot != "Never":
-            reboots.check_possible(self.host.config)
-        if requested and (not self.record.was_healthy or (plan.job and not plan.as_upgrade)):
-            self._before_repair()
-        else:
-            self.hooks.run(BEFORE_STOP)
-        self.change.before_stop()
-        self.record = replace(self.record, probes=probes, ignored_probes=ignored)
-
-    def _stop(self) -> None:
-        self._note_dependents()
-        if not self.record.stopped_at:
-            self.record = replace(self.record, stopped_at=uptime(), stopped_boot=boot_id())
-        before = self.record.last_run
-        if self.record.phase is Phase.STOP and self.change.applies_while_running():
-            self.record = replace(self.record, last_run=self.host.services.status(self.host.service).run)
-        else:
-            self._stop_service()
-        if self.record.last_run not in ("", before):  # The service was started since, possibly as the new version.
-            self.record = replace(self.record, data_untouched=False)
-
-    def _note_dependents(self) -> None:
-        """Persist the units that the stop will take down, because afterwards nothing shows that they were running."""
-        try:
-            found = self.host.services.dependents(self.host.service)
-        except UnavailableError as error:
-            if self.record.phase not in UNDO:
-                raise
-            _log.warning("the dependent units cannot be listed: %s", error)
-            return
-        if not set(found) <= set(self.record.dependents):
-            self.record = replace(self.record, dependents=tuple(sorted({*found, *self.record.dependents})))
-            self._save_if_possible()
-
-    def _start_dependents(self) -> None:
-        """Start the units that the stop took down. The service's own result does not depend on them."""
-        if self.record.dependents:
-            try:
-                self.host.services.launch_units(self.record.dependents)
-            except UnavailableError as error:
-                _log.warning("the dependent units cannot be started: %s", error)
-
-    def _service(self) -> Service:
-        """Return the target's service with the bound on its unit's timeouts."""
-        timeout = self.record.plan.timeout
-        name = "the job's timeoutSeconds" if timeout else "keadm's limit without a job"
-        return replace(self.host.service, limit=timeout or MANUAL_LIMIT, limit_name=name)
-
-    def _stop_service(self) -> None:
-        """Stop the service and record its last run, so that any later start can be detected."""
-        self.record = replace(self.record, last_run=self.host.services.stop(self._service()).run)
-
-    def _swap(self) -> None:
-        if not self._is_applied:
-            self._apply()
-        if self.hooks.has(AFTER_INSTALL):
-            self._stop_service()
-            self.record = replace(self.record, data_untouched=False)
-            self.hooks.run(AFTER_INSTALL)
-
-    def _apply(self) -> None:
-        self.change.check()
-        status = self.host.services.status(self.host.service)
-        if self.change.applies_while_running():
-            self.record = replace(self.record, last_run=status.run)
-        elif status.active or status.run != self.record.last_run:  # The old version was started again in the meantime.
-            self._stop_service()
-            self.save()
-        self.change.apply()
-
-    def announce(self) -> None:
-        """Write the report file for the expected outcome of the next start. Write errors are ignored."""
-        with contextlib.suppress(OSError):
-            record = announced(self.files, self.layout, self.record)
-            if record != self.record:
-                self.record = record
-                self.save()
-
-    def _start(self) -> None:
-        self.announce()
-        try:
-            self._reboot_if_needed()
-        except (BeehiveError, OSError) as error:
-            if self.record.phase is Phase.START:
-                raise
-            self.record = replace(self.record, rollback_error=describe_error(error))  # The service must still start.
-        services, service = self.host.services, self._service()
-        status = services.status(service)
-        is_old_run = status.active and status.run == self.record.last_run
-        if is_old_run and self.record.phase is Phase.START and self.change.applies_while_running():
-            self.record = replace(self.record, stopped_at=uptime(), stopped_boot=boot_id())
-            services.restart(service)
-            return
-        if status.active and not self.host.runs_installed(status):
-            self._stop_service()
-            self.save()
-        services.start(service)
-
-    def _reboot_if_needed(self) -> None:
-        """Reboot at most once on the way forward, and at most once on the way back."""
-        record, boot = self.record, self.host.boot()
-        forward = record.phase is Phase.START
-        if asked_in := record.reboot_from if forward else record.rollback_reboot_from:
-            check_rebooted(self.host, asked_in)
-            return
-        installs = not record.plan.config and (forward or record.plan.event == "Rollback")
-        has_booted_new = not forward and record.reboot_from not in ("", boot)
-        if has_booted_new or (installs and reboots.is_wanted(self.host.config)):
-            record = replace(record, reboot_from=boot) if forward else replace(record, rollback_reboot_from=boot)
-            # This reboot is no interruption, so the boot and the start that follow it must not be counted.
-            self.record = replace(record, boots=record.boots - 1, starts=record.starts - 1)
-            self.save()
-            reboot(self.host)
-
-    def _verify_new(self) -> None:
-        if not self.record.down:
-            self._note_downtime()
-        self.change.verify_new(self._start_dependents)
-        if self.hooks.has(AFTER_START):
-            self.record = replace(self.record, prepared_by_hooks=False)
-            self.hooks.run(AFTER_START)
-
-    def _note_downtime(self) -> None:
-        if self.record.stopped_at:
-            since = self.record.stopped_at if self.record.stopped_boot == boot_id() else 0.0
-            self.record = replace(self.record, down=max(0.0, uptime() - since))
-
-    # ---- Rollback phases --------------------------------------------------------------------------------------------
-
-    def _stop_failed(self) -> None:
-        """Stop the version that is being rolled back, after reading its log while it is still the latest."""
-        if not self.record.log:
-            self.record = replace(self.record, log=log_excerpt(self._log_tail()))
-        if self.hooks.has(BEFORE_STOP) and not self.record.prepared_by_hooks and self._is_up():
-            self._before_repair()
-        self._stop()
-
-    def _before_repair(self) -> None:
-        """Run the `beforeStop` hooks, which cannot prevent the rollback of a version that has failed."""
-        try:
-            self.hooks.run(BEFORE_STOP)
-        except HookError as error:
-            _log.warning("%s; the rollback continues", error.reason)
-
-    def _log_tail(self) -> list[str]:
-        with contextlib.suppress(BeehiveError, OSError):
-            return self.host.services.log_tail(self.host.service, MAX_LOG_LINES)
-        return []
-
-    def _verify_old(self) -> None:
-        self._note_downtime()
-        self.change.verify_old(self._start_dependents)
-
-
-def _change_of(attempt: UpgradeExecutor) -> Change:
-    if attempt.record.plan.config:
-        return ConfigChange(attempt)
-    if attempt.layout.runs_kubeadm and attempt.record.plan.packages:
-        from modules.upgrader.kinds.kubeadm.packages import KubeadmPackageChange  # noqa: PLC0415 - few hosts need it
-
-        return KubeadmPackageChange(attempt)
-    if attempt.layout.runs_kubeadm:
-        from modules.upgrader.kinds.kubeadm.change import KubeadmChange  # noqa: PLC0415 - loads a gRPC client
-
-        return KubeadmChange(attempt)
-    if attempt.record.plan.packages:
-        from modules.upgrader.kinds.packages.change import PackageChange  # noqa: PLC0415 - few hosts need it
-
-        return PackageChange(attempt)
-    return ProgramChange(attempt)
-
-
-def _unwritable(error: OSError) -> str:
-    return f"keadm's record cannot be written: {error.strerror}"
+                else:
+                    self.workflow.handle_unwritable(error)

@@ -1,13 +1,15 @@
 """One `Host` for each of the machine's targets. They share the lock, so only one of them is changed at a time."""
 
 import contextlib
+import sys
 
-from beehive.errors import ConfigError, RejectedError
-from modules.upgrader.attempt.request import read_request
+from beehive.errors import BeehiveError, ConfigError, RejectedError
+from modules.upgrader.attempt.record import Record
+from modules.upgrader.attempt.request import load_request, read_request, request_of, write_request
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.host.names import unit_key
+from modules.upgrader.host.names import KEADM_COMMAND, unit_key
 from modules.upgrader.targets import NoSuchTargetError, Targets, name_of
 
 
@@ -58,3 +60,34 @@ class Hosts:
         """Return, by name, the hosts of the targets whose program exists. Blocks."""
         hosts = {name: self.get(name) for name in self.targets.names()}
         return {name: host for name, host in hosts.items() if host.is_installed()}
+
+
+def host_of(host: Host, record: Record) -> Host:
+    """Return the host with the settings under which the attempt started, since the target may have changed.
+
+    Raises RejectedError if those are lost and the attempt is that of another target.
+    """
+    plan = record.plan
+    with contextlib.suppress(ConfigError):
+        _, config = read_request(host.layout.request(unit_key(plan.uid, plan.attempt)))
+        if config.root == host.config.root and config != host.config:
+            return Host(config, files=host.files, services=None)
+    if record.target == host.layout.target:
+        return host
+    targets = Targets(host.config)
+    with contextlib.suppress(NoSuchTargetError):
+        config = targets.settings(record.target or targets.own)
+        if config.target.name == record.target:
+            return Host(config, files=host.files)
+    raise RejectedError(f"an attempt for another target is unfinished; run: {KEADM_COMMAND} recover edge")
+
+
+def launch_keadm(host: Host, record: Record) -> None:
+    """Queue keadm's unit to start after recovery, first writing a request if the attempt was manual and has none."""
+    plan, own = record.plan, host_of(host, record)
+    try:
+        if load_request(host.layout, plan.uid, plan.attempt) is None:
+            write_request(host.files, own.layout, request_of(plan, own.config))
+        own.services.launch(own.tool_unit(plan.uid, plan.attempt))
+    except (BeehiveError, OSError) as error:
+        print(f"keadm cannot be restarted: {error}", file=sys.stderr)  # noqa: T201 - for the journal

@@ -1,34 +1,18 @@
 """Observes the state of an attempt on the host, so that recovery after a restart does not rely on the journal alone."""
 
 import contextlib
+import os
 
-from beehive.api.version import same
+from msgspec.structs import replace
+
 from beehive.errors import RejectedError, UnavailableError
-from beehive.messages.host import AttemptResult, ObservedState
-from modules.upgrader.attempt.record import Record, load_record, open_records
-from modules.upgrader.attempt.request import load_request
-from modules.upgrader.host.backup import backup_digests, read_manifest
+from beehive.messages.host import AttemptResult, RunStep, WatchStep
+from modules.upgrader.attempt.record import Plan, Record, load_record
+from modules.upgrader.attempt.request import Request, is_revert_pending, load_request
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Holder, current_holder
 from modules.upgrader.host.names import attempt_key
-from modules.upgrader.versions import planning
-
-
-def observe(host: Host, uid: str, attempt: int, version: str, now: float) -> ObservedState:
-    """Return the observed state of an attempt. Blocks while it queries the binary and the service manager."""
-    record = record_of(host, uid, attempt)
-    result = result_of(host, uid, attempt)
-    is_upgrade = bool(version)  # A configuration file is replaced by one rename, so it is always complete.
-    return ObservedState(
-        installed=host.installed_or_none(),
-        healthy=is_healthy(host),
-        complete=not is_upgrade or is_complete(host, record),
-        unit_runs=unit_runs(host, uid, attempt),
-        verdict=result,
-        undecided=result is None
-        and bool(open_records(host.layout) or record or (is_upgrade and lost_from(host, uid, attempt, version))),
-        busy_with=busy_with(current_holder(host.layout.lock), uid, attempt, now),
-    )
+from modules.upgrader.host.process import boot_id
 
 
 def result_of(host: Host, uid: str, attempt: int) -> AttemptResult | None:
@@ -36,30 +20,7 @@ def result_of(host: Host, uid: str, attempt: int) -> AttemptResult | None:
     record = record_of(host, uid, attempt)
     if record is None or record.result is None:
         return None
-    return None if planning.is_revert_pending(load_request(host.layout, uid, attempt), record) else record.result
-
-
-def begun_from(host: Host, uid: str, attempt: int, version: str) -> str:
-    """Return the version from which keadm has already begun this attempt, or an empty string if it has not."""
-    if record := record_of(host, uid, attempt):
-        return record.plan.from_version
-    request = load_request(host.layout, uid, attempt)
-    if request is None:  # The backups are kept apart from the records and the requests, and may be all that is left.
-        backups = (read_manifest(path) for path in host.layout.backups.glob("[!.]*"))
-        is_backed_up = any(backup and backup.attempt == attempt_key(uid, attempt) for backup in backups)
-        return lost_from(host, uid, attempt, version) if is_backed_up else ""
-    return request.from_version if unit_runs(host, uid, attempt) or planning.has_lost_record(host, request) else ""
-
-
-def lost_from(host: Host, uid: str, attempt: int, version: str) -> str:
-    """Return the version from which an attempt began whose record is lost, or an empty string if it is not lost.
-
-    Without the request, the sign is that the host is at the target version while its latest backup is of another.
-    """
-    if request := load_request(host.layout, uid, attempt):
-        return request.from_version if planning.has_lost_record(host, request) else ""
-    backup = planning.latest_backup(host) if planning.is_unverified(host, version) else ""
-    return "" if same(backup, version) else backup
+    return None if is_revert_pending(load_request(host.layout, uid, attempt), record) else record.result
 
 
 def record_of(host: Host, uid: str, attempt: int) -> Record | None:
@@ -91,22 +52,14 @@ def is_healthy(host: Host) -> bool:
     return False
 
 
-def is_complete(host: Host, record: Record | None) -> bool:
-    """Return whether the installed binary is complete, which means that its digest is a known one.
-
-    Without a record or any backup to compare with, it is enough that the binary reports a version.
-    """
-    from modules.upgrader.staging.stager import extracted_digests  # noqa: PLC0415 - loads the image client
-
-    digest = host.program.digest()
-    if record:
-        return bool(digest) and digest in (record.plan.old_digest, record.plan.new_digest)
-    known = backup_digests(host.layout) | extracted_digests(host.layout)
-    return digest in known or bool(digest and not backup_digests(host.layout) and host.installed_or_none())
-
-
 def busy_with(holder: Holder | None, uid: str, attempt: int, now: float) -> str:
     """Describe the lock holder, or return an empty string if the lock is free or held by this attempt."""
     if holder is None or (holder.uid, holder.attempt) == (uid, attempt):
         return ""
     return holder.describe(now)
+
+
+def holder_for(step: str, owner: Plan | Request | RunStep | WatchStep | None, now: float) -> Holder:
+    """Describe this process as the holder of the host lock. The agent waits for a holder that names its attempt."""
+    holder = Holder(step=step, pid=os.getpid(), boot=boot_id(), since=now)
+    return replace(holder, job=owner.job, uid=owner.uid, attempt=owner.attempt) if owner else holder

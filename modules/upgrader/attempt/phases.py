@@ -73,6 +73,8 @@ class Observed(Struct, frozen=True):
     old: bool
     new: bool
     """Both `old` and `new` are true if the attempt installs a binary identical to the current one."""
+    partial: bool = False
+    """Whether an interrupted change may have had an effect, even though `old` is true."""
     ended: bool = False
     """Whether the service is down and its manager knows its exit status or saw it start after keadm stopped it."""
     started: bool = False

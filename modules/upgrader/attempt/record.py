@@ -1,12 +1,8 @@
-"""keadm's persistent record of an attempt, read by a restarted keadm, by old and new agents, and by boot recovery.
-
-A released keadm would resume any record that it can decode as an upgrade. The record and the request of another kind of
-attempt are therefore stored inside an object that it cannot decode, so that it ignores them.
-"""
+"""keadm's record of an attempt, read by a restarted keadm, by old and new agents, and by boot recovery."""
 
 import contextlib
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import msgspec
 from msgspec import Struct
@@ -15,14 +11,14 @@ from msgspec.structs import replace
 from beehive.api.installation import Installation
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.phases import Phase
+from modules.upgrader.attempt.stored import SECTION_DEFAULTS, decode_stored, encode_stored
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import unit_key
 from modules.upgrader.host.probes import ProbeSpec
 from modules.upgrader.host.sequence import next_number
-from modules.upgrader.kinds.configuration.plan import ConfigPlan
 
-_Stored = TypeVar("_Stored")
+_Section = TypeVar("_Section", bound=Struct)
 
 
 class Plan(Struct, frozen=True, kw_only=True):
@@ -54,22 +50,22 @@ class Plan(Struct, frozen=True, kw_only=True):
     """The job's timeout in seconds, which bounds the unit's start and stop timeouts. It is 0 for a manual attempt."""
     origin: Installation | None = None
     """The rollout and release that the attempt belongs to."""
-    config: ConfigPlan | None = None
-    """The configuration update, if the attempt is one. Its versions are then both the one that runs."""
     packages: tuple[str, ...] = ()
     """The packages that install the program, or none if it is replaced as a file."""
-    reboot: bool = False
-    """Whether the attempt only reboots the host. It then has no versions."""
+    work: str = ""
+    """The tag of the job's `work`, such as `ConfigUpdate`. It is empty for an upgrade or its rollback."""
+    details: Any = None
+    """What only the kind of that work needs to know. The kind converts it to its own type."""
 
     @property
     def action(self) -> str:
-        """Return what the attempt does: `Upgrade`, `Rollback`, `ConfigUpdate` or `Reboot`."""
-        return "Reboot" if self.reboot else "ConfigUpdate" if self.config else self.event
+        """Return what the attempt does: `Upgrade`, `Rollback`, or its `work`."""
+        return self.work or self.event
 
     @property
     def changes_program(self) -> bool:
         """Return whether this is an upgrade or its rollback, which are all that KubeEdge and older releases know."""
-        return self.config is None and not self.reboot
+        return not self.work
 
     @property
     def is_posted(self) -> bool:
@@ -107,10 +103,6 @@ class Record(Struct, frozen=True, kw_only=True):
     """The last log lines of the version that was rolled back. They move to `result` when the attempt ends."""
     rollback_error: str = msgspec.field(default="", name="undo_problem")
     """The error that occurred during the rollback, if any."""
-    saved_database: str = ""
-    """The digest of the database copy taken while the old version was stopped, or empty if there is none."""
-    data_since: float = 0.0
-    """The start of the attempt whose database copy this rollback adopted, in seconds since the epoch, or 0."""
     data_untouched: bool = msgspec.field(default=False, name="at_rest")
     """Whether only the old version can have accessed the database since it was copied, so no restore is needed."""
     kept: bool | None = None
@@ -127,8 +119,6 @@ class Record(Struct, frozen=True, kw_only=True):
     down: float = 0.0
     """The downtime in seconds: from `stopped_at`, or from a later reboot, until the service started again."""
     result: AttemptResult | None = msgspec.field(default=None, name="verdict")
-    announced: str = ""
-    """The content written to the report file before the service's last start. Unused if the agent runs the job."""
     reported: bool = msgspec.field(default=False, name="told")
     """Whether the result has been written to the report file."""
     acknowledged: bool = msgspec.field(default=False, name="answered")
@@ -143,12 +133,8 @@ class Record(Struct, frozen=True, kw_only=True):
     """The running units that stopping the service also stopped. They are started again with it."""
     target: str = ""
     """The `Layout.target` of the attempt. All targets share one directory of records, as they share the lock."""
-    snapshot: str = ""
-    """A note on the snapshot of the datastore, if the target takes one."""
     was_healthy: bool = False
     """Whether the version that the attempt replaces was healthy before it was stopped."""
-    restored: tuple[str, ...] = ()
-    """The directory names of the backups that the rollback has tried to restore."""
     fallback: Fallback | None = None
     hook: str = ""
     """The point, such as `beforeStop`, whose hook was about to run when the record was written."""
@@ -160,28 +146,17 @@ class Record(Struct, frozen=True, kw_only=True):
     """The ID of the boot in which keadm asked for a reboot, or empty if it has not."""
     rollback_reboot_from: str = ""
     """The same for the one reboot of the rollback."""
-    healthy_targets: tuple[str, ...] = ()
-    """The targets that were healthy before a NodeRebootJob rebooted the host."""
-    prepared_targets: tuple[str, ...] = ()
-    """The targets of which a NodeRebootJob has run a `beforeStop` hook with success."""
+    sections: dict[str, Any] = msgspec.field(default_factory=SECTION_DEFAULTS.copy)
+    """The fields that only the attempt's kind knows. It declares them as a Struct, and uses the two methods below."""
 
+    def section(self, wanted: type[_Section]) -> _Section:
+        """Return a kind's own part of the record. All of its fields need defaults."""
+        return msgspec.convert(self.sections, wanted)
 
-class _Wrapped(Struct, frozen=True):
-    """The stored form that a released keadm cannot decode. It still counts `number` in its sequence."""
-
-    wrapped: msgspec.Raw = msgspec.Raw()
-    number: int = 0
-
-
-def encode_stored(value: Struct, *, wrap: bool, number: int = 0) -> bytes:
-    """Encode a record or a request. With `wrap`, a released keadm cannot decode it."""
-    data = msgspec.json.encode(value)
-    return msgspec.json.encode(_Wrapped(msgspec.Raw(data), number)) if wrap else data
-
-
-def decode_stored(data: bytes, kind: type[_Stored]) -> _Stored:
-    """Decode the output of `encode_stored`. Raises msgspec.MsgspecError."""
-    return msgspec.json.decode(bytes(msgspec.json.decode(data, type=_Wrapped).wrapped) or data, type=kind)
+    def with_section(self, wanted: type[Struct], **changes: object) -> "Record":
+        """Return the record with these fields of a kind's part changed."""
+        changed = msgspec.json.encode(replace(self.section(wanted), **changes))
+        return replace(self, sections=self.sections | msgspec.json.decode(changed))
 
 
 def load_record(layout: Layout, key: str) -> Record | None:
@@ -192,21 +167,14 @@ def load_record(layout: Layout, key: str) -> Record | None:
 def save_record(files: Files, layout: Layout, key: str, record: Record) -> None:
     """Replace the record atomically and durably. Raises OSError."""
     files.directory(layout.records)
-    wrap = layout.runs_kubeadm or not record.plan.changes_program or bool(record.plan.packages)
-    data = encode_stored(record, wrap=wrap, number=record.number)
+    data = encode_stored(record, runs_kubeadm=layout.runs_kubeadm)
     files.replace(layout.record(key), msgspec.json.format(data, indent=1) + b"\n")
 
 
-def all_records(layout: Layout) -> dict[str, Record]:
-    """Return the records of the upgrades and rollbacks of the layout's target by key, oldest first."""
+def all_records(layout: Layout, work: str = "") -> dict[str, Record]:
+    """Return the target's records of one work, by default of its upgrades and rollbacks, by key and oldest first."""
     found = host_records(layout).items()
-    return {key: record for key, record in found if record.target == layout.target and record.plan.changes_program}
-
-
-def config_records(layout: Layout) -> dict[str, Record]:
-    """Return the records of the configuration updates of the layout's target by key, oldest first."""
-    found = host_records(layout).items()
-    return {key: record for key, record in found if record.target == layout.target and record.plan.config}
+    return {key: record for key, record in found if record.target == layout.target and record.plan.work == work}
 
 
 def host_records(layout: Layout) -> dict[str, Record]:
@@ -251,12 +219,8 @@ def prune_records(files: Files, layout: Layout, keep: int) -> None:
     records = host_records(layout)
     forgotten: list[str] = []
     own = {key: record for key, record in records.items() if record.target == layout.target}
-    for of_kind in (
-        [key for key, record in own.items() if record.plan.changes_program],
-        [key for key, record in own.items() if record.plan.config],
-        [key for key, record in records.items() if record.plan.reboot],
-    ):
-        ended = [key for key in of_kind if records[key].result]
+    for work in sorted({record.plan.work for record in own.values()}):
+        ended = [key for key, record in own.items() if record.plan.work == work and record.result]
         forgotten += ended[: max(0, len(ended) - keep)]
     needed = {_unit(record) for key, record in records.items() if key not in forgotten}
     for key in forgotten:

@@ -2,18 +2,19 @@
 
 import contextlib
 from pathlib import Path
+from typing import Any
 
 import msgspec
 from msgspec import Struct
 
 from beehive.api.installation import Installation
 from beehive.errors import ConfigError, Problem, RejectedError
-from modules.upgrader.attempt.record import decode_stored, encode_stored
+from modules.upgrader.attempt.record import Plan, Record
+from modules.upgrader.attempt.stored import decode_stored, encode_stored
 from modules.upgrader.config import Config, from_json, to_json
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import attempt_key, checked_version, unit_key
-from modules.upgrader.kinds.configuration.plan import ConfigPlan
 
 
 class Request(Struct, frozen=True, kw_only=True):
@@ -40,12 +41,12 @@ class Request(Struct, frozen=True, kw_only=True):
     """The job's timeout in seconds."""
     origin: Installation | None = None
     """The rollout and release that the attempt belongs to."""
-    config: ConfigPlan | None = None
-    """The configuration update, if the attempt is one."""
     packages: tuple[str, ...] = ()
     """The packages that install the program, or none if it is replaced as a file."""
-    reboot: bool = False
-    """Whether the attempt only reboots the host."""
+    work: str = ""
+    """The tag of the job's `work`, such as `ConfigUpdate`. It is empty for an upgrade or its rollback."""
+    details: Any = None
+    """What only the kind of that work needs to know. The kind converts it to its own type."""
     settings: msgspec.Raw
     """The encoded `upgrader` settings."""
 
@@ -53,8 +54,7 @@ class Request(Struct, frozen=True, kw_only=True):
 def write_request(files: Files, layout: Layout, request: Request) -> None:
     """Write the request where keadm's unit reads it. Raises OSError."""
     files.directory(layout.requests)
-    wrap = layout.runs_kubeadm or request.config is not None or request.reboot or bool(request.packages)
-    data = encode_stored(request, wrap=wrap)
+    data = encode_stored(request, runs_kubeadm=layout.runs_kubeadm)
     files.replace(layout.request(unit_key(request.uid, request.attempt)), data)
 
 
@@ -85,3 +85,50 @@ def load_request(layout: Layout, uid: str, attempt: int) -> Request | None:
 def settings_of(config: Config) -> msgspec.Raw:
     """Encode the settings for embedding in a request."""
     return msgspec.Raw(to_json(config))
+
+
+def request_of(plan: Plan, config: Config) -> Request:
+    """Convert a plan into a request for keadm's unit."""
+    undo = plan.event == "Rollback"
+    return Request(
+        job=plan.job,
+        uid=plan.uid,
+        attempt=plan.attempt,
+        undo=undo,
+        from_version=plan.backup,
+        to_version=plan.backup if undo else plan.to_version,
+        digest="" if undo else plan.new_digest,
+        tool=plan.tool,
+        image=plan.image,
+        timeout=plan.timeout,
+        details=plan.details,
+        packages=plan.packages,
+        work=plan.work,
+        settings=settings_of(config),
+    )
+
+
+def plan_of(request: Request, old_digest: str = "") -> Plan:
+    """Convert a request into the plan of an attempt that goes forward."""
+    return Plan(
+        job=request.job,
+        uid=request.uid,
+        attempt=request.attempt,
+        from_version=request.from_version,
+        to_version=request.to_version,
+        old_digest=old_digest,
+        new_digest=request.digest,
+        tool=request.tool,
+        image=request.image,
+        backup=request.from_version,
+        timeout=request.timeout,
+        origin=request.origin,
+        packages=request.packages,
+        work=request.work,
+        details=request.details,
+    )
+
+
+def is_revert_pending(request: Request | None, record: Record | None) -> bool:
+    """Return whether the record still shows a success that the request asks to roll back."""
+    return bool(request and request.revert and record and record.result and record.result.step == "Upgrade")

@@ -4,6 +4,7 @@ from beehive.messages.host import AttemptResult
 from beehive.text import shortened
 from modules.upgrader.attempt.phases import UNDO, Phase
 from modules.upgrader.attempt.record import Fallback, Record
+from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_command
 from modules.upgrader.redaction import MAX_REASON, sanitised
 
@@ -81,3 +82,8 @@ def with_repair_advice(problem: str, installed: str, running: str, command: str)
 
 def _advice(installed: str, running: str, command: str) -> str:
     return f"; runs: {running or 'nothing'}; on disk: {installed or 'unknown version'}; to fix: {command}"
+
+
+def restart_command(host: Host) -> str:
+    """Return the command for a restored service that is down or hung. A restart covers both cases."""
+    return f"{'systemctl ' if host.config.service_manager == 'systemd' else ''}restart {host.service.name}"

@@ -1,11 +1,14 @@
-"""Pure functions that evaluate the pre-upgrade checks from measured values."""
+"""Evaluates the checks that precede a change."""
 
 from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
 
 from msgspec import Struct
 
 from beehive.api.version import is_newer, same
+from beehive.errors import RejectedError
 from modules.upgrader.config import Limits
+from modules.upgrader.host import resources
 
 KEADM, IMAGE_KEADM = "keadm", "image-keadm"
 """The built-in providers: Beehive's keadm, and the keadm that the image contains."""
@@ -21,6 +24,14 @@ class CheckFailure(Struct, frozen=True):
 
     code: str
     reason: str
+
+
+class ExplainedError(RejectedError):
+    """A failure with the lines that explain it."""
+
+    def __init__(self, reason: str, lines: Sequence[str]) -> None:
+        super().__init__(reason)
+        self.lines = tuple(lines)
 
 
 class DiskSpace(Struct, frozen=True):
@@ -87,3 +98,19 @@ def check_disk_space(disk_space: Sequence[DiskSpace]) -> CheckFailure | None:
             )
             return CheckFailure("CheckFailed", text)
     return None
+
+
+def check_usage(items: Sequence[str], disks: Mapping[str, Path], limits: Limits) -> CheckFailure | None:
+    """Measure and check the job's `checkItems`. `disks` has the paths to measure by their names in messages. Blocks."""
+    if failure := check_items(items):
+        return failure
+    measures = {"cpu": resources.cpu_percent, "mem": resources.mem_percent}
+    measured = {item: measure() for item, measure in measures.items() if item in items}
+    measured |= {f"disk {name}": resources.disk_percent(path) for name, path in disks.items() if "disk" in items}
+    return check_load(measured, limits)
+
+
+def require_disk_space(disk_space: Sequence[DiskSpace]) -> None:
+    """Like `check_disk_space`, but raise RejectedError."""
+    if failure := check_disk_space(disk_space):
+        raise RejectedError(failure.reason)

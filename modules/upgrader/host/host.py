@@ -22,7 +22,7 @@ from modules.upgrader.host.names import unit_key
 from modules.upgrader.host.probes import Prober, ProbeSpec
 from modules.upgrader.host.process import ProcessServices, boot_id, uptime
 from modules.upgrader.host.process_supervisor import start_ticks
-from modules.upgrader.host.service import Service, ServiceManager, Status
+from modules.upgrader.host.service import Service, ServiceManager, Status, filled
 from modules.upgrader.host.systemd import SystemdServices
 from modules.upgrader.host.target import program_of
 from modules.upgrader.host.version_probe import runs_from, version_of, version_of_running
@@ -247,15 +247,9 @@ def _services(config: Config, layout: Layout) -> ServiceManager:
 
 def _start_command(config: Config, layout: Layout) -> tuple[str, ...]:
     values = {
-        "{executable}": str(layout.executable),
-        "{config}": str(layout.config or ""),
-        "{database}": str(layout.database or ""),
-        "{root}": str(layout.root),
+        "executable": str(layout.executable),
+        "config": str(layout.config or ""),
+        "database": str(layout.database or ""),
+        "root": str(layout.root),
     }
-    return tuple(_filled(argument, values) for argument in config.target.start)
-
-
-def _filled(argument: str, values: dict[str, str]) -> str:
-    for name, path in values.items():
-        argument = argument.replace(name, path)
-    return argument
+    return tuple(filled(argument, values) for argument in config.target.start)

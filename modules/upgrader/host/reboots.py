@@ -1,14 +1,19 @@
-"""Tells whether this host needs a reboot, and whether Beehive can reboot it."""
+"""Tells whether this host needs a reboot, and reboots it. A changed boot ID is the only proof of a reboot."""
 
 import contextlib
+import logging
 import shutil
 import subprocess
+import time
+from typing import NoReturn
 
-from beehive.errors import RejectedError
+from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.config import Config
+from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.service import COMMAND_ENVIRONMENT
 
+_log = logging.getLogger("beehive.tool")
 FLAG = "/run/reboot-required"
 _TIMEOUT = 60.0
 
@@ -41,3 +46,20 @@ def check_possible(config: Config) -> None:
     """Raise RejectedError if nothing would finish the attempt after a reboot."""
     if config.service_manager != "systemd":
         raise RejectedError("a reboot needs systemd, but upgrader.serviceManager is process; turn reboots off here")
+
+
+def reboot(host: Host) -> NoReturn:
+    """Ask for a reboot and wait to be ended by it. Raises UnavailableError if the host stays up."""
+    _log.info("rebooting the host")
+    host.files.sync_all()
+    host.services.reboot()
+    time.sleep(host.config.reboot_timeout)
+    raise UnavailableError(f"the host did not go down within {host.config.reboot_timeout:g} s (upgrader.rebootTimeout)")
+
+
+def check_rebooted(host: Host, asked_in: str) -> None:
+    """Raise UnavailableError if the boot ID is unchanged. Asking again instead could reboot the host in a loop."""
+    if host.boot() == asked_in:
+        if host.services.is_shutting_down():
+            time.sleep(host.config.reboot_timeout)
+        raise UnavailableError("keadm asked for a reboot, but the boot ID has not changed")

@@ -5,10 +5,10 @@ import logging
 
 from msgspec.structs import replace
 
-from beehive.errors import ConfigError, RejectedError
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.deferral import DeferredError
-from modules.upgrader.attempt.executor import UpgradeExecutor
+from modules.upgrader.attempt.executor import Executor
+from modules.upgrader.attempt.hosts import host_of
 from modules.upgrader.attempt.record import (
     Plan,
     Record,
@@ -19,14 +19,11 @@ from modules.upgrader.attempt.record import (
     save_record,
     unreported_records,
 )
-from modules.upgrader.attempt.request import Request, read_request
+from modules.upgrader.attempt.request import Request
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, unit_key
+from modules.upgrader.host.names import attempt_key
 from modules.upgrader.keadm import logfile
-from modules.upgrader.kinds.configuration import planning as config_planning
-from modules.upgrader.kinds.reboot.workflow import RebootExecutor
-from modules.upgrader.targets import NoSuchTargetError, Targets
-from modules.upgrader.versions.planning import record_for
+from modules.upgrader.kinds.table import kind_of, workflow_of
 from modules.upgrader.versions.prune import prune_versions
 from modules.upgrader.versions.report_file import is_announced, report_of, write_report
 
@@ -44,54 +41,34 @@ def finish_interrupted(host: Host, *, excluding: str = "") -> None:
                 finish(own, executor_of(own, key, record))
 
 
-def executor_of(host: Host, key: str, record: Record) -> UpgradeExecutor | RebootExecutor:
-    """Return the executor for the record's kind of attempt."""
-    return (RebootExecutor if record.plan.reboot else UpgradeExecutor)(host, key, record)
-
-
-def host_of(host: Host, record: Record) -> Host:
-    """Return the host with the settings under which the attempt started, since the target may have changed.
-
-    Raises RejectedError if those are lost and the attempt is that of another target.
-    """
-    plan = record.plan
-    with contextlib.suppress(ConfigError):
-        _, config = read_request(host.layout.request(unit_key(plan.uid, plan.attempt)))
-        if config.root == host.config.root and config != host.config:
-            return Host(config, files=host.files, services=None)
-    if record.target == host.layout.target:
-        return host
-    targets = Targets(host.config)
-    with contextlib.suppress(NoSuchTargetError):
-        config = targets.settings(record.target or targets.own)
-        if config.target.name == record.target:
-            return Host(config, files=host.files)
-    raise RejectedError(f"an attempt for another target is unfinished; run: {KEADM_COMMAND} recover edge")
+def executor_of(host: Host, key: str, record: Record) -> Executor:
+    """Return an executor with the workflow of the record's kind."""
+    return Executor(host, key, record, workflow_of)
 
 
 def run_attempt(host: Host, plan: Plan, *, undo: bool = False) -> AttemptResult:
     """Run or resume an attempt and return its result. With `undo`, roll back an attempt that has already started."""
     key = attempt_key(plan.uid, plan.attempt)
     record = load_record(host.layout, key)
-    return finish(host, UpgradeExecutor(host, key, record or Record(plan=plan)), undo=undo and record is not None)
+    return finish(host, executor_of(host, key, record or Record(plan=plan)), undo=undo and record is not None)
 
 
 def run_request(host: Host, request: Request) -> AttemptResult:
     """Run, resume or roll back the attempt as the request says, and return its result."""
     key = attempt_key(request.uid, request.attempt)
     undo = request.undo and load_record(host.layout, key) is not None
-    record = config_planning.record_for(host, request) if request.config else record_for(host, request)
+    record = kind_of(host.layout, request).record_for(host, request)
     return finish(host, executor_of(host, key, record), undo=undo)
 
 
-def finish(host: Host, executor: UpgradeExecutor | RebootExecutor, *, undo: bool = False) -> AttemptResult:
+def finish(host: Host, executor: Executor, *, undo: bool = False) -> AttemptResult:
     """Run the executor, write the report file, and prune old records and versions.
 
     The report is written only once, because EdgeCore deletes the file after reading it.
     """
     changes_program = executor.record.plan.changes_program
     with logfile.capturing(host):
-        _log.info("%s started: %s", executor.key, _describe_plan(executor.record.plan))
+        _log.info("%s started: %s", executor.key, _describe_plan(host, executor.record.plan))
         result = executor.run(undo=undo)
         _log.info("%s finished: %s", executor.key, _describe_result(result))
     if not executor.record.reported:
@@ -109,13 +86,9 @@ def finish(host: Host, executor: UpgradeExecutor | RebootExecutor, *, undo: bool
     return result
 
 
-def _describe_plan(plan: Plan) -> str:
+def _describe_plan(host: Host, plan: Plan) -> str:
     origin = f"job {plan.job}, attempt {plan.attempt}" if plan.job else "manual"
-    if plan.reboot:
-        return f"Reboot, {origin}"
-    if plan.config:
-        return f"ConfigUpdate of {plan.config.location.path}, {origin}"
-    return f"{plan.event} {plan.from_version} -> {plan.to_version}, {origin}"
+    return f"{kind_of(host.layout, plan).describe(plan)}, {origin}"
 
 
 def _describe_result(result: AttemptResult) -> str:

@@ -3,7 +3,6 @@
 import argparse
 import asyncio
 import contextlib
-import os
 import subprocess
 import sys
 import time
@@ -16,29 +15,30 @@ from beehive.api.nodeupgradejob import DEFAULT_IMAGE
 from beehive.api.version import is_newer
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE, BeehiveError, RejectedError, RuntimeFailedError
 from beehive.messages.host import AttemptResult, GiveConfirmation
-from modules.upgrader.agent.status import decide
-from modules.upgrader.attempt.change import MANUAL_LIMIT
+from modules.upgrader.attempt.confirmation import decide
 from modules.upgrader.attempt.deferral import DeferredError, note_deferral
-from modules.upgrader.attempt.inspection import is_healthy
+from modules.upgrader.attempt.inspection import holder_for, is_healthy
 from modules.upgrader.attempt.manual_rollback import replaced_backup
 from modules.upgrader.attempt.record import Plan, load_record, save_record
-from modules.upgrader.attempt.request import Request, read_request
+from modules.upgrader.attempt.request import Request, is_revert_pending, read_request
 from modules.upgrader.attempt.result import HOOK_FAILED, ignored_probes, rollback_to
 from modules.upgrader.config import Config
 from modules.upgrader.host import checks, preflight
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.lock import Holder, Lock, held
+from modules.upgrader.host.lock import Lock, held
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, checked_version
-from modules.upgrader.host.ownership import ownership_note
-from modules.upgrader.host.process import boot_id
 from modules.upgrader.keadm import dry_run
 from modules.upgrader.keadm.attempts import finish_interrupted, run_request
 from modules.upgrader.keadm.reexec import is_called_by_target, run_in_unit
+from modules.upgrader.kinds.table import installer_of, kind_of
 from modules.upgrader.redaction import describe_error, sanitised
+from modules.upgrader.staging import further_images, stager
+from modules.upgrader.staging.images import check_digest
 from modules.upgrader.versions import planning
 from modules.upgrader.versions.prune import prune_staged
 from modules.upgrader.versions.report_file import report, write_report
 from modules.upgrader.versions.restore import describe_copy
+from modules.upgrader.versions.section import VersionSection
 
 _HOOK_TIMEOUT = 600.0
 
@@ -59,7 +59,7 @@ def upgrade(arguments: argparse.Namespace, config: Config | None) -> int:
     if not (arguments.force or arguments.upgradeID or _confirmed(host, version)):
         return EXIT_OK
     host.files.directory(host.layout.etc)
-    with held(host.layout.lock, _holder("Upgrade")) as lock:
+    with held(host.layout.lock, holder_for("Upgrade", None, time.time())) as lock:
         finish_interrupted(host)
         return _upgrade_manually(host, arguments, version, lock)
 
@@ -72,7 +72,7 @@ def rollback(arguments: argparse.Namespace, config: Config | None) -> int:
         to = arguments.historical_version or planning.last_backup(host, host.installed_or_none() or "unknown")
         return _print_dry_run(dry_run.rollback(host, checked_version(to)))
     host.files.directory(host.layout.etc)
-    with held(host.layout.lock, _holder("RollBack")) as lock:
+    with held(host.layout.lock, holder_for("RollBack", None, time.time())) as lock:
         finish_interrupted(host)
         installed = host.installed_or_none() or "unknown"
         if (
@@ -105,7 +105,7 @@ def backup(arguments: argparse.Namespace, config: Config | None) -> int:
     if arguments.dry_run:
         return _print_dry_run(dry_run.backup(host))
     host.files.directory(host.layout.etc)
-    with held(host.layout.lock, _holder("BackUp")):
+    with held(host.layout.lock, holder_for("BackUp", None, time.time())):
         finish_interrupted(host)
         try:
             installed = host.current().version
@@ -152,10 +152,10 @@ def _print_dry_run(steps: list[str]) -> int:
 def _by_request(host: Host, request: Request) -> int:
     key = attempt_key(request.uid, request.attempt)
     record = load_record(host.layout, key)
-    if record is None or record.result is None or not record.reported or planning.is_revert_pending(request, record):
+    if record is None or record.result is None or not record.reported or is_revert_pending(request, record):
         try:
             host.files.directory(host.layout.etc)
-            with held(host.layout.lock, _holder("RollBack" if request.undo else "Upgrade", request)):
+            with held(host.layout.lock, holder_for("RollBack" if request.undo else "Upgrade", request, time.time())):
                 finish_interrupted(host, excluding=key)
                 result = run_request(host, request)
         except DeferredError as deferral:
@@ -168,9 +168,8 @@ def _by_request(host: Host, request: Request) -> int:
             raise RuntimeFailedError(describe_error(error)) from error
     else:
         result = record.result  # Only the reporting remains.
-    if request.config or request.reboot:
-        done = "The host has rebooted." if request.reboot else f"{host.service.name} runs with its new configuration."
-        print(result.reason or done)
+    if request.work:
+        print(result.reason or kind_of(host.layout, request).success.format(service=host.service.name))
         return EXIT_OK if result.step == "Upgrade" else EXIT_FAILED
     code = _print_result(result, host)
     if request.job:  # A manual attempt has no job to report to.
@@ -204,7 +203,7 @@ def _upgrade_manually(host: Host, arguments: argparse.Namespace, version: str, l
         preflight.check_replaceable(host)
         prune_staged(host, installed, version)
         digest = asyncio.run(_stage(host, version, arguments.image, arguments.image_digest))
-        digest = _check_packages(host, installed, version, digest)
+        digest = installer_of(host.layout).fetch_by_hand(host, installed, version, digest)
     except (BeehiveError, OSError) as error:
         write_report(host.files, host.layout, report("Upgrade", installed, version, sanitised(str(error))))
         raise
@@ -214,8 +213,6 @@ def _upgrade_manually(host: Host, arguments: argparse.Namespace, version: str, l
 
 async def _stage(host: Host, version: str, image: str, pin: str) -> str:
     """Stage and verify the binary and return its digest. The image is fetched only if it is not staged yet."""
-    from modules.upgrader.staging import further_images, stager  # noqa: PLC0415 - loads the image client
-    from modules.upgrader.staging.images import check_digest  # noqa: PLC0415
 
     request = stager.image_request(image, version, None)
     access = replace(stager.access_of(host.config), use_hub=False)
@@ -230,22 +227,6 @@ async def _stage(host: Host, version: str, image: str, pin: str) -> str:
     if failure := await further_images.stage(host, version, access):
         raise RejectedError(failure.reason)
     return digest
-
-
-def _check_packages(host: Host, installed: str, version: str, digest: str) -> str:
-    """Download the target's packages, or warn that a package owns its program. Return the new program's digest."""
-    from modules.upgrader.kinds.packages import target  # noqa: PLC0415 - loads the image client
-
-    if not host.layout.packages:
-        if note := ownership_note(host):
-            print(f"Warning: {note}.", file=sys.stderr)
-        return digest
-    packages = target.check_target(host, MANUAL_LIMIT)
-    transaction = target.fetch_upgrade(host, packages, installed, version, from_image=bool(digest))
-    print(f"Downloaded {', '.join(str(one.package) for one in transaction.install) or 'no package'}.")
-    if note := target.warning(transaction):
-        print(f"Warning: {note}.", file=sys.stderr)
-    return ""  # It is known only after the installation.
 
 
 def _confirmed(host: Host, version: str) -> bool:
@@ -264,14 +245,14 @@ def _finish(host: Host, arguments: argparse.Namespace, result: AttemptResult, pl
         if record and record.kept
         else ""
     )
-    if record and record.data_since:
+    if record and (since := record.section(VersionSection).data_since):
         more += (
-            f" The restored data are {describe_copy(record.data_since)}."
+            f" The restored data are {describe_copy(since)}."
             f" To restore the backup's data, run: {rollback_to(plan.backup, host.layout.target)}"
         )
     code = _print_result(result, host, more)
-    if record and record.snapshot:
-        print(f"Before the upgrade, {record.snapshot}.")
+    if record and (snapshot := record.section(VersionSection).snapshot):
+        print(f"Before the upgrade, {snapshot}.")
     if record and record.ignored_probes:
         print(f"Warning: {ignored_probes(record)}.", file=sys.stderr)
     return _post_run(arguments) if code == EXIT_OK else code
@@ -289,7 +270,7 @@ def _print_result(result: AttemptResult, host: Host, more: str = "") -> int:
         print(f"Rolled back; {name} {result.to_version} is running again. {result.reason}", file=sys.stderr)
     else:
         print(result.reason, file=sys.stderr)
-    if host.layout.runs_kubeadm and result.log:  # The reason has room for only one of kubeadm's findings.
+    if result.log and installer_of(host.layout).prints_log:
         print(*result.log, sep="\n", file=sys.stderr)
     return EXIT_FAILED
 
@@ -312,8 +293,3 @@ def _run_hook(program: Path | None) -> None:
         raise RejectedError(f"{program} could not be run: {error}") from error
     if done.returncode:
         raise RejectedError(f"{program} exited with code {done.returncode}")
-
-
-def _holder(step: str, request: Request | None = None) -> Holder:
-    holder = Holder(step=step, pid=os.getpid(), boot=boot_id(), since=time.time())
-    return replace(holder, job=request.job, uid=request.uid, attempt=request.attempt) if request else holder

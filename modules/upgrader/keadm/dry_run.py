@@ -8,16 +8,17 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from beehive.api.version import same
-from beehive.errors import RejectedError
-from modules.upgrader.attempt.change import MANUAL_LIMIT
 from modules.upgrader.attempt.hooks import AFTER_INSTALL, AFTER_ROLLBACK, AFTER_START, BEFORE_STOP, command_of, hooks_of
 from modules.upgrader.attempt.record import open_records
-from modules.upgrader.host import checks, kubeadm, preflight, reboots
+from modules.upgrader.host import checks, preflight, reboots
 from modules.upgrader.host.backup import load_backup, size_of_installed
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Busy, current_holder
 from modules.upgrader.host.ownership import ownership_note
+from modules.upgrader.kinds.table import installer_of
+from modules.upgrader.staging import further_images, stager
+from modules.upgrader.staging.images import check_digest
 from modules.upgrader.versions.restore import describe_copy, unrestored_copy
 
 _MB = 1_000_000
@@ -32,8 +33,6 @@ def backup(host: Host) -> list[str]:
 
 def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
     """Return the steps of an upgrade, or raise its precondition errors. The image is resolved but not fetched."""
-    from modules.upgrader.kinds.packages import target  # noqa: PLC0415
-    from modules.upgrader.staging import further_images, stager  # noqa: PLC0415 - loads the image client
 
     _check_free(host)
     preflight.check_service(host)
@@ -43,12 +42,12 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
         return [f"{host.service.name} is already at {version}: nothing to do"]
     preflight.check_replaceable(host)
     staged, image_size = _staging(host, version, image, pin)
-    failure = checks.check_disk_space(stager.disk_space(host, version, image_size))
-    if failure:
-        raise RejectedError(failure.reason)
-    if host.layout.packages:
-        target.check_target(host, MANUAL_LIMIT)
-    stop, change, start = _swapped(host, _installs(host, version) or f"replace {_place(host)} with {version}")
+    checks.require_disk_space(stager.disk_space(host, version, image_size))
+    installer = installer_of(host.layout)
+    installer.check_dry_run(host)
+    stop, change, start = _swapped(
+        host, installer.describe_installation(host, version) or f"replace {_place(host)} with {version}"
+    )
     return [
         *(f"warning: {advice}" for advice in (preflight.kubeadm_advice(host), ownership_note(host)) if advice),
         *_interrupted(host),
@@ -57,7 +56,7 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
         f"save {installed}: {_size(host)} to {host.layout.backup(installed)}",
         *(["take a snapshot of the datastore, if it is on this host"] if host.config.target.snapshot else []),
         *_hooks(host, BEFORE_STOP, version),
-        *_kubeadm(host),
+        *installer.describe_preparation(host),
         stop,
         change,
         *_hooks(host, AFTER_INSTALL, version),
@@ -71,8 +70,6 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
 
 def _staging(host: Host, version: str, image: str, pin: str) -> tuple[list[str], int]:
     """Return the steps that obtain the new version, and the bytes of the image that are still to be fetched."""
-    from modules.upgrader.staging import stager  # noqa: PLC0415 - loads the image client
-    from modules.upgrader.staging.images import check_digest  # noqa: PLC0415
 
     if not stager.uses_image(host, image):
         return [f"download the packages of {version} and of the installed version from this host's repositories"], 0
@@ -87,11 +84,6 @@ def _staging(host: Host, version: str, image: str, pin: str) -> tuple[list[str],
     return [f"fetch {found.reference} from {found.source}: {found.size / _MB:.1f} MB"], found.size
 
 
-def _installs(host: Host, version: str) -> str:
-    names = ", ".join(host.layout.packages)
-    return names and f"install {version} of the packages {names}, with the dependencies that they need"
-
-
 def rollback(host: Host, to: str) -> list[str]:
     """Return the steps of a rollback. Raises the same precondition errors as the real command."""
     _check_free(host)
@@ -101,7 +93,9 @@ def rollback(host: Host, to: str) -> list[str]:
     changed += [
         file.origin
         for file in (*saved.files, *saved.further)
-        if file.role in ("config", "unit", "tool") and file.name and digest_of(_below(host, file.origin)) != file.sha256
+        if file.role in ("config", "unit", "tool")
+        and file.name
+        and digest_of(host.layout.below(file.origin)) != file.sha256
     ]
     left = unrestored_copy(host.layout, to)
     data = f" ({describe_copy(left[1].began)})" if left else ""
@@ -110,7 +104,12 @@ def rollback(host: Host, to: str) -> list[str]:
     stop, change, start = _swapped(host, f"restore from {host.layout.backup(to)}: {what}")
     installed = host.installed_or_none()
     before = [*_interrupted(host), *_hooks(host, BEFORE_STOP, to), stop]
-    after = [*filter(None, (_installs(host, to), change)), *_reboot(host), start, *_hooks(host, AFTER_ROLLBACK, to)]
+    after = [
+        *filter(None, (installer_of(host.layout).describe_installation(host, to), change)),
+        *_reboot(host),
+        start,
+        *_hooks(host, AFTER_ROLLBACK, to),
+    ]
     if not installed:  # The installed binary is broken, so it is not saved as a fallback.
         return [*before, *after]
     path = host.layout.replaced if same(installed, to) else host.layout.backup(installed)
@@ -131,24 +130,6 @@ def _reboot(host: Host) -> list[str]:
         return []
     reboots.check_possible(host.config)
     return ["reboot the host" + (", if a reboot is pending by then" if policy == "IfRequired" else "")]
-
-
-def _kubeadm(host: Host) -> list[str]:
-    if not host.layout.runs_kubeadm:
-        return []
-    check = "check the cluster's version, and that kubeadm would overwrite no edit"
-    if not kubeadm.is_control_plane(host.layout):
-        return [check, "run kubeadm upgrade node, and replace kubeadm and kubectl"]
-    return [
-        check,
-        "pull the control plane's images, and save its certificates, its manifests and a snapshot of a local etcd",
-        "run kubeadm upgrade apply, or kubeadm upgrade node if another host has done that; this cannot be undone",
-        "replace kubeadm and kubectl",
-    ]
-
-
-def _below(host: Host, origin: str) -> Path:
-    return host.layout.below(origin)
 
 
 def _check_free(host: Host) -> None:

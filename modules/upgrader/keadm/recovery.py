@@ -14,28 +14,19 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
-from msgspec.structs import replace
-
 from beehive.errors import EXIT_FAILED, EXIT_OK, BeehiveError, UnavailableError
-from modules.upgrader.attempt.executor import UpgradeExecutor
-from modules.upgrader.attempt.hooks import AFTER_INSTALL
-from modules.upgrader.attempt.inspection import unit_runs
+from modules.upgrader.attempt.hosts import host_of, launch_keadm
+from modules.upgrader.attempt.inspection import holder_for, unit_runs
 from modules.upgrader.attempt.manual_rollback import given_up
-from modules.upgrader.attempt.phases import MAX_INTERRUPTIONS, Phase
 from modules.upgrader.attempt.record import Record, open_records, unacknowledged, unreported_records
-from modules.upgrader.attempt.request import load_request, write_request
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.keadm import sweep_keadm
 from modules.upgrader.host.lock import Holder, held
-from modules.upgrader.host.process import boot_id
 from modules.upgrader.host.service import Service, ServiceManager, Status
 from modules.upgrader.host.systemd import SystemdServices
-from modules.upgrader.keadm.attempts import executor_of, finish, finish_interrupted, host_of
-from modules.upgrader.keadm.reexec import request_of
+from modules.upgrader.keadm.attempts import executor_of, finish, finish_interrupted
 
-_ON_DISK = frozenset({Phase.STOP, Phase.SAVE, Phase.SWAP, Phase.UNDO_STOP, Phase.UNDO_KEEP, Phase.UNDO_RESTORE})
-"""The phases that need only a stopped service, and can therefore run at boot."""
 _GAVE_UP = "keadm exited repeatedly without a result"
 
 
@@ -109,8 +100,9 @@ def _recover_all(host: Host, found: Mapping[str, Record]) -> int:
         _sweep(host)
         for key, record in found.items():
             with _collect_errors(problems):
-                if not record.plan.reboot:  # That has changed nothing on the disk.
-                    BootExecutor(host, key, record).recover()
+                own = host_of(host, record)
+                stopped = Host(own.config, files=host.files, services=_StoppedServices(own.services))
+                executor_of(stopped, key, record).run_at_boot()
         for key, record in unreported_records(host.layout).items():
             with _collect_errors(problems):
                 own = host_of(host, record)
@@ -130,9 +122,7 @@ def _collect_errors(problems: list[Exception]) -> Iterator[None]:
 
 def _holder(found: Mapping[str, Record]) -> Holder:
     """Return a lock holder that names the attempt, so that the agent waits for recovery as it would for keadm."""
-    holder = Holder(step="Recover", pid=os.getpid(), boot=boot_id(), since=time.time())
-    plan = next((record.plan for record in found.values()), None)
-    return replace(holder, job=plan.job, uid=plan.uid, attempt=plan.attempt) if plan else holder
+    return holder_for("Recover", next((record.plan for record in found.values()), None), time.time())
 
 
 def _sweep(host: Host) -> None:
@@ -146,39 +136,6 @@ def _sweep(host: Host) -> None:
             host.files.remove_tree(left)
         host.program.sweep()
         sweep_keadm(host)
-
-
-class BootExecutor(UpgradeExecutor):
-    """The executor used at boot, before the target service starts."""
-
-    def __init__(self, host: Host, key: str, record: Record) -> None:
-        own = host_of(host, record)
-        super().__init__(Host(own.config, files=host.files, services=_StoppedServices(own.services)), key, record)
-
-    def recover(self) -> None:
-        """Count the boot and run the on-disk phases until the service can safely start. Raises OSError."""
-        boots = self.record.boots + 1
-        undo = boots >= MAX_INTERRUPTIONS
-        if undo:
-            reason = f"this host booted {boots} times without a result, last in {self.record.phase.value}"
-            self.record = given_up(self.record, reason)
-        # Offset the increment in `_resume`, because a boot does not count as a keadm start.
-        self.record = replace(self.record, boots=boots, starts=self.record.starts - 1)
-        self.host.program.sweep()
-        self._resume(undo)
-        while self.record.phase in _ON_DISK and not self._must_wait():
-            phase = self.record.phase
-            self._advance(phase, self._perform(phase))
-        self.announce()  # systemd starts the service next, as part of the boot.
-
-    def _must_wait(self) -> bool:
-        """Return whether the next phase needs a host that has booted.
-
-        `afterInstall` may need other services too, but a new version that is installed must not start without it.
-        """
-        if self.record.phase is not Phase.SWAP or self._is_applied:
-            return False
-        return self.hooks.has(AFTER_INSTALL) or not self.change.applies_at_boot()
 
 
 class _StoppedServices:
@@ -242,17 +199,6 @@ def _ignoring_order(host: Host) -> Host:
         return host
     services = SystemdServices(start_timeout=config.start_timeout, stop_timeout=config.stop_timeout, out_of_order=True)
     return Host(config, files=host.files, services=services)
-
-
-def launch_keadm(host: Host, record: Record) -> None:
-    """Queue keadm's unit to start after recovery, first writing a request if the attempt was manual and has none."""
-    plan, own = record.plan, host_of(host, record)
-    try:
-        if load_request(host.layout, plan.uid, plan.attempt) is None:
-            write_request(host.files, own.layout, request_of(plan, own.config))
-        own.services.launch(own.tool_unit(plan.uid, plan.attempt))
-    except (BeehiveError, OSError) as error:
-        print(f"keadm cannot be restarted: {error}", file=sys.stderr)
 
 
 def _retry_cloud_report(host: Host) -> None:

@@ -11,7 +11,7 @@ from beehive.errors import EXIT_BUSY, UnavailableError
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.deferral import raise_if_deferred
 from modules.upgrader.attempt.record import Plan, load_record
-from modules.upgrader.attempt.request import Request, settings_of, write_request
+from modules.upgrader.attempt.request import request_of, write_request
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
@@ -39,27 +39,6 @@ def run_in_unit(host: Host, plan: Plan, lock: Lock) -> AttemptResult:
     host.services.start(unit)
     print(f"Continuing in {unit.name}.service, even if this terminal closes: journalctl -u {unit.name}", flush=True)
     return _wait_for_result(host, plan)
-
-
-def request_of(plan: Plan, config: Config) -> Request:
-    """Convert a plan into a request for keadm's unit."""
-    undo = plan.event == "Rollback"
-    return Request(
-        job=plan.job,
-        uid=plan.uid,
-        attempt=plan.attempt,
-        undo=undo,
-        from_version=plan.backup,
-        to_version=plan.backup if undo else plan.to_version,
-        digest="" if undo else plan.new_digest,
-        tool=plan.tool,
-        image=plan.image,
-        timeout=plan.timeout,
-        config=plan.config,
-        packages=plan.packages,
-        reboot=plan.reboot,
-        settings=settings_of(config),
-    )
 
 
 def _has_own_unit(host: Host) -> bool:

@@ -16,6 +16,7 @@ from modules.upgrader.host.backup import load_backup, read_manifest
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.rollback_points import rollback_points
+from modules.upgrader.versions.section import VersionSection
 
 
 def backup_to_restore(layout: Layout, record: Record) -> Path:
@@ -33,7 +34,7 @@ def first_backup(layout: Layout, plan: Plan) -> Path:
 def is_pointless(layout: Layout, record: Record) -> bool:
     """Return whether an upgrade's own backup holds the program that has just failed, and was never seen healthy."""
     plan = record.plan
-    if plan.event != "Upgrade" or record.restored or plan.old_digest != plan.new_digest:
+    if plan.event != "Upgrade" or record.section(VersionSection).restored or plan.old_digest != plan.new_digest:
         return False
     backup = read_manifest(layout.backup(plan.backup))
     return backup is not None and not backup.is_rollback_point
@@ -45,7 +46,7 @@ def fall_back(host: Host, record: Record, problem: str) -> Record | None:
         return None
     first = record.fallback.first if record.fallback else record.plan
     error = record.fallback.error if record.fallback else problem
-    tried = (*record.restored, first_backup(host.layout, first).name)
+    tried = (*record.section(VersionSection).restored, first_backup(host.layout, first).name)
     for path, listed in rollback_points(host.layout).items():
         if path.name in tried or listed.replaced or not _suits_datastore(host, first, listed.version):
             continue

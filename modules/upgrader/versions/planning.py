@@ -6,19 +6,21 @@ from msgspec.structs import replace
 
 from beehive.api.version import same
 from beehive.errors import RejectedError
+from modules.upgrader.attempt.inspection import record_of, unit_runs
 from modules.upgrader.attempt.manual_rollback import reverted
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Plan, Record, all_records, load_record
-from modules.upgrader.attempt.request import Request
+from modules.upgrader.attempt.request import Request, is_revert_pending, load_request, plan_of
 from modules.upgrader.attempt.result import REVERT_REASON, rollback_to
 from modules.upgrader.host import preflight
-from modules.upgrader.host.backup import load_backup
+from modules.upgrader.host.backup import backup_digests, load_backup, read_manifest
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import MANIFEST
 from modules.upgrader.host.names import attempt_key, keadm_command
 from modules.upgrader.host.rollback_points import rollback_points
 from modules.upgrader.host.sequence import sort_key
 from modules.upgrader.versions.fallback import fall_back, first_backup
+from modules.upgrader.versions.section import VersionSection
 
 _LOST = "keadm's record of the attempt was lost, so the new version is unverified"
 
@@ -26,8 +28,6 @@ _LOST = "keadm's record of the attempt was lost, so the new version is unverifie
 def record_for(host: Host, request: Request) -> Record:
     """Return the record from which keadm continues for a request. Raises RejectedError if a backup is unusable."""
     record = load_record(host.layout, attempt_key(request.uid, request.attempt))
-    if request.reboot:
-        return record or Record(plan=replace(_upgrade(request, ""), reboot=True))
     if record:
         return _reopened(host, record) if is_revert_pending(request, record) else record
     if request.revert:
@@ -35,16 +35,11 @@ def record_for(host: Host, request: Request) -> Record:
     if has_lost_record(host, request):
         return _rollback_without_record(host, request, _LOST)
     if not (request.undo or request.from_backup):
-        return Record(plan=_upgrade(request, host.current_digest()))
+        return Record(plan=plan_of(request, host.current_digest()))
     to = request.to_version if request.from_backup else request.from_version
     installed = host.installed_or_none() or request.to_version
     plan = rollback(host, request.uid, installed, to, job=request.job, attempt=request.attempt)
     return Record(plan=replace(plan, as_upgrade=request.from_backup, timeout=request.timeout, origin=request.origin))
-
-
-def is_revert_pending(request: Request | None, record: Record | None) -> bool:
-    """Return whether the record still shows a success that the request asks to roll back."""
-    return bool(request and request.revert and record and record.result and record.result.step == "Upgrade")
 
 
 def has_lost_record(host: Host, request: Request) -> bool:
@@ -63,30 +58,12 @@ def is_unverified(host: Host, version: str) -> bool:
     return not explained and same(host.current_or_none().version, version)
 
 
-def _upgrade(request: Request, old_digest: str) -> Plan:
-    return Plan(
-        job=request.job,
-        uid=request.uid,
-        attempt=request.attempt,
-        from_version=request.from_version,
-        to_version=request.to_version,
-        old_digest=old_digest,
-        new_digest=request.digest,
-        tool=request.tool,
-        image=request.image,
-        backup=request.from_version,
-        timeout=request.timeout,
-        origin=request.origin,
-        packages=request.packages,
-    )
-
-
 def _rollback_without_record(host: Host, request: Request, reason: str) -> Record:
     """Rebuild a record that returns the host to the version from which the request started."""
     digest = ""
     with contextlib.suppress(RejectedError):
         digest = load_backup(host.layout, request.from_version).executable.sha256
-    plan = replace(_upgrade(request, digest), new_digest=request.digest or host.program.digest())
+    plan = replace(plan_of(request, digest), new_digest=request.digest or host.program.digest())
     return _rolling_back(host, Record(plan=plan, reason=reason))
 
 
@@ -97,7 +74,12 @@ def _reopened(host: Host, record: Record) -> Record:
     dependent units stay those of the upgrade.
     """
     record = replace(
-        record, result=None, acknowledged=False, reason=REVERT_REASON, saved_database="", down=0.0, ended=0.0
+        record.with_section(VersionSection, saved_database=""),
+        result=None,
+        acknowledged=False,
+        reason=REVERT_REASON,
+        down=0.0,
+        ended=0.0,
     )
     return _rolling_back(host, reverted(record, REVERT_REASON) if record.plan.event == "Rollback" else record)
 
@@ -194,11 +176,6 @@ def repair_command(host: Host, backup: str) -> str:
     )
 
 
-def restart_command(host: Host) -> str:
-    """Return the command for a restored service that is down or hung. A restart covers both cases."""
-    return f"{'systemctl ' if host.config.service_manager == 'systemd' else ''}restart {host.service.name}"
-
-
 def matches_latest_backup(host: Host, installed: str) -> bool:
     """Return whether the newest backup contains exactly the installed binary."""
     found = _backups(host, replaced=False)
@@ -239,3 +216,40 @@ def _backups(host: Host, *, replaced: bool = True) -> list[tuple[tuple[int, int]
             if replaced or not saved.replaced:
                 found.append((sort_key(directory / MANIFEST), directory.name, saved.executable.sha256))
     return sorted(found)
+
+
+def begun_from(host: Host, uid: str, attempt: int, version: str) -> str:
+    """Return the version from which keadm has already begun this attempt, or an empty string if it has not."""
+    if record := record_of(host, uid, attempt):
+        return record.plan.from_version
+    request = load_request(host.layout, uid, attempt)
+    if request is None:  # The backups are kept apart from the records and the requests, and may be all that is left.
+        backups = (read_manifest(path) for path in host.layout.backups.glob("[!.]*"))
+        is_backed_up = any(backup and backup.attempt == attempt_key(uid, attempt) for backup in backups)
+        return lost_from(host, uid, attempt, version) if is_backed_up else ""
+    return request.from_version if unit_runs(host, uid, attempt) or has_lost_record(host, request) else ""
+
+
+def lost_from(host: Host, uid: str, attempt: int, version: str) -> str:
+    """Return the version from which an attempt began whose record is lost, or an empty string if it is not lost.
+
+    Without the request, the sign is that the host is at the target version while its latest backup is of another.
+    """
+    if request := load_request(host.layout, uid, attempt):
+        return request.from_version if has_lost_record(host, request) else ""
+    backup = latest_backup(host) if is_unverified(host, version) else ""
+    return "" if same(backup, version) else backup
+
+
+def is_complete(host: Host, record: Record | None) -> bool:
+    """Return whether the installed binary is complete, which means that its digest is a known one.
+
+    Without a record or any backup to compare with, it is enough that the binary reports a version.
+    """
+    from modules.upgrader.staging.stager import extracted_digests  # noqa: PLC0415 - loads the image client
+
+    digest = host.program.digest()
+    if record:
+        return bool(digest) and digest in (record.plan.old_digest, record.plan.new_digest)
+    known = backup_digests(host.layout) | extracted_digests(host.layout)
+    return digest in known or bool(digest and not backup_digests(host.layout) and host.installed_or_none())

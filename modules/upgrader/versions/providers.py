@@ -22,7 +22,7 @@ from modules.upgrader.host.layout import KEADM as KEADM_NAME
 from modules.upgrader.host.lock import lent
 from modules.upgrader.host.names import attempt_key
 from modules.upgrader.host.preflight import host_view
-from modules.upgrader.host.service import COMMAND_ENVIRONMENT
+from modules.upgrader.host.service import COMMAND_ENVIRONMENT, filled
 from modules.upgrader.redaction import with_last_log_line
 from modules.upgrader.staging.signing import requires_signature
 from modules.upgrader.staging.stager import KEADM_IN_IMAGE, load_extracted
@@ -111,16 +111,6 @@ def argv_of(provider: Provider, values: Mapping[str, str]) -> tuple[str, ...]:
         elif arguments and arguments[-1].startswith("--"):
             arguments.pop()
     return tuple(arguments)
-
-
-def filled(argument: str, values: Mapping[str, str]) -> str:
-    """Substitute placeholders in a single pass, so that values from a job are never treated as templates."""
-    parts = argument.split("{")
-    pieces = [parts[0]]
-    for part in parts[1:]:
-        name, closed, rest = part.partition("}")
-        pieces.append(f"{values[name]}{rest}" if closed and name in values else f"{{{part}")
-    return "".join(pieces)
 
 
 def _check_keadm(host: Host, tool: str, version: str) -> None:

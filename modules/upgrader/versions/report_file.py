@@ -14,6 +14,7 @@ from modules.upgrader.attempt.record import Plan, Record
 from modules.upgrader.attempt.result import result_of
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
+from modules.upgrader.versions.section import VersionSection
 
 
 class Report(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -80,9 +81,9 @@ def announced(files: Files, layout: Layout, record: Record) -> Record:
     if is_announced(record, output):
         return record
     write_report(files, layout, output)
-    return replace(record, announced=encode(output).decode())
+    return record.with_section(VersionSection, announced=encode(output).decode())
 
 
 def is_announced(record: Record, report: Report) -> bool:
     """Return whether this report was already written before the last start."""
-    return encode(report).decode() == record.announced
+    return encode(report).decode() == record.section(VersionSection).announced

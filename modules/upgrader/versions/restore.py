@@ -8,8 +8,6 @@ version. The copy is deleted once a later attempt has reached another version an
 import contextlib
 from pathlib import Path
 
-from msgspec.structs import replace
-
 from beehive.api.version import same
 from beehive.environment import rfc3339
 from modules.upgrader.attempt.manual_rollback import is_reverted
@@ -23,6 +21,7 @@ from modules.upgrader.host.keadm import restore_keadm, sweep_keadm
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.units import restore_unit
 from modules.upgrader.versions.fallback import backup_to_restore
+from modules.upgrader.versions.section import VersionSection
 
 
 def restore(host: Host, record: Record, saved: Path, *, with_program: bool = True) -> None:
@@ -45,7 +44,8 @@ def restore(host: Host, record: Record, saved: Path, *, with_program: bool = Tru
         restore_keadm(host, path / tool.name, tool.sha256)
     if not record.data_untouched:
         is_own = not (is_reverted(plan) or record.fallback)
-        fresh = record.saved_database and is_own and digest_of(saved) == record.saved_database
+        digest = record.section(VersionSection).saved_database
+        fresh = digest and is_own and digest_of(saved) == digest
         _restore_database(host, backup, path, saved if fresh else None)
     restore_ownership(files, layout, backup)
     aside = plan.event == "Upgrade" or is_reverted(plan)
@@ -86,7 +86,9 @@ def adopt_database_copy(files: Files, layout: Layout, key: str, record: Record) 
     path, before = found
     files.rename(path, own)
     files.sync(layout.records)
-    return replace(record, saved_database=before.saved_database, data_since=before.began)
+    return record.with_section(
+        VersionSection, saved_database=before.section(VersionSection).saved_database, data_since=before.began
+    )
 
 
 def unrestored_copy(layout: Layout, version: str, *others: Path) -> tuple[Path, Record] | None:
@@ -95,9 +97,10 @@ def unrestored_copy(layout: Layout, version: str, *others: Path) -> tuple[Path, 
     Such a copy takes precedence over the backup. `others` are paths to which it may already have been moved.
     """
     for key, before in reversed(all_records(layout).items()):
-        if before.result and before.saved_database and same(_version(before.plan), version):
+        digest = before.section(VersionSection).saved_database
+        if before.result and digest and same(_version(before.plan), version):
             for path in (*others, layout.saved_database(key)):
-                if digest_of(path) == before.saved_database:
+                if digest_of(path) == digest:
                     return path, before
     return None
 
@@ -115,7 +118,8 @@ def prune_database_copies(files: Files, layout: Layout, key: str, ended: Record,
     failed = is_reverted(ended.plan) or ended.fallback or (ended.phase is Phase.ROLLBACK_FAILED and not restored)
     own = layout.saved_database(key)
     old = [] if failed else [own]
-    accessed = bool(ended.saved_database) and not ended.data_untouched  # Another version has accessed the data.
+    # Another version has accessed the data.
+    accessed = bool(ended.section(VersionSection).saved_database) and not ended.data_untouched
     if own.exists() if failed else ended.phase is Phase.DONE or ended.plan.event == "Rollback" or accessed:
         others = all_records(layout).items()
         old += [layout.saved_database(one) for one, record in others if record.result and record.number < ended.number]

@@ -10,7 +10,7 @@ from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.host.database import copy_database
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.probes import COMMAND, Prober, ProbeSpec
-from modules.upgrader.versions.providers import filled
+from modules.upgrader.host.service import filled
 
 _log = logging.getLogger("beehive.tool")
 _ETCD, _SQLITE = "server/db/etcd/member", "server/db/state.db"

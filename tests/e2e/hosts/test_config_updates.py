@@ -37,8 +37,8 @@ class Good(Edge):
             fields={"modules.deviceTwin.dmiSockPath": self.socket}, location=Location(path=self.target.config)
         )
         request = Request(
-            job="tune", uid=self.uid, attempt=0, from_version=OLD, to_version=OLD, digest="", config=config,
-            settings=settings_of(self.config),
+            job="tune", uid=self.uid, attempt=0, from_version=OLD, to_version=OLD, digest="",
+            work="ConfigUpdate", details=config, settings=settings_of(self.config),
         )  # fmt: skip
         write_request(Files(), self.layout, request)
 

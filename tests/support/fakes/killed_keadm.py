@@ -12,11 +12,11 @@ import signal
 import sys
 
 from modules.upgrader.attempt import executor
-from modules.upgrader.attempt.executor import UpgradeExecutor
+from modules.upgrader.attempt.executor import Executor
 from modules.upgrader.keadm import attempts, main
 
 
-class KilledTool(UpgradeExecutor):
+class KilledTool(Executor):
     """An executor that sends itself SIGKILL at the chosen boundary."""
 
     boundary = -1
@@ -51,7 +51,7 @@ def run(request: str, boundary: int, *, full: bool = False) -> int:
                 (attempts, "write_report"),
             ):
                 vars(where)[name] = _full
-        vars(attempts)["UpgradeExecutor"] = KilledTool
+        vars(attempts)["Executor"] = KilledTool
         os.dup2(os.open(os.devnull, os.O_WRONLY), 1)
         os.dup2(1, 2)
         os._exit(main(["upgrade", "edge", "--force", "--request", request]))

@@ -8,7 +8,6 @@ from pathlib import Path
 
 from beehive.config import Duration
 from beehive.messages.host import AttemptResult
-from modules.upgrader.attempt.executor import UpgradeExecutor
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Plan, Record, load_record, open_records, save_record, unreported_records
 from modules.upgrader.config import Config, Target
@@ -18,8 +17,9 @@ from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Holder, held
 from modules.upgrader.keadm import recovery
-from modules.upgrader.keadm.attempts import finish, finish_interrupted
+from modules.upgrader.keadm.attempts import executor_of, finish, finish_interrupted
 from modules.upgrader.versions import planning
+from modules.upgrader.versions.section import VersionSection
 from tests.support.fakes.cut_disk import Cut, RecordingFiles, Tree, lay, read
 from tests.support.fakes.memory_host import FILE, NEW, OLD, PROBING, MemoryHost, MemoryServices, data_of
 from tests.support.fakes.sqlite_data import OWNERS, files_of, leave, migrate, said
@@ -107,10 +107,9 @@ def leave_copy(host: MemoryHost) -> None:
         plan=host.plan(),
         phase=Phase.ROLLBACK_FAILED,
         number=1,
-        saved_database=digest_of(host.layout.saved_database("0a-0")),
         result=AttemptResult("RollBack", False, "RollbackFailed", "disk full", OLD, OLD),
         reported=True,
-    )
+    ).with_section(VersionSection, saved_database=digest_of(host.layout.saved_database("0a-0")))
     save_record(host.files, host.layout, "0a-0", before)
     migrate(host.layout.database, "a year ago")
 
@@ -121,7 +120,7 @@ def execute_plan(root: Path, plan: Plan, target: Target) -> CutHost:
     host.memory.running, host.memory.serving, host.memory.dependent = host.installed(), True, "running"
     with held(host.layout.lock, Holder()):
         finish_interrupted(host, excluding=KEY)
-        finish(host, UpgradeExecutor(host, KEY, load_record(host.layout, KEY) or Record(plan=plan)))
+        finish(host, executor_of(host, KEY, load_record(host.layout, KEY) or Record(plan=plan)))
     return host
 
 
@@ -140,7 +139,7 @@ def recovered(host: CutHost, plan: Plan) -> AttemptResult:
         finish_interrupted(host, excluding=KEY)
         # A rollback's request asks for the undo each time that its unit starts.
         undo = plan.event == "Rollback" and record is not None
-        return finish(host, UpgradeExecutor(host, KEY, record or Record(plan=plan)), undo=undo)
+        return finish(host, executor_of(host, KEY, record or Record(plan=plan)), undo=undo)
 
 
 # ---- invariants after recovery --------------------------------------------------------------------------------------

@@ -13,9 +13,11 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
-from modules.upgrader.attempt.change import Change
-from modules.upgrader.attempt.phases import BEFORE_SWAP, Phase
+from modules.upgrader.attempt.change import ExtraSteps, Point
+from modules.upgrader.attempt.executor import Attempt, Part
+from modules.upgrader.attempt.phases import BEFORE_SWAP, Observed, Phase
 from modules.upgrader.attempt.record import Record
+from modules.upgrader.attempt.result import restart_command
 from modules.upgrader.attempt.verify import verify
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.probes import ProbeSpec
@@ -23,36 +25,43 @@ from modules.upgrader.host.service import Status
 from modules.upgrader.kinds.configuration import editing
 from modules.upgrader.kinds.configuration.editing import Edit
 from modules.upgrader.kinds.configuration.location import read
-from modules.upgrader.kinds.configuration.plan import ConfigPlan
+from modules.upgrader.kinds.configuration.plan import ConfigSection, config_of
 from modules.upgrader.kinds.configuration.planning import AFTER, BEFORE, check_host, edit_of, load_edit, save_copy
-from modules.upgrader.versions.planning import restart_command
 
 _WHOLE = "whole file"
-"""The entry of `Record.restored` that has the rollback restore the backup as it is."""
+"""The entry of `ConfigSection.restored` that has the rollback restore the backup as it is."""
 _EDITED, _MERGED = "edited", "merged"
 
 
-class ConfigChange(Change):
+class ConfigChange(Part):
     """Replaces the target's configuration file, or its drop-in."""
 
+    applies_while_running = False
+    applies_at_boot = True
+
+    def __init__(self, attempt: Attempt) -> None:
+        super().__init__(attempt)
+        self._config = config_of(self.plan)
+        self.extra_steps: ExtraSteps = [(Point.STOPPED, self._save_copies), (Point.BEFORE_END, self._remove_temporary)]
+
     @property
-    def _config(self) -> ConfigPlan:
-        assert self.plan.config
-        return self.plan.config
+    def _restores_whole(self) -> bool:
+        return _WHOLE in self.record.section(ConfigSection).restored
 
     @property
     def _path(self) -> Path:
         """The file itself, so that a symlink to it stays one."""
         return Path(self._config.location.path).resolve()
 
-    def observe(self) -> tuple[bool, bool]:
+    def observe(self) -> Observed:
         if self.record.phase in BEFORE_SWAP or not self.plan.new_digest:
-            return True, False
+            return Observed(old=True, new=False)
         try:
             content, edit = read(self._config.location), self._edit()
         except (RejectedError, OSError):
-            return False, False
-        return (content == edit.before, False) if _WHOLE in self.record.restored else editing.observe(content, edit)
+            return Observed(old=False, new=False)
+        old, new = (content == edit.before, False) if self._restores_whole else editing.observe(content, edit)
+        return Observed(old=old, new=new)
 
     def _edit(self) -> Edit:
         return load_edit(self.layout, self.attempt.key, self.plan)
@@ -61,9 +70,9 @@ class ConfigChange(Change):
 
     def prepare(self) -> None:
         check_host(self.host, self._config)
-        self.save()
+        self._save_copies()
 
-    def save(self) -> None:
+    def _save_copies(self) -> None:
         edit = edit_of(self.host, self._config, self.plan.from_version)
         before = save_copy(self.host, self.attempt.key, BEFORE, edit.before)
         after = save_copy(self.host, self.attempt.key, AFTER, edit.after)
@@ -111,7 +120,7 @@ class ConfigChange(Change):
             if content not in (edit.before, edit.after):
                 if not self.layout.config_copy(key, _EDITED).exists():
                     save_copy(self.host, key, _EDITED, content)
-                if _WHOLE not in self.record.restored:
+                if not self._restores_whole:
                     source = save_copy(self.host, key, _MERGED, editing.taken_back(content, edit))
         self._install(source)
 
@@ -121,13 +130,13 @@ class ConfigChange(Change):
         if edited.exists() and digest_of(self._path) in (self.plan.old_digest, ""):
             self.record = replace(self.record, reason=f"an edited file is kept as {edited}; {self.record.reason}")
 
-    def fall_back(self, following: Phase, problem: str) -> Record | None:
-        del problem
+    def fall_back(self, following: Phase, _problem: str) -> Record | None:
+        """Return the record changed to restore the whole file, if taking back the fields was not enough."""
         record = self.record
-        has_edits = self.layout.config_copy(self.attempt.key, _MERGED).exists() and _WHOLE not in record.restored
+        has_edits = self.layout.config_copy(self.attempt.key, _MERGED).exists() and not self._restores_whole
         if following is not Phase.ROLLBACK_FAILED or not has_edits or self.host.is_healthy(record.probes):
             return None
-        return replace(record, restored=(_WHOLE,), rollback_error="")
+        return replace(record.with_section(ConfigSection, restored=(_WHOLE,)), rollback_error="")
 
     def repair_command(self) -> str:
         before = self.layout.config_copy(self.attempt.key, BEFORE)
@@ -135,5 +144,5 @@ class ConfigChange(Change):
         is_intact = bool(self.plan.old_digest) and digest_of(before) == self.plan.old_digest
         return f"cp {shlex.quote(str(before))} {path}; {restart}" if is_intact else f"correct {path}, then {restart}"
 
-    def release(self) -> None:
+    def _remove_temporary(self) -> None:
         self.files.remove(self._path.with_name(f".{self._path.name}.new"))

@@ -1,6 +1,11 @@
 """What keadm's request and record say about a configuration update."""
 
+import msgspec
 from msgspec import Struct
+
+from modules.upgrader.attempt.record import Plan
+
+WORK = "ConfigUpdate"
 
 
 class Location(Struct, frozen=True, kw_only=True):
@@ -23,3 +28,15 @@ class ConfigPlan(Struct, frozen=True, kw_only=True):
     restores: str = ""
     """The job whose change is taken back instead, if this is a rollback job."""
     location: Location
+
+
+class ConfigSection(Struct, frozen=True):
+    """A configuration update's part of the record."""
+
+    restored: tuple[str, ...] = ()
+    """What the rollback restores, if it is more than the fields that changed."""
+
+
+def config_of(plan: Plan) -> ConfigPlan:
+    """Return the update that an attempt's plan holds."""
+    return msgspec.convert(plan.details, ConfigPlan)

@@ -6,8 +6,8 @@ from msgspec.structs import replace
 
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.phases import Phase
-from modules.upgrader.attempt.record import Plan, Record, config_records, load_record
-from modules.upgrader.attempt.request import Request
+from modules.upgrader.attempt.record import Plan, Record, all_records, load_record
+from modules.upgrader.attempt.request import Request, plan_of
 from modules.upgrader.attempt.result import REVERT_REASON
 from modules.upgrader.host import preflight
 from modules.upgrader.host.files import digest_of
@@ -17,7 +17,7 @@ from modules.upgrader.host.names import attempt_key
 from modules.upgrader.kinds.configuration import editing
 from modules.upgrader.kinds.configuration.editing import Edit
 from modules.upgrader.kinds.configuration.location import explained, read, rules_of
-from modules.upgrader.kinds.configuration.plan import ConfigPlan
+from modules.upgrader.kinds.configuration.plan import WORK, ConfigPlan, config_of
 
 BEFORE, AFTER = "before", "after"
 _LOST = "keadm's record of the attempt was lost, so the new configuration is unverified"
@@ -46,12 +46,12 @@ def edit_of(host: Host, config: ConfigPlan, version: str) -> Edit:
 
 def _earlier_edit(layout: Layout, config: ConfigPlan) -> Edit:
     """Return the last change that the job to be undone has left in this host's file."""
-    for key, record in reversed(config_records(layout).items()):
+    for key, record in reversed(all_records(layout, WORK).items()):
         plan = record.plan
         is_in_effect = record.phase is not Phase.ROLLED_BACK and plan.old_digest != plan.new_digest
-        if plan.config and plan.job == config.restores and is_in_effect:
-            if plan.config.location.path != config.location.path:
-                raise RejectedError(f"job {plan.job} changed {plan.config.location.path}, which is no longer in use")
+        if plan.job == config.restores and is_in_effect:
+            if (path := config_of(plan).location.path) != config.location.path:
+                raise RejectedError(f"job {plan.job} changed {path}, which is no longer in use")
             return load_edit(layout, key, plan)
     raise RejectedError(
         f"this host has no record of a change by job {config.restores[:64]}; set the earlier values with a new job"
@@ -91,17 +91,9 @@ def record_for(host: Host, request: Request) -> Record:
         return replace(kept, phase=Phase.UNDO_STOP, reason=REVERT_REASON, dependents=record.dependents)
     if record:
         return record
-    plan = Plan(
-        job=request.job,
-        uid=request.uid,
-        attempt=request.attempt,
-        from_version=request.from_version,
-        to_version=request.from_version,
-        old_digest=digest_of(layout.config_copy(key, BEFORE)),
+    plan = replace(
+        plan_of(request, digest_of(layout.config_copy(key, BEFORE))),
         new_digest=digest_of(layout.config_copy(key, AFTER)),
-        backup=request.from_version,
-        timeout=request.timeout,
-        config=request.config,
     )
     if plan.new_digest:
         return Record(plan=plan, phase=Phase.UNDO_STOP, reason=REVERT_REASON if request.revert else _LOST)

@@ -7,7 +7,6 @@ static Pods stay as kubeadm has left them, and the result says that the upgrade 
 import contextlib
 import logging
 from collections.abc import Callable
-from pathlib import Path
 
 import msgspec
 from msgspec.structs import replace
@@ -17,89 +16,77 @@ from beehive.api.version import same
 from beehive.errors import RejectedError
 from beehive.messages.host import AttemptResult
 from beehive.text import shortened
-from modules.upgrader.attempt.change import Attempt
-from modules.upgrader.attempt.phases import Phase
-from modules.upgrader.attempt.record import Record
+from modules.upgrader.attempt.change import Change, ExtraSteps, Point
+from modules.upgrader.attempt.executor import Attempt, Part
+from modules.upgrader.attempt.phases import Observed, Phase
 from modules.upgrader.attempt.result import CONTROL_PLANE_HALTED
 from modules.upgrader.host import kubeadm
+from modules.upgrader.host.checks import ExplainedError
 from modules.upgrader.host.kill import kill_leftovers, mark
 from modules.upgrader.host.process import boot_id, uptime
 from modules.upgrader.kinds.kubeadm.check import check_host, check_upgrade
-from modules.upgrader.kinds.kubeadm.commands import ExplainedError, Kubeadm
+from modules.upgrader.kinds.kubeadm.commands import Kubeadm
 from modules.upgrader.kinds.kubeadm.copies import Copies
-from modules.upgrader.kinds.program.change import ProgramChange
+from modules.upgrader.kinds.kubeadm.programs import PackagedPrograms, StagedPrograms
 from modules.upgrader.redaction import MAX_REASON, log_excerpt, sanitised
-from modules.upgrader.staging.stager import load_extracted
+from modules.upgrader.versions.backups import VersionVerifier
+from modules.upgrader.versions.section import VersionSection
 
 _log = logging.getLogger("beehive.tool")
 
 
-class KubeadmChange(ProgramChange):
-    """Upgrades a whole kubeadm node. The backup has kubeadm and kubectl among the target's files."""
+class KubeadmChange(Part):
+    """Upgrades a whole kubeadm node. `installer` replaces the kubelet, and its backup has kubeadm and kubectl."""
 
-    def __init__(self, attempt: Attempt) -> None:
+    applies_while_running = True  # The old kubelet restarts the static Pods for kubeadm.
+    applies_at_boot = False
+
+    def __init__(self, attempt: Attempt, installer: Change, programs: StagedPrograms | PackagedPrograms) -> None:
         super().__init__(attempt)
         self._copies = Copies(self.files, self.layout, attempt.key)
         self._mark = attempt.host.marker(attempt.key)
+        self._installer, self._programs, self._verifier = installer, programs, VersionVerifier(attempt)
+        self.extra_steps: ExtraSteps = [
+            *installer.extra_steps,
+            (Point.INTERRUPTED, self._repair),
+            (Point.BEFORE_STOP, self._back_up_control_plane),
+            (Point.BEFORE_APPLY, programs.provide),
+            (Point.ENDED, self._clean_up),
+            (Point.ENDED, programs.clean_up),
+        ]
 
     def _tool(self) -> Kubeadm:
-        return Kubeadm(self.host, self.plan.to_version, self._programs())
+        return Kubeadm(self.host, self.plan.to_version, self._programs.directory())
 
-    def _programs(self) -> Path:
-        """Return the directory with the new kubeadm and kubectl."""
-        return self.layout.upgrade(self.plan.to_version)
+    def observe(self) -> Observed:
+        return replace(self._installer.observe(), partial=self._copies.is_remembered())
 
-    def _provide_programs(self) -> None:
-        """Require that this directory has the programs that were checked."""
-        if load_extracted(self.layout, self.plan.to_version) is None:
-            raise RejectedError("the staged kubeadm is not the one that was checked; start the upgrade again")
-
-    def _install_companions(self) -> None:
-        for name, path in kubeadm.companions(self.layout).items():
-            self.files.install(self._programs() / name, path, path)
-
-    def is_partly_applied(self) -> bool:
-        return self._copies.is_remembered()
-
-    def interrupt(self) -> str:
+    def _repair(self) -> None:
         try:
             kill_leftovers(self._mark)
             self._copies.repair()
         except (RejectedError, OSError) as error:
-            return f"the interrupted kubeadm cannot be cleaned up after: {error}"
-        return ""
-
-    def applies_while_running(self) -> bool:
-        """The old kubelet restarts the static Pods for kubeadm."""
-        return True
-
-    def applies_at_boot(self) -> bool:
-        return False
+            raise RejectedError(f"the interrupted kubeadm cannot be cleaned up after: {error}") from error
 
     # ---- Forward ----------------------------------------------------------------------------------------------------
 
     def prepare(self) -> None:
-        if self.is_partly_applied():  # The phase is repeated for its hooks.
+        if self._copies.is_remembered():  # The phase is repeated for its hooks.
             return
         if self.plan.event == "Upgrade":
             check_host(self.host, self.plan.tool)
-            self._provide_programs()
+            self._programs.provide()
             tool = self._tool()
             if self.record.boots:
                 tool.wait_for_api()
-            self._explained(lambda: check_upgrade(tool))  # The host may have changed since the job's own check.
-        super().prepare()
+            self._run_keeping_log(lambda: check_upgrade(tool))  # The host may have changed since the job's own check.
+        self._installer.prepare()
 
-    def before_stop(self) -> None:
-        super().before_stop()
+    def _back_up_control_plane(self) -> None:
         tool = self._tool()
         if self.plan.event == "Upgrade" and tool.is_control_plane:
             note = f"the first try's backup is in {self._copies.backup}" if tool.begun else self._copies.back_up()
-            self.record = replace(self.record, snapshot=note)
-
-    def check(self) -> None:
-        super().check()
-        self._provide_programs()
+            self.record = self.record.with_section(VersionSection, snapshot=note)
 
     def apply(self) -> None:
         tool = self._tool()
@@ -110,16 +97,18 @@ class KubeadmChange(ProgramChange):
             begun = kubeadm.Begun(tool.version, tool.applies)
             self.files.replace(kubeadm.begun_path(self.layout), msgspec.json.encode(begun))
         try:
-            self._explained(lambda: tool.upgrade(mark(self._mark), self._copies.sync))
+            self._run_keeping_log(lambda: tool.upgrade(mark(self._mark), self._copies.sync))
         finally:
             self._copies.repair()
             self._copies.sync()
-        note = "; ".join(filter(None, (f"ran {tool.command}", self.record.snapshot)))
-        self.record = replace(self.record, snapshot=note, stopped_at=uptime(), stopped_boot=boot_id())
-        self._install_companions()
-        super().apply()
+        note = "; ".join(filter(None, (f"ran {tool.command}", self.record.section(VersionSection).snapshot)))
+        self.record = replace(
+            self.record.with_section(VersionSection, snapshot=note), stopped_at=uptime(), stopped_boot=boot_id()
+        )
+        self._programs.install()
+        self._installer.apply()
 
-    def _explained(self, action: Callable[[], None]) -> None:
+    def _run_keeping_log(self, action: Callable[[], None]) -> None:
         """Call `action`, and keep the lines that explain its failure for the result."""
         try:
             action()
@@ -130,7 +119,7 @@ class KubeadmChange(ProgramChange):
             raise
 
     def verify_new(self, on_active: Callable[[], None]) -> None:
-        super().verify_new(on_active)
+        self._verifier.verify_new(on_active)
         if kubeadm.is_control_plane(self.layout):
             for component in kubeadm.COMPONENTS:
                 if not same(found := kubeadm.version_in_manifest(self.layout, component), self.plan.to_version):
@@ -138,12 +127,17 @@ class KubeadmChange(ProgramChange):
 
     # ---- Back and end -----------------------------------------------------------------------------------------------
 
-    def fall_back(self, following: Phase, problem: str) -> Record | None:
-        """An older backup is of no use, because its kubelet may be too old for the cluster."""
-        del following, problem
-        return None
+    def restore(self) -> None:
+        self._installer.restore()
 
-    def conclude(self, result: AttemptResult) -> AttemptResult:
+    def verify_old(self, on_active: Callable[[], None]) -> None:
+        self._verifier.verify_old(on_active)
+
+    def repair_command(self) -> str:
+        return self._verifier.repair_command()
+
+    def amend_result(self, result: AttemptResult) -> AttemptResult:
+        """Report a failure after kubeadm has begun on a control plane as a halt, since it was not rolled back."""
         if self.plan.event != "Upgrade" or self.record.phase is Phase.DONE or not self._copies.is_remembered():
             return result
         if not kubeadm.is_control_plane(self.layout):
@@ -165,8 +159,7 @@ class KubeadmChange(ProgramChange):
             ROLL_BACK, False, CONTROL_PLANE_HALTED, reason, result.from_version, result.to_version, log
         )
 
-    def clean_up(self, *, restored: bool) -> None:
-        super().clean_up(restored=restored)
+    def _clean_up(self) -> None:
         with contextlib.suppress(OSError):
             self._copies.forget()
             if self.record.phase is Phase.DONE:

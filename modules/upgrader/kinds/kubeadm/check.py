@@ -47,8 +47,7 @@ def check_upgrade(tool: Kubeadm, report: Callable[[str], None] = lambda _: None)
     check_edits(tool)
     if not tool.is_control_plane:
         return
-    if failure := checks.check_disk_space(_disk_space(tool)):
-        raise RejectedError(failure.reason)
+    checks.require_disk_space(_disk_space(tool))
     if tool.applies and not tool.begun:
         report("running kubeadm upgrade plan")
         tool.plan()

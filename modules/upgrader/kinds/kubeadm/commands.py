@@ -15,6 +15,7 @@ import yaml
 from beehive.api.version import canonical, same
 from beehive.errors import RejectedError
 from modules.upgrader.host import kubeadm
+from modules.upgrader.host.checks import ExplainedError
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kill import kill_group
 from modules.upgrader.host.service import COMMAND_ENVIRONMENT
@@ -29,14 +30,6 @@ _TIMEOUT = 180.0
 _POLL = 0.1
 _DEFAULT_PATCHES = "/etc/kubernetes/patches"
 _NO_CAUSE = ("To see the stack trace", "[preflight] If you know")
-
-
-class ExplainedError(RejectedError):
-    """A failure with the lines that explain it."""
-
-    def __init__(self, reason: str, lines: Sequence[str]) -> None:
-        super().__init__(reason)
-        self.lines = tuple(lines)
 
 
 def run(

@@ -15,9 +15,10 @@ import yaml
 from beehive.api.version import numbers
 from beehive.errors import RejectedError
 from modules.upgrader.host import kubeadm
+from modules.upgrader.host.checks import ExplainedError
 from modules.upgrader.host.rancher import flag
 from modules.upgrader.host.version_probe import version_of
-from modules.upgrader.kinds.kubeadm.commands import ExplainedError, Kubeadm, run
+from modules.upgrader.kinds.kubeadm.commands import Kubeadm, run
 
 _KUBELET = "/var/lib/kubelet/config.yaml"
 _UNSET: tuple[object, ...] = (None, "", "0s", "0")

@@ -2,22 +2,34 @@
 
 import contextlib
 import functools
-from pathlib import Path
 
 from msgspec.structs import replace
 
 from beehive.errors import BeehiveError, RejectedError
-from modules.upgrader.attempt.change import MANUAL_LIMIT
+from modules.upgrader.attempt.change import MANUAL_LIMIT, ExtraSteps, Point
+from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.manual_rollback import is_reverted
+from modules.upgrader.attempt.phases import Observed
 from modules.upgrader.kinds.packages import target
 from modules.upgrader.kinds.packages.model import listed
 from modules.upgrader.kinds.packages.store import Store, Transaction
 from modules.upgrader.kinds.packages.transactions import Packages
-from modules.upgrader.kinds.program.change import ProgramChange
+from modules.upgrader.versions.backups import Backups
 
 
-class PackageChange(ProgramChange):
-    """Lets the package manager replace the program. Backups, data and verification are those of any upgrade."""
+class PackageChange(Part):
+    """Lets the package manager replace the program. Backups, data and verification are those of any upgrade.
+
+    It never sets `data_untouched`, because a package's script may change the data.
+    """
+
+    applies_while_running = False
+    applies_at_boot = False  # Packages' scripts may need other services, so the old version boots.
+
+    def __init__(self, attempt: Attempt) -> None:
+        super().__init__(attempt)
+        self._backups = Backups(attempt)
+        self.extra_steps: ExtraSteps = [*self._backups.extra_steps, (Point.ENDED, self._prune)]
 
     @functools.cached_property
     def _packages(self) -> Packages:
@@ -31,17 +43,11 @@ class PackageChange(ProgramChange):
     def _transaction(self) -> Transaction:
         return self._packages.load(self._name)
 
-    def observe(self) -> tuple[bool, bool]:
+    def observe(self) -> Observed:
         """An interrupted package manager has left neither state, whatever the program's file is."""
         unfinished = Store(self.files, self.layout.package_store).unfinished()
-        return (False, False) if unfinished and unfinished.transaction == self._name else super().observe()
-
-    def applies_while_running(self) -> bool:
-        return False
-
-    def applies_at_boot(self) -> bool:
-        """Packages' scripts may need other services, so the old version boots."""
-        return False
+        is_interrupted = unfinished and unfinished.transaction == self._name
+        return Observed(old=False, new=False) if is_interrupted else self._backups.observe()
 
     # ---- Forward ----------------------------------------------------------------------------------------------------
 
@@ -50,17 +56,12 @@ class PackageChange(ProgramChange):
         if plan.event == "Rollback":
             target.fetch_rollback(self.host, self._packages, plan.from_version, plan.to_version)
         self._packages.verify(self._transaction)
-        super().prepare()
-
-    def prepare_program(self, source: Path, version: str, *, like_installed: bool) -> None:
-        """Do nothing, as the package manager writes the program."""
-
-    def save(self) -> None:
-        super().save()
-        self.record = replace(self.record, data_untouched=False)  # A package's script may change the data.
-
-    def check(self) -> None:
-        """Do nothing, as `install` checks the files."""
+        if plan.event == "Rollback":
+            self._backups.check_rollback()
+            self._backups.prepare_rollback()
+        else:
+            self._backups.check_upgrade()
+            self._backups.prepare_upgrade()
 
     def apply(self) -> None:
         self._packages.install(self._transaction)
@@ -85,10 +86,10 @@ class PackageChange(ProgramChange):
         except (BeehiveError, OSError):
             with contextlib.suppress(BeehiveError, OSError):
                 self._settle()
-                self.restore_backup(with_program=True)
+                self._backups.restore(with_program=True)
             raise
         self._settle()
-        self.restore_backup(with_program=not has_program)
+        self._backups.restore(with_program=not has_program)
 
     def _restore_packages(self) -> bool:
         """Return whether the packages' program must stay, even if the backup has another build of its version."""
@@ -98,7 +99,7 @@ class PackageChange(ProgramChange):
             if transaction.install:
                 self.record = replace(self.record, plan=replace(plan, old_digest=self.host.program.digest()))
             return bool(transaction.install)
-        self.making_space(lambda: self._packages.roll_back(transaction))
+        self.attempt.write_making_space(lambda: self._packages.roll_back(transaction))
         note = f"only the program was put back, not the package {listed(transaction.missing)}"
         if transaction.missing and note not in self.record.reason:
             self.record = replace(self.record, reason=f"{note}; {self.record.reason}")
@@ -106,6 +107,5 @@ class PackageChange(ProgramChange):
 
     # ---- End --------------------------------------------------------------------------------------------------------
 
-    def clean_up(self, *, restored: bool) -> None:
-        super().clean_up(restored=restored)
+    def _prune(self) -> None:
         target.prune(self.host, self.host.installed_or_none(), self._name)

@@ -61,8 +61,7 @@ def fetch_rollback(host: Host, packages: Packages, old: str, new: str) -> Transa
 
 
 def _check_space(host: Host, version: str) -> None:
-    if failure := checks.check_disk_space(stager.disk_space(host, version, 0)):
-        raise RejectedError(failure.reason)
+    checks.require_disk_space(stager.disk_space(host, version, 0))
 
 
 def prune(host: Host, installed: str, keep: str) -> None:

@@ -80,5 +80,4 @@ def _prepare(config: Config, unpacked_in: Path, size: int) -> None:
         DiskSpace(str(work), resources.disk_free(work), own),
         DiskSpace(str(unpacked_in), resources.disk_free(unpacked_in), {"image": 3 * size, "reserve": reserve}),
     ]
-    if failure := checks.check_disk_space(spaces):
-        raise RejectedError(failure.reason)
+    checks.require_disk_space(spaces)

@@ -16,8 +16,8 @@ from pathlib import Path
 from typing import Any
 
 from beehive_cli.root import run as beehive
-from modules.upgrader.agent.steps import Steps
-from modules.upgrader.attempt.executor import UpgradeExecutor
+from modules.upgrader.agent.steps import StepRunner
+from modules.upgrader.attempt.executor import Executor
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.systemd import SystemdServices
@@ -70,16 +70,16 @@ def around(moments: PausePoints, owner: Any, name: str, *, after: bool) -> None:
 
 def around_steps(moments: PausePoints) -> None:
     """Add pause points before and after each step of the agent."""
-    function = Steps.run
+    function = StepRunner.run
 
     @functools.wraps(function)
-    async def paused(self: Steps, task: Any) -> Any:
-        moments.pause(f"before step {task.step}")
-        done = await function(self, task)
-        moments.pause(f"after step {task.step}")
+    async def paused(self: StepRunner) -> Any:
+        moments.pause(f"before step {self._task.step}")
+        done = await function(self)
+        moments.pause(f"after step {self._task.step}")
         return done
 
-    setattr(Steps, "run", paused)  # noqa: B010 - avoids a direct assignment to a method
+    setattr(StepRunner, "run", paused)  # noqa: B010 - avoids a direct assignment to a method
 
 
 def run() -> int:
@@ -95,7 +95,7 @@ def run() -> int:
         for name in _SERVICES:
             around(moments, SystemdServices, name, after=True)
     else:
-        around(moments, UpgradeExecutor, "_perform", after=True)
+        around(moments, Executor, "_perform", after=True)
     return main(arguments[1:])
 
 

@@ -13,14 +13,13 @@ from beehive.config import Duration
 from beehive.messages.host import StepDone
 from modules.upgrader.attempt import executor, inspection
 from modules.upgrader.attempt import runner as keadm_runner
-from modules.upgrader.attempt.executor import UpgradeExecutor
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record, load_record, save_record
 from modules.upgrader.attempt.request import Request, load_request, settings_of, write_request
 from modules.upgrader.attempt.verify import baseline
 from modules.upgrader.config import Probe, Probing, Provider, Target
 from modules.upgrader.host.files import digest_of
-from modules.upgrader.keadm.attempts import run_request
+from modules.upgrader.keadm.attempts import executor_of, run_request
 from modules.upgrader.versions import planning
 from tests.support.fakes.edge_host import NEW, OLD, SCRIPT, program, until
 from tests.support.fakes.memory_host import KUBELET, Killed, MemoryHost
@@ -77,7 +76,7 @@ async def test_version_that_stops_passing_during_the_soak_is_rolled_back(edge, t
 
 def test_version_that_never_serves_is_rolled_back_and_the_limit_is_named(tmp_path):
     host = MemoryHost(tmp_path, f"{NEW} deaf")
-    result = UpgradeExecutor(host, "6b1f-0", host.record()).run()
+    result = executor_of(host, "6b1f-0", host.record()).run()
     assert (result.code, host.memory.running) == ("RolledBack", OLD)
     assert (
         result.reason == f"{NEW} did not pass probe healthz within upgrader.probing.timeout (0 s): Connection refused"
@@ -88,7 +87,7 @@ def test_restored_version_must_pass_the_same_probes(tmp_path, monkeypatch):
     host = MemoryHost(tmp_path, f"{NEW} deaf")
     boot = host.memory.boot
     monkeypatch.setattr(host.memory, "boot", lambda: (boot(), setattr(host.memory, "serving", False)))
-    result = UpgradeExecutor(host, "6b1f-0", host.record()).run()
+    result = executor_of(host, "6b1f-0", host.record()).run()
     assert result.code == "RollbackFailed"
     assert f"rollback failed: {OLD} did not pass probe healthz" in result.reason
 
@@ -105,7 +104,7 @@ def test_program_is_neither_copied_nor_read_while_the_service_is_down(tmp_path, 
     monkeypatch.setattr(
         "modules.upgrader.host.target.digest_of", lambda path: host.disk.steps.append("read") or digest_of(path)
     )
-    assert UpgradeExecutor(host, "6b1f-0", host.record()).run().step == "Upgrade"
+    assert executor_of(host, "6b1f-0", host.record()).run().step == "Upgrade"
     steps = host.disk.steps
     down = steps[steps.index("stop edgecore") : steps.index("start edgecore")]
     assert "rename edgecore" in down
@@ -115,15 +114,15 @@ def test_program_is_neither_copied_nor_read_while_the_service_is_down(tmp_path, 
 def test_target_without_a_database_is_only_restarted_wherever_keadm_is_killed(tmp_path, monkeypatch):
     monkeypatch.setattr("os.fsync", lambda _: None)
     whole = MemoryHost(tmp_path / "whole", target=KUBELET)
-    UpgradeExecutor(whole, "6b1f-0", whole.record()).run()
+    executor_of(whole, "6b1f-0", whole.record()).run()
     steps = whole.disk.steps
     assert steps[steps.index("stop edgecore") + 1] == "start edgecore"
     for step in range(steps.index("link .edgecore.previous"), len(steps)):
         host = MemoryHost(tmp_path / str(step), target=KUBELET)
         host.disk.kill_before = step
         with pytest.raises(Killed):
-            UpgradeExecutor(host, "6b1f-0", host.record()).run()
-        assert UpgradeExecutor(host, "6b1f-0", load_record(host.layout, "6b1f-0")).run().step == "Upgrade"
+            executor_of(host, "6b1f-0", host.record()).run()
+        assert executor_of(host, "6b1f-0", load_record(host.layout, "6b1f-0")).run().step == "Upgrade"
         assert host.memory.starts == [OLD, NEW], steps[step]
 
 
@@ -335,7 +334,7 @@ def test_success_that_cannot_be_recorded_is_rolled_back(tmp_path, monkeypatch):
     host = MemoryHost(tmp_path)
     monkeypatch.setattr(executor, "_SAVE_RETRY_DELAY", 0)
     monkeypatch.setattr(executor, "save_record", lambda *a: full() if a[-1].phase is Phase.DONE else save_record(*a))
-    result = UpgradeExecutor(host, "6b1f-0", host.record()).run()
+    result = executor_of(host, "6b1f-0", host.record()).run()
     assert (result.code, host.memory.running) == ("RolledBack", OLD)
     assert result.reason == "keadm's record cannot be written: No space left on device"
 
@@ -343,7 +342,7 @@ def test_success_that_cannot_be_recorded_is_rolled_back(tmp_path, monkeypatch):
 def test_lost_record_never_overwrites_the_backup(tmp_path):
     host = MemoryHost(tmp_path)
     plan = host.plan()
-    UpgradeExecutor(host, "6b1f-0", host.record()).run()
+    executor_of(host, "6b1f-0", host.record()).run()
     host.layout.record("6b1f-0").unlink()
     request = Request(
         job="north", uid="6b1f", attempt=0, from_version=OLD, to_version=NEW, digest=plan.new_digest,

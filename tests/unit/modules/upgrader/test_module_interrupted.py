@@ -188,7 +188,7 @@ async def test_one_step_runs_at_a_time_and_requests_are_answered(edge: Make) -> 
         assert (await look(peers)).installed == OLD
         busy = await done(peers, "Check", uid="another")
         assert (busy.code, busy.reason) == ("Busy", "job north, attempt 0, step WaitingConfirmation")
-        waiting = confirmation.waiting(host.layout)
+        waiting = confirmation.load_waiting(host.layout)
         assert waiting
         confirmation.save_decision(host.host.files, host.layout, waiting, confirmed=True)
         assert (await peers.heard(ConfirmationGiven)).confirmed
@@ -201,7 +201,7 @@ async def test_rejection_is_final(edge: Make) -> None:
     async with alone(upgrader(host)) as peers:
         await peers.send(run_step("WaitingConfirmation", require_confirmation=True))
         await look(peers)
-        waiting = confirmation.waiting(host.layout)
+        waiting = confirmation.load_waiting(host.layout)
         assert waiting
         confirmation.save_decision(
             host.host.files, host.layout, waiting, confirmed=False, reason="shift \x1b[31mhas begun"
@@ -211,7 +211,7 @@ async def test_rejection_is_final(edge: Make) -> None:
         assert (said.confirmed, said.reason) == (False, "shift has begun")
         ended = await peers.heard(StepDone)
         assert (ended.ok, ended.code, ended.reason) == (False, "Rejected", "shift has begun")
-    assert confirmation.waiting(host.layout) is None
+    assert confirmation.load_waiting(host.layout) is None
 
 
 async def test_confirmation_wait_survives_a_restart(edge: Make) -> None:
@@ -219,16 +219,16 @@ async def test_confirmation_wait_survives_a_restart(edge: Make) -> None:
     async with alone(upgrader(host)) as peers:
         await peers.send(run_step("WaitingConfirmation", require_confirmation=True))
         await look(peers)
-    first = confirmation.waiting(host.layout)
+    first = confirmation.load_waiting(host.layout)
     assert first
     assert peers.all_of(StepDone) == [], "an agent that ends has not decided for the owner"
     async with alone(upgrader(host)) as peers:
         await peers.send(run_step("WaitingConfirmation", require_confirmation=True))
         await look(peers)
-        assert confirmation.waiting(host.layout) == first
+        assert confirmation.load_waiting(host.layout) == first
         confirmation.save_decision(host.host.files, host.layout, first, confirmed=True)
         assert (await peers.heard(StepDone)).ok
-    assert confirmation.waiting(host.layout) is None
+    assert confirmation.load_waiting(host.layout) is None
 
 
 async def test_stop_cancels_a_wait_but_not_an_upgrade(edge: Make) -> None:
@@ -240,7 +240,7 @@ async def test_stop_cancels_a_wait_but_not_an_upgrade(edge: Make) -> None:
         assert peers.all_of(StepDone) == [], "another attempt's cancel is not ours"
         await peers.send(StopStep(uid=UID, attempt=0))
         assert (await peers.heard(StepDone)).code == "Aborted"
-        assert confirmation.waiting(host.layout) is None, "nobody is asked for a yes to what was called off"
+        assert confirmation.load_waiting(host.layout) is None, "nobody is asked for a yes to what was called off"
         assert (await done(peers, "Check")).ok
         await peers.send(run_step("Upgrade"))
         await peers.send(StopStep(uid=UID, attempt=0))

@@ -178,7 +178,7 @@ async def test_a_bug_in_a_step_fails_the_attempt_and_no_module(host, monkeypatch
 async def test_confirmation_wait_survives_upgrader_restart(host, monkeypatch):
     monkeypatch.setattr(status, "host_state", bug)
     async with supervised(host) as (endpoint, runners):
-        while not (waiting := confirmation.waiting(host.layout)):  # noqa: ASYNC110
+        while not (waiting := confirmation.load_waiting(host.layout)):  # noqa: ASYNC110
             await asyncio.sleep(0.02)
         asked = endpoint.ask(GetHostState())
         while not runners["upgrader"].restarts:  # noqa: ASYNC110

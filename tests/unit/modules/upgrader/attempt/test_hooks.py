@@ -17,6 +17,7 @@ from modules.upgrader.host import reboots
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.keadm.attempts import executor_of, finish
 from modules.upgrader.keadm.recovery import at_boot
+from modules.upgrader.kinds.table import kind_of
 from modules.upgrader.versions import planning
 from tests.support.fakes.memory_host import FILE, KUBELET, NEW, OLD, Killed, MemoryHost
 
@@ -218,10 +219,10 @@ def test_needs_restarting_is_asked(tmp_path, script, pending):
 
 def reboot_job(host):
     request = Request(
-        job="kernel", uid="6b1f", attempt=0, from_version="v0.0.0", to_version="v0.0.0", digest="", reboot=True,
+        job="kernel", uid="6b1f", attempt=0, from_version="v0.0.0", to_version="v0.0.0", digest="", work="Reboot",
         settings=settings_of(host.config),
     )  # fmt: skip
-    return run(host, planning.record_for(host, request))
+    return run(host, kind_of(host.layout, request).record_for(host, request))
 
 
 def test_reboot_job_runs_the_hooks_and_is_no_upgrade(tmp_path):

@@ -5,9 +5,9 @@ from pathlib import Path
 import pytest
 
 from beehive.messages.host import AttemptResult
-from modules.upgrader.attempt.executor import UpgradeExecutor
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record, load_record
+from modules.upgrader.keadm.attempts import executor_of
 from tests.support.fakes.memory_host import NEW, OLD, Killed, MemoryHost
 
 pytestmark = pytest.mark.long
@@ -30,7 +30,7 @@ def lives(host: MemoryHost, record: Record, kills: list[int], *, reboots: bool) 
         host.disk.kill_before = len(host.disk.steps) + pending.pop(0) if pending else -1
         key = "6b1f-0"
         try:
-            return UpgradeExecutor(host, key, load_record(host.layout, key) or record).run()
+            return executor_of(host, key, load_record(host.layout, key) or record).run()
         except Killed:
             if reboots:
                 host.memory.running = ""
@@ -115,7 +115,7 @@ def test_finished_attempt_is_never_run_again(tmp_path: Path) -> None:
 def test_full_disk_during_the_upgrade_rolls_back(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """The record cannot be written before `verify`, so the old version is restored without recording the phases."""
     host = MemoryHost(tmp_path)
-    tool = UpgradeExecutor(host, "6b1f-0", host.record())
+    tool = executor_of(host, "6b1f-0", host.record())
     saved = tool.save
 
     def full() -> None:
@@ -165,12 +165,12 @@ def test_rollback_removes_a_database_that_did_not_exist(tmp_path: Path) -> None:
 
 def test_failed_rollback_reports_state_and_remedy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     host = MemoryHost(tmp_path, CRASHING)
-    tool = UpgradeExecutor(host, "6b1f-0", host.record())
+    tool = executor_of(host, "6b1f-0", host.record())
 
     def broken() -> None:
         raise OSError(5, "Input/output error")
 
-    monkeypatch.setitem(tool._phases, Phase.UNDO_RESTORE, broken)
+    monkeypatch.setitem(tool.workflow.phases, Phase.UNDO_RESTORE, broken)
     result = tool.run()
     assert (result.step, result.ok, result.code) == ("RollBack", False, "RollbackFailed")
     assert "Input/output error" in result.reason

@@ -7,10 +7,10 @@ import msgspec
 import pytest
 
 from beehive.messages.host import AttemptResult
-from modules.upgrader.attempt.executor import UpgradeExecutor
 from modules.upgrader.attempt.manual_rollback import reverted
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record
+from modules.upgrader.attempt.service_workflow import ServiceWorkflow
 from modules.upgrader.config import Target
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.lock import Holder, held
@@ -167,11 +167,11 @@ def test_rollback_killed_during_prepare_is_resumed(
     host.memory.running = there
     plan = planning.rollback(host, "by-hand", there, OLD)
 
-    def killed(_: UpgradeExecutor) -> None:
+    def killed(_: ServiceWorkflow) -> None:
         raise Killed
 
     with monkeypatch.context() as patch:
-        patch.setattr(UpgradeExecutor, "_prepare", killed)
+        patch.setattr(ServiceWorkflow, "_prepare", killed)
         for _ in range(times):
             with pytest.raises(Killed):
                 run_attempt(host, plan, undo=True)

@@ -9,11 +9,12 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
-from modules.upgrader.attempt.executor import UpgradeExecutor
+from modules.upgrader.attempt.executor import Executor
 from modules.upgrader.attempt.record import Record, all_records, load_record, prune_records, save_record
 from modules.upgrader.host.backup import make_backup
 from modules.upgrader.host.sequence import next_number, sort_key
-from modules.upgrader.keadm.attempts import finish
+from modules.upgrader.keadm.attempts import executor_of, finish
+from modules.upgrader.kinds.table import workflow_of
 from modules.upgrader.versions import planning
 from tests.support.fakes.memory_host import NEW, OLD, MemoryHost
 
@@ -80,7 +81,7 @@ def test_pruning_ignores_a_clock_set_back(tmp_path: Path) -> None:
         os.utime(manifest, (written, written))
     host.layout.executable.write_text(f"{OLD} good")
     (host.layout.artefact(NEW).parent / "manifest.json").touch()
-    assert finish(host, UpgradeExecutor(host, "6b1f-0", host.record())).ok
+    assert finish(host, executor_of(host, "6b1f-0", host.record())).ok
     assert sorted(path.name for path in host.layout.backups.iterdir()) == [OLD, "v1.3.0"]
     assert sorted(path.name for path in host.layout.upgrades.iterdir()) == [NEW, "v1.3.0"]
 
@@ -91,7 +92,7 @@ def test_latest_record_is_kept_after_a_clock_set_back(tmp_path: Path) -> None:
     for number, now in enumerate((2e9, 1.9e9, 60.0)):
         host.layout.executable.write_text(f"{OLD} good")
         plan = replace(host.plan(), uid=f"u{number}")
-        UpgradeExecutor(host, f"u{number}-0", Record(plan=plan), now=partial(float, now)).run()
+        Executor(host, f"u{number}-0", Record(plan=plan), workflow_of, now=partial(float, now)).run()
         host.memory.stop(host.service)
         host.memory.boot()
     assert list(all_records(host.layout)) == ["u0-0", "u1-0", "u2-0"]
@@ -102,7 +103,7 @@ def test_latest_record_is_kept_after_a_clock_set_back(tmp_path: Path) -> None:
 def test_attempt_keeps_its_number_when_keadm_restarts(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path)
     save_record(host.disk, host.layout, "before-0", replace(host.record(), number=4))
-    tool = UpgradeExecutor(host, "6b1f-0", host.record())
+    tool = executor_of(host, "6b1f-0", host.record())
     for _ in range(2):
         tool._resume(False)
         found = load_record(host.layout, "6b1f-0")

@@ -9,11 +9,10 @@ from msgspec.structs import replace
 
 from beehive.errors import RejectedError
 from beehive.messages.host import AttemptResult
-from modules.upgrader.attempt.executor import UpgradeExecutor
 from modules.upgrader.attempt.record import load_record, open_records, save_record
 from modules.upgrader.host.backup import load_backup, make_backup
 from modules.upgrader.host.tree import digest_of_tree
-from modules.upgrader.keadm.attempts import finish
+from modules.upgrader.keadm.attempts import executor_of, finish
 from modules.upgrader.keadm.recovery import at_boot
 from modules.upgrader.versions.prune import prune_versions
 from tests.support.fakes.memory_host import NEW, OLD, TREE, Killed, MemoryHost, lay_tree
@@ -36,7 +35,7 @@ def tree_host(root: Path, new: str = GOOD) -> MemoryHost:
 
 
 def run(host: MemoryHost) -> AttemptResult:
-    return finish(host, UpgradeExecutor(host, KEY, load_record(host.layout, KEY) or host.record()))
+    return finish(host, executor_of(host, KEY, load_record(host.layout, KEY) or host.record()))
 
 
 def linked(host: MemoryHost, link: Path | None) -> str:

@@ -6,15 +6,16 @@ from pathlib import Path
 
 import pytest
 
-from modules.upgrader.attempt.executor import UpgradeExecutor
+from modules.upgrader.attempt.executor import Executor
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record, load_record
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.layout import MANIFEST
 from modules.upgrader.host.service import Unit
 from modules.upgrader.host.systemd import read_unit
-from modules.upgrader.keadm.attempts import finish
+from modules.upgrader.keadm.attempts import executor_of, finish
 from modules.upgrader.keadm.recovery import at_boot
+from modules.upgrader.kinds.table import workflow_of
 from modules.upgrader.versions.planning import rollback
 from tests.support.fakes.memory_host import NEW, OLD, Killed, MemoryHost
 
@@ -63,7 +64,7 @@ def assert_as_before(host: MemoryHost, root: Path) -> None:
 
 
 def run(host: MemoryHost, record: Record | None = None) -> str:
-    result = finish(host, UpgradeExecutor(host, KEY, load_record(host.layout, KEY) or record or host.record()))
+    result = finish(host, executor_of(host, KEY, load_record(host.layout, KEY) or record or host.record()))
     assert result.ok, result
     return result.step
 
@@ -133,7 +134,7 @@ def test_unit_path_outside_systemd_directories_is_rejected(tmp_path: Path, origi
     (unit,) = [file for file in text["files"] if file["name"] == "edgecore.service"]
     unit["origin"] = origin
     manifest.write_text(json.dumps(text))
-    result = finish(host, UpgradeExecutor(host, KEY, Record(plan=rollback(host, "6b1f", NEW, OLD))))
+    result = finish(host, executor_of(host, KEY, Record(plan=rollback(host, "6b1f", NEW, OLD))))
     assert not result.ok
     assert "outside systemd's unit directories" in result.reason
     assert not (tmp_path / "etc/passwd").exists()
@@ -176,14 +177,14 @@ def test_boot_recovery_restores_the_unit(tmp_path: Path) -> None:
     host = host_with_unit(tmp_path, CRASHING)
     meddling(host, tmp_path)
 
-    class Cut(UpgradeExecutor):
+    class Cut(Executor):
         def save(self) -> None:
             super().save()
             if self.record.phase is Phase.UNDO_RESTORE:
                 raise Killed
 
     with pytest.raises(Killed):
-        Cut(host, KEY, host.record()).run()
+        Cut(host, KEY, host.record(), workflow_of).run()
     host.memory.running = ""
     at_boot(host)
     assert_as_before(host, tmp_path)

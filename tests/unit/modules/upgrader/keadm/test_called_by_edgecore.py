@@ -7,12 +7,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from modules.upgrader.attempt.executor import UpgradeExecutor
+from modules.upgrader.attempt.executor import Executor
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record, load_record
 from modules.upgrader.keadm import main
-from modules.upgrader.keadm.attempts import finish
+from modules.upgrader.keadm.attempts import executor_of, finish
 from modules.upgrader.keadm.recovery import at_boot
+from modules.upgrader.kinds.table import workflow_of
 from tests.support.fakes.edge_host import IMAGE, NEW, OLD, EdgeHost, program
 from tests.support.fakes.memory_host import Killed, MemoryHost
 from tests.support.upgrader.keadm import settings
@@ -98,14 +99,14 @@ def test_boot_recovery_writes_the_report_before_the_start(
     host.files.directory(host.layout.etc)
     record = Record(plan=msgspec.structs.replace(host.plan(), job=""))
 
-    class Cut(UpgradeExecutor):
+    class Cut(Executor):
         def save(self) -> None:
             super().save()
             if self.record.phase is phase:
                 raise Killed
 
     with pytest.raises(Killed):
-        Cut(host, KEY, record).run()
+        Cut(host, KEY, record, workflow_of).run()
     host.layout.report.unlink(missing_ok=True)
     host.memory.running = ""
     at_boot(host)
@@ -114,7 +115,7 @@ def test_boot_recovery_writes_the_report_before_the_start(
     host.memory.boot()
     saved = load_record(host.layout, KEY)
     assert saved
-    assert finish(host, UpgradeExecutor(host, KEY, saved)).ok
+    assert finish(host, executor_of(host, KEY, saved)).ok
 
 
 def test_unwritable_report_does_not_stop_a_rollback(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -130,7 +131,7 @@ def test_unwritable_report_does_not_stop_a_rollback(tmp_path: Path, monkeypatch:
 
     monkeypatch.setattr(host.files, "write", full)
     record = Record(plan=msgspec.structs.replace(host.plan(), job=""))
-    result = UpgradeExecutor(host, KEY, record).run()
+    result = executor_of(host, KEY, record).run()
     assert (result.code, result.ok) == ("RolledBack", True)
     assert host.memory.running == OLD
 

@@ -9,15 +9,17 @@ import pytest
 
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt import executor
-from modules.upgrader.attempt.executor import UpgradeExecutor
+from modules.upgrader.attempt.executor import Executor
 from modules.upgrader.attempt.phases import Observed, Phase
 from modules.upgrader.attempt.record import Record, load_record, open_records, save_record
 from modules.upgrader.attempt.request import read_request
+from modules.upgrader.attempt.service_workflow import ServiceWorkflow
 from modules.upgrader.host.lock import Holder, held
 from modules.upgrader.host.service import Service
 from modules.upgrader.keadm import main
-from modules.upgrader.keadm.attempts import finish
+from modules.upgrader.keadm.attempts import executor_of, finish
 from modules.upgrader.keadm.recovery import Trigger, at_boot, trigger
+from modules.upgrader.kinds.table import workflow_of
 from modules.upgrader.versions import planning
 from tests.support.fakes.edge_host import EdgeHost
 from tests.support.fakes.memory_host import NEW, OLD, Killed, MemoryHost
@@ -39,7 +41,7 @@ def cut(host: MemoryHost, step: int) -> bool:
     host.files.directory(host.layout.etc)
     host.disk.kill_before = len(host.disk.steps) + step
     try:
-        finish(host, UpgradeExecutor(host, KEY, load_record(host.layout, KEY) or host.record()))
+        finish(host, executor_of(host, KEY, load_record(host.layout, KEY) or host.record()))
     except Killed:
         return True
     return False
@@ -65,7 +67,7 @@ def run_to_end(host: MemoryHost) -> AttemptResult | None:
         return None
     if record.result is None:
         assert host.memory.launched[-1:] == [UNIT], "somebody is left to act"
-        return finish(host, UpgradeExecutor(host, KEY, record))
+        return finish(host, executor_of(host, KEY, record))
     return record.result
 
 
@@ -105,7 +107,7 @@ def test_power_loss_during_recovery_is_recovered(tmp_path: Path, phase_at: int) 
         assert_good(host, run_to_end(host), CRASHING)
 
 
-class Stopping(UpgradeExecutor):
+class Stopping(Executor):
     """An executor that simulates a power loss as soon as the record enters a given phase."""
 
     phase = Phase.SWAP
@@ -119,7 +121,7 @@ class Stopping(UpgradeExecutor):
 def stopped_at(host: MemoryHost, phase: Phase, **more: object) -> Record:
     """Leave the host as after a power loss in this phase, and return the record."""
     host.files.directory(host.layout.etc)
-    tool = Stopping(host, KEY, host.record())
+    tool = Stopping(host, KEY, host.record(), workflow_of)
     tool.phase = phase
     with pytest.raises(Killed):
         tool.run()
@@ -180,14 +182,14 @@ def test_error_in_one_attempt_does_not_block_the_others(
     host = MemoryHost(tmp_path, GOOD)
     before = stopped_at(host, Phase.SWAP)
     save_record(host.files, host.layout, "6a-0", msgspec.structs.replace(before, number=0))
-    look = UpgradeExecutor._observe
+    look = ServiceWorkflow._observe
 
-    def broken(tool: UpgradeExecutor) -> Observed:
-        if tool.key == "6a-0":
+    def broken(tool: ServiceWorkflow) -> Observed:
+        if tool.attempt.key == "6a-0":
             raise OSError(5, "Input/output error")
         return look(tool)
 
-    monkeypatch.setattr(UpgradeExecutor, "_observe", broken)
+    monkeypatch.setattr(ServiceWorkflow, "_observe", broken)
     assert at_boot(host) == 1
     assert "Input/output error; keadm will retry" in capsys.readouterr().err
     assert host.layout.executable.read_text() == GOOD
@@ -216,7 +218,7 @@ def test_third_boot_reverts_a_rollback_that_crashes_the_host(
 
     monkeypatch.setattr(host.memory, "boot", panic)
     with pytest.raises(Panic):
-        finish(host, UpgradeExecutor(host, KEY, Record(plan=planning.rollback(host, "6b1f", there, OLD))))
+        finish(host, executor_of(host, KEY, Record(plan=planning.rollback(host, "6b1f", there, OLD))))
     for _ in range(2):
         with pytest.raises(Panic):
             boot(host)

@@ -6,15 +6,13 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from modules.upgrader.attempt.executor import UpgradeExecutor
 from modules.upgrader.attempt.record import Record, load_record, save_record
-from modules.upgrader.attempt.request import write_request
+from modules.upgrader.attempt.request import request_of, write_request
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Holder, held
 from modules.upgrader.host.names import unit_key
-from modules.upgrader.keadm.attempts import finish_interrupted
+from modules.upgrader.keadm.attempts import executor_of, finish_interrupted
 from modules.upgrader.keadm.recovery import at_boot
-from modules.upgrader.keadm.reexec import request_of
 from tests.support.fakes.memory_host import FILE, NEW, OLD, TREE, MemoryHost
 
 KEY = "6b1f-0"
@@ -30,7 +28,7 @@ def untold(root: Path) -> MemoryHost:
     host = MemoryHost(root, target=TREE)
     host.files.directory(host.layout.etc)
     write_request(host.files, host.layout, request_of(host.plan(), host.config))
-    tool = UpgradeExecutor(host, KEY, Record(plan=host.plan()))
+    tool = executor_of(host, KEY, Record(plan=host.plan()))
     assert tool.run().ok
     assert host.layout.link
     assert host.layout.tool_link

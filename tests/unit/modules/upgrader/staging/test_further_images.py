@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, PublicFormat
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
-from modules.upgrader.agent.steps import PREFETCH
+from modules.upgrader.attempt.kind import PREFETCH
 from modules.upgrader.host import resources
 from modules.upgrader.host.host import Host
 from modules.upgrader.staging import further_images

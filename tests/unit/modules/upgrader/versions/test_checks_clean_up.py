@@ -6,7 +6,8 @@ from typing import Any
 import pytest
 
 from beehive.messages.host import StepDone
-from modules.upgrader.agent.steps import Steps
+from modules.upgrader.agent.steps import StepRunner
+from modules.upgrader.attempt.kind import Step
 from modules.upgrader.host import resources
 from modules.upgrader.host.lock import Holder, held
 from modules.upgrader.staging import stager
@@ -20,7 +21,9 @@ Make = Callable[..., EdgeHost]
 
 
 async def check(host: EdgeHost, version: str, *items: str) -> StepDone:
-    return await Steps(host.host, lambda _: None).run(run_step("Check", version=version, check_items=items))
+    return await StepRunner(
+        Step(host.host, run_step("Check", version=version, check_items=items), lambda _: None)
+    ).run()
 
 
 def directories(host: EdgeHost) -> list[str]:

@@ -9,8 +9,7 @@ import msgspec
 import pytest
 
 from beehive.config import Duration
-from modules.upgrader.attempt.executor import UpgradeExecutor
-from modules.upgrader.attempt.inspection import is_complete
+from modules.upgrader.attempt.executor import Executor
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Plan, Record, load_record
 from modules.upgrader.attempt.request import Request, settings_of, write_request
@@ -20,8 +19,11 @@ from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.lock import Busy, Holder, current_holder, held, lent
 from modules.upgrader.host.names import unit_key
 from modules.upgrader.keadm import main
+from modules.upgrader.keadm.attempts import executor_of
 from modules.upgrader.keadm.recovery import at_boot
+from modules.upgrader.kinds.table import workflow_of
 from modules.upgrader.staging import stager
+from modules.upgrader.versions.planning import is_complete
 from modules.upgrader.versions.providers import argv_of
 from tests.support.fakes.edge_host import IMAGE, NEW, OLD, EdgeHost, program, until
 from tests.support.fakes.memory_host import Killed, MemoryHost
@@ -258,14 +260,14 @@ def interrupted(root: Path, lies: str) -> tuple[MemoryHost, Path]:
     """Simulate a power loss during the swap that leaves `lies` as the binary. Return the host and the run log."""
     host, plan = owned(root)
 
-    class Cut(UpgradeExecutor):
+    class Cut(Executor):
         def save(self) -> None:
             super().save()
             if self.record.phase is Phase.SWAP:
                 raise Killed
 
     with pytest.raises(Killed):
-        Cut(host, KEY, Record(plan=plan)).run()
+        Cut(host, KEY, Record(plan=plan), workflow_of).run()
     host.layout.executable.write_text(lies)
     host.memory.running = ""
     return host, root / "called"
@@ -285,7 +287,7 @@ def test_boot_recovers_from_a_partial_provider_write(
     record = load_record(host.layout, KEY)
     assert record
     with held(host.layout.lock, Holder()):
-        result = UpgradeExecutor(host, KEY, record).run()
+        result = executor_of(host, KEY, record).run()
     assert (result.step, result.ok) == (step, True)
     assert told.exists() == (step == "Upgrade")
     assert host.memory.running == (NEW if step == "Upgrade" else OLD)
@@ -302,7 +304,7 @@ def test_provider_writes_are_synced_before_the_record(tmp_path: Path, monkeypatc
     monkeypatch.setattr("os.fsync", lambda _: None)
     host, plan = owned(tmp_path)
     with held(host.layout.lock, Holder()):
-        result = UpgradeExecutor(host, KEY, Record(plan=plan)).run()
+        result = executor_of(host, KEY, Record(plan=plan)).run()
     assert (result.step, result.ok) == ("Upgrade", True), result
     assert_durable_before_it_counts(host)
 
@@ -314,7 +316,7 @@ def test_provider_writes_are_synced_after_a_keadm_restart(tmp_path: Path, monkey
     assert record
     plan = msgspec.structs.replace(record.plan, new_digest=host.program.digest())
     host.disk.steps.clear()
-    result = UpgradeExecutor(host, KEY, msgspec.structs.replace(record, plan=plan)).run()
+    result = executor_of(host, KEY, msgspec.structs.replace(record, plan=plan)).run()
     assert (result.step, result.ok) == ("Upgrade", True), result
     assert_durable_before_it_counts(host)
 

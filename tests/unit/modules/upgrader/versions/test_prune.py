@@ -8,11 +8,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 from msgspec.structs import replace
 
-from modules.upgrader.attempt.executor import UpgradeExecutor
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record, save_record
 from modules.upgrader.host.backup import load_backup, make_backup
-from modules.upgrader.keadm.attempts import finish
+from modules.upgrader.keadm.attempts import executor_of, finish
 from modules.upgrader.versions.prune import KEPT_VERSIONS, outdated
 from tests.support.fakes.memory_host import NEW, OLD, MemoryHost
 
@@ -53,7 +52,7 @@ def test_finished_attempt_keeps_two_and_its_backup(tmp_path: Path) -> None:
     host = MemoryHost(tmp_path)
     history(host, 5)
     (host.layout.backups / "v1.9.9").mkdir()  # made by KubeEdge's keadm, without a manifest
-    result = finish(host, UpgradeExecutor(host, "6b1f-0", host.record()))
+    result = finish(host, executor_of(host, "6b1f-0", host.record()))
     assert result.step == "Upgrade"
     assert directories(host.layout.backups) == [OLD, "v1.4.0", "v1.9.9"]
     assert directories(host.layout.upgrades) == [NEW, "v1.4.0"]
@@ -65,7 +64,7 @@ def test_files_of_an_unfinished_attempt_are_kept(tmp_path: Path) -> None:
     history(host, 5)
     other = replace(host.plan(), uid="other", from_version="v1.0.0", to_version="v1.1.0", backup="v1.0.0")
     save_record(host.disk, host.layout, "other-0", Record(plan=other, phase=Phase.VERIFY))
-    finish(host, UpgradeExecutor(host, "6b1f-0", host.record()))
+    finish(host, executor_of(host, "6b1f-0", host.record()))
     assert {OLD, "v1.0.0", "v1.1.0"} == set(directories(host.layout.backups))
     assert {NEW, "v1.0.0", "v1.1.0"} == set(directories(host.layout.upgrades))
 
@@ -77,7 +76,7 @@ def test_failed_pruning_does_not_affect_the_result(tmp_path: Path, monkeypatch: 
     def refuse(path: Path) -> None:
         raise OSError(5, "Input/output error", str(path))
 
-    tool = UpgradeExecutor(host, "6b1f-0", host.record())
+    tool = executor_of(host, "6b1f-0", host.record())
     tool.run()
     monkeypatch.setattr(host.disk, "remove_tree", refuse)
     assert finish(host, tool).step == "Upgrade"

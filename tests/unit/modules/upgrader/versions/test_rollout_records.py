@@ -7,8 +7,8 @@ from msgspec.structs import replace
 
 from beehive.api.installation import Installation
 from modules.upgrader.agent.inventory import Describer
-from modules.upgrader.agent.steps import PREFETCH
 from modules.upgrader.attempt.hosts import Hosts
+from modules.upgrader.attempt.kind import PREFETCH
 from tests.support.fakes.edge_host import NEW, OLD, program
 from tests.support.fakes.peers import alone
 from tests.support.upgrader.driver import done, upgrader

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from modules.upgrader.attempt.record import all_records, config_records
+from modules.upgrader.attempt.record import all_records
 from modules.upgrader.attempt.request import Request, settings_of
 from modules.upgrader.host import discovery
 from modules.upgrader.keadm.attempts import KEPT, run_attempt, run_request
@@ -21,7 +21,8 @@ def host(tmp_path: Path) -> MemoryHost:
 def update(host: MemoryHost, fields: dict[str, str], attempt: int = 0):
     request = Request(
         job="tune", uid="cf", attempt=attempt, from_version=OLD, to_version=OLD, digest="",
-        config=ConfigPlan(fields=fields, location=locate(host)), settings=settings_of(host.config),
+        work="ConfigUpdate", details=ConfigPlan(fields=fields, location=locate(host)),
+        settings=settings_of(host.config),
     )  # fmt: skip
     return run_request(host, request)
 
@@ -61,5 +62,5 @@ def test_updates_are_pruned_without_displacing_the_record_of_an_upgrade(host):
     run_attempt(host, host.plan())
     for attempt in range(KEPT + 2):
         update(host, {"apiVersion": f"v{attempt}"}, attempt)
-    assert (len(all_records(host.layout)), len(config_records(host.layout))) == (1, KEPT)
+    assert (len(all_records(host.layout)), len(all_records(host.layout, "ConfigUpdate"))) == (1, KEPT)
     assert len(list(host.layout.config_copies.iterdir())) == 2 * KEPT

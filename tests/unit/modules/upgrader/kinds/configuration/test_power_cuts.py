@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 from msgspec.structs import replace
 
+from modules.upgrader.attempt import hosts
 from modules.upgrader.attempt.record import load_record, open_records
 from modules.upgrader.attempt.request import Request, settings_of
 from modules.upgrader.host.lock import Holder, held
@@ -39,7 +40,7 @@ def quick(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> 
 
     monkeypatch.setattr(CutServices, "boot", boot)
     monkeypatch.setattr("os.fsync", lambda _: None)
-    for module in (recovery, attempts):
+    for module in (hosts, recovery, attempts):
         monkeypatch.setattr(module, "host_of", lambda host, _record: host)
     monkeypatch.setattr(logfile, "capturing", lambda _: contextlib.nullcontext())
     caplog.set_level("CRITICAL", logger="beehive.tool")
@@ -53,7 +54,8 @@ def run(root: Path, target, field: str, value: str, *, starts: int = 1, revert: 
     host.memory.boot()
     request = Request(
         job="tune", uid="6b1f", attempt=0, from_version=OLD, to_version=OLD, digest="", undo=revert, revert=revert,
-        config=ConfigPlan(fields={field: value}, location=locate(host)), settings=settings_of(host.config),
+        work="ConfigUpdate", details=ConfigPlan(fields={field: value}, location=locate(host)),
+        settings=settings_of(host.config),
     )  # fmt: skip
     with held(host.layout.lock, Holder()):
         attempts.run_request(host, request)

@@ -13,12 +13,12 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.journal import Journal
+from modules.upgrader.attempt import hosts
 from modules.upgrader.attempt.record import Plan
-from modules.upgrader.attempt.request import write_request
+from modules.upgrader.attempt.request import request_of, write_request
 from modules.upgrader.config import Target
 from modules.upgrader.host.files import Files
 from modules.upgrader.keadm import attempts, logfile, recovery
-from modules.upgrader.keadm.reexec import request_of
 from tests.support.fakes.cut_disk import RecordingFiles, lay
 from tests.support.fakes.memory_host import FILE, K3S, KUBELET, NEW, OLD, TREE
 from tests.support.fakes.sqlite_data import OWNERS, said
@@ -52,7 +52,7 @@ def place() -> Iterator[Path]:
 def quick(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> None:
     """Disable fsync, since the recorder decides what is durable, and make the boot unit use the test's host."""
     monkeypatch.setattr("os.fsync", lambda _: None)
-    for module in (recovery, attempts):
+    for module in (hosts, recovery, attempts):
         monkeypatch.setattr(module, "host_of", lambda host, _record: host)
     monkeypatch.setattr(logfile, "capturing", lambda _: contextlib.nullcontext())  # recovery does not read the log
     caplog.set_level("CRITICAL", logger="beehive.tool")

@@ -109,11 +109,7 @@ class PullStep:
 
 def _check_resources(config: Config, items: Sequence[str], places: Sequence[Path]) -> CheckFailure | None:
     """Check the load, and the space on the runtime's image file systems."""
-    if failure := checks.check_items(items):
-        return failure
-    measures = {"cpu": resources.cpu_percent, "mem": resources.mem_percent}
-    measured = {item: measure() for item, measure in measures.items() if item in items}
-    measured |= {f"disk {place}": resources.disk_percent(place) for place in places if "disk" in items}
+    failure = checks.check_usage(items, {str(place): place for place in places}, config.limits)
     needs = {"reserve": config.limits.reserve_bytes}
     spaces = [DiskSpace(str(place), resources.disk_free(place), needs) for place in places]
-    return checks.check_load(measured, config.limits) or checks.check_disk_space(spaces)
+    return failure or checks.check_disk_space(spaces)

@@ -1,6 +1,6 @@
-"""Upgrades a kubeadm node from packages.
+"""The two sources of a kubeadm node's new programs: the staged image, or the downloaded packages.
 
-The checks and `kubeadm upgrade` run from a copy of the packages' programs. The package manager then installs all
+With packages, the checks and `kubeadm upgrade` run from a copy of their programs. The package manager then installs all
 packages in one transaction, so nothing is installed unless kubeadm has succeeded.
 """
 
@@ -8,13 +8,13 @@ import contextlib
 from pathlib import Path
 
 from beehive.errors import RejectedError
+from modules.upgrader.attempt.executor import Part
 from modules.upgrader.host import kubeadm, preflight
 from modules.upgrader.host.host import Host
-from modules.upgrader.kinds.kubeadm.change import KubeadmChange
 from modules.upgrader.kinds.packages.archive import extract_programs
-from modules.upgrader.kinds.packages.change import PackageChange
 from modules.upgrader.kinds.packages.store import Store
 from modules.upgrader.kinds.packages.target import transaction_name
+from modules.upgrader.staging.stager import load_extracted
 
 _PROGRAMS = ("kubelet", *kubeadm.COMPANIONS)
 
@@ -38,19 +38,39 @@ def _directory(host: Host) -> Path:
     return host.layout.home / "unpacked"
 
 
-class KubeadmPackageChange(KubeadmChange, PackageChange):
-    """Runs kubeadm as its first base class does, and installs and restores as the second does."""
+class StagedPrograms(Part):
+    """The kubeadm and kubectl of the job's image."""
 
-    def _programs(self) -> Path:
+    def directory(self) -> Path:
+        """Return the directory with the new kubeadm and kubectl."""
+        return self.layout.upgrade(self.plan.to_version)
+
+    def provide(self) -> None:
+        """Require that this directory has the programs that were checked."""
+        if load_extracted(self.layout, self.plan.to_version) is None:
+            raise RejectedError("the staged kubeadm is not the one that was checked; start the upgrade again")
+
+    def install(self) -> None:
+        """Replace the installed kubeadm and kubectl."""
+        for name, path in kubeadm.companions(self.layout).items():
+            self.files.install(self.directory() / name, path, path)
+
+    def clean_up(self) -> None:
+        """Do nothing, as they are pruned with the staged version."""
+
+
+class PackagedPrograms(Part):
+    """The kubeadm and kubectl of the downloaded packages. The methods are those of `StagedPrograms`."""
+
+    def directory(self) -> Path:
         return _directory(self.host)
 
-    def _provide_programs(self) -> None:
+    def provide(self) -> None:
         unpack(self.host, self.plan.from_version, self.plan.to_version)
 
-    def _install_companions(self) -> None:
+    def install(self) -> None:
         """Do nothing, as they are among the packages."""
 
-    def clean_up(self, *, restored: bool) -> None:
-        super().clean_up(restored=restored)
+    def clean_up(self) -> None:
         with contextlib.suppress(OSError):
-            self.files.remove_tree(self._programs())
+            self.files.remove_tree(self.directory())

@@ -1,0 +1,125 @@
+"""What a kind of change provides to the agent and to keadm, and what its steps in the agent are given."""
+
+import time
+from collections import Counter
+from collections.abc import Awaitable, Callable, Mapping
+from typing import TypeAlias
+
+import anyio.to_thread
+from msgspec import Struct
+
+from beehive.api.nodeupgradejob import Build
+from beehive.messages.host import ConfirmationGiven, RunStep, StepProgress, WatchStep
+from modules.upgrader.attempt import inspection
+from modules.upgrader.attempt.executor import Attempt, Workflow
+from modules.upgrader.attempt.hosts import launch_keadm
+from modules.upgrader.attempt.record import Plan, Record, open_records
+from modules.upgrader.attempt.request import Request, plan_of
+from modules.upgrader.host import checks
+from modules.upgrader.host.checks import CheckFailure
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.lock import Busy, Holder, current_holder
+from modules.upgrader.host.names import attempt_key, checked_version
+from modules.upgrader.redaction import sanitised
+
+Task: TypeAlias = RunStep | WatchStep
+PREFETCH = "Prefetch"
+"""The part of `Check` that downloads and checks the image. It belongs to no attempt."""
+_LOCK_POLL = 0.05
+_KEADM_EXIT_TIMEOUT = 10.0
+"""Seconds to wait for keadm to exit after it records its result. It notifies EdgeCore and the cloud in that time."""
+
+
+class Outcome(Struct, frozen=True):
+    """The result of a step, before it is converted to a `StepDone` message."""
+
+    ok: bool = True
+    code: str = ""
+    reason: str = ""
+    from_version: str = ""
+    to_version: str = ""
+    log: tuple[str, ...] = ()
+    build: Build | None = None
+    changes: tuple[str, ...] = ()
+    wait_seconds: float = 0.0
+    """After a check, how long the attempt may be silent beyond the job's timeout. With Busy, when to ask again."""
+
+
+class Step(Struct, frozen=True):
+    """One step of a job on one host, with the checks that all kinds share."""
+
+    host: Host
+    task: Task
+    publish: Callable[[ConfirmationGiven | StepProgress], None]
+    now: Callable[[], float] = time.time
+    downloaded: Counter[str] | None = None
+
+    @property
+    def key(self) -> str:
+        """The key of the attempt's record. Raises RejectedError if the UID is not a valid file name."""
+        return attempt_key(self.task.uid, self.task.attempt)
+
+    @property
+    def version(self) -> str:
+        """The version that the task installs, if it is an upgrade. Raises RejectedError if that is invalid."""
+        return "" if self.task.spec.work else checked_version(self.task.spec.version)
+
+    def report(self, text: str) -> None:
+        """Tell the cloud how far the step is."""
+        self.publish(
+            StepProgress(uid=self.task.uid, attempt=self.task.attempt, step=self.task.step, text=sanitised(text))
+        )
+
+    def holder(self) -> Holder:
+        """Describe this step as the holder of the host lock."""
+        return inspection.holder_for(self.task.step, self.task, self.now())
+
+    def is_other(self, holder: Holder | None) -> bool:
+        """Return whether the host lock has a holder that is not this attempt."""
+        return bool(inspection.busy_with(holder, self.task.uid, self.task.attempt, self.now()))
+
+    async def require_free(self) -> None:
+        """Raise Busy if another attempt holds the host, after waiting for a keadm with a result to exit.
+
+        Its attempt may already have been reported, so its lock must not make the next attempt fail as busy.
+        """
+        with anyio.move_on_after(_KEADM_EXIT_TIMEOUT):
+            # Poll, because the lock is held by another process.
+            while await anyio.to_thread.run_sync(inspection.is_finishing, self.host):  # noqa: ASYNC110
+                await anyio.sleep(_LOCK_POLL)
+        holder = await anyio.to_thread.run_sync(current_holder, self.host.layout.lock)
+        if holder and self.is_other(holder):
+            raise Busy(holder, self.now())
+
+    def require_decided(self) -> None:
+        """Raise Busy if another attempt has no result, since it may still roll back, and make sure that it resumes."""
+        for record in open_records(self.host.layout).values():
+            launch_keadm(self.host, record)
+            plan = record.plan
+            raise Busy(Holder(job=plan.job, uid=plan.uid, attempt=plan.attempt, step=plan.event), self.now())
+
+    def check_usage(self) -> CheckFailure | None:
+        """Measure and check the job's `checkItems`. Blocks."""
+        limits = self.host.config.limits
+        return checks.check_usage(
+            self.task.spec.check_items, {path: self.host.layout.below(path) for path in limits.disk_paths}, limits
+        )
+
+
+class Kind(Struct, frozen=True, kw_only=True):
+    """A kind of change that keadm makes. `kinds/table.py` lists them."""
+
+    steps: Mapping[str, Callable[[Step], Awaitable[Outcome]]]
+    """The agent's steps by name, except the wait for a confirmation. Each is idempotent."""
+    workflow: Callable[[Attempt], Workflow]
+    record_for: Callable[[Host, Request], Record] = lambda host, request: (
+        inspection.record_of(host, request.uid, request.attempt) or Record(plan=plan_of(request))
+    )
+    """Returns the record from which keadm continues for a request."""
+    describe: Callable[[Plan], str] = lambda plan: plan.action
+    """Describes an attempt for keadm's log."""
+    may_reboot: Callable[[Host], bool] = lambda _: False
+    subject: str = ""
+    """What the host's administrator is asked to confirm, if it is not a version."""
+    success: str = ""
+    """What keadm prints after a success that installs no version. `{service}` is substituted."""

@@ -1,0 +1,414 @@
+"""The workflow that changes one service: prepare, stop, apply, start and verify, and roll back if any of that fails.
+
+What is changed, and how that is undone, is its `Change`. `phases.py` has the transitions.
+"""
+
+import contextlib
+import logging
+from collections.abc import Callable
+from functools import partial
+
+from msgspec.structs import replace
+
+from beehive.api.limits import MAX_LOG_LINES
+from beehive.errors import BeehiveError, RejectedError, UnavailableError
+from beehive.messages.host import AttemptResult
+from modules.upgrader.attempt.change import MANUAL_LIMIT, Change, Point, Verifier
+from modules.upgrader.attempt.deferral import DeferredError
+from modules.upgrader.attempt.executor import Attempt, Part
+from modules.upgrader.attempt.hooks import (
+    AFTER_INSTALL,
+    AFTER_ROLLBACK,
+    AFTER_START,
+    BEFORE_STOP,
+    HookError,
+    HookRunner,
+)
+from modules.upgrader.attempt.manual_rollback import reverted, rollback_transition
+from modules.upgrader.attempt.phases import (
+    BEFORE_SWAP,
+    TERMINAL,
+    UNDO,
+    Observed,
+    Phase,
+    Progress,
+    after,
+    first_rollback_phase,
+    resume,
+)
+from modules.upgrader.attempt.record import Record, delete_record
+from modules.upgrader.attempt.result import HOOK_FAILED, restart_command, result_of, rollback_reason
+from modules.upgrader.attempt.verify import baseline
+from modules.upgrader.host import reboots
+from modules.upgrader.host.boot_order import order_recovery
+from modules.upgrader.host.process import boot_id, uptime
+from modules.upgrader.host.service import Service, Status
+from modules.upgrader.redaction import describe_error, log_excerpt, sanitised
+
+_log = logging.getLogger("beehive.tool")
+_ON_DISK = frozenset({Phase.STOP, Phase.SAVE, Phase.SWAP, Phase.UNDO_STOP, Phase.UNDO_KEEP, Phase.UNDO_RESTORE})
+"""The phases that need only a stopped service, and can therefore run at boot."""
+
+
+class ServiceWorkflow(Part):
+    """The phases of a change to the target's service.
+
+    `fall_back` is given the next phase and the last problem. It may return a record that restores something else.
+    `amend_result` may replace the result, if the rollback has deliberately left something in place.
+    """
+
+    def __init__(
+        self,
+        attempt: Attempt,
+        change: Change,
+        verifier: Verifier,
+        *,
+        fall_back: Callable[[Phase, str], Record | None] = lambda _following, _problem: None,
+        amend_result: Callable[[AttemptResult], AttemptResult] = lambda result: result,
+    ) -> None:
+        super().__init__(attempt)
+        self.change, self.verifier = change, verifier
+        self._fall_back, self._amend_result = fall_back, amend_result
+        self.hooks = HookRunner(attempt)
+        self._is_refused = False  # True if a beforeStop hook has ended the attempt.
+        self._is_applied = False  # True if an earlier run made the change, but its afterInstall hooks did not finish.
+        self.phases: dict[Phase, Callable[[], None]] = {
+            Phase.PREPARE: self._prepare,
+            Phase.STOP: self._stop,
+            Phase.SAVE: partial(self._run_steps, Point.STOPPED),
+            Phase.SWAP: self._swap,
+            Phase.START: self._start,
+            Phase.VERIFY: self._verify_new,
+            Phase.UNDO_STOP: self._stop_failed,
+            Phase.UNDO_KEEP: partial(self._run_steps, Point.BEFORE_REQUESTED_RESTORE),
+            Phase.UNDO_RESTORE: self.change.restore,
+            Phase.UNDO_START: self._start,
+            Phase.UNDO_VERIFY: self._verify_old,
+        }
+
+    def _run_steps(self, point: Point) -> None:
+        for at, step in self.change.extra_steps:
+            if at is point:
+                step()
+
+    # ---- Phase transitions ------------------------------------------------------------------------------------------
+
+    def resume(self, *, undo: bool) -> None:
+        self.hooks.interrupt()
+        try:
+            if self.record.phase is Phase.SWAP:
+                self._run_steps(Point.INTERRUPTED)
+        except RejectedError as error:
+            undo, self.record = True, replace(self.record, reason=self.record.reason or error.reason)
+        found = self._observe()
+        requested = self.plan.event == "Rollback"
+        progress = Progress(self.record.phase, self.record.starts, bool(self.record.rollback_error), requested)
+        phase, reason = resume(progress, found), self.record.reason
+        if undo and not requested and phase not in UNDO | TERMINAL:  # `undo` adds nothing to a requested rollback.
+            phase, reason = first_rollback_phase(progress, found), reason or "a rollback was requested"
+        if phase is Phase.UNDO_START and self._is_repeating(self.record.phase):
+            phase = Phase.UNDO_STOP
+        phase = self._repeating_hooks(phase)
+        if phase in UNDO and not reason:
+            reason = rollback_reason(self.record, self.record.starts)
+        self.record = replace(self.record, phase=phase, reason=reason)
+
+    def can_run_at_boot(self) -> bool:
+        """`afterInstall` may need other services, but a new version that is installed must not start without it."""
+        if self.record.phase is Phase.SWAP and not self._is_applied:
+            return self.change.applies_at_boot and not self.hooks.has(AFTER_INSTALL)
+        return self.record.phase in _ON_DISK
+
+    def _is_repeating(self, phase: Phase) -> bool:
+        """Return whether this early phase follows an interrupted change, so that its failure needs a whole rollback."""
+        return phase in BEFORE_SWAP and self.change.observe().partial
+
+    def _repeating_hooks(self, phase: Phase) -> Phase:
+        """Return an earlier phase to resume at, if hooks did not finish or their effect may be gone."""
+        if self.record.phase is Phase.SWAP and phase in (Phase.START, Phase.VERIFY) and self.hooks.has(AFTER_INSTALL):
+            self._is_applied = True
+            return Phase.SWAP
+        if phase is Phase.STOP and self.hooks.has(BEFORE_STOP) and self._is_up():  # It may have been started again.
+            self.record = replace(self.record, stopped_at=0.0)
+            return Phase.PREPARE
+        return phase
+
+    def _observe(self) -> Observed:
+        found = self.change.observe()
+        try:
+            status = self.host.services.status(self.host.service)
+        except UnavailableError:
+            status = Status()
+        started = bool(status.run) and self.record.last_run not in (None, status.run)
+        ended = not status.active and (status.exit_code is not None or status.signal > 0 or started)
+        return replace(found, ended=ended, started=started)
+
+    def advance(self, error: Exception | None) -> None:
+        phase, problem = self.record.phase, sanitised(describe_error(error)) if error else ""
+        if phase is Phase.PREPARE and isinstance(error, HookError) and not self._is_repeating(phase):
+            self._end_untouched(error)
+            return
+        if phase is Phase.UNDO_RESTORE and problem:
+            self.record = replace(self.record, rollback_error=problem)
+        following = after(phase, ok=not problem, undo_failed=bool(self.record.rollback_error))
+        if self.plan.event == "Rollback":
+            self.record, following = rollback_transition(self.record, phase, following, problem)
+        following = self._after_early_failure(phase, following, problem) if problem else following
+        if other := self._fall_back(following, problem):
+            self.record, problem = other, ""
+            following = Phase.UNDO_STOP if following is Phase.ROLLBACK_FAILED else following
+        self._enter(phase, following, problem)
+
+    def handle_unwritable(self, error: OSError) -> None:
+        """A rollback continues without its record. A success becomes a rollback, as nothing could prove it later."""
+        phase, problem = self.record.phase, f"keadm's record cannot be written: {error.strerror}"
+        if phase is Phase.DONE:
+            self.record = replace(self.record, phase=Phase.UNDO_STOP, result=None, reason=problem)
+        elif phase not in TERMINAL:
+            if phase not in UNDO:
+                self._enter(phase, self._after_early_failure(phase, after(phase, ok=False), problem), problem)
+            self.attempt.save_if_possible()
+
+    def _after_early_failure(self, phase: Phase, following: Phase, problem: str) -> Phase:
+        """Adjust the next phase after a failure that came before the program was replaced."""
+        plan = self.plan
+        if self._is_repeating(phase):
+            return Phase.UNDO_STOP
+        if phase is Phase.PREPARE and (plan.event == "Upgrade" or plan.as_upgrade) and self._is_up():
+            reason = f"{problem}; nothing was changed"
+            self.record = reverted(self.record, reason) if plan.as_upgrade else replace(self.record, reason=reason)
+            return Phase.ROLLED_BACK
+        if phase in (Phase.STOP, Phase.SAVE) and not self.change.observe().old:
+            return Phase.UNDO_STOP  # The file on disk is not the version that was running.
+        return following
+
+    def _is_up(self) -> bool:
+        with contextlib.suppress(UnavailableError):
+            return self.host.services.status(self.host.service).active
+        return False
+
+    def _enter(self, phase: Phase, following: Phase, problem: str) -> None:
+        record = self.record
+        reason = problem if problem and phase not in UNDO and not record.reason else record.reason
+        undo = record.rollback_error
+        if following is Phase.ROLLBACK_FAILED and problem and not undo:
+            undo, self.attempt.is_restored = problem, phase is not Phase.PREPARE
+        self.record = replace(record, phase=following, reason=reason, rollback_error=undo)
+
+    def _end_untouched(self, error: HookError) -> None:
+        """End an attempt whose `beforeStop` hook failed. Raises DeferredError if the hook asked for that."""
+        reason = f"{error.reason}; nothing was changed"
+        record = reverted(self.record, reason) if self.plan.event == "Rollback" else self.record
+        if error.deferral and not self._after_rollback():
+            with contextlib.suppress(OSError):
+                self._run_steps(Point.BEFORE_END)
+            delete_record(self.files, self.layout, self.attempt.key)
+            raise DeferredError(error.deferral)
+        self.record = replace(record, phase=Phase.ROLLED_BACK, reason=reason)
+        self._is_refused = True
+
+    def _after_rollback(self) -> HookError | None:
+        """Run the hooks unless neither a hook nor keadm has touched the service, and return their failure."""
+        try:
+            if self.record.prepared_by_hooks or self.record.stopped_at:
+                self.hooks.run(AFTER_ROLLBACK)
+        except HookError as error:
+            return error
+        return None
+
+    def conclude(self) -> AttemptResult:
+        repair = ""
+        if self.record.phase is Phase.ROLLBACK_FAILED:
+            self._start_dependents()
+            repair = restart_command(self.host) if self.attempt.is_restored else self.verifier.repair_command()
+        elif self.record.phase is Phase.ROLLED_BACK and (failure := self._after_rollback()):
+            repair = failure.command
+            self.record = replace(self.record, phase=Phase.ROLLBACK_FAILED, rollback_error=failure.reason)
+        result = result_of(self.record, self.host.installed_or_none(), self.host.running_or_none(), repair)
+        if self._is_refused and result.ok:
+            # KubeEdge's report to the cloud would call it a rollback, so only the agent reports it.
+            result, self.record = replace(result, code=HOOK_FAILED), replace(self.record, acknowledged=True)
+        result = self._amend_result(replace(result, log=self._log_of(result)))
+        with contextlib.suppress(OSError):
+            self._run_steps(Point.BEFORE_END)
+        return result
+
+    def _log_of(self, result: AttemptResult) -> tuple[str, ...]:
+        """Return the log that explains a failure. If the rollback failed too, half of it is the old version's."""
+        if result.ok and not result.code:
+            return ()
+        hooks = self.record.hook_log[-MAX_LOG_LINES // 2 :] if self.record.log else self.record.hook_log
+        return (*self._service_log(result), *hooks)[-MAX_LOG_LINES:]
+
+    def _service_log(self, result: AttemptResult) -> tuple[str, ...]:
+        if result.ok:
+            return self.record.log
+        half, latest = MAX_LOG_LINES // 2, log_excerpt(self._log_tail())
+        if latest == self.record.log or not self.record.log:
+            return latest
+        return (*self.record.log[1 - half :], "--- after the rollback ---", *latest[-half:])
+
+    def clean_up(self) -> None:
+        self._run_steps(Point.ENDED)
+
+    # ---- Forward phases ---------------------------------------------------------------------------------------------
+
+    def _prepare(self) -> None:
+        """Do everything that is slow or may fail while the service still runs."""
+        plan = self.plan
+        requested = plan.event == "Rollback"
+        was_running = self.host.current_or_none().running
+        self.change.prepare()
+        order_recovery(self.host)
+        probes, ignored = baseline(self.host, wait=not requested, by_job=bool(plan.job) and not requested)
+        was_running = was_running or self.host.current_or_none().running  # It may have been starting.
+        local = [probe for probe in self.host.probes(self.host.services.status(self.host.service)) if probe.is_local]
+        self.record = replace(self.record, was_healthy=was_running and set(local) <= set(probes))
+        if plan.changes_program and self.host.config.target.reboot != "Never":
+            reboots.check_possible(self.host.config)
+        if requested and (not self.record.was_healthy or (plan.job and not plan.as_upgrade)):
+            self._before_repair()
+        else:
+            self.hooks.run(BEFORE_STOP)
+        self._run_steps(Point.BEFORE_STOP)
+        self.record = replace(self.record, probes=probes, ignored_probes=ignored)
+
+    def _stop(self) -> None:
+        self._note_dependents()
+        if not self.record.stopped_at:
+            self.record = replace(self.record, stopped_at=uptime(), stopped_boot=boot_id())
+        before = self.record.last_run
+        if self.record.phase is Phase.STOP and self.change.applies_while_running:
+            self.record = replace(self.record, last_run=self.host.services.status(self.host.service).run)
+        else:
+            self._stop_service()
+        if self.record.last_run not in ("", before):  # The service was started since, possibly as the new version.
+            self.record = replace(self.record, data_untouched=False)
+
+    def _note_dependents(self) -> None:
+        """Persist the units that the stop will take down, because afterwards nothing shows that they were running."""
+        try:
+            found = self.host.services.dependents(self.host.service)
+        except UnavailableError as error:
+            if self.record.phase not in UNDO:
+                raise
+            _log.warning("the dependent units cannot be listed: %s", error)
+            return
+        if not set(found) <= set(self.record.dependents):
+            self.record = replace(self.record, dependents=tuple(sorted({*found, *self.record.dependents})))
+            self.attempt.save_if_possible()
+
+    def _start_dependents(self) -> None:
+        """Start the units that the stop took down. The service's own result does not depend on them."""
+        if self.record.dependents:
+            try:
+                self.host.services.launch_units(self.record.dependents)
+            except UnavailableError as error:
+                _log.warning("the dependent units cannot be started: %s", error)
+
+    def _service(self) -> Service:
+        """Return the target's service with the bound on its unit's timeouts."""
+        timeout = self.plan.timeout
+        name = "the job's timeoutSeconds" if timeout else "keadm's limit without a job"
+        return replace(self.host.service, limit=timeout or MANUAL_LIMIT, limit_name=name)
+
+    def _stop_service(self) -> None:
+        """Stop the service and record its last run, so that any later start can be detected."""
+        self.record = replace(self.record, last_run=self.host.services.stop(self._service()).run)
+
+    def _swap(self) -> None:
+        if not self._is_applied:
+            self._apply()
+        if self.hooks.has(AFTER_INSTALL):
+            self._stop_service()
+            self.record = replace(self.record, data_untouched=False)
+            self.hooks.run(AFTER_INSTALL)
+
+    def _apply(self) -> None:
+        self._run_steps(Point.BEFORE_APPLY)
+        status = self.host.services.status(self.host.service)
+        if self.change.applies_while_running:
+            self.record = replace(self.record, last_run=status.run)
+        elif status.active or status.run != self.record.last_run:  # The old version was started again in the meantime.
+            self._stop_service()
+            self.attempt.save()
+        self.change.apply()
+
+    def before_start(self) -> None:
+        with contextlib.suppress(OSError):
+            self._run_steps(Point.BEFORE_START)
+
+    def _start(self) -> None:
+        self.before_start()
+        try:
+            self._reboot_if_needed()
+        except (BeehiveError, OSError) as error:
+            if self.record.phase is Phase.START:
+                raise
+            self.record = replace(self.record, rollback_error=describe_error(error))  # The service must still start.
+        services, service = self.host.services, self._service()
+        status = services.status(service)
+        is_old_run = status.active and status.run == self.record.last_run
+        if is_old_run and self.record.phase is Phase.START and self.change.applies_while_running:
+            self.record = replace(self.record, stopped_at=uptime(), stopped_boot=boot_id())
+            services.restart(service)
+            return
+        if status.active and not self.host.runs_installed(status):
+            self._stop_service()
+            self.attempt.save()
+        services.start(service)
+
+    def _reboot_if_needed(self) -> None:
+        """Reboot at most once on the way forward, and at most once on the way back."""
+        record, boot = self.record, self.host.boot()
+        forward = record.phase is Phase.START
+        if asked_in := record.reboot_from if forward else record.rollback_reboot_from:
+            reboots.check_rebooted(self.host, asked_in)
+            return
+        installs = record.plan.changes_program and (forward or record.plan.event == "Rollback")
+        has_booted_new = not forward and record.reboot_from not in ("", boot)
+        if has_booted_new or (installs and reboots.is_wanted(self.host.config)):
+            record = replace(record, reboot_from=boot) if forward else replace(record, rollback_reboot_from=boot)
+            # This reboot is no interruption, so the boot and the start that follow it must not be counted.
+            self.record = replace(record, boots=record.boots - 1, starts=record.starts - 1)
+            self.attempt.save()
+            reboots.reboot(self.host)
+
+    def _verify_new(self) -> None:
+        if not self.record.down:
+            self._note_downtime()
+        self.verifier.verify_new(self._start_dependents)
+        if self.hooks.has(AFTER_START):
+            self.record = replace(self.record, prepared_by_hooks=False)
+            self.hooks.run(AFTER_START)
+
+    def _note_downtime(self) -> None:
+        if self.record.stopped_at:
+            since = self.record.stopped_at if self.record.stopped_boot == boot_id() else 0.0
+            self.record = replace(self.record, down=max(0.0, uptime() - since))
+
+    # ---- Rollback phases --------------------------------------------------------------------------------------------
+
+    def _stop_failed(self) -> None:
+        """Stop the version that is being rolled back, after reading its log while it is still the latest."""
+        if not self.record.log:
+            self.record = replace(self.record, log=log_excerpt(self._log_tail()))
+        if self.hooks.has(BEFORE_STOP) and not self.record.prepared_by_hooks and self._is_up():
+            self._before_repair()
+        self._stop()
+
+    def _before_repair(self) -> None:
+        """Run the `beforeStop` hooks, which cannot prevent the rollback of a version that has failed."""
+        try:
+            self.hooks.run(BEFORE_STOP)
+        except HookError as error:
+            _log.warning("%s; the rollback continues", error.reason)
+
+    def _log_tail(self) -> list[str]:
+        with contextlib.suppress(BeehiveError, OSError):
+            return self.host.services.log_tail(self.host.service, MAX_LOG_LINES)
+        return []
+
+    def _verify_old(self) -> None:
+        self._note_downtime()
+        self.verifier.verify_old(self._start_dependents)

@@ -1,0 +1,145 @@
+"""The kind of a ConfigUpdateJob: its check and backup, and its requests to keadm, which decides from what it finds."""
+
+import contextlib
+
+import anyio.to_thread
+
+from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
+from beehive.api.work import ConfigUpdate
+from beehive.errors import RejectedError, UnavailableError
+from beehive.messages.host import AttemptResult
+from beehive.messages.tasks import TaskSpec
+from modules.upgrader import presets
+from modules.upgrader.attempt.executor import Attempt
+from modules.upgrader.attempt.kind import Kind, Outcome, Step
+from modules.upgrader.attempt.result import ROLLBACK_FAILED, ROLLED_BACK
+from modules.upgrader.attempt.runner import KeadmRunner, needs_revert
+from modules.upgrader.attempt.service_workflow import ServiceWorkflow
+from modules.upgrader.host.host import Host
+from modules.upgrader.kinds.configuration.change import ConfigChange
+from modules.upgrader.kinds.configuration.location import locate, read
+from modules.upgrader.kinds.configuration.plan import WORK, ConfigPlan, config_of
+from modules.upgrader.kinds.configuration.planning import BEFORE, check_host, edit_of, has_begun, record_for, save_copy
+from modules.upgrader.redaction import describe_error
+
+
+def _plan_update(host: Host, spec: TaskSpec) -> ConfigPlan:
+    """Return the task's update with its place on this host. Raises RejectedError or UnavailableError."""
+    assert isinstance(spec.work, ConfigUpdate)
+    return ConfigPlan(fields=spec.work.update_fields, restores=spec.work.restores, location=locate(host))
+
+
+def _find_changes(host: Host, spec: TaskSpec) -> tuple[tuple[str, ...], str]:
+    """Return the changes that the task would make, and a note for the status. Raises RejectedError or OSError."""
+    config = _plan_update(host, spec)
+    check_host(host, config)
+    changes = edit_of(host, config, host.current().version).changes
+    is_exposed = host.config.target.preset in presets.KUBELETS and not config.location.is_drop_in
+    note = f"the kubelet has no --config-dir, so {config.location.path} is edited, which kubeadm upgrade overwrites"
+    return changes, note if is_exposed else ""
+
+
+def _save_file(host: Host, key: str) -> str:
+    """Save the file and describe that. keadm saves it again if it has changed by then."""
+    location = locate(host)
+    for left in host.layout.config_copies.glob(f"*.{BEFORE}"):
+        if not has_begun(host.layout, left.stem):  # A cancelled attempt has no record that would be pruned.
+            host.files.remove(left)
+    save_copy(host, key, BEFORE, content := read(location))
+    return f"backed up {location.path}" if content else f"{location.path} is new"
+
+
+async def _check(step: Step) -> Outcome:
+    host = step.host
+    await anyio.to_thread.run_sync(host.refresh)
+    if has_begun(host.layout, step.key):  # The journal was lost. keadm has the outcome.
+        return Outcome()
+    await step.require_free()
+    await anyio.to_thread.run_sync(step.require_decided)
+    changes, note = await anyio.to_thread.run_sync(_find_changes, host, step.task.spec)
+    if not changes:
+        return Outcome(False, "Unchanged", "the configuration already has these values")
+    failure = await anyio.to_thread.run_sync(step.check_usage)
+    return Outcome(False, failure.code, failure.reason) if failure else Outcome(reason=note, changes=changes)
+
+
+async def _back_up(step: Step) -> Outcome:
+    host, key = step.host, step.key
+    if has_begun(host.layout, key):
+        return Outcome()
+    return Outcome(reason=await anyio.to_thread.run_sync(_save_file, host, key))
+
+
+def _request_upgrade(keadm: KeadmRunner) -> AttemptResult | None:
+    if _resume(keadm, undo=False):
+        return None
+    try:
+        _write(keadm, undo=False)
+    except (RejectedError, UnavailableError, OSError) as error:
+        return AttemptResult("RollBack", True, ROLLED_BACK, f"{describe_error(error)}; nothing was changed")
+    keadm.start()
+    return None
+
+
+def _request_rollback(keadm: KeadmRunner) -> AttemptResult | None:
+    return None if _resume(keadm, undo=True) else AttemptResult("RollBack", True, ROLLED_BACK, "nothing was changed")
+
+
+def _request_revert(keadm: KeadmRunner) -> AttemptResult | None:
+    if not has_begun(keadm.host.layout, keadm.step.key):
+        reason = "the host has no record of this attempt; nothing was changed"
+        return AttemptResult("RollBack", False, ROLLBACK_FAILED, reason)
+    record, request = keadm.record(), keadm.request()
+    if not needs_revert(request, record):
+        return None
+    _write(keadm, undo=True)
+    keadm.stop_if_reported(record)
+    return None
+
+
+def _resume(keadm: KeadmRunner, undo: bool) -> bool:
+    if not has_begun(keadm.host.layout, keadm.step.key):
+        return False
+    with contextlib.suppress(OSError):  # On a full disk, the earlier request still lets keadm continue.
+        _write(keadm, undo=undo)
+    keadm.start()
+    return True
+
+
+def _write(keadm: KeadmRunner, *, undo: bool) -> None:
+    host, spec, record = keadm.host, keadm.task.spec, keadm.record()
+    known = record.plan if record else keadm.request()
+    version = known.from_version if known else host.current().version
+    keadm.write(
+        undo=undo,
+        timeout=spec.timeout_seconds,
+        from_version=version,
+        to_version=version,
+        digest="",
+        work=WORK,
+        details=known.details if known else _plan_update(host, spec),
+    )
+
+
+def _runner(step: Step) -> KeadmRunner:
+    return KeadmRunner(step, _resume, is_untouched=lambda *_: not has_begun(step.host.layout, step.key))
+
+
+def _workflow(attempt: Attempt) -> ServiceWorkflow:
+    change = ConfigChange(attempt)
+    return ServiceWorkflow(attempt, change, change, fall_back=change.fall_back)
+
+
+KIND = Kind(
+    steps={
+        CHECK: _check,
+        BACK_UP: _back_up,
+        UPGRADE: lambda step: _runner(step).upgrade(_request_upgrade),
+        ROLL_BACK: lambda step: _runner(step).roll_back(_request_rollback, _request_revert),
+    },
+    workflow=_workflow,
+    record_for=record_for,
+    describe=lambda plan: f"{WORK} of {config_of(plan).location.path}",
+    subject="a new configuration",
+    success="{service} runs with its new configuration.",
+)

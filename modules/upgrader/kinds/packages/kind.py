@@ -1,0 +1,61 @@
+"""The kind that installs the target's packages: their download, and the text of a dry run."""
+
+import sys
+
+import anyio.from_thread
+import anyio.to_thread
+
+from beehive.errors import RejectedError
+from modules.upgrader.attempt.change import MANUAL_LIMIT
+from modules.upgrader.attempt.kind import Step
+from modules.upgrader.attempt.service_workflow import ServiceWorkflow
+from modules.upgrader.host.checks import KEADM
+from modules.upgrader.host.host import Host
+from modules.upgrader.kinds.packages import target
+from modules.upgrader.kinds.packages.change import PackageChange
+from modules.upgrader.staging.stager import uses_image
+from modules.upgrader.versions.backups import VersionVerifier
+from modules.upgrader.versions.steps import Installer, version_kind
+
+
+async def _fetch(step: Step, current: str) -> str:
+    """Download what the job needs, and return a warning, if any. Its image must have been staged."""
+    host, spec = step.host, step.task.spec
+    step.report("downloading packages")
+    from_image = uses_image(host, spec.image)
+    if spec.upgrade_tool != KEADM and not spec.rollback:
+        raise RejectedError(f"upgradeTool {spec.upgrade_tool} cannot be used for a target with install: package")
+    if spec.digests and not from_image:
+        raise RejectedError("The job pins an image's digest but names no image with packages; set spec.image")
+
+    def download() -> str:
+        packages = target.check_target(host, spec.timeout_seconds, anyio.from_thread.check_cancelled)
+        if spec.rollback:
+            return target.warning(target.fetch_rollback(host, packages, current or spec.version, spec.version))
+        return target.warning(target.fetch_upgrade(host, packages, current, spec.version, from_image=from_image))
+
+    return await anyio.to_thread.run_sync(download)
+
+
+def _fetch_by_hand(host: Host, installed: str, version: str, digest: str) -> str:
+    packages = target.check_target(host, MANUAL_LIMIT)
+    transaction = target.fetch_upgrade(host, packages, installed, version, from_image=bool(digest))
+    print(f"Downloaded {', '.join(str(one.package) for one in transaction.install) or 'no package'}.")
+    if note := target.warning(transaction):
+        print(f"Warning: {note}.", file=sys.stderr)
+    return ""  # The program's digest is known only after the installation.
+
+
+def _describe(host: Host, version: str) -> str:
+    return f"install {version} of the packages {', '.join(host.layout.packages)}, with the dependencies that they need"
+
+
+KIND = version_kind(
+    Installer(
+        fetch=_fetch,
+        fetch_by_hand=_fetch_by_hand,
+        check_dry_run=lambda host: target.check_target(host, MANUAL_LIMIT),
+        describe_installation=_describe,
+    ),
+    lambda attempt: ServiceWorkflow(attempt, PackageChange(attempt), VersionVerifier(attempt)),
+)

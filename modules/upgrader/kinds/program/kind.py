@@ -1,0 +1,33 @@
+"""The kind that replaces the target's program with the one in the job's image."""
+
+import sys
+
+import anyio.to_thread
+
+from modules.upgrader.attempt.executor import Attempt
+from modules.upgrader.attempt.kind import Step
+from modules.upgrader.attempt.service_workflow import ServiceWorkflow
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.ownership import ownership_note
+from modules.upgrader.kinds.program.change import ProgramChange
+from modules.upgrader.versions.backups import VersionVerifier
+from modules.upgrader.versions.steps import Installer, version_kind
+
+
+async def _warn_of_package(step: Step, _current: str) -> str:
+    """The image has all that is needed, but a package may own the program."""
+    return await anyio.to_thread.run_sync(ownership_note, step.host)
+
+
+def _warn_of_package_by_hand(host: Host, _installed: str, _version: str, digest: str) -> str:
+    if note := ownership_note(host):
+        print(f"Warning: {note}.", file=sys.stderr)
+    return digest
+
+
+def _workflow(attempt: Attempt) -> ServiceWorkflow:
+    change = ProgramChange(attempt)
+    return ServiceWorkflow(attempt, change, VersionVerifier(attempt), fall_back=change.backups.fall_back)
+
+
+KIND = version_kind(Installer(fetch=_warn_of_package, fetch_by_hand=_warn_of_package_by_hand), _workflow)

@@ -1,0 +1,66 @@
+"""The kind of a NodeRebootJob: its check, and its request to keadm. After the boot, keadm verifies by itself."""
+
+import anyio.to_thread
+from msgspec.structs import replace
+
+from beehive.api.nodeupgradejob import CHECK, UPGRADE
+from beehive.api.work import Reboot
+from beehive.messages.host import AttemptResult
+from modules.upgrader.attempt import inspection
+from modules.upgrader.attempt.kind import Kind, Outcome, Step
+from modules.upgrader.attempt.result import HOOK_FAILED, REBOOT_FAILED
+from modules.upgrader.attempt.runner import KeadmRunner
+from modules.upgrader.host import reboots
+from modules.upgrader.host.checks import CheckFailure
+from modules.upgrader.host.host import Host
+from modules.upgrader.kinds.reboot.workflow import RebootWorkflow
+
+_NO_VERSION = "v0.0.0"
+"""A request needs two versions, and a reboot concerns no single target."""
+
+
+def _check_host(host: Host, *, if_required: bool) -> CheckFailure | None:
+    """Return the reason not to reboot this host, if there is one. Raises RejectedError."""
+    if not host.config.allow_reboot:
+        return CheckFailure("RebootNotAllowed", "this host does not allow reboots; set upgrader.allowReboot on it")
+    reboots.check_possible(host.config)
+    if if_required and not reboots.is_pending(host.layout):
+        return CheckFailure("RebootNotRequired", "no reboot is pending")
+    return None
+
+
+async def _check(step: Step) -> Outcome:
+    host, work = step.host, step.task.spec.work
+    assert isinstance(work, Reboot)
+    if inspection.record_of(host, step.task.uid, step.task.attempt):  # The journal was lost. keadm has the outcome.
+        return Outcome()
+    await step.require_free()
+    await anyio.to_thread.run_sync(step.require_decided)
+    failure = await anyio.to_thread.run_sync(lambda: _check_host(host, if_required=work.if_required))
+    return Outcome(False, failure.code, failure.reason) if failure else Outcome()
+
+
+async def _reboot(step: Step) -> Outcome:
+    outcome = await KeadmRunner(step, _resume, is_untouched=lambda *_: True).upgrade(_request_reboot)
+    return outcome if outcome.ok or outcome.code == HOOK_FAILED else replace(outcome, code=REBOOT_FAILED)
+
+
+def _request_reboot(keadm: KeadmRunner) -> AttemptResult | None:
+    if keadm.record() is None and (failure := _check_host(keadm.host, if_required=False)):
+        return AttemptResult("RollBack", False, failure.code, failure.reason)
+    _resume(keadm, undo=False)
+    return None
+
+
+def _resume(keadm: KeadmRunner, undo: bool) -> None:
+    keadm.write(undo=undo, from_version=_NO_VERSION, to_version=_NO_VERSION, digest="", work="Reboot")
+    keadm.start()
+
+
+KIND = Kind(
+    steps={CHECK: _check, UPGRADE: _reboot},
+    workflow=RebootWorkflow,
+    may_reboot=lambda _: True,
+    subject="a reboot",
+    success="The host has rebooted.",
+)

@@ -1,0 +1,147 @@
+"""The agent's requests to keadm for an upgrade, and for its rollback."""
+
+import contextlib
+
+from beehive.api.nodeupgradejob import UPGRADE
+from beehive.api.version import same
+from beehive.errors import RejectedError
+from beehive.messages.host import AttemptResult
+from beehive.messages.tasks import TaskSpec
+from modules.upgrader.attempt import inspection
+from modules.upgrader.attempt.kind import Outcome, Step
+from modules.upgrader.attempt.record import Record, open_records
+from modules.upgrader.attempt.result import ROLLBACK_FAILED, ROLLED_BACK
+from modules.upgrader.attempt.runner import KeadmRunner, needs_revert
+from modules.upgrader.host import preflight
+from modules.upgrader.host.backup import load_backup
+from modules.upgrader.host.host import Host
+from modules.upgrader.redaction import describe_error
+from modules.upgrader.staging import stager
+from modules.upgrader.versions.planning import is_complete, last_backup, lost_from
+from modules.upgrader.versions.section import VersionSection
+
+
+def needs_image(host: Host, spec: TaskSpec) -> bool:
+    """Return whether the job's image is needed. Some providers obtain the binary themselves, as do apt and dnf."""
+    provider = host.config.providers.get(spec.upgrade_tool)
+    return (provider is None or provider.image) and stager.uses_image(host, spec.image)
+
+
+async def upgrade(step: Step) -> Outcome:
+    """Run the step `Upgrade`."""
+    return await KeadmRunner(step, _resume, _has_not_begun, _notes).upgrade(_request_upgrade)
+
+
+async def roll_back(step: Step) -> Outcome:
+    """Run the step `RollBack`."""
+    return await KeadmRunner(step, _resume, _has_not_begun, _notes).roll_back(_request_rollback, _request_revert)
+
+
+def _request_upgrade(keadm: KeadmRunner) -> AttemptResult | None:
+    """Write the request and start the unit. Return a result instead if the upgrade is unnecessary or impossible."""
+    if _resume(keadm, undo=False):
+        return None
+    current = keadm.host.current_or_none()
+    if keadm.host.is_at(keadm.step.version, current) and not open_records(keadm.host.layout):
+        return AttemptResult("Upgrade", True, "", "", "", current.version)
+    try:
+        _write(keadm, *_origin_and_digest(keadm, current.version), undo=False)
+    except (RejectedError, OSError) as error:
+        reason = f"{describe_error(error)}; nothing was changed"
+        return AttemptResult("RollBack", True, ROLLED_BACK, reason, current.version, current.version)
+    keadm.start()
+    return None
+
+
+def _origin_and_digest(keadm: KeadmRunner, current: str) -> tuple[str, str]:
+    """Return the version to start from and the staged program's digest. Raises RejectedError if one is missing."""
+    if keadm.task.spec.rollback:
+        load_backup(keadm.host.layout, keadm.step.version)
+        return current or keadm.step.version, ""
+    extracted = stager.load_extracted(keadm.host.layout, keadm.step.version)
+    if extracted is None and needs_image(keadm.host, keadm.task.spec):
+        raise RejectedError("the staged program is missing or damaged (run the check again)")
+    if extracted and needs_image(keadm.host, keadm.task.spec):  # A key may have been withdrawn.
+        stager.check_signature(keadm.host.config.images, keadm.task.spec.image, extracted)
+    if not current:
+        raise RejectedError("the installed program reports no version (run the check again)")
+    return current, extracted.program if extracted and not keadm.host.layout.packages else ""
+
+
+def _request_rollback(keadm: KeadmRunner) -> AttemptResult | None:
+    if _resume(keadm, undo=True):
+        return None
+    installed = keadm.host.installed_or_none()
+    untouched = installed and _is_untouched(keadm, installed)
+    if untouched or keadm.task.spec.rollback:
+        return AttemptResult("RollBack", True, ROLLED_BACK, "nothing was changed", installed, installed)
+    _write(keadm, last_backup(keadm.host, keadm.step.version), "", undo=True)
+    keadm.start()
+    return None
+
+
+def _request_revert(keadm: KeadmRunner) -> AttemptResult | None:
+    """Persist the request to roll back a success. Return a result instead if nothing shows what to restore."""
+    record, request = keadm.record(), keadm.request()
+    if not needs_revert(request, record):
+        return None
+    origin = record.plan.from_version if record else request.from_version if request else ""
+    installed = keadm.host.installed_or_none()
+    if not origin and installed and not same(installed, keadm.step.version):
+        reason = f"the host is at {installed} and has no record of this attempt; nothing was changed"
+        return AttemptResult("RollBack", False, ROLLBACK_FAILED, reason, "", installed)
+    _write(keadm, origin or last_backup(keadm.host, keadm.step.version), "", undo=True)
+    keadm.stop_if_reported(record)
+    return None
+
+
+def _resume(keadm: KeadmRunner, undo: bool) -> bool:
+    """Start keadm again if it has begun this attempt or is to revert it, and return whether that is so."""
+    record, request = keadm.record(), keadm.request()
+    if record:
+        with contextlib.suppress(OSError):  # On a full disk, the earlier request still lets keadm continue.
+            _write(keadm, record.plan.from_version, record.plan.new_digest, undo=undo)
+    elif not (request and request.revert):
+        origin = lost_from(keadm.host, keadm.task.uid, keadm.task.attempt, keadm.step.version)
+        if not origin:
+            return False
+        if request is None:  # keadm draws the same conclusion from the request, and rolls back.
+            _write(keadm, origin, "", undo=False)
+    keadm.start()
+    return True
+
+
+def _has_not_begun(keadm: KeadmRunner, installed: str) -> bool:
+    return keadm.record() is None and _is_untouched(keadm, installed)
+
+
+def _is_untouched(keadm: KeadmRunner, installed: str) -> bool:
+    host = keadm.host
+    return not same(installed, keadm.step.version) and is_complete(host, None) and inspection.is_healthy(host)
+
+
+def _write(keadm: KeadmRunner, from_version: str, digest: str, *, undo: bool) -> None:
+    spec = keadm.task.spec
+    keadm.write(
+        undo=undo,
+        from_backup=spec.rollback,
+        timeout=spec.timeout_seconds,
+        from_version=from_version,
+        to_version=keadm.step.version,
+        digest=digest,
+        tool=spec.upgrade_tool,
+        image=spec.image,
+        origin=spec.origin,
+        packages=keadm.host.layout.packages,
+    )
+
+
+def _notes(step: Step, record: Record, outcome: Outcome) -> tuple[str, ...]:
+    """Return what became of the snapshot, why a delta was not used, and a warning about kubeadm."""
+    fetched = outcome.ok and step.task.step == UPGRADE and not step.task.spec.rollback
+    staged = stager.read_manifest(step.host.layout, step.version) if fetched else None
+    return (
+        record.section(VersionSection).snapshot,
+        staged.fallback if staged else "",
+        preflight.kubeadm_advice(step.host),
+    )

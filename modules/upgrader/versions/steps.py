@@ -1,0 +1,177 @@
+"""The agent's steps of an upgrade, and what a kind adds to them in order to install a version."""
+
+import contextlib
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+import anyio.to_thread
+from msgspec import Struct
+
+from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
+from modules.upgrader.attempt.executor import Attempt, Workflow
+from modules.upgrader.attempt.kind import PREFETCH, Kind, Outcome, Step
+from modules.upgrader.host import checks, kubeadm, preflight
+from modules.upgrader.host.backup import load_backup
+from modules.upgrader.host.checks import CheckFailure
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.lock import Busy, held
+from modules.upgrader.staging import stager
+from modules.upgrader.staging.download import Download
+from modules.upgrader.versions import planning, requests
+from modules.upgrader.versions.providers import check_provider, check_signable
+from modules.upgrader.versions.prune import prune_staged, sweep
+
+
+class Installer(Struct, frozen=True, kw_only=True):
+    """What differs between the kinds that install a version, before keadm begins the attempt."""
+
+    fetch: Callable[[Step, str], Awaitable[str]]
+    """Given the current version, gets what is needed beside the staged image, and returns a warning, if any."""
+    fetch_by_hand: Callable[[Host, str, str, str], str]
+    """The same for `keadm upgrade`. Given both versions and the staged digest, it returns the digest to install."""
+    check: Callable[[Step, str], float] = lambda _step, _current: 0.0
+    """Ends `Check` in a worker thread, and returns for how long the upgrade may keep the host silent."""
+    check_dry_run: Callable[[Host], object] = lambda _: None
+    describe_preparation: Callable[[Host], list[str]] = lambda _: []
+    """Returns the lines of a dry run that precede the stop."""
+    describe_installation: Callable[[Host, str], str] = lambda _host, _version: ""
+    """Returns the line of a dry run that installs a version, if that does more than replace the program."""
+    prints_log: bool = False
+    """Whether keadm prints the log of a failure after its reason."""
+
+
+class VersionKind(Kind, frozen=True, kw_only=True):
+    """A kind that installs a version. keadm's own commands can start it too."""
+
+    installer: Installer
+
+
+def version_kind(installer: Installer, workflow: Callable[[Attempt], Workflow]) -> VersionKind:
+    """Combine an installer and its workflow with what all upgrades share."""
+    return VersionKind(
+        steps={
+            PREFETCH: partial(_prefetch, installer),
+            CHECK: partial(_check, installer),
+            BACK_UP: _back_up,
+            UPGRADE: requests.upgrade,
+            ROLL_BACK: requests.roll_back,
+        },
+        workflow=workflow,
+        record_for=planning.record_for,
+        describe=lambda plan: f"{plan.event} {plan.from_version} -> {plan.to_version}",
+        may_reboot=lambda host: host.config.target.reboot != "Never",
+        installer=installer,
+    )
+
+
+async def _check(installer: Installer, step: Step) -> Outcome:
+    spec, version, host = step.task.spec, step.version, step.host
+    await anyio.to_thread.run_sync(host.refresh)
+    if begun := await _already_begun(step):
+        return begun
+    await step.require_free()
+    current, failure = await anyio.to_thread.run_sync(_check_version, step)
+    failure = failure or checks.check_items(spec.check_items)
+    if failure is None:
+        await anyio.to_thread.run_sync(_clean_up, step, current or version)
+        failure = await anyio.to_thread.run_sync(step.check_usage)
+    if failure is None and spec.rollback:
+        failure = await anyio.to_thread.run_sync(_check_backup, step, version)
+    elif failure is None:
+        failure = await _stage(step, version)
+    if failure:
+        return Outcome(False, failure.code, failure.reason, current, version)
+    note = await installer.fetch(step, current)
+    has_image = not spec.rollback and requests.needs_image(host, spec)
+    build = await anyio.to_thread.run_sync(stager.read_build, host.layout, version) if has_image else None
+    silence = await anyio.to_thread.run_sync(installer.check, step, current)
+    note = "; ".join(filter(None, (preflight.kubeadm_advice(host), note)))
+    return Outcome(reason=note, from_version=current, to_version=version, build=build, wait_seconds=silence)
+
+
+async def _prefetch(installer: Installer, step: Step) -> Outcome:
+    """Stage the image as `Check` would. A host that `Check` would skip has nothing to download."""
+    version = step.version
+    await anyio.to_thread.run_sync(step.host.refresh)
+    await step.require_free()
+    current, failure = await anyio.to_thread.run_sync(_check_version, step)
+    if failure is None:
+        await anyio.to_thread.run_sync(_clean_up, step, current or version)
+        failure = await _stage(step, version)
+    if failure is None:
+        await installer.fetch(step, current)
+    is_done = failure is None or failure.code in checks.SKIP_CODES
+    return Outcome(ok=is_done, reason=failure.reason if failure else "")
+
+
+async def _already_begun(step: Step) -> Outcome | None:
+    """Pass a preparatory step of an attempt that keadm has begun, so that Upgrade reports its true outcome.
+
+    The agent repeats these steps after it has lost its journal. By then the host may be at an unverified version.
+    """
+    origin = await anyio.to_thread.run_sync(
+        planning.begun_from, step.host, step.task.uid, step.task.attempt, step.task.spec.version
+    )
+    return Outcome(from_version=origin, to_version=step.version) if origin else None
+
+
+def _check_version(step: Step) -> tuple[str, CheckFailure | None]:
+    """Return the version that counts on this host, and the reason not to change it, if there is one."""
+    spec, host = step.task.spec, step.host
+    if spec.rollback:  # The current version may be broken, or not run at all.
+        current, failure = host.current_or_none(), None
+    else:
+        preflight.check_service(host)
+        current, failure = host.current(), checks.check_tool(spec.upgrade_tool, host.config.providers)
+    if failure or not current.version:
+        return current.version, failure
+    downgrade = spec.allow_downgrade or spec.rollback
+    running = current.running and not kubeadm.lagging(host.layout, spec.version)
+    skip = checks.check_version(current.version, spec.version, allow_downgrade=downgrade, running=running)
+    if skip:
+        step.require_decided()
+    return current.version, skip
+
+
+def _check_backup(step: Step, version: str) -> CheckFailure | None:
+    """Check that the host can return to this version, and save the one that it replaces."""
+    preflight.check_rollback(step.host, load_backup(step.host.layout, version).executable.sha256)
+    return checks.check_disk_space(stager.disk_space(step.host, version, 0))
+
+
+def _clean_up(step: Step, installed: str) -> None:
+    """Delete leftovers of earlier attempts before measuring, or a disk filled by them would fail every check."""
+    host, version = step.host, step.task.spec.version
+    with contextlib.suppress(Busy, OSError), held(host.layout.lock, step.holder()):
+        sweep(host, version)
+        prune_staged(host, installed, version)
+
+
+async def _stage(step: Step, version: str) -> CheckFailure | None:
+    host, spec = step.host, step.task.spec
+    await anyio.to_thread.run_sync(preflight.check_replaceable, host)
+    check_signable(host, spec.upgrade_tool, spec.image)
+    download = Download(host, spec.timeout_seconds, step.report, step.downloaded)
+    if requests.needs_image(host, spec):
+        staged = await download.run(stager.image_request(spec.image, version, spec.digests), spec.builds)
+        if isinstance(staged, CheckFailure):
+            return staged
+    await anyio.to_thread.run_sync(check_provider, host, spec.upgrade_tool, version)
+    return await download.run_further(version)
+
+
+async def _back_up(step: Step) -> Outcome:
+    if step.task.spec.rollback:  # keadm saves the replaced version itself, once the service is stopped.
+        return Outcome(to_version=step.version)
+    if begun := await _already_begun(step):
+        return begun
+    return await anyio.to_thread.run_sync(_back_up_now, step)
+
+
+def _back_up_now(step: Step) -> Outcome:
+    host = step.host
+    host.files.directory(host.layout.etc)
+    with held(host.layout.lock, step.holder()):
+        installed = host.current().version
+        made = host.back_up(installed, attempt=step.key)
+    return Outcome(True, "", f"backed up {made.summary()}", installed, step.version)

@@ -1,0 +1,37 @@
+"""keadm's record and request as they are stored, with the fields of all kinds side by side.
+
+Since 0.4.0 the source has no such types. These are derived from the types in memory, so that the samples cover every
+field, and they reread a value with the source's own translation.
+"""
+
+import msgspec
+from msgspec.structs import replace
+
+from modules.upgrader.attempt import record, request
+from modules.upgrader.attempt.request import plan_of
+from modules.upgrader.attempt.stored import decode_stored, flatten
+from modules.upgrader.kinds.configuration.plan import ConfigPlan, ConfigSection, config_of
+from modules.upgrader.kinds.reboot.workflow import RebootSection
+from modules.upgrader.versions.section import VersionSection
+
+_WORK = {"config": ConfigPlan | None, "reboot": bool}
+_SECTIONS = (VersionSection, ConfigSection, RebootSection)
+
+
+def _as_stored(in_memory, *sections, **others):
+    def reread(data):
+        read = decode_stored(data, in_memory)
+        for section in sections:
+            read = read.with_section(section)
+        if getattr(read, "details", None):
+            read = replace(read, details=config_of(plan_of(read)))
+        return flatten(read)
+
+    types = {field.encode_name: field.type for one in (in_memory, *sections) for field in msgspec.structs.fields(one)}
+    fields = [one for one in (types | others).items() if one[0] not in ("work", "details", "sections")]
+    return msgspec.defstruct(in_memory.__name__, fields, namespace={"reread": staticmethod(reread)})
+
+
+_Plan = _as_stored(record.Plan, **_WORK)
+Record = _as_stored(record.Record, *_SECTIONS, order=_Plan, fallback=_as_stored(record.Fallback, first=_Plan) | None)
+Request = _as_stored(request.Request, **_WORK)
