@@ -250,8 +250,9 @@ def _explain(value: object, kind: Any, error: Exception) -> str:
     if get_origin(kind) is Literal:
         return f"{value!r} is not one of {', '.join(str(one) for one in get_args(kind))}"
     text = str(error).partition(" - at `$`")[0]
+    is_explained = isinstance(error.__cause__, ValueError)  # `Duration.parse` has said what to write.
     shown = "the value" if isinstance(value, dict | list) else repr(value)  # It may contain a command's password.
-    return text if "has no unit" in text or "duration" in text else f"{shown} is invalid: {_lower(text)}"
+    return text if is_explained else f"{shown} is invalid: {_lower(text)}"
 
 
 def _lower(text: str) -> str:

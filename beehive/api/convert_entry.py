@@ -4,6 +4,7 @@ from collections.abc import Mapping
 from typing import Any, NamedTuple
 
 from beehive.api import v1alpha1
+from beehive.api.reasons import ReasonCode
 from beehive.api.v1alpha1 import ROLLBACK_FAILED, ROLLED_BACK, SUCCESS
 
 Json = dict[str, Any]
@@ -17,11 +18,11 @@ class Job(NamedTuple):
 
 
 _ENDED = frozenset({"Successful", "Failure", "Unknown", "Skipped"})
-_RESULT_OF = {"RolledBack": ROLLED_BACK, "RollbackFailed": ROLLBACK_FAILED}
+_RESULT_OF: dict[str, str] = {ReasonCode.ROLLED_BACK: ROLLED_BACK, ReasonCode.ROLLBACK_FAILED: ROLLBACK_FAILED}
 _OUTCOMES: Mapping[str, tuple[str, str]] = {
     SUCCESS: ("Successful", ""),
-    ROLLED_BACK: ("Failure", "RolledBack"),
-    ROLLBACK_FAILED: ("Failure", "RollbackFailed"),
+    ROLLED_BACK: ("Failure", ReasonCode.ROLLED_BACK),
+    ROLLBACK_FAILED: ("Failure", ReasonCode.ROLLBACK_FAILED),
 }
 _PHASES: Mapping[str, str] = {
     "": "Pending",

@@ -38,7 +38,7 @@ class Installation(Struct, frozen=True, kw_only=True, rename="camel", omit_defau
     result: str = ""
     """Succeeded, Failed or Declined. It is empty until the attempt ends, and if it was cancelled."""
     reason: str = ""
-    """Why the attempt did not succeed."""
+    """Why the attempt did not succeed, as `CODE` or `CODE: message`."""
     runs: str = ""
     """The version that the host ran at the end, or empty if it did not say."""
     shown: bool = False
@@ -49,6 +49,11 @@ class Installation(Struct, frozen=True, kw_only=True, rename="camel", omit_defau
     def order(self) -> tuple[str, int, int]:
         """Return the sort key that puts later jobs last. The records of one job have the same key."""
         return self.created, self.revision, self.sequence
+
+    @property
+    def reason_code(self) -> str:
+        """Return the code that is stored in front of the message."""
+        return self.reason.partition(":")[0]
 
     @property
     def way_back(self) -> str:

@@ -25,6 +25,7 @@ NOT_IN_TEMPLATE = ("nodeNames", "labelSelector", "suspend", "abort", "retry", "r
 PROGRESSING, AWAITING_APPROVAL, SUSPENDED = "Progressing", "AwaitingApproval", "Suspended"
 COMPLETED, CATCHING_UP, INVALID = "Completed", "CatchingUp", "Invalid"
 FAILED, ROLLING_BACK, ROLLED_BACK = "Failed", "RollingBack", "RolledBack"
+CHECK_FAILED = "CheckFailed"
 PHASES = (PROGRESSING, AWAITING_APPROVAL, SUSPENDED, COMPLETED, CATCHING_UP, FAILED, ROLLING_BACK, ROLLED_BACK, INVALID)
 # The phases of a stage, in addition to AWAITING_APPROVAL and FAILED.
 PENDING, UPGRADING, SOAKING, PASSED = "Pending", "Upgrading", "Soaking", "Passed"
@@ -174,6 +175,15 @@ class Failure(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=T
     """Whether the revision's upgraded nodes are returned to their backups."""
     undone: bool = False
     """Whether an undo asked for that. It also returns the nodes of the abandoned revisions."""
+
+    @classmethod
+    def of_check(cls, stage: str, check: str, found: str) -> "Failure":
+        """Return the failure of a check. The CRD has no field for the check's name, so it is stored in the message."""
+        return cls(stage=stage, reason=CHECK_FAILED, message=f"check {check} returned {found}")
+
+    def is_of_check(self, check: str) -> bool:
+        """Return whether `of_check` made this failure for the check."""
+        return self.reason == CHECK_FAILED and self.message.startswith(f"check {check} ")
 
 
 class Revision(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):

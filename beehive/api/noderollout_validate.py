@@ -13,7 +13,7 @@ from beehive.api import limits
 from beehive.api import noderollout as api
 from beehive.api.noderollout import NodeRolloutSpec, Stage
 from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec
-from beehive.api.validate import is_text, printable, problems, range_problem
+from beehive.api.validate import is_text, kubeedge_problems, printable, problems, range_problem
 from beehive.api.warnings import spec_warnings
 
 MAX_NAME_LENGTH = limits.MAX_LABEL_LENGTH
@@ -25,11 +25,11 @@ STAGE_NAME = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 RESERVED_STAGES = (api.CATCH_UP_STAGE, api.ROLLBACK_STAGE)
 ON_FAILURE, APPROVALS = (api.HALT, api.ROLL_BACK), (api.AUTOMATIC, api.MANUAL)
 _EXAMPLE_VERSION = "v1.23.1"
-_KUBEEDGE_MESSAGES = {
-    "invalid version ": ("version", f"is not a version; write one like {_EXAMPLE_VERSION}"),
-    "invalid image repo ": ("image", "is not an image repository; write one like kubeedge/installation-package"),
+_ADVICE = {
+    "version": f"is not a version; write one like {_EXAMPLE_VERSION}",
+    "image": "is not an image repository; write one like kubeedge/installation-package",
 }
-"""The job's messages that name no field, because they are KubeEdge's."""
+"""What replaces the job's messages that name no field, because they are KubeEdge's."""
 
 
 def rollout_problems(name: str, spec: NodeRolloutSpec) -> list[str]:
@@ -70,13 +70,12 @@ def _template(template: NodeUpgradeJobSpec) -> Iterator[str]:
             yield f"spec.template.{field.encode_name}: the rollout manages this field of its jobs; remove it"
     cleared = {field.name: field.default for field in managed} | {"label_selector": LabelSelector()}
     for problem in problems(msgspec.structs.replace(template, **cleared)):
-        yield _in_template(problem)
+        yield _in_template(problem, template)
 
 
-def _in_template(problem: str) -> str:
-    for start, (field, advice) in _KUBEEDGE_MESSAGES.items():
-        if problem.startswith(start):
-            return f'spec.template.{field}: "{problem.removeprefix(start)}" {advice}'
+def _in_template(problem: str, template: NodeUpgradeJobSpec) -> str:
+    if field := kubeedge_problems(template).get(problem):
+        return f'spec.template.{field}: "{printable(getattr(template, field))}" {_ADVICE[field]}'
     return f"spec.template.{problem.removeprefix('spec.')}"
 
 

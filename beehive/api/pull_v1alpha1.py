@@ -7,6 +7,7 @@ v1alpha2 for each read, and are not stored. A status that has only v1alpha1's fi
 from typing import Any
 
 from beehive.api.nodeupgradejob import CHECK, COMPLETED, FAILURE, IN_PROGRESS, INIT, NEW, PENDING, SUCCESSFUL
+from beehive.api.reasons import ReasonCode
 
 Json = dict[str, Any]
 FIELDS = ("state", "event", "action", "time", "status")
@@ -61,8 +62,8 @@ def _item(entry: Json) -> Json:
     state = {PENDING: INIT, IN_PROGRESS: running, SUCCESSFUL: SUCCESSFUL}.get(phase or "", _FAILED)
     node = {"nodeName": entry.get("nodeName", ""), "reason": entry.get("reason", "")}
     progress = _progress(state, entry.get("since", ""))
-    if entry.get("reasonCode") in ("CheckFailed", "TimedOut"):
-        progress["event"] = CHECK if entry["reasonCode"] == "CheckFailed" else "TimeOut"
+    if entry.get("reasonCode") in (ReasonCode.CHECK_FAILED, ReasonCode.TIMED_OUT):
+        progress["event"] = CHECK if entry["reasonCode"] == ReasonCode.CHECK_FAILED else "TimeOut"
     images = [
         {
             "image": one.get("image", ""),

@@ -1,8 +1,10 @@
 """Every reason code that a node's entry can have, with its meaning and remedy.
 
-docs/reasons.md is generated from this table, and `beehive job describe` prints the remedies. A test fails if a code
-that is in use is missing here.
+docs/reasons.md is generated from `ReasonCode`, and `beehive job describe` prints the remedies.
 """
+
+from enum import StrEnum, unique
+from typing import Self
 
 from msgspec import Struct
 
@@ -22,206 +24,327 @@ class Reason(Struct, frozen=True):
 
 _RETRY = "run `beehive job retry {job}`."
 
-REASONS: dict[str, Reason] = {
-    "AlreadyAtVersion": Reason(SKIPPED, "The node already runs the job's version.", "No action is needed."),
-    "Unchanged": Reason(
-        SKIPPED, "The node already has the settings of the ConfigUpdateJob, so nothing was restarted.",
+
+@unique
+class ReasonCode(StrEnum):
+    """Why a node's entry has its phase. Programs decide by this code, and only people read the message beside it.
+
+    Fields that hold a code have the type `str`, so that the code of another release still decodes.
+    """
+
+    phase: str
+    meaning: str
+    remedy: str
+
+    def __new__(cls, code: str, phase: str = "", meaning: str = "", remedy: str = "") -> Self:
+        member = str.__new__(cls, code)
+        member._value_ = code
+        member.phase, member.meaning, member.remedy = phase, meaning, remedy
+        return member
+
+    def __repr__(self) -> str:
+        """Appear in a message as the same code does when it has been decoded."""
+        return repr(self.value)
+
+    ALREADY_AT_VERSION = (
+        "AlreadyAtVersion",
+        SKIPPED,
+        "The node already runs the job's version.",
         "No action is needed.",
-    ),
-    "PullSecretUnusable": Reason(
-        FAILURE, "A Secret in imageSecrets is missing or invalid, or has not been offered for pulls.",
+    )
+    UNCHANGED = (
+        "Unchanged",
+        SKIPPED,
+        "The node already has the settings of the ConfigUpdateJob, so nothing was restarted.",
+        "No action is needed.",
+    )
+    PULL_SECRET_UNUSABLE = (
+        "PullSecretUnusable",
+        FAILURE,
+        "A Secret in imageSecrets is missing or invalid, or has not been offered for pulls.",
         f"Set what the message names, then {_RETRY}",
-    ),
-    "RebootNotAllowed": Reason(
-        SKIPPED, "The host's settings do not let a NodeRebootJob reboot it.",
+    )
+    REBOOT_NOT_ALLOWED = (
+        "RebootNotAllowed",
+        SKIPPED,
+        "The host's settings do not let a NodeRebootJob reboot it.",
         f"Set `upgrader.allowReboot: true` on the host, or in the chart value `agent.config`, then {_RETRY}",
-    ),
-    "RebootNotRequired": Reason(
-        SKIPPED, "The NodeRebootJob has ifRequired, and no reboot is pending on the host.", "No action is needed."
-    ),
-    "RebootFailed": Reason(
-        FAILURE, "The host did not reboot, or a target that was running did not come back afterwards.",
+    )
+    REBOOT_NOT_REQUIRED = (
+        "RebootNotRequired",
+        SKIPPED,
+        "The NodeRebootJob has ifRequired, and no reboot is pending on the host.",
+        "No action is needed.",
+    )
+    REBOOT_FAILED = (
+        "RebootFailed",
+        FAILURE,
+        "The host did not reboot, or a target that was running did not come back afterwards.",
         f"On the host, read `beehive edge logs` and fix the cause, then {_RETRY}",
-    ),
-    "ControlPlaneHalted": Reason(
-        FAILURE, "The upgrade of a control-plane node failed after kubeadm had begun. It is not rolled back, and no "
+    )
+    CONTROL_PLANE_HALTED = (
+        "ControlPlaneHalted",
+        FAILURE,
+        "The upgrade of a control-plane node failed after kubeadm had begun. It is not rolled back, and no "
         "other node starts. The message says which version each component runs.",
         f"Read `beehive job logs {{job}} --node {{node}}` and fix the cause, then {_RETRY} That repeats the command.",
-    ),
-    "ControlPlaneKept": Reason(
-        SKIPPED, "The job is a rollback or a downgrade, and a kubeadm control plane cannot go back.",
+    )
+    CONTROL_PLANE_KEPT = (
+        "ControlPlaneKept",
+        SKIPPED,
+        "The job is a rollback or a downgrade, and a kubeadm control plane cannot go back.",
         "Upgrade it to a corrected release instead. The etcd snapshot on the host is for disaster recovery.",
-    ),
-    "HookFailed": Reason(
-        FAILURE, "A beforeStop hook on the host failed. The service was not stopped, and nothing was replaced.",
+    )
+    HOOK_FAILED = (
+        "HookFailed",
+        FAILURE,
+        "A beforeStop hook on the host failed. The service was not stopped, and nothing was replaced.",
         f"Read its output with `beehive job logs {{job}} --node {{node}}`, fix the cause, then {_RETRY}",
-    ),
-    "Deferred": Reason(
-        PENDING, "A beforeStop hook on the host exited with 75, which means not now. The message is its last line.",
+    )
+    DEFERRED = (
+        "Deferred",
+        PENDING,
+        "A beforeStop hook on the host exited with 75, which means not now. The message is its last line.",
         "No action is needed. The node has no slot and no cordon, and is asked again.",
-    ),
-    "PullFailed": Reason(
-        FAILURE, "The container runtime could not pull an image of the ImagePrePullJob. imageStatus has its reason.",
+    )
+    PULL_FAILED = (
+        "PullFailed",
+        FAILURE,
+        "The container runtime could not pull an image of the ImagePrePullJob. imageStatus has its reason.",
         f"Make sure that the image exists and that the host may pull it, then {_RETRY}",
-    ),
-    "Newer": Reason(
-        SKIPPED, "The node runs a newer version, and allowDowngrade is false.",
+    )
+    NEWER = (
+        "Newer",
+        SKIPPED,
+        "The node runs a newer version, and allowDowngrade is false.",
         "To downgrade it, create a job with `allowDowngrade: true`.",
-    ),
-    "Rejected": Reason(
-        SKIPPED, "The host administrator rejected the upgrade with `beehive edge reject`.",
+    )
+    REJECTED = (
+        "Rejected",
+        SKIPPED,
+        "The host administrator rejected the upgrade with `beehive edge reject`.",
         "Contact the administrator, then create a new job for this node.",
-    ),
-    "Aborted": Reason(
-        SKIPPED, "The job was aborted before the node began to replace its program.",
+    )
+    ABORTED = (
+        "Aborted",
+        SKIPPED,
+        "The job was aborted before the node began to replace its program.",
         "Create a new job for the remaining nodes. An aborted job cannot be retried.",
-    ),
-    "BudgetExceeded": Reason(
-        SKIPPED, "The node was not started, because more nodes had failed than failureTolerate allows, or because "
+    )
+    BUDGET_EXCEEDED = (
+        "BudgetExceeded",
+        SKIPPED,
+        "The node was not started, because more nodes had failed than failureTolerate allows, or because "
         "kubeadm had failed on a control-plane node.",
         f"Fix the nodes that failed, then {_RETRY}",
-    ),
-    "NotConnected": Reason(
-        SKIPPED, "The node was not connected to the hub when it was due to start (Failure if onOffline is Fail).",
+    )
+    NOT_CONNECTED = (
+        "NotConnected",
+        SKIPPED,
+        "The node was not connected to the hub when it was due to start (Failure if onOffline is Fail).",
         "On the host, run `systemctl status beehive-edge` and `beehive edge status`, and check that it can reach the "
         f"hub's port 10000. Then {_RETRY}",
-    ),
-    "NotReady": Reason(
-        SKIPPED, "The Node was not Ready when it was due to start (Failure if onOffline is Fail).",
+    )
+    NOT_READY = (
+        "NotReady",
+        SKIPPED,
+        "The Node was not Ready when it was due to start (Failure if onOffline is Fail).",
         f"Run `kubectl describe node {{node}}` and fix the cause, then {_RETRY} To upgrade it as it is, create a job "
         "with `allowNotReady: true`.",
-    ),
-    "NoLongerSelected": Reason(
-        SKIPPED, "The Node's labels changed, and the job's selector no longer selected it when it was due to start.",
+    )
+    NO_LONGER_SELECTED = (
+        "NoLongerSelected",
+        SKIPPED,
+        "The Node's labels changed, and the job's selector no longer selected it when it was due to start.",
         f"To include it again, restore its labels and {_RETRY}",
-    ),
-    "NodeHeld": Reason(
-        SKIPPED, "An operator holds the node with `beehive node hold`.",
+    )
+    NODE_HELD = (
+        "NodeHeld",
+        SKIPPED,
+        "An operator holds the node with `beehive node hold`.",
         f"To include it, run `beehive node release {{node}}`, then {_RETRY}",
-    ),
-    "ChangedByHand": Reason(
-        SKIPPED, "Somebody has rolled the host back from this version, so a rollout leaves it alone.",
+    )
+    CHANGED_BY_HAND = (
+        "ChangedByHand",
+        SKIPPED,
+        "Somebody has rolled the host back from this version, so a rollout leaves it alone.",
         f"To install the version again, {_RETRY}",
-    ),
-    "NoSuchTarget": Reason(
-        SKIPPED, "The host does not have the target that the job names. Nothing was changed.",
+    )
+    NO_SUCH_TARGET = (
+        "NoSuchTarget",
+        SKIPPED,
+        "The host does not have the target that the job names. Nothing was changed.",
         f"Run `beehive keadm targets --detect` on the host and restart beehive-edge, then {_RETRY}",
-    ),
-    "AgentTooOld": Reason(
-        SKIPPED, "The host's agent would ignore a field of the job, such as `target`, so it was not sent the task.",
+    )
+    AGENT_TOO_OLD = (
+        "AgentTooOld",
+        SKIPPED,
+        "The host's agent would ignore a field of the job, such as `target`, so it was not sent the task.",
         f"Upgrade the agent, with a job for the target `beehive` or the current install.sh, then {_RETRY}",
-    ),
-    "VersionSkew": Reason(
-        SKIPPED, "The upgrade would skip a Kubernetes minor version, or take the node beyond the oldest API server.",
+    )
+    VERSION_SKEW = (
+        "VersionSkew",
+        SKIPPED,
+        "The upgrade would skip a Kubernetes minor version, or take the node beyond the oldest API server.",
         f"Upgrade the control plane, then {_RETRY} Go up one minor version per job, or set `allowVersionSkew: true`.",
-    ),
-    "DuplicateIdentity": Reason(
-        FAILURE, "Two hosts are connected with this node's certificate, usually because one was cloned from the other.",
+    )
+    DUPLICATE_IDENTITY = (
+        "DuplicateIdentity",
+        FAILURE,
+        "Two hosts are connected with this node's certificate, usually because one was cloned from the other.",
         "On the copy, stop beehive-edge, delete /etc/beehive/pki and join under a name of its own. Two minutes later, "
         f"{_RETRY}",
-    ),
-    "NotFound": Reason(
-        FAILURE, "No Node of this name exists.",
+    )
+    NOT_FOUND = (
+        "NotFound",
+        FAILURE,
+        "No Node of this name exists.",
         "Create a job with the correct name, or retry once `kubectl get node {node}` shows the Node.",
-    ),
-    "NotAnEdgeNode": Reason(
-        FAILURE, "The job has no `target`, and names a Node that lacks the label node-role.kubernetes.io/edge.",
+    )
+    NOT_AN_EDGE_NODE = (
+        "NotAnEdgeNode",
+        FAILURE,
+        "The job has no `target`, and names a Node that lacks the label node-role.kubernetes.io/edge.",
         f"If it is an edge node, run `kubectl label node {{node}} node-role.kubernetes.io/edge=`, then {_RETRY}",
-    ),
-    "CheckFailed": Reason(
-        FAILURE, "A check on the host failed, such as of its resources, its policy or the image. Nothing was changed.",
+    )
+    CHECK_FAILED = (
+        "CheckFailed",
+        FAILURE,
+        "A check on the host failed, such as of its resources, its policy or the image. Nothing was changed.",
         "The message names the check. If the job's version, image or digest is wrong, create a corrected job, because "
         f"a retry uses the same values. Otherwise fix the host and {_RETRY}",
-    ),
-    "WaitingConfirmationFailed": Reason(
-        FAILURE, "The host could not request its administrator's confirmation. Nothing was changed.",
+    )
+    WAITING_CONFIRMATION_FAILED = (
+        "WaitingConfirmationFailed",
+        FAILURE,
+        "The host could not request its administrator's confirmation. Nothing was changed.",
         f"Read `beehive edge logs` on the host, then {_RETRY}",
-    ),
-    "ConfirmationExpired": Reason(
-        FAILURE, "The host administrator did not respond within the host's time limit. Nothing was changed.",
+    )
+    CONFIRMATION_EXPIRED = (
+        "ConfirmationExpired",
+        FAILURE,
+        "The host administrator did not respond within the host's time limit. Nothing was changed.",
         f"Contact the administrator, then {_RETRY}",
-    ),
-    "BackUpFailed": Reason(
-        FAILURE, "The backup failed, usually because of a full disk or a corrupt database. Nothing was changed.",
+    )
+    BACK_UP_FAILED = (
+        "BackUpFailed",
+        FAILURE,
+        "The backup failed, usually because of a full disk or a corrupt database. Nothing was changed.",
         f"The message says what could not be copied. Fix that on the host, then {_RETRY}",
-    ),
-    "UpgradeFailed": Reason(
-        FAILURE, "The upgrade could not start, or it failed. currentVersion shows the running version.",
+    )
+    UPGRADE_FAILED = (
+        "UpgradeFailed",
+        FAILURE,
+        "The upgrade could not start, or it failed. currentVersion shows the running version.",
         f"Read `beehive edge logs` on the host, then {_RETRY}",
-    ),
-    "Interrupted": Reason(
-        FAILURE, "The attempt was interrupted too often, as by power cuts. The host runs its previous version.",
+    )
+    INTERRUPTED = (
+        "Interrupted",
+        FAILURE,
+        "The attempt was interrupted too often, as by power cuts. The host runs its previous version.",
         f"Find out what restarts the host (`journalctl --list-boots`), then {_RETRY}",
-    ),
-    "RolledBack": Reason(
-        FAILURE, "The new version exited or was found unhealthy, and the previous version runs again.",
+    )
+    ROLLED_BACK = (
+        "RolledBack",
+        FAILURE,
+        "The new version exited or was found unhealthy, and the previous version runs again.",
         "For the program's last log lines, run `beehive job logs {job} --node {node}`. If the release is at fault, "
         f"create a job for a corrected one. If the host is, fix it and {_RETRY}",
-    ),
-    "RollbackFailed": Reason(
-        FAILURE, "The upgrade failed, and the previous version could not be restored. The host needs attention now.",
+    )
+    ROLLBACK_FAILED = (
+        "RollbackFailed",
+        FAILURE,
+        "The upgrade failed, and the previous version could not be restored. The host needs attention now.",
         "On the host, read `beehive edge logs`, then run the command that the node's message gives. Another command "
         "may restore older data. The backups are in /etc/kubeedge/backup.",
-    ),
-    "Unexplained": Reason(
-        FAILURE, "The node's final report has an invalid reason code, or a version other than the job's.",
+    )
+    UNEXPLAINED = (
+        "Unexplained",
+        FAILURE,
+        "The node's final report has an invalid reason code, or a version other than the job's.",
         "Compare the Beehive versions of the host and the cloud, and run `beehive edge status` on the host.",
-    ),
-    "CordonFailed": Reason(
-        FAILURE, "The Node could not be cordoned, so the node was not started.",
+    )
+    CORDON_FAILED = (
+        "CordonFailed",
+        FAILURE,
+        "The Node could not be cordoned, so the node was not started.",
         "Check that the service account may patch Nodes (configs/rbac.yaml), and that no webhook rejects the patch. "
         f"Then {_RETRY}",
-    ),
-    "DrainFailed": Reason(
-        FAILURE, "Pods were still on the node after drain.timeoutSeconds. It was not upgraded, and is uncordoned.",
+    )
+    DRAIN_FAILED = (
+        "DrainFailed",
+        FAILURE,
+        "Pods were still on the node after drain.timeoutSeconds. It was not upgraded, and is uncordoned.",
         f"The message names the Pod and what held it. Fix that, then {_RETRY}",
-    ),
-    "TimedOut": Reason(
-        UNKNOWN, "The node sent no report before its deadline (timeoutSeconds). A later report still counts.",
+    )
+    TIMED_OUT = (
+        "TimedOut",
+        UNKNOWN,
+        "The node sent no report before its deadline (timeoutSeconds). A later report still counts.",
         f"Run `beehive edge status` on the host. If it is healthy and has nothing to report, {_RETRY}",
-    ),
-    "WaitingConfirmation": Reason(
-        IN_PROGRESS, "The node is waiting for the host administrator's confirmation.",
+    )
+    WAITING_CONFIRMATION = (
+        "WaitingConfirmation",
+        IN_PROGRESS,
+        "The node is waiting for the host administrator's confirmation.",
         "On the host, run `beehive edge confirm {job}` or `beehive edge reject {job}`.",
-    ),
-    "Verifying": Reason(
+    )
+    VERIFYING = (
+        "Verifying",
         IN_PROGRESS,
         "The host reported success, and the cloud is waiting for its Node to be healthy (spec.verify). After a late "
         "report, the entry keeps its earlier phase until then.",
         "`beehive job describe {job}` says what is missing.",
-    ),
-    "RollbackRequested": Reason(
-        IN_PROGRESS, "The Node did not become healthy. The host has been told to roll back and has not responded yet.",
+    )
+    ROLLBACK_REQUESTED = (
+        "RollbackRequested",
+        IN_PROGRESS,
+        "The Node did not become healthy. The host has been told to roll back and has not responded yet.",
         "If it persists, check that the host is connected: `beehive edge status` on the host.",
-    ),
-    "RollingBack": Reason(
-        IN_PROGRESS, "The Node did not become healthy, and the host is restoring its backup.", "Wait for the result.",
-    ),
-    "NodeUnhealthy": Reason(
+    )
+    ROLLING_BACK = (
+        "RollingBack",
+        IN_PROGRESS,
+        "The Node did not become healthy, and the host is restoring its backup.",
+        "Wait for the result.",
+    )
+    NODE_UNHEALTHY = (
+        "NodeUnhealthy",
         FAILURE,
         "The host reported success, but its Node could not be verified as healthy, and no rollback is known to have "
         "happened. The message says why.",
         "Run `kubectl describe node {node}`. To return to the previous version, run `beehive job rollback {job}`, or "
         "`beehive keadm rollback edge` on a host whose agent is too old for that.",
-    ),
-    "RollbackUnsupported": Reason(
-        FAILURE, "The job is a rollback, and the host's agent is too old to perform one. Nothing was changed.",
+    )
+    ROLLBACK_UNSUPPORTED = (
+        "RollbackUnsupported",
+        FAILURE,
+        "The job is a rollback, and the host's agent is too old to perform one. Nothing was changed.",
         "Run `beehive keadm rollback edge` on the host, or upgrade its agent and run `beehive job retry {job}`.",
-    ),
-    "QuorumAtRisk": Reason(
-        PENDING, "The node is waiting, because etcd needs it for its quorum.",
+    )
+    QUORUM_AT_RISK = (
+        "QuorumAtRisk",
+        PENDING,
+        "The node is waiting, because etcd needs it for its quorum.",
         "`beehive etcd status` shows which member is down; the node starts once it has recovered. With only one or two "
         "voters, create the job with `allowQuorumLoss` instead.",
-    ),
-    "Busy": Reason(
-        PENDING, "The host is running another attempt, which the message names.",
+    )
+    BUSY = (
+        "Busy",
+        PENDING,
+        "The host is running another attempt, which the message names.",
         "No action is needed. The node starts when the host is free.",
-    ),
-    "Cancelling": Reason(
-        PENDING, "The node is still running an attempt that was requeued, and has been told to stop.",
+    )
+    CANCELLING = (
+        "Cancelling",
+        PENDING,
+        "The node is still running an attempt that was requeued, and has been told to stop.",
         "No action is needed. The node starts once it has responded.",
-    ),
-}  # fmt: skip
+    )
+
+
+REASONS: dict[str, Reason] = {code.value: Reason(code.phase, code.meaning, code.remedy) for code in ReasonCode}
+"""The documentation by code, for looking up a code that may be unknown."""
 
 NONE, OTHER = "none", "Other"
 """The metric labels for an empty code, and for an unknown code that another writer put into the status."""

@@ -13,6 +13,7 @@ from beehive.api.inventory import history_key
 from beehive.api.limits import MAX_LABEL_LENGTH, MAX_VERSION_LENGTH
 from beehive.api.node import HISTORY, Node
 from beehive.api.nodeupgradejob import KIND, Build, NodeEntry, NodeUpgradeJob
+from beehive.api.reasons import ReasonCode
 from beehive.api.version import canonical
 from beehive.text import shortened
 
@@ -22,7 +23,12 @@ TARGET_INSTALLATION = "installation.beehive/"
 """The prefix of that annotation for the other targets. The name follows it."""
 _MAX_TEXT_LENGTH, _MAX_REASON_LENGTH, _MAX_NUMBER = 2048, 160, 10**6
 _BY_PHASE = {job_api.SUCCESSFUL: SUCCEEDED, job_api.FAILURE: FAILED, job_api.UNKNOWN: FAILED}
-_BY_SKIP_CODE = {"AlreadyAtVersion": SUCCEEDED, "Rejected": DECLINED, "Newer": DECLINED, "NoSuchTarget": DECLINED}
+_BY_SKIP_CODE: dict[str, str] = {
+    ReasonCode.ALREADY_AT_VERSION: SUCCEEDED,
+    ReasonCode.REJECTED: DECLINED,
+    ReasonCode.NEWER: DECLINED,
+    ReasonCode.NO_SUCH_TARGET: DECLINED,
+}
 
 
 class JobRelease(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):

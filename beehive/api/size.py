@@ -4,6 +4,7 @@ import msgspec
 
 from beehive.api.meta import ObjectMeta
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJobSpec
+from beehive.api.reasons import ReasonCode
 
 MAX_OBJECT_SIZE = 1024 * 1024
 """The largest stored size of a job in bytes, including its complete status."""
@@ -46,7 +47,7 @@ _MIN_ENTRY_SIZE = len(
         NodeEntry(
             node_name="",
             phase="InProgress",
-            reason_code="WaitingConfirmation",
+            reason_code=ReasonCode.WAITING_CONFIRMATION,
             attempt=100,
             revision=100,
             since="2026-11-29T20:31:07Z",

@@ -28,13 +28,13 @@ from beehive.api.window_spelling import zone_names
 from beehive.api.work import TaskJobSpec
 from beehive.api.work_validate import work_problems
 
-__all__ = ["is_text", "printable", "problems", "range_problem", "size_problems", "ttl_problems"]
+__all__ = ["is_text", "kubeedge_problems", "printable", "problems", "range_problem", "size_problems", "ttl_problems"]
 
 
 def problems(spec: NodeUpgradeJobSpec) -> list[str]:
     """Return all validation errors, in the order of the checks. The list is empty for a valid spec."""
     if not isinstance(spec, TaskJobSpec):
-        return [*_kubeedge_rules(spec), *_one_selector(spec), *_beehive_rules(spec)]
+        return [*kubeedge_problems(spec), *_one_selector(spec), *_beehive_rules(spec)]
     found = (*work_problems(spec), *_one_selector(spec), *_beehive_rules(spec))
     return [kind_of(spec).located(problem) for problem in found]
 
@@ -42,11 +42,14 @@ def problems(spec: NodeUpgradeJobSpec) -> list[str]:
 # ---- KubeEdge's rules --------------------------------------------------------------------------------------------
 
 
-def _kubeedge_rules(spec: NodeUpgradeJobSpec) -> Iterator[str]:
+def kubeedge_problems(spec: NodeUpgradeJobSpec) -> dict[str, str]:
+    """Return the errors that are worded as in KubeEdge, each with its field, because they do not name one."""
+    found: dict[str, str] = {}
     if not is_version(spec.version):
-        yield f"invalid version {printable(spec.version)}"
+        found[f"invalid version {printable(spec.version)}"] = "version"
     if spec.image and not is_text(spec.image, limits.IMAGE, limits.MAX_IMAGE_LENGTH):
-        yield f"invalid image repo {printable(spec.image)}"
+        found[f"invalid image repo {printable(spec.image)}"] = "image"
+    return found
 
 
 def _one_selector(spec: NodeUpgradeJobSpec) -> Iterator[str]:

@@ -32,6 +32,7 @@ class Connection:
     def __init__(self, config: Config, name: str, receive: Callable[[bytes], None], first: float) -> None:
         self.subject = ""
         """The subject to subscribe to, or empty for none. It may be changed at any time."""
+        self._cause = ""
         self.problem = "the first connection to NATS is not established yet"
         """Why there is no connection, or what NATS has refused. It is empty if all is well."""
         self._config, self._name, self._receive = config, name, receive
@@ -66,10 +67,10 @@ class Connection:
                 delays = doubling(0.05, 1.0)
                 await self._follow(client)
             except _ERRORS as error:
-                self._fail(f"cannot connect to NATS at {server}: {self._last_error or _text(error)}")
+                self._fail("unreachable", f"cannot connect to NATS at {server}: {self._last_error or _text(error)}")
             else:
                 if not client.is_connected:
-                    self._fail(f"lost the connection to NATS at {server}")
+                    self._fail("lost", f"lost the connection to NATS at {server}")
             finally:
                 self._client = None
                 await _close(client)
@@ -107,12 +108,12 @@ class Connection:
         self._last_error = _text(error)
         if "permissions violation" in self._last_error.lower():
             advice = "check that bridge.certFile is this mode's certificate, and its permissions in NATS"
-            self._fail(f"NATS refuses this process: {self._last_error}; {advice}")
+            self._fail(self._last_error, f"NATS refuses this process: {self._last_error}; {advice}")
 
-    def _fail(self, problem: str) -> None:
-        if problem.partition(" at ")[0] != self.problem.partition(" at ")[0]:  # Log an outage once for all servers.
+    def _fail(self, cause: str, problem: str) -> None:
+        if not self.problem or cause != self._cause:  # Log an outage once for all servers.
             log.warning("%s", problem)
-        self.problem = problem
+        self._cause, self.problem = cause, problem
 
 
 def _context(config: Config) -> ssl.SSLContext:

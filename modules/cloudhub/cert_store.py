@@ -9,7 +9,6 @@ from typing import Any
 from msgspec import Struct
 
 from beehive.environment import Environment
-from beehive.errors import RejectedError
 from modules.cloudhub import identity, pki
 from modules.cloudhub.config import Config
 from modules.cloudhub.pki import Authority
@@ -57,7 +56,7 @@ class CertStore:
         """
         found = Holder(identity.node_of(certificate), *identity.lifetime_of(certificate))
         if self._environment.now() > found.ends:
-            raise RejectedError(identity.EXPIRED)
+            raise identity.ExpiredError(identity.EXPIRED)
         self.revocations.check(found.node, found.begins)
         return found
 

@@ -12,6 +12,10 @@ ORGANISATION = "system:nodes"
 EXPIRED = "its certificate has expired"
 
 
+class ExpiredError(RejectedError):
+    """A node's certificate has expired."""
+
+
 def common_name(node: str) -> str:
     """Return the CN for a node's certificate. Raise RejectedError if the name is invalid."""
     if not wire.is_name(node):
@@ -63,7 +67,7 @@ def check_claim(node: str, claimed: str) -> None:
 
 def counter_of(error: RejectedError) -> str:
     """Return the name of the counter for a rejected certificate."""
-    return "refused_expired" if error.reason == EXPIRED else "refused_identity"
+    return "refused_expired" if isinstance(error, ExpiredError) else "refused_identity"
 
 
 def _pairs(subject: Iterable[Iterable[tuple[str, str]]]) -> Iterable[tuple[str, str]]:

@@ -19,7 +19,7 @@ from beehive.api.kinds import KINDS, PULLS, JobKind, decode_spec, spec_struct
 from beehive.api.noderollout import NodeRolloutSpec
 from beehive.api.noderollout_validate import rollout_problems, rollout_warnings
 from beehive.api.nodeupgradejob import KIND, NodeUpgradeJobSpec
-from beehive.api.validate import is_text, printable
+from beehive.api.validate import is_text, kubeedge_problems, printable
 from beehive.api.warnings import selector_warnings, spec_warnings
 from beehive.errors import RejectedError
 
@@ -30,12 +30,6 @@ _SPECS: Mapping[str, Mapping[str, type[Struct]]] = {
     PULLS.name: dict.fromkeys((V1ALPHA2, V1ALPHA1), spec_struct(PULLS)),
 }
 """The Struct of the spec, by kind and API version."""
-_PATHS = {
-    "invalid version ": "spec.version",
-    "invalid image repo ": "spec.image",
-    "both NodeNames ": "spec",
-}
-"""Field paths for the messages that match KubeEdge's, which do not name a field."""
 _SELECTORS = frozenset({"nodeNames", "labelSelector"})
 _TOP_FIELDS = ("apiVersion", "kind", "metadata", "spec", "status")
 _MAX_DIGITS = 18
@@ -339,23 +333,25 @@ def _rule_problems(node: Node, kind: JobKind, version: str, without: frozenset[s
         yield Problem(_line(node), "metadata.annotations", problem.reason)
         return
     spec = {name: value for name, value in current["spec"].items() if value is not None}
-    for message in creation_problems(decode_spec(kind, spec)):
-        path, detail = _with_path(message)
+    decoded = decode_spec(kind, spec)
+    for message in creation_problems(decoded):
+        path, detail = _with_path(message, decoded)
         if path == "spec" and without & _SELECTORS:
             continue  # a malformed selector was removed, so this check would mislead
-        yield Problem(_line_of(node, path), path, with_version_hint(detail, str(spec.get("version"))))
+        yield Problem(_line_of(node, path), path, with_version_hint(detail, decoded))
 
 
-def with_version_hint(problem: str, version: str) -> str:
+def with_version_hint(problem: str, spec: NodeUpgradeJobSpec) -> str:
     """Add an example to the message about an invalid version, which is KubeEdge's and has none."""
-    return problem + _version_hint(version) if problem.startswith("invalid version") else problem
+    return problem + _version_hint(spec.version) if kubeedge_problems(spec).get(problem) == "version" else problem
 
 
-def _with_path(message: str) -> tuple[str, str]:
+def _with_path(message: str, spec: NodeUpgradeJobSpec) -> tuple[str, str]:
     path, colon, rest = message.partition(": ")
     if colon and path.startswith("spec.") and " " not in path:
         return path, rest
-    return next((place for start, place in _PATHS.items() if message.startswith(start)), "spec"), message
+    field = kubeedge_problems(spec).get(message)
+    return f"spec.{field}" if field else "spec", message
 
 
 def _line_of(node: Node, path: str) -> int:

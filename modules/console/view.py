@@ -6,6 +6,7 @@ from typing import NamedTuple
 from beehive.api import nodeupgradejob as api
 from beehive.api.kinds import UPGRADES, JobKind, kind_of
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
+from beehive.api.reasons import ReasonCode
 from modules.console.output import aligned, cut, parse_time, relative
 from modules.taskmanager.cloud.plan.summary import step_of
 
@@ -102,7 +103,7 @@ def bar(status: JobStatus, tolerated: int, seconds: float, size: int = _BAR) -> 
 def summary(job: NodeUpgradeJob, seconds: float) -> str:
     """Return the final sentence, which counts the nodes by outcome."""
     status = job.status
-    rolled_back = sum(one.reason_code == "RolledBack" for one in status.node_status or ())
+    rolled_back = sum(one.reason_code == ReasonCode.ROLLED_BACK for one in status.node_status or ())
     rolled_back = rolled_back if job.spec.rollback is None else 0  # A rollback that was reverted has failed.
     counts = (
         (status.successful, outcome_of(job)), (rolled_back, "rolled back"), (status.failed - rolled_back, "failed"),
@@ -113,31 +114,37 @@ def summary(job: NodeUpgradeJob, seconds: float) -> str:
     return f" Done in {seconds:.1f} s: {parts or 'nothing to do'}. Job {job.metadata.name} is {phase}."
 
 
-_MESSAGES = {
-    "AlreadyAtVersion": "already at the version",
-    "Deferred": "deferred",
-    "Unchanged": "already has these settings",
-    "Newer": "runs a newer version; allowDowngrade is false",
-    "NotFound": "the Node does not exist",
-    "NotAnEdgeNode": "the Node is not an edge node",
-    "NotReady": "the Node is not Ready",
-    "NotConnected": "not connected",
-    "BudgetExceeded": "not started: too many others failed",
-    "Aborted": "stopped because the job was aborted",
-    "Rejected": "the host administrator rejected it",
-    "ConfirmationExpired": "the host administrator did not respond in time",
-    "TimedOut": "no report before the deadline",
-    "RolledBack": "rolled back",
-    "RollbackFailed": "the rollback failed too; this host needs attention",
-    "CordonFailed": "could not be cordoned",
-    "Verifying": "verifying its Node",
-    "RollbackRequested": "rollback requested",
-    "RollingBack": "rolling back",
-    "NodeUnhealthy": "the Node is not healthy",
-    "WaitingConfirmation": "waiting for confirmation",
-    "QuorumAtRisk": "waiting, because etcd needs it for its quorum",
+_MESSAGES: dict[str, str] = {
+    ReasonCode.ALREADY_AT_VERSION: "already at the version",
+    ReasonCode.DEFERRED: "deferred",
+    ReasonCode.UNCHANGED: "already has these settings",
+    ReasonCode.NEWER: "runs a newer version; allowDowngrade is false",
+    ReasonCode.NOT_FOUND: "the Node does not exist",
+    ReasonCode.NOT_AN_EDGE_NODE: "the Node is not an edge node",
+    ReasonCode.NOT_READY: "the Node is not Ready",
+    ReasonCode.NOT_CONNECTED: "not connected",
+    ReasonCode.BUDGET_EXCEEDED: "not started: too many others failed",
+    ReasonCode.ABORTED: "stopped because the job was aborted",
+    ReasonCode.REJECTED: "the host administrator rejected it",
+    ReasonCode.CONFIRMATION_EXPIRED: "the host administrator did not respond in time",
+    ReasonCode.TIMED_OUT: "no report before the deadline",
+    ReasonCode.ROLLED_BACK: "rolled back",
+    ReasonCode.ROLLBACK_FAILED: "the rollback failed too; this host needs attention",
+    ReasonCode.CORDON_FAILED: "could not be cordoned",
+    ReasonCode.VERIFYING: "verifying its Node",
+    ReasonCode.ROLLBACK_REQUESTED: "rollback requested",
+    ReasonCode.ROLLING_BACK: "rolling back",
+    ReasonCode.NODE_UNHEALTHY: "the Node is not healthy",
+    ReasonCode.WAITING_CONFIRMATION: "waiting for confirmation",
+    ReasonCode.QUORUM_AT_RISK: "waiting, because etcd needs it for its quorum",
 }
-_PREFIXED = ("Deferred", "RolledBack", "Verifying", "RollbackRequested", "RollingBack")
+_PREFIXED = (
+    ReasonCode.DEFERRED,
+    ReasonCode.ROLLED_BACK,
+    ReasonCode.VERIFYING,
+    ReasonCode.ROLLBACK_REQUESTED,
+    ReasonCode.ROLLING_BACK,
+)
 """The codes whose entries hold only a cause or a remark, so that the message must also say what is happening."""
 
 

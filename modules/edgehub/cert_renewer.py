@@ -63,7 +63,7 @@ class CertificateRenewer:
                 pause = self._until_due()
                 delays = doubling(_FIRST_DELAY, _MAX_DELAY)
             except BeehiveError as problem:
-                self._log_failure(str(problem))
+                self._log_failure(problem)
                 pause = next(delays) * (0.5 + self._environment.random() / 2)
             await self._sleep(pause)
 
@@ -78,12 +78,13 @@ class CertificateRenewer:
             async with asyncio.timeout(seconds):
                 await self._changed.wait()
 
-    def _log_failure(self, problem: str) -> None:
-        if not problem.startswith("there is no"):  # The connect loop already reports a host that has not joined.
-            if problem != self.problem:
-                log.warning("%s", problem)
-            self.problem = problem
-            self._counters["renewal_failures"] += 1
+    def _log_failure(self, error: BeehiveError) -> None:
+        if isinstance(error, identity.NotJoinedError):  # The connect loop already reports that.
+            return
+        if str(error) != self.problem:
+            log.warning("%s", error)
+        self.problem = str(error)
+        self._counters["renewal_failures"] += 1
 
     async def _do(self, what: Action, about: About) -> None:
         errors = []

@@ -34,12 +34,16 @@ class About(Struct, frozen=True, omit_defaults=True):
     """The start of the first certificate's validity, as the join time by the cloud's clock. 0.0 if not recorded."""
 
 
+class NotJoinedError(UnavailableError):
+    """The host has no identity yet."""
+
+
 def read(directory: Path) -> About:
     """Read `identity.json`. Raises UnavailableError if it is missing or invalid."""
     try:
         return msgspec.json.decode((directory / ABOUT).read_bytes(), type=About)
     except FileNotFoundError:
-        raise UnavailableError(f"there is no {directory / ABOUT}: run `beehive edge join` on this host") from None
+        raise NotJoinedError(f"there is no {directory / ABOUT}: run `beehive edge join` on this host") from None
     except (OSError, msgspec.MsgspecError, ValueError) as error:
         raise UnavailableError(f"the identity in {directory} cannot be used: {error}") from None
 
@@ -63,7 +67,7 @@ def load(directory: Path, now: float | None = None, ca_file: str = "") -> tuple[
         context = trust.client_context([directory / CA])
         context.load_cert_chain(directory / PAIR)
     except FileNotFoundError as error:
-        raise UnavailableError(
+        raise NotJoinedError(
             f"there is no {error.filename or directory}: run `beehive edge join` on this host"
         ) from None
     except (OSError, ssl.SSLError) as error:

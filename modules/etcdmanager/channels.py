@@ -32,12 +32,16 @@ _OPTIONS = (
 class EtcdError(Exception):
     """A call that etcd rejected or that failed in transit."""
 
-    def __init__(self, url: str, kind: str, message: str, *, timed_out: bool = False, ours: bool = False) -> None:
+    def __init__(
+        self, url: str, kind: str, message: str, *, timed_out: bool = False, ours: bool = False, details: str = ""
+    ) -> None:
         super().__init__(f"{url}: {message}")
         self.url = url
         self.kind = kind
         """The error class, which is one of the constants in `errors.py`."""
         self.message = message
+        self.details = details
+        """The text from gRPC or etcd, which have no codes for what `errors.py` tells apart."""
         self.timed_out = timed_out
         self.ours = ours
         """True if nothing was sent because the address or the certificate files are invalid."""
@@ -84,7 +88,7 @@ class Channels:
             timed_out = code == "DEADLINE_EXCEEDED"
             message = f"did not respond in {seconds:g} s" if timed_out else describe_error(code, details)
             raise EtcdError(
-                url, UNKNOWN if timed_out else meaning(code, details), message, timed_out=timed_out
+                url, UNKNOWN if timed_out else meaning(code, details), message, timed_out=timed_out, details=details
             ) from None
 
     def _channel(self, url: str) -> grpc.aio.Channel:

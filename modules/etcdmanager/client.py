@@ -17,7 +17,7 @@ from beehive.errors import RejectedError, UnavailableError
 from modules.etcdmanager import debugvars
 from modules.etcdmanager.channels import Channels, EtcdError
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.errors import RETRY
+from modules.etcdmanager.errors import RETRY, is_from_learner, is_port_closed
 from modules.etcdmanager.progress import PREFIX
 from modules.etcdmanager.snapshot import BUSY, SILENT, STARTING, ClusterSnapshot, Member, Probe, facts, probe_problem
 from modules.etcdmanager.tls_diagnosis import OPEN_AND_SILENT, explain
@@ -214,14 +214,14 @@ class EtcdClient:
         try:
             await self.channels.call(url, rpc.ClusterStub, "MemberList", rpc.MemberListRequest(), rest * 0.5)
         except EtcdError as error:
-            if "not supported for learner" not in error.message:
+            if not is_from_learner(error.details):
                 silent = await explain(url, self._config, rest * 0.35) == OPEN_AND_SILENT
                 return (STARTING, f"{late}; {OPEN_AND_SILENT}") if silent else (SILENT, late)
         return BUSY, f"{late}, but it responds to other requests, so it is busy"
 
     async def _describe_problem(self, url: str, error: EtcdError) -> str:
         """Describe the error. Use a TLS handshake to distinguish three causes that gRPC reports with the same text."""
-        if error.ours or error.timed_out or error.message == "connection refused":
+        if error.ours or error.timed_out or is_port_closed(error.details):
             return error.message
         try:
             return await explain(url, self._config, self._seconds / 2) or error.message

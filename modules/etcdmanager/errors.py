@@ -52,10 +52,20 @@ def meaning(code: str, details: str) -> str:
     return _CODES.get(code, UNKNOWN)
 
 
+def is_port_closed(details: str) -> bool:
+    """Return whether gRPC's text says that nothing listens at the address."""
+    return "Connection refused" in details
+
+
+def is_from_learner(details: str) -> bool:
+    """Return whether etcd's text says that a learner has declined the call."""
+    return "not supported for learner" in details
+
+
 def describe_error(code: str, details: str) -> str:
     """Return a short one-line description, omitting the details that vary between calls where possible."""
     plain = " ".join(details.split())
-    if "Connection refused" in plain:
+    if is_port_closed(details):
         return "connection refused"
     if code == "UNAVAILABLE" and "Socket closed" in plain:
         return "the connection was closed immediately; write https:// if the member uses TLS"

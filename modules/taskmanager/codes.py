@@ -1,4 +1,4 @@
-"""Reason codes, the phase that each implies, and which of them a node may report.
+"""Short names for the reason codes, and the groups of them by which the task manager decides.
 
 A node's report is untrusted input. It may not use the controller's codes, and its text is cut to the schema's limits,
 so that no report can make a job's status impossible to write.
@@ -7,36 +7,58 @@ so that no report can make a job's status impossible to write.
 import re
 
 from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, SKIPPED, SUCCESSFUL
+from beehive.api.reasons import ReasonCode
 from beehive.text import shortened
 
-ABORTED, ALREADY_AT_VERSION, NEWER, REJECTED = "Aborted", "AlreadyAtVersion", "Newer", "Rejected"
-NOT_FOUND, NOT_AN_EDGE_NODE = "NotFound", "NotAnEdgeNode"
-NOT_CONNECTED, NOT_READY = "NotConnected", "NotReady"
-BUDGET_EXCEEDED, CORDON_FAILED, TIMED_OUT = "BudgetExceeded", "CordonFailed", "TimedOut"
-WAITING, QUORUM_AT_RISK = "WaitingConfirmation", "QuorumAtRisk"
-DUPLICATE_IDENTITY, NO_LONGER_SELECTED = "DuplicateIdentity", "NoLongerSelected"
-DRAIN_FAILED, VERSION_SKEW = "DrainFailed", "VersionSkew"
-NO_SUCH_TARGET, AGENT_TOO_OLD = "NoSuchTarget", "AgentTooOld"
-NODE_HELD, CHANGED_BY_HAND = "NodeHeld", "ChangedByHand"
-UNCHANGED, PULL_SECRET_UNUSABLE = "Unchanged", "PullSecretUnusable"
-REBOOT_NOT_ALLOWED, REBOOT_NOT_REQUIRED, REBOOT_FAILED = "RebootNotAllowed", "RebootNotRequired", "RebootFailed"
-HOOK_FAILED = "HookFailed"
-CONTROL_PLANE_HALTED, CONTROL_PLANE_KEPT = "ControlPlaneHalted", "ControlPlaneKept"
+ABORTED = ReasonCode.ABORTED
+ALREADY_AT_VERSION = ReasonCode.ALREADY_AT_VERSION
+NEWER = ReasonCode.NEWER
+REJECTED = ReasonCode.REJECTED
+NOT_FOUND = ReasonCode.NOT_FOUND
+NOT_AN_EDGE_NODE = ReasonCode.NOT_AN_EDGE_NODE
+NOT_CONNECTED = ReasonCode.NOT_CONNECTED
+NOT_READY = ReasonCode.NOT_READY
+BUDGET_EXCEEDED = ReasonCode.BUDGET_EXCEEDED
+CORDON_FAILED = ReasonCode.CORDON_FAILED
+TIMED_OUT = ReasonCode.TIMED_OUT
+WAITING = ReasonCode.WAITING_CONFIRMATION
+QUORUM_AT_RISK = ReasonCode.QUORUM_AT_RISK
+DUPLICATE_IDENTITY = ReasonCode.DUPLICATE_IDENTITY
+NO_LONGER_SELECTED = ReasonCode.NO_LONGER_SELECTED
+DRAIN_FAILED = ReasonCode.DRAIN_FAILED
+VERSION_SKEW = ReasonCode.VERSION_SKEW
+NO_SUCH_TARGET = ReasonCode.NO_SUCH_TARGET
+AGENT_TOO_OLD = ReasonCode.AGENT_TOO_OLD
+NODE_HELD = ReasonCode.NODE_HELD
+CHANGED_BY_HAND = ReasonCode.CHANGED_BY_HAND
+UNCHANGED = ReasonCode.UNCHANGED
+PULL_SECRET_UNUSABLE = ReasonCode.PULL_SECRET_UNUSABLE
+REBOOT_NOT_ALLOWED = ReasonCode.REBOOT_NOT_ALLOWED
+REBOOT_NOT_REQUIRED = ReasonCode.REBOOT_NOT_REQUIRED
+REBOOT_FAILED = ReasonCode.REBOOT_FAILED
+HOOK_FAILED = ReasonCode.HOOK_FAILED
+CONTROL_PLANE_HALTED = ReasonCode.CONTROL_PLANE_HALTED
+CONTROL_PLANE_KEPT = ReasonCode.CONTROL_PLANE_KEPT
 NOT_UNDONE = frozenset({HOOK_FAILED, CONTROL_PLANE_HALTED})
 """The codes with which `Upgrade` fails when no rollback follows."""
-DEFERRED = "Deferred"
+DEFERRED = ReasonCode.DEFERRED
 """The code of a Pending entry whose host has a hook that said "not now". The host reports it as Busy with a delay."""
-BUSY = "Busy"
+BUSY = ReasonCode.BUSY
 """The code of a Pending entry whose node is busy with another attempt. The entry's `reason` names that attempt."""
-CANCELLING = "Cancelling"
+CANCELLING = ReasonCode.CANCELLING
 """The code of a Pending entry whose node is still working on it after a requeue, and has been told to stop."""
-UNEXPLAINED = "Unexplained"
+UNEXPLAINED = ReasonCode.UNEXPLAINED
 """The code for a final report with an invalid reason code or a version other than the job's."""
-VERIFYING, ROLLBACK_REQUESTED, ROLLING_BACK = "Verifying", "RollbackRequested", "RollingBack"
+VERIFYING = ReasonCode.VERIFYING
+ROLLBACK_REQUESTED = ReasonCode.ROLLBACK_REQUESTED
+ROLLING_BACK = ReasonCode.ROLLING_BACK
 AFTER_SUCCESS = frozenset({VERIFYING, ROLLBACK_REQUESTED, ROLLING_BACK})
 """The codes of an entry whose host has reported success, and whose result depends on the verification of its Node."""
-NODE_UNHEALTHY, ROLLBACK_UNSUPPORTED = "NodeUnhealthy", "RollbackUnsupported"
-INVALID, NOTHING_SELECTED = "Invalid", "NothingSelected"
+NODE_UNHEALTHY = ReasonCode.NODE_UNHEALTHY
+ROLLBACK_UNSUPPORTED = ReasonCode.ROLLBACK_UNSUPPORTED
+INVALID = "Invalid"
+NOTHING_SELECTED = "NothingSelected"
+"""These two are reasons of a whole job, and never of a node."""
 
 RETRIED = frozenset(
     {
@@ -60,10 +82,20 @@ _SKIPS = frozenset(
 )
 _FAILURES = frozenset(
     {
-        "CheckFailed", "WaitingConfirmationFailed", "BackUpFailed", "UpgradeFailed", "ConfirmationExpired",
-        "Interrupted", "RolledBack", "RollbackFailed", "PullFailed", REBOOT_FAILED, *NOT_UNDONE, UNEXPLAINED,
+        ReasonCode.CHECK_FAILED,
+        ReasonCode.WAITING_CONFIRMATION_FAILED,
+        ReasonCode.BACK_UP_FAILED,
+        ReasonCode.UPGRADE_FAILED,
+        ReasonCode.CONFIRMATION_EXPIRED,
+        ReasonCode.INTERRUPTED,
+        ReasonCode.ROLLED_BACK,
+        ReasonCode.ROLLBACK_FAILED,
+        ReasonCode.PULL_FAILED,
+        REBOOT_FAILED,
+        *NOT_UNDONE,
+        UNEXPLAINED,
     }
-)  # fmt: skip
+)
 _CONTROLLERS = frozenset(
     {
         NOT_FOUND,
@@ -141,7 +173,7 @@ def explain(phase: str, code: str, version: str) -> str:
     return _MESSAGES.get(code, code).format(version=version)
 
 
-_MESSAGES = {
+_MESSAGES: dict[str, str] = {
     ABORTED: "the job was aborted before the upgrade began",
     ALREADY_AT_VERSION: "already at {version}",
     REBOOT_NOT_ALLOWED: "its host does not allow reboots; set upgrader.allowReboot there",

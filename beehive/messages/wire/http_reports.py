@@ -12,6 +12,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, ActionResult
+from beehive.api.reasons import ReasonCode
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError
 from beehive.messages.tasks import TaskReport
@@ -129,8 +130,8 @@ def _result(action: str, good: bool, reason: str, time: str) -> ActionResult:
 
 _RESULTS_BY_STATUS: dict[str, tuple[str, tuple[tuple[str, bool], ...], str]] = {
     "upgrade_success": ("", ((UPGRADE, True),), "to_version"),
-    "upgrade_failed_rollback_success": ("RolledBack", ((UPGRADE, False), (ROLL_BACK, True)), "from_version"),
-    "upgrade_failed_rollback_failed": ("RollbackFailed", ((UPGRADE, False), (ROLL_BACK, False)), ""),
+    "upgrade_failed_rollback_success": (ReasonCode.ROLLED_BACK, ((UPGRADE, False), (ROLL_BACK, True)), "from_version"),
+    "upgrade_failed_rollback_failed": (ReasonCode.ROLLBACK_FAILED, ((UPGRADE, False), (ROLL_BACK, False)), ""),
 }
 """By Status: the reason code, the implied action results, and the field that holds the running version. KubeEdge swaps
 the last two statuses.

@@ -16,6 +16,7 @@ from beehive.api.nodeupgradejob import (
     WAITING_CONFIRMATION,
     ActionResult,
 )
+from beehive.api.reasons import ReasonCode
 from beehive.errors import RejectedError
 from beehive.messages.tasks import StartTask, TaskReport, TaskSpec
 from beehive.messages.wire.frame import decoded
@@ -175,14 +176,14 @@ def legacy_report(content: Raw, task: Task) -> TaskReport:
     )
 
 
-BUSY, ALREADY_AT_VERSION = "Busy", "AlreadyAtVersion"
+BUSY, ALREADY_AT_VERSION = ReasonCode.BUSY.value, ReasonCode.ALREADY_AT_VERSION.value
 _GOES_ON = (None, None)
 CODES: dict[str, tuple[str | None, str | None]] = {
-    CHECK: ("CheckFailed", None),
-    WAITING_CONFIRMATION: ("Rejected", None),
-    BACK_UP: ("BackUpFailed", None),
+    CHECK: (ReasonCode.CHECK_FAILED, None),
+    WAITING_CONFIRMATION: (ReasonCode.REJECTED, None),
+    BACK_UP: (ReasonCode.BACK_UP_FAILED, None),
     UPGRADE: (None, ""),
-    ROLL_BACK: ("RollbackFailed", "RolledBack"),
+    ROLL_BACK: (ReasonCode.ROLLBACK_FAILED, ReasonCode.ROLLED_BACK),
 }
 """By action, the reason code after failure and after success. None means that KubeEdge's flow continues."""
 _SPEC = msgspec.json.Decoder(Spec)

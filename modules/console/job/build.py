@@ -58,7 +58,7 @@ def job_of(result: Manifest) -> NodeUpgradeJob:
     except msgspec.ValidationError as error:
         text, _, place = str(error).partition(" - at `$")
         raise RejectedError(problems_text(name, [f"spec{place.strip('`')}: {text}"])) from None
-    problems = [with_version_hint(one, job.spec.version) for one in creation_problems(job.spec)]
+    problems = [with_version_hint(one, job.spec) for one in creation_problems(job.spec)]
     if problems:
         raise RejectedError(problems_text(name, problems))
     return job

@@ -20,7 +20,7 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJob,
     NodeUpgradeJobSpec,
 )  # fmt: skip
-from beehive.api.reasons import REASONS
+from beehive.api.reasons import REASONS, ReasonCode
 from beehive.api.tolerance import tolerance
 from beehive.api.work import summary_of, work_of
 from beehive.text import some
@@ -32,7 +32,6 @@ from modules.taskmanager.cloud.plan.summary import VERIFY, step_of
 from modules.taskmanager.codes import nodes
 
 _MAX_REMEDIES = 3
-_CHECK_FAILED = "CheckFailed"
 _IGNORED_AFTER = 30.0
 """Seconds after which a job without a status suggests that no controller is running."""
 
@@ -172,7 +171,7 @@ def _end(job: NodeUpgradeJob) -> Iterator[str]:
     found = {entry.reason_code for entry in status.node_status or () if entry.phase != SUCCESSFUL}
     if status.phase == COMPLETED and not status.successful:
         yield f"No node was {'changed' if work_of(job.spec) else outcome_of(job)}."
-    if failed and _CHECK_FAILED not in found:  # that code's remedy says when a retry cannot help
+    if failed and ReasonCode.CHECK_FAILED not in found:  # that code's remedy says when a retry cannot help
         yield _fix_advice(job)
     elif not failed and found & codes.RETRIED:
         command = retry_command(job.metadata, reference(job))

@@ -13,6 +13,7 @@ from beehive.api.inventory import running_version
 from beehive.api.node import hold_of, is_ready, ready_changed_at
 from beehive.api.noderollout import NodeRollout, RolloutStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_records import reason_of
 from beehive.api.version import is_newer, same
 from modules.rollout.plan.changes import Version
@@ -41,8 +42,8 @@ PENDING_STATES = (DUE, QUEUED, OFFLINE, RETURNED)
 SKIPPED_STATES = (CHANGED, DECLINED, HELD, NEWER, NO_TARGET)
 STARTED_STATES = (UPDATED, IN_PROGRESS, FAILED, CHANGED, RETURNED)
 """The states of the nodes that use up the size of their stage."""
-_OFFLINE_CODES = ("NotConnected", "NotReady")
-_PASSING_CODES = ("Aborted", "BudgetExceeded", "NodeHeld")
+_OFFLINE_CODES = (ReasonCode.NOT_CONNECTED, ReasonCode.NOT_READY)
+_PASSING_CODES = (ReasonCode.ABORTED, ReasonCode.BUDGET_EXCEEDED, ReasonCode.NODE_HELD)
 """The codes of a skip that says nothing about the node's next turn."""
 
 
@@ -253,10 +254,10 @@ class Snapshot:
             return DUE if self.is_available(name) else OFFLINE
         shown = running_version(seen.node, self.template.target)
         is_allowed = self.template.allow_downgrade or self.may_return(name)
-        lasts = {
-            "AlreadyAtVersion": same(shown, self.status.version),
-            "Newer": is_newer(shown, self.status.version) and not is_allowed,
-            "NoSuchTarget": False,
+        lasts: dict[str, bool] = {
+            ReasonCode.ALREADY_AT_VERSION: same(shown, self.status.version),
+            ReasonCode.NEWER: is_newer(shown, self.status.version) and not is_allowed,
+            ReasonCode.NO_SUCH_TARGET: False,
         }
         return DECLINED if lasts.get(code, code not in _PASSING_CODES) else DUE
 

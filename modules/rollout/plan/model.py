@@ -18,7 +18,7 @@ NODES_NOT_RETURNED, RESTORED = "NodesNotReturned", "Held"
 HELD = frozenset({NO_NODE_UPGRADED, CHECK_UNAVAILABLE, JOB_REJECTED, NODES_NOT_RETURNED, RESTORED})
 """The reasons that may need an operator, although nothing has failed."""
 # The reasons for which a revision stops.
-TOO_MANY_FAILURES, NODES_UNHEALTHY, CHECK_FAILED = "TooManyFailures", "NodesUnhealthy", "CheckFailed"
+TOO_MANY_FAILURES, NODES_UNHEALTHY = "TooManyFailures", "NodesUnhealthy"
 JOB_ABORTED, JOB_INVALID, UNDONE = "JobAborted", "JobInvalid", "Undone"
 NODES_CHANGED = "NodesChangedByHand"
 # The reasons with which a rollback ends.

@@ -22,7 +22,7 @@ from modules.rollout.plan.prefetch import plan_prefetch
 from modules.rollout.plan.pruning import find_prunable
 from modules.rollout.plan.revision import find_unrecorded_version, update_status
 
-_ROLLED_BACK_FOR = (model.TOO_MANY_FAILURES, model.NODES_UNHEALTHY, model.CHECK_FAILED)
+_ROLLED_BACK_FOR = (model.TOO_MANY_FAILURES, model.NODES_UNHEALTHY, api.CHECK_FAILED)
 """The failures that say something about the version, unlike what a person did to a job or to a node."""
 
 

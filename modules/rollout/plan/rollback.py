@@ -17,6 +17,7 @@ from beehive.api.kubeadm import NO_WAY_BACK
 from beehive.api.node import hold_of, is_ready
 from beehive.api.noderollout import ROLLBACK_STAGE
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec, Rollback
+from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_records import reason_of
 from beehive.api.version import is_version, same
 from beehive.api.warnings import listed
@@ -96,8 +97,8 @@ def _find_failed_try(snapshot: Snapshot, name: str) -> str:
     """Return why this attempt's rollback of the node has failed or was skipped, or an empty string."""
     record, found = snapshot.nodes[name].record, snapshot.find_unstarted(name)
     if found and found.owned.stage == ROLLBACK_STAGE and found.entry.phase != job_api.PENDING:
-        is_passing = found.entry.reason_code in ("NotConnected", "NodeHeld") or (
-            found.entry.reason_code == "Aborted" and found.owned.stopped
+        is_passing = found.entry.reason_code in (ReasonCode.NOT_CONNECTED, ReasonCode.NODE_HELD) or (
+            found.entry.reason_code == ReasonCode.ABORTED and found.owned.stopped
         )
         return "" if is_passing else reason_of(found.entry)
     if record and record.rollback and record.result not in ("", installation.SUCCEEDED):
@@ -116,7 +117,7 @@ def _is_silent(snapshot: Snapshot, name: str) -> bool:
     record = snapshot.nodes[name].record
     if record is None or record.rollback or name in snapshot.observed.online:
         return False
-    return snapshot.is_of_revision(record) and (not record.result or record.reason.startswith("TimedOut"))
+    return snapshot.is_of_revision(record) and (not record.result or record.reason_code == ReasonCode.TIMED_OUT)
 
 
 def _explain_others(snapshot: Snapshot) -> str:

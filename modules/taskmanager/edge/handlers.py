@@ -6,6 +6,7 @@ from typing import Any
 import msgspec
 
 from beehive.api.nodeupgradejob import CHECK, WAITING_CONFIRMATION
+from beehive.api.reasons import ReasonCode
 from beehive.message import Message
 from beehive.messages.host import ConfirmationGiven, StepDone, StepProgress
 from beehive.messages.tasks import CancelTask, RejectTask, ReportAck, RollBackTask, StartTask, TaskReport, TaskSpec
@@ -26,7 +27,7 @@ from modules.taskmanager.edge.state_machine import (
     with_result,
 )
 
-CONFIRMATION_EXPIRED = "ConfirmationExpired"
+CONFIRMATION_EXPIRED = ReasonCode.CONFIRMATION_EXPIRED
 _replace = msgspec.structs.replace
 
 
@@ -152,7 +153,7 @@ def _reject(record: Record, task: RejectTask, now: Moment, policy: Policy) -> De
         job=task.job, uid=task.uid, attempt=task.attempt, spec=TaskSpec(version="", image=""), revision=revision
     )
     reason = f"the agent does not understand the task: {task.reason}; nothing was changed"
-    return end_other(record, with_result(attempt, CHECK, False, reason, now), "CheckFailed", reason)
+    return end_other(record, with_result(attempt, CHECK, False, reason, now), ReasonCode.CHECK_FAILED, reason)
 
 
 def _repeat_report(record: Record, job: str, uid: str, attempt: int) -> Decision:

@@ -13,6 +13,7 @@ The first case that applies decides:
 import msgspec
 
 from beehive.api.nodeupgradejob import ROLL_BACK, UPGRADE, WAITING_CONFIRMATION
+from beehive.api.reasons import ReasonCode
 from beehive.api.version import same
 from beehive.message import Command
 from beehive.messages.host import ObservedState, StepDone, StopStep, WatchStep
@@ -29,7 +30,7 @@ from modules.taskmanager.edge.state_machine import (
     with_result,
 )
 
-INTERRUPTED = "Interrupted"
+INTERRUPTED = ReasonCode.INTERRUPTED
 _replace = msgspec.structs.replace
 
 

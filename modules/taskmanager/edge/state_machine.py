@@ -10,6 +10,7 @@ import msgspec
 
 from beehive.api.kinds import kind_of_work
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE, WAITING_CONFIRMATION, ActionResult
+from beehive.api.reasons import ReasonCode
 from beehive.api.version import same
 from beehive.api.work import PULL
 from beehive.environment import rfc3339
@@ -38,13 +39,13 @@ REPLACING_STEPS = (UPGRADE, ROLL_BACK)
 LEGACY_ATTEMPT = -1
 """The attempt number of a task from an upstream CloudCore, which has no attempts or leases."""
 
-ROLLED_BACK, ROLLBACK_FAILED = "RolledBack", "RollbackFailed"
+ROLLED_BACK, ROLLBACK_FAILED = ReasonCode.ROLLED_BACK, ReasonCode.ROLLBACK_FAILED
 _NOT_FAILURES = (codes.ALREADY_AT_VERSION, codes.NEWER, codes.UNCHANGED, codes.REBOOT_NOT_REQUIRED)
 _FAILED: Mapping[str, str] = {
-    CHECK: "CheckFailed",
+    CHECK: ReasonCode.CHECK_FAILED,
     WAITING_CONFIRMATION: codes.REJECTED,
-    BACK_UP: "BackUpFailed",
-    PULL: "PullFailed",
+    BACK_UP: ReasonCode.BACK_UP_FAILED,
+    PULL: ReasonCode.PULL_FAILED,
 }
 _MAX_LEASE = 366 * 86400.0
 _MAX_FAULT_LENGTH = 120

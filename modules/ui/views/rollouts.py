@@ -16,7 +16,7 @@ from modules.console.output import parse_time, serialized
 from modules.console.rollout import render
 from modules.console.rollout.actions import advice
 from modules.rollout.plan.jobs import owned_jobs
-from modules.rollout.plan.model import CHECK_FAILED, CHECK_UNAVAILABLE
+from modules.rollout.plan.model import CHECK_UNAVAILABLE
 from modules.ui.cluster import Snapshot
 from modules.ui.views import Parts
 from modules.ui.views.jobs import job_row
@@ -123,8 +123,7 @@ def _check_state(rollout: NodeRollout, row: StageStatus, check: Check) -> str:
     """Derive a check's state from the stage's, because the status names only a check that has failed."""
     failure = rollout.status.failure
     if failure and failure.stage == row.name:
-        has_failed = failure.reason == CHECK_FAILED and failure.message.startswith(f"check {check.name} ")
-        return "Failed" if has_failed else "Stopped"
+        return "Failed" if failure.is_of_check(check.name) else "Stopped"
     if row.phase in (api.SOAKING, api.AWAITING_APPROVAL):
         return "Unavailable" if rollout.status.reason == CHECK_UNAVAILABLE else "Running"
     return "Passed" if row.phase == api.PASSED else "Pending"

@@ -51,4 +51,4 @@ def count_prefetched(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> int |
 def failed_prefetches(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> list[NodeEntry]:
     """Return the Pending entries that show why their prefetch failed."""
     pending = (entry for entry in entries if entry.phase == PENDING) if prefetches(job) else ()
-    return [entry for entry in pending if entry.prefetch == PREFETCH_FAILED and entry.reason.startswith(_FAILED)]
+    return [entry for entry in pending if entry.prefetch == PREFETCH_FAILED and entry.reason and not entry.reason_code]

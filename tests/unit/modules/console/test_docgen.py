@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 import yaml
 
-from beehive.api.reasons import NONE, OTHER, REASONS, bounded
+from beehive.api.reasons import NONE, OTHER, REASONS, ReasonCode, bounded
 from beehive.metrics import CORE_METRICS
 from beehive.module_metrics import COUNTER, HISTOGRAM, Metric
 from modules.registry import MODULES
@@ -34,8 +34,14 @@ def words(path: Path) -> set[str]:
     return {text for text in texts if re.fullmatch(r"([A-Z][a-z]+){1,5}", text)}
 
 
+def members(source: str) -> set[str]:
+    return {ReasonCode[name] for name in re.findall(r"\bReasonCode\.([A-Z_]+)", source)}
+
+
 def test_every_reason_code_has_meaning_and_remedy() -> None:
-    known = words(TOP / "modules/taskmanager/codes.py") - OF_JOBS
+    path = TOP / "modules/taskmanager/codes.py"
+    assert words(path) == OF_JOBS, "a node's code is declared outside ReasonCode"
+    known = members(path.read_text(encoding="utf-8"))
     assert "RolledBack" in known
     assert known - REASONS.keys() == set()
     assert REASONS.keys() - known == set(), "a meaning for a code that nobody gives"
@@ -46,7 +52,7 @@ def test_host_reason_codes_are_documented() -> None:
     given: set[str] = set()
     for path in (*(TOP / "modules/upgrader").rglob("*.py"), TOP / "modules/taskmanager/edge/state_machine.py"):
         text = path.read_text(encoding="utf-8")
-        given |= set(re.findall(r'(?:code=|CheckFailure\(|ROLLED_BACK\b.*= )"([A-Z]\w+)"', text))
+        given |= members(text) | set(re.findall(r'(?:code=|CheckFailure\(|ROLLED_BACK\b.*= )"([A-Z]\w+)"', text))
     assert {"CheckFailed", "Busy", "Aborted"} <= given
     assert given - REASONS.keys() == set()
 
