@@ -11,6 +11,7 @@ import anyio.abc
 import anyio.to_thread
 
 from beehive.api.nodeupgradejob import ROLL_BACK
+from beehive.api.reasons import ReasonCode
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.message import Envelope
@@ -186,7 +187,7 @@ class Upgrader:
             self._next = task
         else:
             reason = f"job {current.job}, attempt {current.attempt}, step {current.step}"
-            endpoint.publish(step_done(task, Outcome(False, code="Busy", reason=reason)))
+            endpoint.publish(step_done(task, Outcome(False, code=ReasonCode.BUSY, reason=reason)))
 
     async def _steps(self, endpoint: Endpoint, task: Task, scope: anyio.CancelScope) -> None:
         await self._prefetcher.stopped()
@@ -206,7 +207,7 @@ class Upgrader:
             if done is None and not endpoint.inbox.closed:
                 done = await runner.stopped()
         except NoSuchTargetError as error:
-            done = step_done(task, Outcome(False, code="NoSuchTarget", reason=error.reason))
+            done = step_done(task, Outcome(False, code=ReasonCode.NO_SUCH_TARGET, reason=error.reason))
         finally:
             self._task = self._running = None
         if done is not None:

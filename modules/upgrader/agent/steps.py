@@ -10,6 +10,7 @@ import anyio.to_thread
 from msgspec.structs import asdict, replace
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, WAITING_CONFIRMATION
+from beehive.api.reasons import ReasonCode
 from beehive.api.work import PULL
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
@@ -58,9 +59,9 @@ class StepRunner:
             if outcome.ok and task.step == CHECK:
                 outcome = replace(outcome, wait_seconds=outcome.wait_seconds + self._silence(kind))
         except DeferredError as deferral:
-            outcome = Outcome(ok=False, code="Busy", reason=deferral.line, wait_seconds=RETRY_SECONDS)
+            outcome = Outcome(ok=False, code=ReasonCode.BUSY, reason=deferral.line, wait_seconds=RETRY_SECONDS)
         except Busy as error:
-            outcome = Outcome(ok=False, code="Busy", reason=error.holder.describe(self._step.now()))
+            outcome = Outcome(ok=False, code=ReasonCode.BUSY, reason=error.holder.describe(self._step.now()))
         except ExplainedError as error:
             outcome = replace(_failed(error.reason, task), log=log_excerpt(error.lines))
         except (RejectedError, UnavailableError, OSError) as error:
@@ -101,7 +102,7 @@ class StepRunner:
         )
         if decision.confirmed:
             return Outcome()
-        return Outcome(False, "Rejected", decision.reason or "rejected by the host's administrator")
+        return Outcome(False, ReasonCode.REJECTED, decision.reason or "rejected by the host's administrator")
 
     def notify_decision(self) -> None:
         """Wake the waiting step to check for the administrator's decision."""
@@ -114,7 +115,7 @@ class StepRunner:
         if waiting and (waiting.uid, waiting.attempt) == (task.uid, task.attempt):
             with contextlib.suppress(OSError):
                 confirmation.stop_waiting(self._host.files, layout)
-        return step_done(task, Outcome(False, code="Aborted", reason="stopped because the job was cancelled"))
+        return step_done(task, Outcome(False, code=ReasonCode.ABORTED, reason="stopped because the job was cancelled"))
 
 
 def step_done(task: Task, outcome: Outcome) -> StepDone:
@@ -123,5 +124,5 @@ def step_done(task: Task, outcome: Outcome) -> StepDone:
 
 
 def _failed(text: str, task: Task) -> Outcome:
-    code = "CheckFailed" if task.step == CHECK else f"{task.step[:32]}Failed"
+    code = ReasonCode.CHECK_FAILED if task.step == CHECK else f"{task.step[:32]}Failed"
     return Outcome(ok=False, code=code, reason=text, to_version=task.spec.version)

@@ -1,5 +1,6 @@
 """Pure functions that build the result of an attempt and its message."""
 
+from beehive.api.reasons import ReasonCode
 from beehive.messages.host import AttemptResult
 from beehive.text import shortened
 from modules.upgrader.attempt.phases import UNDO, Phase
@@ -9,10 +10,10 @@ from modules.upgrader.host.names import keadm_command
 from modules.upgrader.redaction import MAX_REASON, sanitised
 
 REVERT_REASON = "the cloud found the Node unhealthy"
-ROLLED_BACK = "RolledBack"
-ROLLBACK_FAILED = "RollbackFailed"
-CONTROL_PLANE_HALTED = "ControlPlaneHalted"
-HOOK_FAILED, REBOOT_FAILED = "HookFailed", "RebootFailed"
+ROLLED_BACK = ReasonCode.ROLLED_BACK
+ROLLBACK_FAILED = ReasonCode.ROLLBACK_FAILED
+CONTROL_PLANE_HALTED = ReasonCode.CONTROL_PLANE_HALTED
+HOOK_FAILED, REBOOT_FAILED = ReasonCode.HOOK_FAILED, ReasonCode.REBOOT_FAILED
 
 
 def result_of(record: Record, installed: str, running: str = "", repair: str = "") -> AttemptResult:

@@ -5,6 +5,7 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from beehive.api.reasons import ReasonCode
 from beehive.api.version import is_newer, same
 from beehive.errors import RejectedError
 from modules.upgrader.config import Limits
@@ -12,7 +13,7 @@ from modules.upgrader.host import resources
 
 KEADM, IMAGE_KEADM = "keadm", "image-keadm"
 """The built-in providers: Beehive's keadm, and the keadm that the image contains."""
-SKIP_CODES = ("AlreadyAtVersion", "Newer")
+SKIP_CODES = (ReasonCode.ALREADY_AT_VERSION, ReasonCode.NEWER)
 """The codes of the checks that fail because the host needs no upgrade."""
 _ITEMS = ("cpu", "mem", "disk")
 _GIB = 1024**3
@@ -49,16 +50,17 @@ def check_tool(tool: str, more: Iterable[str] = ()) -> CheckFailure | None:
     if tool in known:
         return None
     return CheckFailure(
-        "CheckFailed", f"upgradeTool {tool[:64]!r} is not configured on this host; available: {', '.join(known)}"
+        ReasonCode.CHECK_FAILED,
+        f"upgradeTool {tool[:64]!r} is not configured on this host; available: {', '.join(known)}",
     )
 
 
 def check_version(installed: str, wanted: str, *, allow_downgrade: bool, running: bool = True) -> CheckFailure | None:
     """Fail the check if the wanted version is already running, or would be a downgrade that is not allowed."""
     if running and same(installed, wanted):
-        return CheckFailure("AlreadyAtVersion", f"already at {installed}")
+        return CheckFailure(ReasonCode.ALREADY_AT_VERSION, f"already at {installed}")
     if is_newer(installed, wanted) and not allow_downgrade:
-        return CheckFailure("Newer", f"{installed} is installed, newer than {wanted}; allowDowngrade is false")
+        return CheckFailure(ReasonCode.NEWER, f"{installed} is installed, newer than {wanted}; allowDowngrade is false")
     return None
 
 
@@ -68,7 +70,7 @@ def check_items(items: Sequence[str]) -> CheckFailure | None:
     if not unknown:
         return None
     return CheckFailure(
-        "CheckFailed", f"check item {unknown[0]!r} is not supported; supported items: {', '.join(_ITEMS)}"
+        ReasonCode.CHECK_FAILED, f"check item {unknown[0]!r} is not supported; supported items: {', '.join(_ITEMS)}"
     )
 
 
@@ -83,7 +85,7 @@ def check_load(measured: Mapping[str, float], limits: Limits) -> CheckFailure | 
         for what, percent in measured.items()
         if percent > allowed[what.partition(" ")[0]]
     ]
-    return CheckFailure("CheckFailed", "; ".join(over)) if over else None
+    return CheckFailure(ReasonCode.CHECK_FAILED, "; ".join(over)) if over else None
 
 
 def check_disk_space(disk_space: Sequence[DiskSpace]) -> CheckFailure | None:
@@ -96,7 +98,7 @@ def check_disk_space(disk_space: Sequence[DiskSpace]) -> CheckFailure | None:
             text = (
                 f"disk: {space.free / unit:.1f} {name} free on {space.path}, {needed / unit:.1f} {name} needed: {parts}"
             )
-            return CheckFailure("CheckFailed", text)
+            return CheckFailure(ReasonCode.CHECK_FAILED, text)
     return None
 
 

@@ -5,6 +5,7 @@ import contextlib
 import anyio.to_thread
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
+from beehive.api.reasons import ReasonCode
 from beehive.api.work import ConfigUpdate
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.host import AttemptResult
@@ -58,7 +59,7 @@ async def _check(step: Step) -> Outcome:
     await anyio.to_thread.run_sync(step.require_decided)
     changes, note = await anyio.to_thread.run_sync(_find_changes, host, step.task.spec)
     if not changes:
-        return Outcome(False, "Unchanged", "the configuration already has these values")
+        return Outcome(False, ReasonCode.UNCHANGED, "the configuration already has these values")
     failure = await anyio.to_thread.run_sync(step.check_usage)
     return Outcome(False, failure.code, failure.reason) if failure else Outcome(reason=note, changes=changes)
 

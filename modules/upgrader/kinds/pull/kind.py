@@ -9,6 +9,7 @@ import anyio
 import anyio.to_thread
 
 from beehive.api.nodeupgradejob import CHECK, ImageResult
+from beehive.api.reasons import ReasonCode
 from beehive.api.work import PULL, Pull
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
@@ -54,11 +55,13 @@ class PullStep:
                 problem = describe_error(error)
         if guard.error:
             problem = f"internal error {guard.incident}: {describe(guard.error)}"
-        return await self._done("" if not problem else "CheckFailed" if task.step == CHECK else "PullFailed", problem)
+        return await self._done(
+            "" if not problem else ReasonCode.CHECK_FAILED if task.step == CHECK else ReasonCode.PULL_FAILED, problem
+        )
 
     async def stopped(self) -> StepDone:
         """Return the result of a step that the job has cancelled. After a mere restart, a download resumes instead."""
-        return await self._done("Aborted", "stopped because the job was cancelled")
+        return await self._done(ReasonCode.ABORTED, "stopped because the job was cancelled")
 
     async def _done(self, code: str, reason: str) -> StepDone:
         task = self._task

@@ -4,6 +4,7 @@ import anyio.to_thread
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import CHECK, UPGRADE
+from beehive.api.reasons import ReasonCode
 from beehive.api.work import Reboot
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt import inspection
@@ -22,10 +23,12 @@ _NO_VERSION = "v0.0.0"
 def _check_host(host: Host, *, if_required: bool) -> CheckFailure | None:
     """Return the reason not to reboot this host, if there is one. Raises RejectedError."""
     if not host.config.allow_reboot:
-        return CheckFailure("RebootNotAllowed", "this host does not allow reboots; set upgrader.allowReboot on it")
+        return CheckFailure(
+            ReasonCode.REBOOT_NOT_ALLOWED, "this host does not allow reboots; set upgrader.allowReboot on it"
+        )
     reboots.check_possible(host.config)
     if if_required and not reboots.is_pending(host.layout):
-        return CheckFailure("RebootNotRequired", "no reboot is pending")
+        return CheckFailure(ReasonCode.REBOOT_NOT_REQUIRED, "no reboot is pending")
     return None
 
 
