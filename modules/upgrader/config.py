@@ -240,13 +240,7 @@ def _package_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]
         yield "install", "package cannot be combined with `link`, because the package manager places the files"
 
 
-def _common_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
-    yield from _package_problems(target)
-    if target.preset and target.preset not in PRESET_NAMES:
-        yield "preset", f"{target.preset!r} is not one of {', '.join(PRESET_NAMES)}"
-    for path in target.files or ():
-        if not path.startswith("/") or path.endswith("/") or "**" in path:
-            yield "files", f"{path!r} is not the absolute path of a file; write one like /etc/default/kubelet"
+def _image_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
     for image in target.images or ():
         try:
             parse_tagged(image.replace("{tag}", "v1"))
@@ -254,6 +248,25 @@ def _common_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
             yield "images", f"{image[:100]!r} is not an image with a tag; write one like registry.k8s.io/pause:3.10"
     if target.images_dir and not target.images_dir.startswith(("/", "{dataDir}")):
         yield "imagesDir", "must be an absolute path, such as /var/lib/rancher/rke2/agent/images"
+
+
+def _hook_problems(configured: Hooks) -> Iterator[tuple[str, str]]:
+    for point, hooks in configured.by_name().items():
+        for number, hook in enumerate(hooks, 1):
+            if not (hook.run and hook.run[0]):
+                yield "hooks", f"{point} hook {number} has no command; write one like run: [/usr/local/bin/park]"
+            if hook.timeout <= 0:
+                yield "hooks", f"{point} hook {number} needs a timeout above zero, such as 2m"
+
+
+def _common_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
+    yield from _package_problems(target)
+    if target.preset and target.preset not in PRESET_NAMES:
+        yield "preset", f"{target.preset!r} is not one of {', '.join(PRESET_NAMES)}"
+    for path in target.files or ():
+        if not path.startswith("/") or path.endswith("/") or "**" in path:
+            yield "files", f"{path!r} is not the absolute path of a file; write one like /etc/default/kubelet"
+    yield from _image_problems(target)
     if target.patches and not target.patches.startswith("/"):
         yield "patches", "must be an absolute path, such as /etc/kubernetes/patches"
     if target.server_url and not target.server_url.startswith("https://"):
@@ -261,12 +274,7 @@ def _common_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
     for number, probe in enumerate(target.probes or (), 1):
         if problem := probe.problem():
             yield "probes", f"probe {number} {problem}"
-    for point, hooks in (target.hooks or Hooks()).by_name().items():
-        for number, hook in enumerate(hooks, 1):
-            if not (hook.run and hook.run[0]):
-                yield "hooks", f"{point} hook {number} has no command; write one like run: [/usr/local/bin/park]"
-            if hook.timeout <= 0:
-                yield "hooks", f"{point} hook {number} needs a timeout above zero, such as 2m"
+    yield from _hook_problems(target.hooks or Hooks())
 
 
 def target_problems(targets: Mapping[str, NamedTarget], known: tuple[str, ...] = ()) -> Iterator[tuple[str, str]]:

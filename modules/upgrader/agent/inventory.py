@@ -8,7 +8,6 @@ from pathlib import Path
 from typing import NamedTuple
 
 from beehive.api.inventory import TargetInfo
-from beehive.errors import UnavailableError
 from beehive.messages.host import HostDescribed
 from modules.upgrader import presets
 from modules.upgrader.attempt.hosts import Hosts
@@ -79,9 +78,7 @@ class Describer:
         known = self._known.get(name)
         if known and known.signature == _signature(host, known.pid) and time.monotonic() < known.expires:
             return known.version
-        pid = 0
-        with contextlib.suppress(UnavailableError):
-            pid = host.services.status(host.service).pid
+        pid = host.status().pid
         signature, version = _signature(host, pid), verified_version(host)
         self._known[name] = _Known(pid, signature, version, math.inf if version else time.monotonic() + _RETRY_DELAY)
         return version

@@ -53,15 +53,13 @@ def latest_logs(hosts: Hosts, lines: int) -> LogLines:
 
 def host_state(host: Host, now: float) -> HostState:
     """Return the state of the host. Blocks while it queries the binary and the service manager."""
-    status = Status()
-    with contextlib.suppress(BeehiveError):
-        status = host.services.status(host.service)
+    target = _target_state("", host, host.installed_or_none())
     holder = current_holder(host.layout.lock)
     return HostState(
         service=host.service.name,
-        active=status.active,
-        pid=status.pid,
-        version=host.installed_or_none(),
+        active=target.active,
+        pid=target.pid,
+        version=target.version,
         digest=host.program.digest(),
         waiting=confirmation.load_waiting(host.layout),
         holder=holder.describe(now) if holder else "",

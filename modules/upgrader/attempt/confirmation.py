@@ -1,13 +1,12 @@
 """Stores pending upgrades and the host administrator's decisions in root-only files, so both survive restarts."""
 
-import contextlib
 from pathlib import Path
 
 import msgspec
 from msgspec import Struct
 
 from beehive.messages.host import ConfirmationResult, GiveConfirmation, Waiting
-from modules.upgrader.host.files import Files
+from modules.upgrader.host.files import Files, read_json
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import attempt_key
@@ -44,9 +43,7 @@ def wait_for(files: Files, layout: Layout, request: Waiting) -> Waiting:
 
 def load_waiting(layout: Layout) -> Waiting | None:
     """Return the upgrade that awaits confirmation, if any."""
-    with contextlib.suppress(OSError, msgspec.MsgspecError):
-        return msgspec.json.decode((layout.confirmations / _WAITING).read_bytes(), type=Waiting)
-    return None
+    return read_json(layout.confirmations / _WAITING, Waiting)
 
 
 def stop_waiting(files: Files, layout: Layout) -> None:
@@ -68,9 +65,7 @@ def save_decision(files: Files, layout: Layout, about: Waiting, *, confirmed: bo
 
 def load_decision(layout: Layout, uid: str, attempt: int) -> Decision | None:
     """Return the decision about this attempt, or None if there is none yet."""
-    with contextlib.suppress(OSError, msgspec.MsgspecError):
-        return msgspec.json.decode(_decision_path(layout, uid, attempt).read_bytes(), type=Decision)
-    return None
+    return read_json(_decision_path(layout, uid, attempt), Decision)
 
 
 def _decision_path(layout: Layout, uid: str, attempt: int) -> Path:

@@ -5,7 +5,6 @@ What the phases do, and which one follows which, is the `Workflow` that the atte
 
 import contextlib
 import errno
-import logging
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -19,9 +18,9 @@ from modules.upgrader.attempt.manual_rollback import given_up
 from modules.upgrader.attempt.phases import MAX_INTERRUPTIONS, TERMINAL, UNDO, Phase
 from modules.upgrader.attempt.record import Plan, Record, numbered, save_record
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.names import keadm_log
 from modules.upgrader.redaction import describe_error, sanitised
 
-_log = logging.getLogger("beehive.tool")
 _SAVE_TRIES = 20
 _SAVE_RETRY_DELAY = 0.25
 
@@ -59,7 +58,7 @@ class Attempt:
         except OSError as error:
             if error.errno not in (errno.ENOSPC, errno.EDQUOT) or not (self.expendable and self.expendable.exists()):
                 raise
-            _log.warning("the disk is full; deleting %s", self.expendable)
+            keadm_log.warning("the disk is full; deleting %s", self.expendable)
             self.host.files.remove_tree(self.expendable)
             write()
 
@@ -189,17 +188,17 @@ class Executor(Attempt):
 
     def _perform(self, phase: Phase) -> Exception | None:
         """Run one phase and return its error, if it fails."""
-        _log.info("phase %s started", phase.value)
+        keadm_log.info("phase %s started", phase.value)
         try:
             self.workflow.phases[phase]()
         except (BeehiveError, OSError) as error:
             failure = error
         except Exception as error:  # A bug in keadm must not leave the host between two versions.
-            _log.exception("internal error in phase %s", phase.value)
+            keadm_log.exception("internal error in phase %s", phase.value)
             failure = BeehiveError(f"internal error of keadm in {phase.value}: {type(error).__name__}: {error}")
         else:
             return None
-        _log.warning("%s failed: %s", phase.value, sanitised(describe_error(failure)))
+        keadm_log.warning("%s failed: %s", phase.value, sanitised(describe_error(failure)))
         return failure
 
     def _end(self) -> None:
@@ -211,7 +210,7 @@ class Executor(Attempt):
                 self.save()
                 break
             except OSError as error:
-                _log.warning("the result cannot be written: %s", error)
+                keadm_log.warning("the result cannot be written: %s", error)
                 if left:
                     time.sleep(_SAVE_RETRY_DELAY)
                 else:

@@ -1,27 +1,25 @@
 """Runs the hooks of a target. Each is in the attempt's record before it starts."""
 
 import contextlib
-import logging
 import shlex
 
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.executor import Part
-from modules.upgrader.attempt.external import Ended, placeholders, run_external
 from modules.upgrader.attempt.phases import TERMINAL, UNDO
 from modules.upgrader.attempt.record import Plan
 from modules.upgrader.config import Hook
+from modules.upgrader.host.external import Ended, filled, placeholders, run_external
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kill import kill_leftovers, mark
-from modules.upgrader.host.service import filled
+from modules.upgrader.host.names import keadm_log
 from modules.upgrader.redaction import log_excerpt, sanitised, with_last_log_line
 from modules.upgrader.targets import name_of
 
 BEFORE_STOP, AFTER_INSTALL, AFTER_START, AFTER_ROLLBACK = "beforeStop", "afterInstall", "afterStart", "afterRollback"
 _NOT_NOW = 75
 """`EX_TEMPFAIL` of sysexits.h."""
-_log = logging.getLogger("beehive.tool")
 
 
 class HookError(RejectedError):
@@ -70,7 +68,7 @@ class HookRunner(Part):
             ended = Ended(None, f"cannot be run: {error.strerror}", [])
         output = log_excerpt(ended.output)
         for line in output:
-            _log.info("%s: %s", point, line)
+            keadm_log.info("%s: %s", point, line)
         lines = (*self.record.hook_log, *(f"{point}: {line}" for line in output))
         self.record = replace(self.record, hook_log=log_excerpt(lines))
         if ended.failure:
@@ -114,5 +112,5 @@ def hooks_of(host: Host, plan: Plan | None = None) -> dict[str, tuple[Hook, ...]
 
 def command_of(host: Host, hook: Hook, version: str, image: str = "") -> tuple[str, ...]:
     """Return the hook's arguments with the placeholders substituted."""
-    values = placeholders(host, version, image)
+    values = placeholders(host.layout, version, image)
     return tuple(filled(argument, values) for argument in hook.run)

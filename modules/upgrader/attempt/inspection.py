@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import time
 
 from msgspec.structs import replace
 
@@ -10,7 +11,7 @@ from beehive.messages.host import AttemptResult, RunStep, WatchStep
 from modules.upgrader.attempt.record import Plan, Record, load_record
 from modules.upgrader.attempt.request import Request, is_revert_pending, load_request
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.lock import Holder, current_holder
+from modules.upgrader.host.lock import Holder, Lock, current_holder, held
 from modules.upgrader.host.names import attempt_key
 from modules.upgrader.host.process import boot_id
 
@@ -46,10 +47,8 @@ def unit_runs(host: Host, uid: str, attempt: int) -> bool:
 
 def is_healthy(host: Host) -> bool:
     """Return whether the service is active and runs the installed binary."""
-    with contextlib.suppress(UnavailableError):
-        status = host.services.status(host.service)
-        return host.runs_installed(status) and not host.is_script_changed(status)
-    return False
+    status = host.status()
+    return host.runs_installed(status) and not host.is_script_changed(status)
 
 
 def busy_with(holder: Holder | None, uid: str, attempt: int, now: float) -> str:
@@ -63,3 +62,11 @@ def holder_for(step: str, owner: Plan | Request | RunStep | WatchStep | None, no
     """Describe this process as the holder of the host lock. The agent waits for a holder that names its attempt."""
     holder = Holder(step=step, pid=os.getpid(), boot=boot_id(), since=now)
     return replace(holder, job=owner.job, uid=owner.uid, attempt=owner.attempt) if owner else holder
+
+
+def lock_host(
+    host: Host, step: str, owner: Plan | Request | RunStep | WatchStep | None = None
+) -> contextlib.AbstractContextManager[Lock]:
+    """Return the context in which this process has the host lock. Raises Busy or OSError."""
+    host.files.directory(host.layout.etc)
+    return held(host.layout.lock, holder_for(step, owner, time.time()))

@@ -4,7 +4,6 @@ What is changed, and how that is undone, is its `Change`. `phases.py` has the tr
 """
 
 import contextlib
-import logging
 from collections.abc import Callable
 from functools import partial
 
@@ -41,11 +40,11 @@ from modules.upgrader.attempt.result import HOOK_FAILED, restart_command, result
 from modules.upgrader.attempt.verify import baseline
 from modules.upgrader.host import reboots
 from modules.upgrader.host.boot_order import order_recovery
+from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.process import boot_id, uptime
-from modules.upgrader.host.service import Service, Status
+from modules.upgrader.host.service import Service
 from modules.upgrader.redaction import describe_error, log_excerpt, sanitised
 
-_log = logging.getLogger("beehive.tool")
 _ON_DISK = frozenset({Phase.STOP, Phase.SAVE, Phase.SWAP, Phase.UNDO_STOP, Phase.UNDO_KEEP, Phase.UNDO_RESTORE})
 """The phases that need only a stopped service, and can therefore run at boot."""
 
@@ -128,17 +127,16 @@ class ServiceWorkflow(Part):
         if self.record.phase is Phase.SWAP and phase in (Phase.START, Phase.VERIFY) and self.hooks.has(AFTER_INSTALL):
             self._is_applied = True
             return Phase.SWAP
-        if phase is Phase.STOP and self.hooks.has(BEFORE_STOP) and self._is_up():  # It may have been started again.
+        if (
+            phase is Phase.STOP and self.hooks.has(BEFORE_STOP) and self.host.status().active
+        ):  # It may have been started again.
             self.record = replace(self.record, stopped_at=0.0)
             return Phase.PREPARE
         return phase
 
     def _observe(self) -> Observed:
         found = self.change.observe()
-        try:
-            status = self.host.services.status(self.host.service)
-        except UnavailableError:
-            status = Status()
+        status = self.host.status()
         started = bool(status.run) and self.record.last_run not in (None, status.run)
         ended = not status.active and (status.exit_code is not None or status.signal > 0 or started)
         return replace(found, ended=ended, started=started)
@@ -174,18 +172,13 @@ class ServiceWorkflow(Part):
         plan = self.plan
         if self._is_repeating(phase):
             return Phase.UNDO_STOP
-        if phase is Phase.PREPARE and (plan.event == "Upgrade" or plan.as_upgrade) and self._is_up():
+        if phase is Phase.PREPARE and (plan.event == "Upgrade" or plan.as_upgrade) and self.host.status().active:
             reason = f"{problem}; nothing was changed"
             self.record = reverted(self.record, reason) if plan.as_upgrade else replace(self.record, reason=reason)
             return Phase.ROLLED_BACK
         if phase in (Phase.STOP, Phase.SAVE) and not self.change.observe().old:
             return Phase.UNDO_STOP  # The file on disk is not the version that was running.
         return following
-
-    def _is_up(self) -> bool:
-        with contextlib.suppress(UnavailableError):
-            return self.host.services.status(self.host.service).active
-        return False
 
     def _enter(self, phase: Phase, following: Phase, problem: str) -> None:
         record = self.record
@@ -292,7 +285,7 @@ class ServiceWorkflow(Part):
         except UnavailableError as error:
             if self.record.phase not in UNDO:
                 raise
-            _log.warning("the dependent units cannot be listed: %s", error)
+            keadm_log.warning("the dependent units cannot be listed: %s", error)
             return
         if not set(found) <= set(self.record.dependents):
             self.record = replace(self.record, dependents=tuple(sorted({*found, *self.record.dependents})))
@@ -304,7 +297,7 @@ class ServiceWorkflow(Part):
             try:
                 self.host.services.launch_units(self.record.dependents)
             except UnavailableError as error:
-                _log.warning("the dependent units cannot be started: %s", error)
+                keadm_log.warning("the dependent units cannot be started: %s", error)
 
     def _service(self) -> Service:
         """Return the target's service with the bound on its unit's timeouts."""
@@ -393,7 +386,7 @@ class ServiceWorkflow(Part):
         """Stop the version that is being rolled back, after reading its log while it is still the latest."""
         if not self.record.log:
             self.record = replace(self.record, log=log_excerpt(self._log_tail()))
-        if self.hooks.has(BEFORE_STOP) and not self.record.prepared_by_hooks and self._is_up():
+        if self.hooks.has(BEFORE_STOP) and not self.record.prepared_by_hooks and self.host.status().active:
             self._before_repair()
         self._stop()
 
@@ -402,7 +395,7 @@ class ServiceWorkflow(Part):
         try:
             self.hooks.run(BEFORE_STOP)
         except HookError as error:
-            _log.warning("%s; the rollback continues", error.reason)
+            keadm_log.warning("%s; the rollback continues", error.reason)
 
     def _log_tail(self) -> list[str]:
         with contextlib.suppress(BeehiveError, OSError):

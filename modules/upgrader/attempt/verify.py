@@ -1,17 +1,16 @@
 """Verifies that the service starts, runs the expected version, passes its probes and stays up."""
 
-import logging
 import time
 from collections.abc import Callable, Sequence
 
 from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.probes import CONNECTED, NotApplicableError, ProbeSpec
 from modules.upgrader.host.service import Status, ended
 from modules.upgrader.redaction import with_last_log_line
 
-_log = logging.getLogger("beehive.tool")
 _EXEC_POLL = 0.05
 _POLL = 0.2
 _LINES = 20
@@ -32,22 +31,29 @@ def baseline(host: Host, *, wait: bool, by_job: bool = False) -> tuple[tuple[Pro
     if not (probes and status.active and status.pid):
         return (), tuple(probe.name for probe in probes)
     deadline = min(deadline, time.monotonic() + probing.timeout - host.age(status))
+    failed = _find_failing(host, status, probes, deadline)
+    for probe, error in failed.items():
+        if by_job and probe.kind == CONNECTED and not isinstance(error, NotApplicableError):
+            raise RejectedError(error.reason)
+        keadm_log.warning("probe %s already fails and is ignored: %s", probe.name, error.reason)
+    return tuple(probe for probe in probes if probe not in failed), tuple(probe.name for probe in failed)
+
+
+def _find_failing(
+    host: Host, status: Status, probes: Sequence[ProbeSpec], deadline: float
+) -> dict[ProbeSpec, UnavailableError]:
+    """Repeat the probes that fail until waiting is of no more use, and return their errors."""
+    probing = host.config.probing
     run, failed, tries = host.prober(status), dict.fromkeys(probes, UnavailableError("not run")), 0
     while True:
         tries += 1
         failed = {probe: error for probe in failed if (error := _failure(run, probe))}
         if all(isinstance(error, NotApplicableError) for error in failed.values()):
-            break
-        if tries >= probing.failure_threshold and (
-            time.monotonic() > deadline or host.services.status(host.service).pid != status.pid
-        ):
-            break
+            return failed
+        has_tried_enough = tries >= probing.failure_threshold
+        if has_tried_enough and (time.monotonic() > deadline or host.services.status(host.service).pid != status.pid):
+            return failed
         time.sleep(min(_POLL, probing.period))
-    for probe, error in failed.items():
-        if by_job and probe.kind == CONNECTED and not isinstance(error, NotApplicableError):
-            raise RejectedError(error.reason)
-        _log.warning("probe %s already fails and is ignored: %s", probe.name, error.reason)
-    return tuple(probe for probe in probes if probe not in failed), tuple(probe.name for probe in failed)
 
 
 def verify(

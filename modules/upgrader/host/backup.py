@@ -16,7 +16,7 @@ from msgspec.structs import replace
 from beehive.api.version import same
 from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.host.database import copy_database, is_intact
-from modules.upgrader.host.files import Files, digest_of
+from modules.upgrader.host.files import Files, digest_of, read_json
 from modules.upgrader.host.layout import MANIFEST, Layout
 from modules.upgrader.host.names import keadm_command
 from modules.upgrader.host.sequence import next_number
@@ -143,9 +143,7 @@ def encode_manifest(backup: Backup) -> bytes:
 
 def read_manifest(path: Path) -> Backup | None:
     """Return the manifest of the backup at `path` without verifying its files, or None if it is unreadable."""
-    with contextlib.suppress(OSError, msgspec.MsgspecError):
-        return msgspec.json.decode((path / MANIFEST).read_bytes(), type=Backup)
-    return None
+    return read_json(path / MANIFEST, Backup)
 
 
 def precopy_program(files: Files, layout: Layout) -> None:

@@ -1,14 +1,13 @@
 """Orders the boot-time recovery before a target's unit, so that the unit never starts from a half-replaced program."""
 
 import contextlib
-import logging
 import re
 
 from beehive.errors import UnavailableError
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.service import Service
 
-_log = logging.getLogger("beehive.tool")
 _RECOVER = Service("beehive-recover")
 _DROP_INS = "/etc/systemd/system/beehive-recover.service.d"
 
@@ -29,7 +28,7 @@ def order_recovery(host: Host) -> None:
         host.files.replace(directory / f"before-{host.service.name}.conf", f"[Unit]\nBefore={unit}\n".encode(), 0o644)
         host.services.reload()
     except (UnavailableError, OSError) as error:
-        _log.warning("beehive-recover.service cannot be ordered before %s: %s", unit, error)
+        keadm_log.warning("beehive-recover.service cannot be ordered before %s: %s", unit, error)
 
 
 def _ordered_before(host: Host, files: tuple[str, ...]) -> set[str]:

@@ -7,13 +7,13 @@ from collections.abc import Sequence
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-import yaml
 from msgspec.structs import replace
 
 from beehive.errors import UnavailableError
 from modules.upgrader import presets
 from modules.upgrader.config import Config, Target
 from modules.upgrader.host import kubeadm
+from modules.upgrader.host.files import read_yaml
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.probes import CONNECTED, HTTP, LEASE, ProbeSpec, spec_of
 from modules.upgrader.host.rancher import Options, flag
@@ -44,7 +44,7 @@ def resolved(config: Config, services: ServiceManager) -> Config:
     if target.config == default.config and (path := flag(unit.argv, "--config")).startswith("/"):
         target = replace(target, config=path)
     if target.database == default.database and target.config:
-        source = _setting(_load(Layout(config).below(target.config)), "database.dataSource", "")
+        source = _setting(read_yaml(Layout(config).below(target.config)), "database.dataSource", "")
         target = replace(target, database=source.removeprefix("file:").partition("?")[0] or default.database)
     return replace(config, target=target)
 
@@ -123,7 +123,7 @@ def _agent(config: Config) -> Target:
     target, layout = config.target, Layout(config)
     if target.control:
         return target
-    settings = _load(layout.config)
+    settings = read_yaml(layout.config)
     default = f"{_setting(settings, 'runtime.data', '') or '/var/lib/beehive'}/control.sock"
     path = Path(_setting(settings, "control.socket", "") or default)  # These settings include the root.
     return replace(
@@ -141,7 +141,7 @@ def probes_of(config: Config, argv: Sequence[str]) -> tuple[ProbeSpec, ...]:
 
 def edgecore_probes(layout: Layout) -> tuple[ProbeSpec, ...]:
     """Return EdgeCore's `/healthz`, and its Lease, because `/healthz` also passes while CloudCore is unreachable."""
-    settings = _load(layout.config)
+    settings = read_yaml(layout.config)
     if not _setting(settings, "modules.edged.enable", True):  # edged serves /healthz and renews the Lease.
         return ()
     kubelet = "modules.edged.tailoredKubeletConfig"
@@ -154,13 +154,17 @@ def edgecore_probes(layout: Layout) -> tuple[ProbeSpec, ...]:
     return probes
 
 
+def kubelet_files(layout: Layout, argv: Sequence[str]) -> list[Path | None]:
+    """Return the configuration files of a kubelet with this command line, in the order in which it applies them."""
+    main, directory = flag(argv, "--config"), flag(argv, "--config-dir")
+    drop_ins = sorted(layout.below(directory).rglob("*.conf")) if directory else []
+    return [layout.below(main) if main else layout.config, *drop_ins]
+
+
 def kubelet_probes(layout: Layout, argv: Sequence[str]) -> tuple[ProbeSpec, ...]:
     """Return the kubelet's `/healthz`. As in the kubelet, flags outrank drop-in files, which outrank the main file."""
-    main, drop_ins = flag(argv, "--config"), flag(argv, "--config-dir")
-    files = [layout.below(main) if main else layout.config]
-    files += sorted(layout.below(drop_ins).rglob("*.conf")) if drop_ins else []
     address, port = "", _KUBELET_PORT
-    for settings in map(_load, files):
+    for settings in map(read_yaml, kubelet_files(layout, argv)):
         address, port = _setting(settings, "healthzBindAddress", address), _setting(settings, "healthzPort", port)
     given = flag(argv, "--healthz-port")
     return _healthz(flag(argv, "--healthz-bind-address") or address, int(given) if given.isdecimal() else port)
@@ -197,13 +201,6 @@ def _url(scheme: str, address: str, port: int) -> str:
     """Return the URL of a listener. A wildcard address is reached through loopback."""
     host = {"": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}.get(address, address)  # noqa: S104 - nothing is bound
     return f"{scheme}://[{host}]:{port}" if ":" in host else f"{scheme}://{host}:{port}"
-
-
-def _load(path: Path | None) -> object:
-    """Parse a YAML file. If it is missing or invalid, the program's own defaults apply."""
-    with contextlib.suppress(OSError, yaml.YAMLError, ValueError, RecursionError):
-        return yaml.safe_load(path.read_bytes()) if path else None
-    return None
 
 
 def _setting(document: object, path: str, default: Any) -> Any:

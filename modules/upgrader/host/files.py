@@ -7,9 +7,14 @@ import shutil
 import threading
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any, TypeVar
+
+import msgspec
+import yaml
 
 from beehive import files
 
+_T = TypeVar("_T")
 _CHUNK = 1024 * 1024
 _SYNC_TIMEOUT = 60.0
 
@@ -78,6 +83,20 @@ class Files(files.Files):
         with contextlib.suppress(FileNotFoundError):
             shutil.rmtree(path)
 
+    def discard_tree(self, path: Path) -> None:
+        """Rename a directory to a temporary name and delete it, so a crash leaves only files that a sweep removes."""
+        temporary = path.with_name(f".{path.name}.new")
+        self.remove_tree(temporary)
+        self.rename(path, temporary)
+        self.sync(path.parent)
+        self.remove_tree(temporary)
+
+    def replace_tree(self, source: Path, target: Path) -> None:
+        """Put a complete directory in the place of another, durably."""
+        self.remove_tree(target)
+        self.rename(source, target)
+        self.sync(target.parent)
+
     def install(self, source: Path, target: Path, like: Path | None = None) -> None:
         """Replace `target` with a copy of `source`, atomically and durably."""
         self.replace_with(target, lambda new: self.copy(source, new, like))
@@ -94,6 +113,20 @@ def digest_of(path: Path) -> str:
             return f"sha256:{hashlib.file_digest(file, 'sha256').hexdigest()}"
     except (FileNotFoundError, IsADirectoryError, NotADirectoryError):
         return ""
+
+
+def read_json(path: Path, wanted: type[_T]) -> _T | None:
+    """Return the content of a JSON file, or None if it is missing or damaged."""
+    with contextlib.suppress(OSError, msgspec.MsgspecError):
+        return msgspec.json.decode(path.read_bytes(), type=wanted)
+    return None
+
+
+def read_yaml(path: Path | None) -> Any:
+    """Return the content of another program's YAML file, or None if it is missing or invalid."""
+    with contextlib.suppress(OSError, yaml.YAMLError, ValueError, RecursionError):
+        return yaml.safe_load(path.read_bytes()) if path else None
+    return None
 
 
 def _adopt(like: Path, descriptor: int) -> None:

@@ -15,6 +15,7 @@ from modules.upgrader.config import Config
 from modules.upgrader.host import discovery, script
 from modules.upgrader.host.agent_probe import agent_version
 from modules.upgrader.host.backup import Backup, make_backup
+from modules.upgrader.host.external import filled
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.kubeadm import lagging
 from modules.upgrader.host.layout import Layout
@@ -22,7 +23,7 @@ from modules.upgrader.host.names import unit_key
 from modules.upgrader.host.probes import Prober, ProbeSpec
 from modules.upgrader.host.process import ProcessServices, boot_id, uptime
 from modules.upgrader.host.process_supervisor import start_ticks
-from modules.upgrader.host.service import Service, ServiceManager, Status, filled
+from modules.upgrader.host.service import Service, ServiceManager, Status
 from modules.upgrader.host.systemd import SystemdServices
 from modules.upgrader.host.target import program_of
 from modules.upgrader.host.version_probe import runs_from, version_of, version_of_running
@@ -89,11 +90,18 @@ class Host:
         Its health is observed now, unless `healthy` says what the caller has observed.
         """
         healthy = self.is_healthy() if healthy is None else healthy
-        unit, source = self.services.unit(self.service), self.replaced_executable(self._status())
+        unit, source = self.services.unit(self.service), self.replaced_executable(self.status())
         return make_backup(
-            self.files, self.layout, version, unit,
-            replaced=replaced, path=path, source=source, healthy=healthy, attempt=attempt,
-        )  # fmt: skip
+            self.files,
+            self.layout,
+            version,
+            unit,
+            replaced=replaced,
+            path=path,
+            source=source,
+            healthy=healthy,
+            attempt=attempt,
+        )
 
     def is_healthy(self, probes: Sequence[ProbeSpec] | None = None) -> bool:
         """Return whether the current version runs, is not in a crash loop, and passes the probes, by default all.
@@ -102,7 +110,7 @@ class Host:
         """
         if not self.current_or_none().running:
             return False
-        status = self._status()
+        status = self.status()
         run = self.prober(status)
         try:
             for probe in self.probes(status) if probes is None else probes:
@@ -114,7 +122,7 @@ class Host:
 
     def current(self) -> Current:
         """Return the version that the service runs, or that of its file if it is down. Raises RejectedError."""
-        status = self._status()
+        status = self.status()
         if source := self.replaced_executable(status):
             return Current(version_of(source, self.config.version_timeout), running=True)
         installed = self.installed()
@@ -142,7 +150,7 @@ class Host:
 
     def current_digest(self) -> str:
         """Return the digest of the program that `current` describes."""
-        source = self.replaced_executable(self._status())
+        source = self.replaced_executable(self.status())
         return self.program.digest_of(source) if source else self.program.digest()
 
     def replaced_executable(self, status: Status) -> Path | None:
@@ -209,7 +217,7 @@ class Host:
 
     def running_or_none(self) -> str:
         """Briefly describe what the service runs. Return an empty string if it is stopped or its state is unknown."""
-        status = self._status()
+        status = self.status()
         if not (status.active and status.pid):
             return ""
         try:
@@ -232,7 +240,8 @@ class Host:
         """Return whether the service's process runs the installed file, or one that matches `runsFrom`."""
         return runs_from(status.pid, self.config.target, self.layout.executable, self.layout.runs_from)
 
-    def _status(self) -> Status:
+    def status(self) -> Status:
+        """Return the service's status. It counts as stopped if its manager cannot be asked."""
         try:
             return self.services.status(self.service)
         except UnavailableError:

@@ -1,6 +1,5 @@
 """Keeps KubeEdge's own keadm at the version of EdgeCore, as KubeEdge's upgrade job does."""
 
-import logging
 from pathlib import Path
 
 from beehive.api.version import same
@@ -10,9 +9,8 @@ from modules.upgrader.host.backup import Backup
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import KEADM
+from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.version_probe import version_of
-
-_log = logging.getLogger("beehive.tool")
 
 
 def is_upstream_keadm(path: Path) -> bool:
@@ -37,7 +35,7 @@ def update_keadm(host: Host, version: str, digest: str, backup: Backup) -> None:
     elif backup.file("tool") and _is_successor(staged, installed, version, host.config.version_timeout):
         host.files.install(staged, installed, like=installed)
     else:
-        _log.warning(
+        keadm_log.warning(
             "not updating %s: the image has no KubeEdge keadm %s for it, or the backup lacks it", installed, version
         )
 

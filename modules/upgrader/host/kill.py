@@ -16,8 +16,13 @@ from beehive.errors import RejectedError
 from modules.upgrader.host import syscalls
 
 _SETRESUID = {
-    "x86_64": 117, "aarch64": 147, "riscv64": 147, "loongarch64": 147, "ppc64le": 164, "s390x": 208,
-}  # fmt: skip
+    "x86_64": 117,
+    "aarch64": 147,
+    "riscv64": 147,
+    "loongarch64": 147,
+    "ppc64le": 164,
+    "s390x": 208,
+}
 """System call numbers from Linux's uapi/asm/unistd.h. libc's `setresuid` is not used, as it affects all threads."""
 _SETRESUID_32 = 208
 """The number for 32-bit ARM and x86 processes, whatever machine name the kernel reports."""

@@ -5,11 +5,10 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
-import msgspec
-import yaml
 from msgspec import Struct
 
 from beehive.api.version import is_newer, is_version, same
+from modules.upgrader.host.files import read_json, read_yaml
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.service import COMMAND_ENVIRONMENT
 
@@ -60,8 +59,8 @@ def manifest_path(layout: Layout, component: str) -> Path:
 
 def container(layout: Layout, component: str) -> dict[str, Any]:
     """Return a static Pod's container, which is empty if the manifest is missing or damaged."""
-    with contextlib.suppress(OSError, yaml.YAMLError, ValueError, LookupError, TypeError):
-        return dict(yaml.safe_load(manifest_path(layout, component).read_bytes())["spec"]["containers"][0])
+    with contextlib.suppress(ValueError, LookupError, TypeError):
+        return dict(read_yaml(manifest_path(layout, component))["spec"]["containers"][0])
     return {}
 
 
@@ -84,9 +83,7 @@ def begun_path(layout: Layout) -> Path:
 
 def unfinished(layout: Layout, kubelet: str) -> Begun | None:
     """Return the begun upgrade, unless the manifests and the kubelet's version show that it was completed by hand."""
-    try:
-        begun = msgspec.json.decode(begun_path(layout).read_bytes(), type=Begun)
-    except (OSError, msgspec.MsgspecError):
+    if (begun := read_json(begun_path(layout), Begun)) is None:
         return None
     versions = (kubelet, *(version_in_manifest(layout, one) for one in COMPONENTS))
     return None if all(same(one, begun.version) or is_newer(one, begun.version) for one in versions) else begun

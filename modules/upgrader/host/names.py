@@ -1,5 +1,6 @@
 """Validates externally supplied names before they become part of a path."""
 
+import logging
 import re
 import sys
 from pathlib import Path
@@ -12,6 +13,9 @@ _MAX_SHOWN = 64
 
 KEADM_COMMAND = "keadm" if getattr(sys, "frozen", False) and Path(sys.argv[0]).name == "keadm" else "beehive keadm"
 """The command in advice to users. A bare `keadm` is KubeEdge's, except where the single-file build has replaced it."""
+
+keadm_log = logging.getLogger("beehive.tool")
+"""The logger whose messages keadm also writes to its log file."""
 
 
 def keadm_command(action: str, target: str) -> str:

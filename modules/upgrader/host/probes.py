@@ -1,11 +1,8 @@
 """Runs health probes against the target: HTTP, TCP, a command, EdgeCore's Node Lease, or the agent's session."""
 
 import contextlib
-import os
 import re
-import signal
 import socket
-import subprocess
 import time
 from datetime import datetime
 from pathlib import Path
@@ -15,11 +12,9 @@ from msgspec import Struct
 
 from beehive.errors import UnavailableError
 from modules.upgrader.config import Probe
-from modules.upgrader.host import syscalls
 from modules.upgrader.host.agent_probe import agent_link
-from modules.upgrader.host.service import COMMAND_ENVIRONMENT, signal_name
+from modules.upgrader.host.external import run_external
 from modules.upgrader.redaction import (
-    arguments_of,
     describe_error,
     one_line,
     parts_of,
@@ -174,24 +169,8 @@ def _connect(probe: ProbeSpec) -> None:
 
 
 def _execute(probe: ProbeSpec) -> None:
-    with os.fdopen(syscalls.memory_file("probe"), "w+b") as output:  # A file in memory also works on a full disk.
-        child = subprocess.Popen(
-            probe.arguments,
-            stdin=subprocess.DEVNULL,
-            stdout=output,
-            stderr=subprocess.STDOUT,
-            cwd="/",
-            env=COMMAND_ENVIRONMENT,
-            process_group=0,
-        )
-        try:
-            code = child.wait(probe.timeout)
-        except subprocess.TimeoutExpired:
-            os.killpg(child.pid, signal.SIGKILL)
-            child.wait()
-            raise TimeoutError from None
-        if code:
-            output.seek(max(0, output.seek(0, os.SEEK_END) - _MAX_OUTPUT))
-            how = f"exited with code {code}" if code > 0 else f"was killed by {signal_name(-code)}"
-            text = without_values(output.read().decode("utf-8", "replace"), arguments_of(probe.arguments))
-            raise UnavailableError(with_last_log_line(how, text.splitlines()))
+    ended = run_external(probe.arguments, {}, probe.timeout, in_memory=True)
+    if ended.code is None:
+        raise TimeoutError
+    if ended.failure:
+        raise UnavailableError(with_last_log_line(ended.failure, ended.output))

@@ -124,11 +124,9 @@ class ProcessServices:
             path.unlink(missing_ok=True)
 
     def unit(self, service: Service) -> Unit:
-        del service
         return Unit()
 
     def dependents(self, service: Service) -> tuple[str, ...]:
-        del service
         return ()
 
     def launch_units(self, names: Sequence[str]) -> None:

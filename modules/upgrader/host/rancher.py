@@ -1,11 +1,10 @@
 """Reads the options of K3s and RKE2 from their configuration files and their unit's command line."""
 
-import contextlib
 import re
 from collections.abc import Sequence
 from pathlib import Path
 
-import yaml
+from modules.upgrader.host.files import read_yaml
 
 _TRUE = ("y", "yes", "on", "true")
 BOOLEANS = (*_TRUE, "n", "no", "off", "false")
@@ -31,10 +30,8 @@ class Options:
         self._values: dict[str, object] = {}
         drop_ins = sorted(config.with_name(f"{config.name}.d").glob("*")) if config else []
         for path in filter(None, (config, *(one for one in drop_ins if one.suffix.lower() in (".yaml", ".yml")))):
-            # The program itself does not start with an invalid file.
-            with contextlib.suppress(OSError, yaml.YAMLError, ValueError, RecursionError):
-                found = yaml.safe_load(path.read_bytes())
-                self._values |= found if isinstance(found, dict) else {}
+            found = read_yaml(path)  # The program itself does not start with an invalid file.
+            self._values |= found if isinstance(found, dict) else {}
 
     def get(self, name: str) -> str:
         """Return an option's value as text, or an empty string if it is not set."""

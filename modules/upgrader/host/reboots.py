@@ -1,7 +1,6 @@
 """Tells whether this host needs a reboot, and reboots it. A changed boot ID is the only proof of a reboot."""
 
 import contextlib
-import logging
 import shutil
 import subprocess
 import time
@@ -11,9 +10,9 @@ from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
+from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.service import COMMAND_ENVIRONMENT
 
-_log = logging.getLogger("beehive.tool")
 FLAG = "/run/reboot-required"
 _TIMEOUT = 60.0
 
@@ -50,7 +49,7 @@ def check_possible(config: Config) -> None:
 
 def reboot(host: Host) -> NoReturn:
     """Ask for a reboot and wait to be ended by it. Raises UnavailableError if the host stays up."""
-    _log.info("rebooting the host")
+    keadm_log.info("rebooting the host")
     host.files.sync_all()
     host.services.reboot()
     time.sleep(host.config.reboot_timeout)

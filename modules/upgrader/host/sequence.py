@@ -3,8 +3,9 @@
 from collections.abc import Iterable
 from pathlib import Path
 
-import msgspec
 from msgspec import Struct
+
+from modules.upgrader.host.files import read_json
 
 
 class _Numbered(Struct):
@@ -24,10 +25,7 @@ def next_number(others: Iterable[Path]) -> int:
 
 
 def _number(path: Path) -> int:
-    try:
-        return msgspec.json.decode(path.read_bytes(), type=_Numbered).number
-    except (OSError, msgspec.MsgspecError):
-        return 0
+    return (read_json(path, _Numbered) or _Numbered()).number
 
 
 def _written(path: Path) -> int:

@@ -1,7 +1,7 @@
 """The service manager interface. `systemd.py` and `process.py` implement it and share one contract test."""
 
 import signal as signals
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Protocol
 
@@ -135,13 +135,3 @@ def signal_name(number: int) -> str:
         return signals.Signals(number).name
     except ValueError:
         return f"signal {number}"
-
-
-def filled(argument: str, values: Mapping[str, str]) -> str:
-    """Substitute placeholders in a single pass, so that values from a job are never treated as templates."""
-    parts = argument.split("{")
-    pieces = [parts[0]]
-    for part in parts[1:]:
-        name, closed, rest = part.partition("}")
-        pieces.append(f"{values[name]}{rest}" if closed and name in values else f"{{{part}")
-    return "".join(pieces)

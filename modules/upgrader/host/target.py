@@ -84,7 +84,6 @@ class FileProgram:
         return copy.stat().st_size
 
     def prepare(self, source: Path, version: str, *, like_installed: bool) -> None:
-        del version
         self.release()
         self._files.copy(source, self._copy, self._place if like_installed else None)
         self._prepared = {source: digest_of(self._copy)}
@@ -95,7 +94,6 @@ class FileProgram:
         return self._prepared.get(source, "") if self._copy.exists() else ""
 
     def swap(self, source: Path, version: str, *, like_installed: bool) -> str:
-        del version
         digest, self._prepared = self.prepared(source), {}
         if digest:
             self._files.rename(self._copy, self._place)
@@ -196,7 +194,7 @@ class TreeProgram:
         others.sort(key=lambda tree: age.get(digest_of_tree(tree), len(newest_first)))
         for tree in others[budget:]:
             with contextlib.suppress(OSError):  # The next attempt retries the removal.
-                self._remove(tree)
+                self._files.discard_tree(tree)
 
     def _installed(self) -> Path | None:
         """Return the directory that the symlink points to, or None if it does not exist."""
@@ -232,9 +230,7 @@ class TreeProgram:
             with contextlib.suppress(OSError):
                 self._files.remove_tree(temporary)
             raise
-        self._files.remove_tree(tree)
-        self._files.rename(temporary, tree)
-        self._files.sync(self._trees)
+        self._files.replace_tree(temporary, tree)
 
     def _point(self, link: Path, tree: Path) -> None:
         temporary = link.with_name(f".{link.name}.new")
@@ -248,14 +244,6 @@ class TreeProgram:
         for tree in self._trees.glob("[!.]*"):
             if tree.is_dir() and not tree.is_symlink() and (tree / self._executable).is_file():
                 yield tree
-
-    def _remove(self, tree: Path) -> None:
-        """Rename a tree to a temporary name and delete it, so a crash leaves only files that `sweep` removes."""
-        temporary = tree.with_name(f".{tree.name}.new")
-        self._files.remove_tree(temporary)
-        self._files.rename(tree, temporary)
-        self._files.sync(self._trees)
-        self._files.remove_tree(temporary)
 
 
 def _behind(path: Path, root: Path) -> Path:

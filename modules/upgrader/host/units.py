@@ -27,15 +27,15 @@ def restore_unit(
     service: Service,
     *,
     aside: bool,
-) -> bool:
-    """Restore the unit from the backup at `source`, reload systemd if needed, and return whether anything changed.
+) -> None:
+    """Restore the unit from the backup at `source`, and reload systemd if needed.
 
     With `aside`, unit files and drop-ins that are not in the backup are renamed to `*.failed`, because they came with
     the version being rolled back. Raises RejectedError, UnavailableError or OSError.
     """
     saved = [file for file in backup.files if file.role == "unit" and file.name]
     if not saved:
-        return False
+        return
     now = services.unit(service)
     changed = [file for file in saved if digest_of(_place(layout, file.origin)) != file.sha256]
     for file in changed:
@@ -49,10 +49,8 @@ def restore_unit(
         files.sync(path.parent)
     if changed or extra:
         services.reload()
-    enabled = enable_as(services, service, now.enablement, backup.enablement)
-    if enabled:
+    if enable_as(services, service, now.enablement, backup.enablement):
         files.sync_all()  # systemctl does not sync the symlinks it creates.
-    return enabled or bool(changed or extra)
 
 
 def enable_as(services: ServiceManager, service: Service, now: str, before: str) -> bool:

@@ -20,12 +20,13 @@ from beehive.errors import RejectedError
 from modules.upgrader.config import Target
 from modules.upgrader.host import buildinfo, syscalls
 from modules.upgrader.host.kill import kill_group
+from modules.upgrader.host.service import COMMAND_ENVIRONMENT
 
 _PROBE_UID = 65527
 """A UID that owns nothing: above systemd's dynamic users (up to 65519), below 65532 of distroless images."""
 _MAX_OUTPUT = 64 * 1024
 _BUSY_RETRY_DELAY = 0.05
-_ENVIRONMENT = {"PATH": "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "LANG": "C.UTF-8", "HOME": "/"}
+_ENVIRONMENT = COMMAND_ENVIRONMENT | {"HOME": "/"}
 _FOUND = re.compile(
     r"(?<![\w.])(?![0-9]+(?:\.[0-9]+){3})"  # an IPv4 address in a warning is not a version
     r"v?[0-9]+\.[0-9]+\.[0-9]+(?:-[0-9A-Za-z_.-]*[0-9A-Za-z_])?(?:\+[0-9A-Za-z_.-]*[0-9A-Za-z_])?"

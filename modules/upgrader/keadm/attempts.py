@@ -1,7 +1,6 @@
 """Runs attempts to completion and cleans up after them. The caller must hold the host lock."""
 
 import contextlib
-import logging
 
 from msgspec.structs import replace
 
@@ -21,13 +20,12 @@ from modules.upgrader.attempt.record import (
 )
 from modules.upgrader.attempt.request import Request
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.names import attempt_key
+from modules.upgrader.host.names import attempt_key, keadm_log
 from modules.upgrader.keadm import logfile
 from modules.upgrader.kinds.table import kind_of, workflow_of
 from modules.upgrader.versions.prune import prune_versions
 from modules.upgrader.versions.report_file import is_announced, report_of, write_report
 
-_log = logging.getLogger("beehive.tool")
 KEPT = 20
 """The number of finished attempts whose records are kept."""
 
@@ -68,9 +66,9 @@ def finish(host: Host, executor: Executor, *, undo: bool = False) -> AttemptResu
     """
     changes_program = executor.record.plan.changes_program
     with logfile.capturing(host):
-        _log.info("%s started: %s", executor.key, _describe_plan(host, executor.record.plan))
+        keadm_log.info("%s started: %s", executor.key, _describe_plan(host, executor.record.plan))
         result = executor.run(undo=undo)
-        _log.info("%s finished: %s", executor.key, _describe_result(result))
+        keadm_log.info("%s finished: %s", executor.key, _describe_result(result))
     if not executor.record.reported:
         report = report_of(executor.record.plan, result)
         if changes_program and not is_announced(executor.record, report):

@@ -21,6 +21,7 @@ from beehive.errors import (
 from modules.upgrader.config import Config, with_agent_proxy
 from modules.upgrader.host.lock import Busy
 from modules.upgrader.keadm import commands, enabling, recovery
+from modules.upgrader.redaction import describe_error
 from modules.upgrader.targets import Targets
 
 _SETTINGS = Path("/etc/beehive/edge.yaml")
@@ -43,11 +44,8 @@ def run(argv: Sequence[str]) -> int:
         return _fail(error, EXIT_BUSY)
     except RuntimeFailedError as error:
         return _fail(error, EXIT_RUNTIME)
-    except BeehiveError as error:
-        return _fail(error, EXIT_FAILED)
-    except OSError as error:
-        where = f"{error.filename}: " if error.filename else ""
-        return _fail(f"{where}{error.strerror or error}", EXIT_FAILED)
+    except (BeehiveError, OSError) as error:
+        return _fail(describe_error(error), EXIT_FAILED)
 
 
 def _fail(problem: object, code: int) -> int:
@@ -115,9 +113,13 @@ def _parser() -> argparse.ArgumentParser:
 def _targets(targets: argparse.ArgumentParser) -> None:
     targets.add_argument("--detect", action="store_true", help="first enable the presets whose units are in use")
     targets.add_argument(
-        "--allow", action="append", default=[], type=enabling.allowance, metavar="TARGET=REPOSITORY",
+        "--allow",
+        action="append",
+        default=[],
+        type=enabling.allowance,
+        metavar="TARGET=REPOSITORY",
         help="enable a preset and set the repositories from which it may be installed; can be repeated",
-    )  # fmt: skip
+    )
     targets.add_argument("--quiet", action="store_true", help=argparse.SUPPRESS)  # The installer restarts the agent.
     _common(targets)
     targets.set_defaults(command=enabling.command)

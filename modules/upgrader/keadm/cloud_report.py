@@ -6,7 +6,6 @@ to KubeEdge's CloudCore (see `Plan.is_posted`).
 """
 
 import contextlib
-import logging
 import ssl
 import time
 from collections.abc import Callable
@@ -22,9 +21,9 @@ from modules.net import http, proxy, trust
 from modules.upgrader.attempt.record import Plan
 from modules.upgrader.config import Cloud
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.names import keadm_log
 from modules.upgrader.redaction import one_line, sanitised
 
-_log = logging.getLogger("beehive.tool")
 _NO_CHECK_TIME = 0x200000
 """OpenSSL's X509_V_FLAG_NO_CHECK_TIME."""
 _REQUEST_TIMEOUT = 15.0
@@ -100,7 +99,7 @@ def post_result(host: Host, plan: Plan, result: AttemptResult, *, now: Callable[
     try:
         identity = load_identity(host.layout.identity, host.config.cloud, now())
     except UnavailableError as error:
-        _log.info("not reporting the result to the cloud: %s", error)
+        keadm_log.info("not reporting the result to the cloud: %s", error)
         return False
     body = msgspec.json.encode(body_of(identity.node, plan, result))
     end, backoff = time.monotonic() + host.config.cloud.timeout, _INITIAL_BACKOFF
@@ -111,7 +110,7 @@ def post_result(host: Host, plan: Plan, result: AttemptResult, *, now: Callable[
             return True
         backoff = min(_MAX_BACKOFF, max(backoff, reply.wait))
         if time.monotonic() + backoff > end:
-            _log.warning("reporting the result to the cloud failed: %s; the agent will report it", reply.text)
+            keadm_log.warning("reporting the result to the cloud failed: %s; the agent will report it", reply.text)
             return False
         time.sleep(backoff)
         backoff *= 2
@@ -164,6 +163,6 @@ def post(identity: Identity, body: bytes, timeout: float, configured_proxy: str 
 
 def _log_response(reply: Response) -> None:
     if reply.status == 200:
-        _log.info("the cloud accepted the result")
+        keadm_log.info("the cloud accepted the result")
     else:
-        _log.warning("the cloud rejected the result: %s %s", reply.status, sanitised(reply.text))
+        keadm_log.warning("the cloud rejected the result: %s %s", reply.status, sanitised(reply.text))

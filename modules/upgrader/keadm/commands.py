@@ -5,7 +5,6 @@ import asyncio
 import contextlib
 import subprocess
 import sys
-import time
 import uuid
 from pathlib import Path
 
@@ -17,7 +16,7 @@ from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE, BeehiveError, Rejec
 from beehive.messages.host import AttemptResult, GiveConfirmation
 from modules.upgrader.attempt.confirmation import decide
 from modules.upgrader.attempt.deferral import DeferredError, note_deferral
-from modules.upgrader.attempt.inspection import holder_for, is_healthy
+from modules.upgrader.attempt.inspection import is_healthy, lock_host
 from modules.upgrader.attempt.manual_rollback import replaced_backup
 from modules.upgrader.attempt.record import Plan, load_record, save_record
 from modules.upgrader.attempt.request import Request, is_revert_pending, read_request
@@ -25,7 +24,7 @@ from modules.upgrader.attempt.result import HOOK_FAILED, ignored_probes, rollbac
 from modules.upgrader.config import Config
 from modules.upgrader.host import checks, preflight
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.lock import Lock, held
+from modules.upgrader.host.lock import Lock
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, checked_version
 from modules.upgrader.keadm import dry_run
 from modules.upgrader.keadm.attempts import finish_interrupted, run_request
@@ -33,7 +32,6 @@ from modules.upgrader.keadm.reexec import is_called_by_target, run_in_unit
 from modules.upgrader.kinds.table import installer_of, kind_of
 from modules.upgrader.redaction import describe_error, sanitised
 from modules.upgrader.staging import further_images, stager
-from modules.upgrader.staging.images import check_digest
 from modules.upgrader.versions import planning
 from modules.upgrader.versions.prune import prune_staged
 from modules.upgrader.versions.report_file import report, write_report
@@ -58,8 +56,7 @@ def upgrade(arguments: argparse.Namespace, config: Config | None) -> int:
         return _print_dry_run(dry_run.upgrade(host, version, arguments.image, arguments.image_digest))
     if not (arguments.force or arguments.upgradeID or _confirmed(host, version)):
         return EXIT_OK
-    host.files.directory(host.layout.etc)
-    with held(host.layout.lock, holder_for("Upgrade", None, time.time())) as lock:
+    with lock_host(host, "Upgrade") as lock:
         finish_interrupted(host)
         return _upgrade_manually(host, arguments, version, lock)
 
@@ -71,8 +68,7 @@ def rollback(arguments: argparse.Namespace, config: Config | None) -> int:
     if arguments.dry_run:
         to = arguments.historical_version or planning.last_backup(host, host.installed_or_none() or "unknown")
         return _print_dry_run(dry_run.rollback(host, checked_version(to)))
-    host.files.directory(host.layout.etc)
-    with held(host.layout.lock, holder_for("RollBack", None, time.time())) as lock:
+    with lock_host(host, "RollBack") as lock:
         finish_interrupted(host)
         installed = host.installed_or_none() or "unknown"
         if (
@@ -104,8 +100,7 @@ def backup(arguments: argparse.Namespace, config: Config | None) -> int:
     host, installed = Host(config), "unknown"
     if arguments.dry_run:
         return _print_dry_run(dry_run.backup(host))
-    host.files.directory(host.layout.etc)
-    with held(host.layout.lock, holder_for("BackUp", None, time.time())):
+    with lock_host(host, "BackUp"):
         finish_interrupted(host)
         try:
             installed = host.current().version
@@ -154,8 +149,7 @@ def _by_request(host: Host, request: Request) -> int:
     record = load_record(host.layout, key)
     if record is None or record.result is None or not record.reported or is_revert_pending(request, record):
         try:
-            host.files.directory(host.layout.etc)
-            with held(host.layout.lock, holder_for("RollBack" if request.undo else "Upgrade", request, time.time())):
+            with lock_host(host, "RollBack" if request.undo else "Upgrade", request):
                 finish_interrupted(host, excluding=key)
                 result = run_request(host, request)
         except DeferredError as deferral:
@@ -214,11 +208,10 @@ def _upgrade_manually(host: Host, arguments: argparse.Namespace, version: str, l
 async def _stage(host: Host, version: str, image: str, pin: str) -> str:
     """Stage and verify the binary and return its digest. The image is fetched only if it is not staged yet."""
 
-    request = stager.image_request(image, version, None)
     access = replace(stager.access_of(host.config), use_hub=False)
     digest = ""
     if stager.uses_image(host, image):
-        staged = await stager.ensure_staged(host, replace(request, pin=check_digest(pin) if pin else ""), access)
+        staged = await stager.ensure_staged(host, stager.pinned_request(image, version, pin), access)
         if isinstance(staged, checks.CheckFailure):
             raise RejectedError(staged.reason)
         digest = staged.program

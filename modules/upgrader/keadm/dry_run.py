@@ -5,8 +5,6 @@ import shlex
 import time
 from pathlib import Path
 
-from msgspec.structs import replace
-
 from beehive.api.version import same
 from modules.upgrader.attempt.hooks import AFTER_INSTALL, AFTER_ROLLBACK, AFTER_START, BEFORE_STOP, command_of, hooks_of
 from modules.upgrader.attempt.record import open_records
@@ -18,7 +16,6 @@ from modules.upgrader.host.lock import Busy, current_holder
 from modules.upgrader.host.ownership import ownership_note
 from modules.upgrader.kinds.table import installer_of
 from modules.upgrader.staging import further_images, stager
-from modules.upgrader.staging.images import check_digest
 from modules.upgrader.versions.restore import describe_copy, unrestored_copy
 
 _MB = 1_000_000
@@ -73,8 +70,7 @@ def _staging(host: Host, version: str, image: str, pin: str) -> tuple[list[str],
 
     if not stager.uses_image(host, image):
         return [f"download the packages of {version} and of the installed version from this host's repositories"], 0
-    request = stager.image_request(image, version, None)
-    request = replace(request, pin=check_digest(pin) if pin else "")
+    request = stager.pinned_request(image, version, pin)
     stager.check_policy(host.config.images, request, host.layout.target)
     found = asyncio.run(stager.find(host, request))
     if isinstance(found, stager.Extracted):

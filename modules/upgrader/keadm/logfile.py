@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from logging.handlers import RotatingFileHandler
 
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.names import keadm_log
 
 NAME = "keadm.log"
 MAX_SIZE = 512 * 1024
@@ -20,15 +21,14 @@ def capturing(host: Host) -> Iterator[None]:
     if handler is None:
         yield
         return
-    log = logging.getLogger("beehive.tool")
-    before = log.level
-    log.addHandler(handler)
-    log.setLevel(logging.INFO)
+    before = keadm_log.level
+    keadm_log.addHandler(handler)
+    keadm_log.setLevel(logging.INFO)
     try:
         yield
     finally:
-        log.removeHandler(handler)
-        log.setLevel(before)
+        keadm_log.removeHandler(handler)
+        keadm_log.setLevel(before)
         handler.close()
 
 

@@ -10,19 +10,17 @@ import contextlib
 import enum
 import os
 import sys
-import time
 from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from beehive.errors import EXIT_FAILED, EXIT_OK, BeehiveError, UnavailableError
 from modules.upgrader.attempt.hosts import host_of, launch_keadm
-from modules.upgrader.attempt.inspection import holder_for, unit_runs
+from modules.upgrader.attempt.inspection import lock_host, unit_runs
 from modules.upgrader.attempt.manual_rollback import given_up
 from modules.upgrader.attempt.record import Record, open_records, unacknowledged, unreported_records
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.keadm import sweep_keadm
-from modules.upgrader.host.lock import Holder, held
 from modules.upgrader.host.service import Service, ServiceManager, Status
 from modules.upgrader.host.systemd import SystemdServices
 from modules.upgrader.keadm.attempts import executor_of, finish, finish_interrupted
@@ -53,7 +51,6 @@ def trigger(environment: Mapping[str, str]) -> Trigger:
 
 def command(arguments: argparse.Namespace, config: Config | None) -> int:
     """Run `keadm recover edge`. Raises Busy while another keadm holds the host lock."""
-    del arguments
     assert config is not None
     host, why = Host(config), trigger(os.environ)
     if why is Trigger.BOOT:
@@ -63,8 +60,7 @@ def command(arguments: argparse.Namespace, config: Config | None) -> int:
         why = Trigger.TOOL_FAILED
     if why is Trigger.TOOL_FAILED and _keadm_restarts(host):
         return EXIT_OK
-    host.files.directory(host.layout.etc)
-    with held(host.layout.lock, _holder(open_records(host.layout))):
+    with _lock(host, open_records(host.layout)):
         found = open_records(host.layout)
         if why is Trigger.TOOL_FAILED:
             _roll_back(host)
@@ -96,7 +92,7 @@ def at_boot(host: Host) -> int:
 
 def _recover_all(host: Host, found: Mapping[str, Record]) -> int:
     problems: list[Exception] = []
-    with _collect_errors(problems), held(host.layout.lock, _holder(found)):
+    with _collect_errors(problems), _lock(host, found):
         _sweep(host)
         for key, record in found.items():
             with _collect_errors(problems):
@@ -120,9 +116,9 @@ def _collect_errors(problems: list[Exception]) -> Iterator[None]:
         problems.append(error)
 
 
-def _holder(found: Mapping[str, Record]) -> Holder:
-    """Return a lock holder that names the attempt, so that the agent waits for recovery as it would for keadm."""
-    return holder_for("Recover", next((record.plan for record in found.values()), None), time.time())
+def _lock(host: Host, found: Mapping[str, Record]) -> contextlib.AbstractContextManager[object]:
+    """Lock the host in the name of the attempt, so that the agent waits for recovery as it would for keadm."""
+    return lock_host(host, "Recover", next((record.plan for record in found.values()), None))
 
 
 def _sweep(host: Host) -> None:
@@ -162,18 +158,15 @@ class _StoppedServices:
         """Do nothing, as the boot starts the service."""
 
     def status(self, service: Service) -> Status:
-        del service
         return Status()
 
     def dependents(self, service: Service) -> tuple[str, ...]:
-        del service
         return ()
 
     def launch_units(self, names: Sequence[str]) -> None:
         """Do nothing, as keadm starts them once the service runs."""
 
     def log_tail(self, service: Service, lines: int) -> list[str]:
-        del service, lines
         return []
 
     def forget(self, service: Service) -> None:

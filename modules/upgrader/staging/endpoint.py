@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader import presets
 from modules.upgrader.config import Config, NamedTarget
+from modules.upgrader.host.discovery import kubelet_files
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.rancher import Options, flag, is_true
@@ -45,7 +46,7 @@ def find(config: Config) -> Endpoint:
     """
     installed: list[Endpoint] = []
     for kind, host in _programs(config):
-        if running := _running(host):
+        if running := host.command_line(host.status()):
             with contextlib.suppress(OSError):
                 return _of(kind, host, running)
         if host.layout.executable.exists() and not installed:
@@ -69,12 +70,6 @@ def _programs(config: Config) -> Iterator[tuple[str, Host]]:
             yield kind, Host(settings)
 
 
-def _running(host: Host) -> Sequence[str]:
-    with contextlib.suppress(UnavailableError):
-        return host.command_line(host.services.status(host.service))
-    return ()
-
-
 def _of(kind: str, host: Host, running: Sequence[str]) -> Endpoint:
     """Read a program's settings. K3s rewrites its own command line, so the unit's counts too."""
     layout, argv = host.layout, tuple(running)
@@ -83,9 +78,7 @@ def _of(kind: str, host: Host, running: Sequence[str]) -> Endpoint:
     if kind == presets.EDGECORE:
         given, default = [_setting(layout, [layout.config], path) for path in _OF_EDGECORE], _CONTAINERD
     elif kind in presets.KUBELETS:
-        main, drop_ins = flag(argv, "--config"), flag(argv, "--config-dir")
-        files = [layout.below(main) if main else layout.config]
-        files += sorted(layout.below(drop_ins).rglob("*.conf")) if drop_ins else []
+        files = kubelet_files(layout, argv)
         pairs = zip(_FLAGS, _FIELDS, strict=True)
         given, default = [flag(argv, f"--{one}") or _setting(layout, files, key) for one, key in pairs], _CONTAINERD
     else:

@@ -13,13 +13,14 @@ from beehive.messages.uplink import HubMirror
 from modules.oci.reference import Repository
 from modules.oci.registry import Tls
 from modules.upgrader.config import Config
+from modules.upgrader.host.files import read_json
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.staging.images import RegistrySource
 
 
 def remember(config: Config, mirror: HubMirror | None) -> None:
     """Store the announcement, or forget it if the hub has no mirror. Blocks. Raises OSError."""
-    if mirror == _load(config):
+    if mirror == read_json(_path(config), HubMirror):
         return
     files, path = Files(), _path(config)
     if mirror is None:
@@ -31,7 +32,7 @@ def remember(config: Config, mirror: HubMirror | None) -> None:
 
 def sources(config: Config, repository: Repository) -> list[RegistrySource]:
     """Return a source for each address of the hub's mirror, if there is one and this host uses it. Blocks."""
-    mirror = _load(config) if config.images.hub else None
+    mirror = read_json(_path(config), HubMirror) if config.images.hub else None
     if mirror is None:
         return []
     tls = Tls(
@@ -41,13 +42,6 @@ def sources(config: Config, repository: Repository) -> list[RegistrySource]:
         check_dates=time.time() >= mirror.valid_from,  # An earlier clock is wrong, as for the websocket.
     )
     return [RegistrySource(host=one, namespace=repository.host, tls=tls, is_hub=True) for one in mirror.addresses]
-
-
-def _load(config: Config) -> HubMirror | None:
-    try:
-        return msgspec.json.decode(_path(config).read_bytes(), type=HubMirror)
-    except (OSError, msgspec.MsgspecError):
-        return None
 
 
 def _path(config: Config) -> Path:

@@ -17,7 +17,7 @@ from modules.upgrader.config import Config, Images
 from modules.upgrader.host import checks, kubeadm, preflight, resources
 from modules.upgrader.host.backup import size_of_data, size_of_installed
 from modules.upgrader.host.checks import CheckFailure, DiskSpace
-from modules.upgrader.host.files import Files, digest_of
+from modules.upgrader.host.files import Files, digest_of, read_json
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.keadm import is_upstream_keadm
 from modules.upgrader.host.layout import KEADM, MANIFEST, Layout
@@ -92,8 +92,12 @@ def image_request(image: str, version: str, pins: dict[str, str] | None) -> Imag
     pin = (pins or {}).get(architecture) or (pins or {}).get(architecture.partition("/")[0], "")
     if pins and not pin:
         raise RejectedError(f"The job pins image digests for {', '.join(sorted(pins))} but none for {architecture}")
-    pin = check_digest(pin) if pin else ""
-    return ImageRequest(image=image, version=version, architecture=architecture, pin=pin)
+    return pinned_request(image, version, pin)
+
+
+def pinned_request(image: str, version: str, pin: str) -> ImageRequest:
+    """Build the request for an image on this architecture. `pin` is empty or a digest. Raises RejectedError."""
+    return ImageRequest(image=image, version=version, architecture=host_architecture(), pin=pin and check_digest(pin))
 
 
 def check_policy(images: Images, request: ImageRequest, target: str = "") -> None:
@@ -178,7 +182,7 @@ async def stage(host: Host, request: ImageRequest, access: Access | None = None)
         companions={file.to.name: file.sha256 for file in fetched.files if file.to.name in _companions(layout)},
     )
     await anyio.to_thread.run_sync(_save, host.files, temporary, extracted)
-    await anyio.to_thread.run_sync(_commit, host.files, temporary, directory)
+    await anyio.to_thread.run_sync(host.files.replace_tree, temporary, directory)
     return extracted
 
 
@@ -202,12 +206,6 @@ def _delta_bases(layout: Layout) -> list[Path]:
 
 def _save(files: Files, directory: Path, extracted: Extracted) -> None:
     files.replace(directory / MANIFEST, msgspec.json.format(msgspec.json.encode(extracted), indent=1) + b"\n")
-
-
-def _commit(files: Files, temporary: Path, directory: Path) -> None:
-    files.remove_tree(directory)
-    files.rename(temporary, directory)
-    files.sync(directory.parent)
 
 
 def _wanted(host: Host, program: Path) -> tuple[WantedFile, ...]:
@@ -253,10 +251,7 @@ def check_signature(images: Images, image: str, staged: Extracted) -> None:
 
 def read_manifest(layout: Layout, version: str) -> Extracted | None:
     """Return the manifest of a staged version without looking at its files, or None if it is missing or damaged."""
-    try:
-        return msgspec.json.decode((layout.upgrade(version) / MANIFEST).read_bytes(), type=Extracted)
-    except (OSError, msgspec.MsgspecError):
-        return None
+    return read_json(layout.upgrade(version) / MANIFEST, Extracted)
 
 
 def load_extracted(layout: Layout, version: str) -> Extracted | None:
@@ -271,13 +266,8 @@ def load_extracted(layout: Layout, version: str) -> Extracted | None:
 
 def extracted_digests(layout: Layout) -> set[str]:
     """Return the digests of all staged binaries, as recorded in their manifests."""
-    found = set()
-    for manifest in layout.upgrades.glob(f"[!.]*/{MANIFEST}"):
-        try:
-            found.add(msgspec.json.decode(manifest.read_bytes(), type=Extracted).program)
-        except (OSError, msgspec.MsgspecError):
-            continue
-    return found
+    manifests = layout.upgrades.glob(f"[!.]*/{MANIFEST}")
+    return {found.program for path in manifests if (found := read_json(path, Extracted))}
 
 
 def sources_of(config: Config, request: ImageRequest) -> list[Source]:

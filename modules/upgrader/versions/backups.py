@@ -1,7 +1,6 @@
 """Backs up, verifies and restores the version that an attempt replaces, whatever installs the new one."""
 
 import contextlib
-import logging
 from collections.abc import Callable
 
 from msgspec.structs import replace
@@ -19,6 +18,7 @@ from modules.upgrader.host.backup import SavedFile, load_backup, precopy_program
 from modules.upgrader.host.database import copy_database
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.keadm import is_upstream_keadm, update_keadm
+from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.probes import CONNECTED
 from modules.upgrader.host.rollback_points import note_health
 from modules.upgrader.host.units import is_current
@@ -30,8 +30,6 @@ from modules.upgrader.versions.report_file import announced
 from modules.upgrader.versions.restore import adopt_database_copy, prune_database_copies, restore
 from modules.upgrader.versions.section import VersionSection
 from modules.upgrader.versions.snapshot import take_snapshot
-
-_log = logging.getLogger("beehive.tool")
 
 
 class Backups(Part):
@@ -123,7 +121,7 @@ class Backups(Part):
             path = replaced_backup(self.layout, self.plan)
             self.host.back_up(self.plan.from_version, replaced=True, path=path, healthy=self.record.was_healthy)
         except RejectedError as error:
-            _log.warning("the replaced version was not backed up: %s", error)
+            keadm_log.warning("the replaced version was not backed up: %s", error)
             self.record = replace(self.record, kept=False)
         else:
             self.record = replace(self.record, kept=True)

@@ -147,8 +147,7 @@ def manual_upgrade(host: Host, uid: str, from_version: str, to_version: str, dig
 
 def rollback(host: Host, uid: str, from_version: str, backup: str, *, job: str = "", attempt: int = 0) -> Plan:
     """Return the plan for restoring a backup, whose binary is `old_digest`. Raises RejectedError if it is damaged."""
-    program = load_backup(host.layout, backup).file("executable")
-    assert program is not None
+    program = load_backup(host.layout, backup).executable
     return Plan(
         job=job,
         uid=uid,
@@ -167,7 +166,7 @@ def repair_command(host: Host, backup: str) -> str:
     """Return the command that repairs a failed rollback: restore this backup or the newest one, or reinstall."""
     whole = [version for _, version, _ in _backups(host)]
     target = host.layout.target
-    if not backup or backup in whole:
+    if backup in whole:
         return rollback_to(backup, target)
     return (
         rollback_to(_preferred(host, whole), target)

@@ -11,10 +11,10 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
-from modules.upgrader.attempt.external import placeholders, run_external
 from modules.upgrader.attempt.record import Plan
 from modules.upgrader.config import Provider
 from modules.upgrader.host.checks import IMAGE_KEADM, KEADM
+from modules.upgrader.host.external import filled, placeholders, run_external
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kill import kill_leftovers, mark
@@ -22,7 +22,7 @@ from modules.upgrader.host.layout import KEADM as KEADM_NAME
 from modules.upgrader.host.lock import lent
 from modules.upgrader.host.names import attempt_key
 from modules.upgrader.host.preflight import host_view
-from modules.upgrader.host.service import COMMAND_ENVIRONMENT, filled
+from modules.upgrader.host.service import COMMAND_ENVIRONMENT
 from modules.upgrader.redaction import with_last_log_line
 from modules.upgrader.staging.signing import requires_signature
 from modules.upgrader.staging.stager import KEADM_IN_IMAGE, load_extracted
@@ -59,7 +59,7 @@ def check_provider(host: Host, tool: str, version: str) -> None:
     if tool == KEADM:
         return
     provider = _provider(host, tool)
-    values = placeholders(host, version, "")
+    values = placeholders(host.layout, version, "")
     needed = [name for name in ("keadm", "program") if any(f"{{{name}}}" in argument for argument in provider.run)]
     if provider.image and "keadm" in needed:
         _check_keadm(host, tool, version)
@@ -96,7 +96,7 @@ def _run_provider(host: Host, plan: Plan) -> None:
     check_signable(host, plan.tool, plan.image)
     check_provider(host, plan.tool, plan.to_version)
     provider = _provider(host, plan.tool)
-    argv = argv_of(provider, placeholders(host, plan.to_version, plan.image))
+    argv = argv_of(provider, placeholders(host.layout, plan.to_version, plan.image))
     with lent(host.layout.lock):  # KubeEdge's keadm does not run while the lock file exists.
         _run(host, plan, argv, provider.timeout)
 

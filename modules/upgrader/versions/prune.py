@@ -81,7 +81,7 @@ def _way_back(layout: Layout) -> set[str]:
 def _remove_versions(files: Files, path: Path, versions: Iterable[str]) -> None:
     for version in versions:
         with contextlib.suppress(OSError):  # The next attempt retries the removal.
-            _remove(files, path / version)
+            files.discard_tree(path / version)
 
 
 def _programs_newest_first(layout: Layout) -> list[str]:
@@ -97,12 +97,3 @@ def list_versions(location: Path) -> list[str]:
 
 def _manifests(location: Path) -> Iterable[Path]:
     return (path for path in location.glob(f"[!.]*/{MANIFEST}") if not path.parent.is_symlink())
-
-
-def _remove(files: Files, directory: Path) -> None:
-    """Rename a directory to a temporary name and delete it, so a crash leaves only files that `sweep` removes."""
-    temporary = directory.with_name(f".{directory.name}.new")
-    files.remove_tree(temporary)
-    files.rename(directory, temporary)
-    files.sync(directory.parent)
-    files.remove_tree(temporary)

@@ -4,15 +4,13 @@ A server can return to an earlier minor version only with the data of that versi
 itself, because that would also undo everything else that has happened in the cluster since.
 """
 
-import logging
-
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.host.database import copy_database
+from modules.upgrader.host.external import filled
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.probes import COMMAND, Prober, ProbeSpec
-from modules.upgrader.host.service import filled
 
-_log = logging.getLogger("beehive.tool")
 _ETCD, _SQLITE = "server/db/etcd/member", "server/db/state.db"
 _SQLITE_COPY = "server/db/snapshots/pre-upgrade-state.db"
 
@@ -33,7 +31,7 @@ def take_snapshot(host: Host, timeout: float) -> str:
         note = f"the datastore was copied to {data / _SQLITE_COPY}"
     else:
         note = "no snapshot was taken, because the datastore is not on this host"
-    _log.info("%s", note)
+    keadm_log.info("%s", note)
     return note
 
 

@@ -86,23 +86,33 @@ def _update(node: Any, current: Any, wanted: Any) -> None:
     is_list = isinstance(wanted, list)
     old, new = (dict(enumerate(one)) if is_list else one for one in (current, wanted))
     for key in [key for key in new if key not in old or not tree.same(old[key], new[key])]:
-        inner, value = node[key] if key in old and (is_list or key in node) else None, new[key]
-        if inner and value and isinstance(value, dict | list) and isinstance(inner, type(value)):
-            _update(inner, old[key], value)
-        elif is_list and key not in old:
-            comment = _take_comment(node, key - 1, own_line=True)
-            node.append(_styled(value))
-            _give_comment(node, key, comment)
-        else:
-            comment = _take_comment(node, key) if isinstance(inner, dict | list) else None
-            node[key if key in old or is_list else _styled(key)] = _styled(value)
-            _give_comment(node, key, comment)
+        _set_entry(node, key, old, new[key], is_list=is_list)
     for key in reversed([key for key in old if key not in new and (is_list or key in node)]):
-        keys = list(range(len(node)) if is_list else node)
-        comment = _take_comment(node, key, own_line=True)
-        del node[key]
-        if len(keys) > 1:
-            _give_comment(node, keys[max(keys.index(key) - 1, 0) or int(keys[0] == key)], comment)
+        _delete_entry(node, key, is_list=is_list)
+
+
+def _set_entry(node: Any, key: Any, old: dict[Any, Any], value: Any, *, is_list: bool) -> None:
+    """Change or add one entry, and keep the comments around it. `old` has the current values."""
+    inner = node[key] if key in old and (is_list or key in node) else None
+    if inner and value and isinstance(value, dict | list) and isinstance(inner, type(value)):
+        _update(inner, old[key], value)
+    elif is_list and key not in old:
+        comment = _take_comment(node, key - 1, own_line=True)
+        node.append(_styled(value))
+        _give_comment(node, key, comment)
+    else:
+        comment = _take_comment(node, key) if isinstance(inner, dict | list) else None
+        node[key if key in old or is_list else _styled(key)] = _styled(value)
+        _give_comment(node, key, comment)
+
+
+def _delete_entry(node: Any, key: Any, *, is_list: bool) -> None:
+    """Delete one entry, and give the comments below it to its neighbour."""
+    keys = list(range(len(node)) if is_list else node)
+    comment = _take_comment(node, key, own_line=True)
+    del node[key]
+    if len(keys) > 1:
+        _give_comment(node, keys[max(keys.index(key) - 1, 0) or int(keys[0] == key)], comment)
 
 
 def _comment_slot(node: Any, key: Any) -> tuple[list[Any], int]:

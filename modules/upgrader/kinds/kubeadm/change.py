@@ -5,7 +5,6 @@ static Pods stay as kubeadm has left them, and the result says that the upgrade 
 """
 
 import contextlib
-import logging
 from collections.abc import Callable
 
 import msgspec
@@ -23,6 +22,7 @@ from modules.upgrader.attempt.result import CONTROL_PLANE_HALTED
 from modules.upgrader.host import kubeadm
 from modules.upgrader.host.checks import ExplainedError
 from modules.upgrader.host.kill import kill_leftovers, mark
+from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.process import boot_id, uptime
 from modules.upgrader.kinds.kubeadm.check import check_host, check_upgrade
 from modules.upgrader.kinds.kubeadm.commands import Kubeadm
@@ -31,8 +31,6 @@ from modules.upgrader.kinds.kubeadm.programs import PackagedPrograms, StagedProg
 from modules.upgrader.redaction import MAX_REASON, log_excerpt, sanitised
 from modules.upgrader.versions.backups import VersionVerifier
 from modules.upgrader.versions.section import VersionSection
-
-_log = logging.getLogger("beehive.tool")
 
 
 class KubeadmChange(Part):
@@ -114,7 +112,7 @@ class KubeadmChange(Part):
             action()
         except ExplainedError as error:
             for line in error.lines:
-                _log.warning("kubeadm: %s", line)
+                keadm_log.warning("kubeadm: %s", line)
             self.record = replace(self.record, log=log_excerpt(error.lines))
             raise
 

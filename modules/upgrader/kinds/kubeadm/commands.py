@@ -2,7 +2,6 @@
 
 import functools
 import json
-import logging
 import subprocess
 import tempfile
 import time
@@ -18,10 +17,10 @@ from modules.upgrader.host import kubeadm
 from modules.upgrader.host.checks import ExplainedError
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kill import kill_group
+from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.service import COMMAND_ENVIRONMENT
 from modules.upgrader.redaction import with_last_log_line
 
-_log = logging.getLogger("beehive.tool")
 UPGRADE_TIMEOUT = 1500.0
 """Seconds for one `kubeadm upgrade`, which itself waits up to five minutes for each of four static Pods."""
 API_TIMEOUT = 300.0
@@ -42,9 +41,15 @@ def run(
     name = " ".join((Path(argv[0]).name, *(word for word in map(str, argv[1:3]) if not word.startswith("-"))))
     with tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
         child = subprocess.Popen(
-            argv, stdin=subprocess.DEVNULL, stdout=output, stderr=errors, cwd="/", umask=0o022, process_group=0,
+            argv,
+            stdin=subprocess.DEVNULL,
+            stdout=output,
+            stderr=errors,
+            cwd="/",
+            umask=0o022,
+            process_group=0,
             env={**COMMAND_ENVIRONMENT, **(environment or {})},
-        )  # fmt: skip
+        )
         deadline, how = time.monotonic() + timeout, ""
         try:
             while child.poll() is None and time.monotonic() < deadline:
@@ -156,7 +161,7 @@ class Kubeadm:
         """Run `kubeadm upgrade`. Raises RejectedError."""
         form = ("apply", self.version, "--yes", self._ignored()) if self.applies else ("node",)
         patches = (f"--patches={self.patches}",) if self.patches else ()
-        _log.info("running kubeadm upgrade %s", " ".join((*form, *patches)))
+        keadm_log.info("running kubeadm upgrade %s", " ".join((*form, *patches)))
         argv = (self.program, "upgrade", *form, self._kubeconfig, *patches)
         for line in run(argv, UPGRADE_TIMEOUT, environment, meanwhile).splitlines():
-            _log.info("kubeadm: %s", line)
+            keadm_log.info("kubeadm: %s", line)

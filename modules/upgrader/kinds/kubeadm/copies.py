@@ -4,7 +4,6 @@ kubeadm moves a manifest away before it moves the new one in, and it syncs nothi
 """
 
 import contextlib
-import logging
 import os
 import ssl
 from pathlib import Path
@@ -12,9 +11,9 @@ from pathlib import Path
 from modules.upgrader.host import kubeadm
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
+from modules.upgrader.host.names import keadm_log
 from modules.upgrader.kinds.kubeadm import etcd
 
-_log = logging.getLogger("beehive.tool")
 _PATTERNS = (
     *(f"{kubeadm.ETC}/manifests/{name}.yaml" for name in (*kubeadm.COMPONENTS, kubeadm.ETCD)),
     *(f"{kubeadm.ETC}/{pattern}" for pattern in ("*.conf", "pki/**/*")),
@@ -65,9 +64,7 @@ class Copies:
                 files.make(temporary / "etcd.db", lambda path: etcd.save_snapshot(self._layout, path))
             for one in (temporary, *filter(Path.is_dir, temporary.rglob("*"))):
                 files.sync(one)
-            files.remove_tree(directory)
-            files.rename(temporary, directory)
-            files.sync(directory.parent)
+            files.replace_tree(temporary, directory)
         finally:
             files.remove_tree(temporary)
 
@@ -84,7 +81,7 @@ class Copies:
             if path.suffix == ".crt" and key in saved and _is_pair(copy, saved[key]) and not _is_pair(path, key):
                 lost |= {path, key}
         for path in sorted(lost):
-            _log.warning("putting back %s, which kubeadm has left missing or incomplete", path)
+            keadm_log.warning("putting back %s, which kubeadm has left missing or incomplete", path)
             self._files.install(saved[path], path)
 
     def sync(self) -> None:

@@ -45,8 +45,7 @@ class PackageChange(Part):
 
     def observe(self) -> Observed:
         """An interrupted package manager has left neither state, whatever the program's file is."""
-        unfinished = Store(self.files, self.layout.package_store).unfinished()
-        is_interrupted = unfinished and unfinished.transaction == self._name
+        is_interrupted = Store(self.files, self.layout.package_store).is_interrupted(self._name)
         return Observed(old=False, new=False) if is_interrupted else self._backups.observe()
 
     # ---- Forward ----------------------------------------------------------------------------------------------------

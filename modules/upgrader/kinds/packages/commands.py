@@ -1,7 +1,6 @@
 """Runs the package managers' commands, without a terminal and with a time limit."""
 
 import contextlib
-import logging
 import os
 import signal
 import subprocess
@@ -13,10 +12,10 @@ from msgspec import Struct
 
 from beehive.errors import UnavailableError
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.service import COMMAND_ENVIRONMENT, Service
 from modules.upgrader.redaction import log_excerpt
 
-_log = logging.getLogger("beehive.tool")
 _UNIT = Service("beehive-packages")
 _ENVIRONMENT = COMMAND_ENVIRONMENT | {"LC_ALL": "C.UTF-8"}
 _POLL = 0.2
@@ -50,9 +49,17 @@ class Commands:
         """Run a command that runs no package's scripts. Raises UnavailableError at the time limit, or OSError."""
         pipe, deadline = subprocess.PIPE, time.monotonic() + self.timeout
         with subprocess.Popen(
-            argv, stdin=pipe, stdout=pipe, stderr=pipe, cwd=cwd, env=_ENVIRONMENT | dict(environment or {}),
-            encoding="utf-8", errors="replace", start_new_session=True, umask=0o022,
-        ) as child:  # fmt: skip
+            argv,
+            stdin=pipe,
+            stdout=pipe,
+            stderr=pipe,
+            cwd=cwd,
+            env=_ENVIRONMENT | dict(environment or {}),
+            encoding="utf-8",
+            errors="replace",
+            start_new_session=True,
+            umask=0o022,
+        ) as child:
             try:
                 unsent: str | None = stdin
                 while time.monotonic() < deadline:
@@ -77,7 +84,7 @@ class Commands:
         else:
             output = self.run(*argv, environment=environment)
         for line in log_excerpt(output.lines):
-            _log.info("%s: %s", argv[0], line)
+            keadm_log.info("%s: %s", argv[0], line)
         return output
 
     def _in_unit(self, argv: Sequence[str | Path], environment: Mapping[str, str]) -> Output:
@@ -89,11 +96,17 @@ class Commands:
         if "/beehive-recover.service" in Path("/proc/self/cgroup").read_text(encoding="utf-8"):
             variables["SYSTEMD_OFFLINE"] = "1"  # A script that starts the service would wait for this very unit.
         started = Commands(self._host, self.timeout + _STOP_MARGIN).run(
-            "systemd-run", "--quiet", f"--unit={_UNIT.name}", "--description=Beehive installs packages",
-            "--property=Type=oneshot", f"--property=TimeoutStartSec={self.timeout:.0f}",
+            "systemd-run",
+            "--quiet",
+            f"--unit={_UNIT.name}",
+            "--description=Beehive installs packages",
+            "--property=Type=oneshot",
+            f"--property=TimeoutStartSec={self.timeout:.0f}",
             *(f"--setenv={name}={value}" for name, value in variables.items()),
-            f"--property=StandardOutput=file:{log}", "--", *argv,
-        )  # fmt: skip
+            f"--property=StandardOutput=file:{log}",
+            "--",
+            *argv,
+        )
         # The result is read from the unit, because systemd drops its clients when a package makes it re-execute.
         self.wait_for_unit()
         status = services.status(_UNIT)  # Only a unit that has failed is still loaded.
@@ -114,7 +127,7 @@ class Commands:
         deadline = time.monotonic() + self.timeout
         if is_free():
             return
-        _log.info("waiting: %s", problem)
+        keadm_log.info("waiting: %s", problem)
         while not is_free():
             if time.monotonic() > deadline:
                 raise UnavailableError(f"{problem} after {self.timeout:g} s")

@@ -30,6 +30,4 @@ def kept(directory: Path, find: Callable[[], Iterable[Path]]) -> Iterator[None]:
                 files.install(path, Path(f"{path}.rpmnew"))
                 files.install(copy, path)
         files.sync_all()
-        files.rename(directory, temporary)
-        files.sync(directory.parent)
-        files.remove_tree(temporary)
+        files.discard_tree(directory)

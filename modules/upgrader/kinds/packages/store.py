@@ -5,15 +5,12 @@ import fcntl
 import os
 from collections.abc import Callable, Iterator
 from pathlib import Path
-from typing import TypeVar
 
 import msgspec
 from msgspec import Struct
 
-from modules.upgrader.host.files import Files, digest_of
+from modules.upgrader.host.files import Files, digest_of, read_json
 from modules.upgrader.kinds.packages.model import Package
-
-_T = TypeVar("_T")
 
 
 class Stored(Struct, frozen=True):
@@ -109,12 +106,12 @@ class Store:
 
     def load(self, name: str) -> Transaction | None:
         """Return a transaction, or None if it is missing or damaged."""
-        return _read(self._transactions / f"{name}.json", Transaction)
+        return read_json(self._transactions / f"{name}.json", Transaction)
 
     def transactions(self) -> list[Transaction]:
         """Return the readable transactions, the most recently saved first."""
         paths = sorted(self._transactions.glob("[!.]*.json"), key=lambda path: -path.stat().st_mtime_ns)
-        return [found for path in paths if (found := _read(path, Transaction))]
+        return [found for path in paths if (found := read_json(path, Transaction))]
 
     def prune(self, is_needed: Callable[[str], bool]) -> None:
         """Delete the transactions whose names are not needed, and the files that no other one uses."""
@@ -129,7 +126,11 @@ class Store:
 
     def unfinished(self) -> Unfinished | None:
         """Return the note of a change that was interrupted or has failed."""
-        return _read(self._unfinished, Unfinished)
+        return read_json(self._unfinished, Unfinished)
+
+    def is_interrupted(self, name: str) -> bool:
+        """Return whether the package manager began this transaction or its rollback, and did not succeed."""
+        return (unfinished := self.unfinished()) is not None and unfinished.transaction == name
 
     def note(self, unfinished: Unfinished | None) -> None:
         """Write or remove the note, durably."""
@@ -138,9 +139,3 @@ class Store:
         else:
             self._files.remove(self._unfinished)
             self._files.sync(self._directory)
-
-
-def _read(path: Path, kind: type[_T]) -> _T | None:
-    with contextlib.suppress(OSError, msgspec.MsgspecError):
-        return msgspec.json.decode(path.read_bytes(), type=kind)
-    return None

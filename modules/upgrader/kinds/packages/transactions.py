@@ -155,13 +155,13 @@ class Packages:
         """Carry out the transaction, or repair an interrupted run of it."""
         self._commands.wait_for_unit()
         with self._manager.locked():
-            if not self.is_interrupted(transaction):
+            if not self._store.is_interrupted(transaction.name):
                 self._check_unchanged(transaction)
             self._change(transaction, transaction.install, transaction.remove)
 
     def roll_back(self, transaction: Transaction) -> None:
         """Undo as much of the transaction as was done. If it has `missing` packages, only repair an interrupted run."""
-        if not self.is_interrupted(transaction) and (transaction.missing or self._is_undone(transaction)):
+        if not self._store.is_interrupted(transaction.name) and (transaction.missing or self._is_undone(transaction)):
             return
         if transaction.missing:
             self.install(transaction)
@@ -169,11 +169,6 @@ class Packages:
         self._commands.wait_for_unit()
         with self._manager.locked():
             self._change(transaction, transaction.previous, transaction.added)
-
-    def is_interrupted(self, transaction: Transaction) -> bool:
-        """Return whether the package manager began this transaction or its rollback, and did not succeed."""
-        unfinished = self._store.unfinished()
-        return unfinished is not None and unfinished.transaction == transaction.name
 
     def _is_undone(self, transaction: Transaction) -> bool:
         installed = self._manager.installed()

@@ -102,13 +102,15 @@ def write_delta(delta: Delta, config: Descriptor) -> bytes:
         values = {"diff-id": patch.diff_id, "size": patch.size, "bases": ",".join(patch.bases), "from": patch.origin}
         return {f"{_KEY}{name}": str(value) for name, value in values.items()}
 
-    return msgspec.json.encode({
-        "schemaVersion": 2,
-        "mediaType": oci.MANIFEST,
-        "config": described(config),
-        "layers": [{**described(patch.blob), "annotations": notes(patch)} for patch in delta.patches],
-        "annotations": {f"{_KEY}lowest-layer": str(delta.lowest)},
-    })  # fmt: skip
+    return msgspec.json.encode(
+        {
+            "schemaVersion": 2,
+            "mediaType": oci.MANIFEST,
+            "config": described(config),
+            "layers": [{**described(patch.blob), "annotations": notes(patch)} for patch in delta.patches],
+            "annotations": {f"{_KEY}lowest-layer": str(delta.lowest)},
+        }
+    )
 
 
 def best_patch(patches: Sequence[Patch], diff_id: str, layer: Descriptor, present: set[str]) -> Patch | None:

@@ -1,14 +1,15 @@
-"""Runs a command from the host's settings, such as a provider or a hook: as root, without a shell, within a timeout."""
+"""Runs a command from the host's settings, such as a hook or a probe: as root, without a shell, within a timeout."""
 
 import os
+import re
 import signal
 import subprocess
 import tempfile
 from collections.abc import Mapping, Sequence
 from typing import IO, NamedTuple
 
-from modules.upgrader.host.host import Host
-from modules.upgrader.host.layout import KEADM
+from modules.upgrader.host import syscalls
+from modules.upgrader.host.layout import KEADM, Layout
 from modules.upgrader.host.service import COMMAND_ENVIRONMENT, signal_name
 from modules.upgrader.redaction import arguments_of, without_values
 
@@ -26,9 +27,14 @@ class Ended(NamedTuple):
     """The last lines of its standard output and error, without its arguments."""
 
 
-def run_external(argv: Sequence[str], environment: Mapping[str, str], timeout: float) -> Ended:
-    """Run the command to its end, or kill its process group at the timeout. Raises OSError if it cannot be started."""
-    with tempfile.TemporaryFile() as output:
+def run_external(
+    argv: Sequence[str], environment: Mapping[str, str], timeout: float, *, in_memory: bool = False
+) -> Ended:
+    """Run the command to its end, or kill its process group at the timeout. Raises OSError if it cannot be started.
+
+    With `in_memory`, its output is kept in memory, which also works on a full disk.
+    """
+    with os.fdopen(syscalls.memory_file("output"), "w+b") if in_memory else tempfile.TemporaryFile() as output:
         child = subprocess.Popen(
             argv,
             stdin=subprocess.DEVNULL,
@@ -54,9 +60,8 @@ def _tail(output: IO[bytes], argv: Sequence[str]) -> list[str]:
     return without_values(output.read().decode("utf-8", "replace"), arguments_of(argv)).splitlines()[-20:]
 
 
-def placeholders(host: Host, version: str, image: str) -> dict[str, str]:
+def placeholders(layout: Layout, version: str, image: str) -> dict[str, str]:
     """Return the values of the placeholders that a command may contain."""
-    layout = host.layout
     return {
         "version": version,
         "image": image,
@@ -66,3 +71,8 @@ def placeholders(host: Host, version: str, image: str) -> dict[str, str]:
         "config": str(layout.config or ""),
         "root": str(layout.root),
     }
+
+
+def filled(argument: str, values: Mapping[str, str]) -> str:
+    """Substitute placeholders in a single pass, so that values from a job are never treated as templates."""
+    return re.sub(r"\{(\w+)\}", lambda found: values.get(found[1], found[0]), argument)
