@@ -47,7 +47,7 @@ from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
 from modules.upgrader.kinds.table import row_for
 from modules.upgrader.staging import hub_mirror
-from modules.upgrader.staging.logins import HeldLogins
+from modules.upgrader.staging.logins import LoginStore
 from modules.upgrader.targets import NoSuchTargetError
 
 _DESCRIBE_INTERVAL = 15.0
@@ -104,7 +104,7 @@ class Upgrader:
 
     async def run(self, endpoint: Endpoint) -> None:
         self._describing, watching = anyio.Lock(), anyio.CancelScope()
-        self._logins = HeldLogins()
+        self._logins = LoginStore()
         async with anyio.create_task_group() as group:
             self._prefetcher = Prefetcher(self._hosts, endpoint, group, self._environment.now, self._downloaded)
             group.start_soon(self._watch_targets, endpoint, watching)

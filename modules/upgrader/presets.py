@@ -115,10 +115,10 @@ PRESETS = {
 
 def preset_of(target: Target) -> str:
     """Return the name of the preset that the target names, or else of the one that it resembles, or ""."""
-    return target.preset or recognised(target)
+    return target.preset or guess_preset(target)
 
 
-def recognised(target: Target) -> str:
+def guess_preset(target: Target) -> str:
     """Return the name of the preset for the program that the target's service or executable names, or ""."""
     by_service = next((name for name, one in PRESETS.items() if one.target.service == target.service), "")
     program = PurePosixPath(target.executable).name

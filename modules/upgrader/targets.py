@@ -68,7 +68,7 @@ def _with_executable(entries: dict[str, NamedTarget], old: str | None, new: str 
 def name_of(target: Target) -> str:
     """Return the name by which jobs refer to a target."""
     derived = re.sub(r"[^a-z0-9]+", "-", target.service.lower())[:63].strip("-")
-    return target.name or presets.recognised(target) or derived
+    return target.name or presets.guess_preset(target) or derived
 
 
 class Targets:
@@ -82,7 +82,7 @@ class Targets:
             _log.warning("the targets that the installer enabled are ignored: %s", error)
             self._entries = {}
         for name, entry in config.targets.items():
-            self._entries[name] = replace(self._entries.get(name, entry), **_given(entry))
+            self._entries[name] = replace(self._entries.get(name, entry), **_given_values(entry))
         self.own = name_of(config.target)
         """The name of `upgrader.target`."""
         self.default = config.default_target or self.own
@@ -105,7 +105,7 @@ class Targets:
             )
         entry = self._entries.get(name, NamedTarget())
         config = self._config if name == self.own else _from_preset(self._config, name, entry)
-        return _overridden(config, entry)
+        return _apply_entry(config, entry)
 
 
 def _from_preset(config: Config, name: str, entry: NamedTarget) -> Config:
@@ -124,8 +124,8 @@ def _from_preset(config: Config, name: str, entry: NamedTarget) -> Config:
     )
 
 
-def _overridden(config: Config, entry: NamedTarget) -> Config:
-    given = _given(entry)
+def _apply_entry(config: Config, entry: NamedTarget) -> Config:
+    given = _given_values(entry)
     of_target = {field.name for field in msgspec.structs.fields(Target)}
     return replace(
         config,
@@ -135,5 +135,5 @@ def _overridden(config: Config, entry: NamedTarget) -> Config:
     )
 
 
-def _given(entry: NamedTarget) -> dict[str, object]:
+def _given_values(entry: NamedTarget) -> dict[str, object]:
     return {key: value for key, value in asdict(entry).items() if value is not None}

@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 from beehive.api.inventory import Inventory, TargetInfo
 from beehive.messages.tasks import FEATURES
 from modules.upgrader.attempt.record import Plan
-from modules.upgrader.versions.prune import outdated
+from modules.upgrader.versions.prune import versions_to_delete
 
 try:
     from modules.upgrader.versions import provenance
@@ -51,7 +51,7 @@ class Program:
         )
         self.backups = [old, *(one for one in self.backups if one != old)]
         last = provenance.find_installation(self.plans) if provenance else None
-        pruned = outdated(self.backups, {old, version, *([last.way_back] if last else [])})
+        pruned = versions_to_delete(self.backups, {old, version, *([last.way_back] if last else [])})
         self.backups = [one for one in self.backups if one not in pruned]
 
 

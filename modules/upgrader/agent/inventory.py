@@ -106,10 +106,10 @@ def _info(name: str, host: Host, version: str, package: str) -> TargetInfo:
     kind = presets.preset_of(host.config.target)
     preset, changes = presets.PRESETS.get(kind), list_changes(all_records(host.layout).values())
     layout = host.layout
-    begun = kubeadm.unfinished(layout, version) if layout.runs_kubeadm else None
+    begun = kubeadm.unfinished_upgrade(layout, version) if layout.runs_kubeadm else None
     return TargetInfo(
         name=name,
-        version=kubeadm.lagging(layout, version) or version,
+        version=kubeadm.lagging_version(layout, version) or version,
         runs_kubeadm=layout.runs_kubeadm,
         under_kubeadm=bool(preflight.kubeadm_advice(host)),
         control_plane=layout.runs_kubeadm and kubeadm.is_control_plane(layout),

@@ -45,7 +45,7 @@ class StepRunner:
         with boundary.guarding(job=task.job, step=task.step) as guard:
             outcome = await self._outcome(task)
         if guard.error:
-            outcome = _failed(f"internal error {guard.incident}: {describe(guard.error)}", task)
+            outcome = _failure_outcome(f"internal error {guard.incident}: {describe(guard.error)}", task)
         return step_done(task, replace(outcome, reason=sanitised(outcome.reason)))
 
     async def _outcome(self, task: Task) -> Outcome:
@@ -55,7 +55,9 @@ class StepRunner:
             if task.step == WAITING_CONFIRMATION:
                 return await self._wait(task, version or kind.subject)
             handler = kind.steps.get(task.step)
-            outcome = await handler(self._step) if handler else _failed(f"{task.step[:32]!r} is not a step", task)
+            outcome = (
+                await handler(self._step) if handler else _failure_outcome(f"{task.step[:32]!r} is not a step", task)
+            )
             if outcome.ok and task.step == CHECK:
                 outcome = replace(outcome, wait_seconds=outcome.wait_seconds + self._silence(kind))
         except DeferredError as deferral:
@@ -63,9 +65,9 @@ class StepRunner:
         except Busy as error:
             outcome = Outcome(ok=False, code=ReasonCode.BUSY, reason=error.holder.describe(self._step.now()))
         except ExplainedError as error:
-            outcome = replace(_failed(error.reason, task), log=log_excerpt(error.lines))
+            outcome = replace(_failure_outcome(error.reason, task), log=log_excerpt(error.lines))
         except (RejectedError, UnavailableError, OSError) as error:
-            outcome = _failed(describe_error(error), task)
+            outcome = _failure_outcome(describe_error(error), task)
         return outcome
 
     def _silence(self, kind: Kind) -> float:
@@ -123,6 +125,6 @@ def step_done(task: Task, outcome: Outcome) -> StepDone:
     return StepDone(uid=task.uid, attempt=task.attempt, step=task.step, **asdict(outcome))
 
 
-def _failed(text: str, task: Task) -> Outcome:
+def _failure_outcome(text: str, task: Task) -> Outcome:
     code = ReasonCode.CHECK_FAILED if task.step == CHECK else f"{task.step[:32]}Failed"
     return Outcome(ok=False, code=code, reason=text, to_version=task.spec.version)

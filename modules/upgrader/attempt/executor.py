@@ -14,9 +14,9 @@ from msgspec.structs import replace
 
 from beehive.errors import BeehiveError
 from beehive.messages.host import AttemptResult
-from modules.upgrader.attempt.manual_rollback import given_up
+from modules.upgrader.attempt.manual_rollback import give_up
 from modules.upgrader.attempt.phases import MAX_INTERRUPTIONS, TERMINAL, UNDO, Phase
-from modules.upgrader.attempt.record import Plan, Record, numbered, save_record
+from modules.upgrader.attempt.record import Plan, Record, assign_number, save_record
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.redaction import describe_error, sanitised
@@ -158,7 +158,7 @@ class Executor(Attempt):
         undo = boots >= MAX_INTERRUPTIONS
         if undo:
             reason = f"this host booted {boots} times without a result, last in {self.record.phase.value}"
-            self.record = given_up(self.record, reason)
+            self.record = give_up(self.record, reason)
         # Offset the increment in `_resume`, because a boot does not count as a keadm start.
         self.record = replace(self.record, boots=boots, starts=self.record.starts - 1)
         self.host.program.sweep()
@@ -170,7 +170,7 @@ class Executor(Attempt):
     def _resume(self, undo: bool) -> None:
         self.record = replace(self.record, starts=self.record.starts + 1)
         self.workflow.resume(undo=undo)
-        record = numbered(self.host.layout, self.record)
+        record = assign_number(self.host.layout, self.record)
         self.record = replace(record, began=record.began or self._now())
         if record.began:  # The service may be stopped, so continue even if the disk is full.
             self.save_if_possible()

@@ -10,7 +10,7 @@ from modules.upgrader.attempt.executor import Part
 from modules.upgrader.attempt.phases import TERMINAL, UNDO
 from modules.upgrader.attempt.record import Plan
 from modules.upgrader.config import Hook
-from modules.upgrader.host.external import Ended, filled, placeholders, run_external
+from modules.upgrader.host.external import Ended, fill_placeholders, placeholders, run_external
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kill import kill_leftovers, mark
 from modules.upgrader.host.names import keadm_log
@@ -113,4 +113,4 @@ def hooks_of(host: Host, plan: Plan | None = None) -> dict[str, tuple[Hook, ...]
 def command_of(host: Host, hook: Hook, version: str, image: str = "") -> tuple[str, ...]:
     """Return the hook's arguments with the placeholders substituted."""
     values = placeholders(host.layout, version, image)
-    return tuple(filled(argument, values) for argument in hook.run)
+    return tuple(fill_placeholders(argument, values) for argument in hook.run)

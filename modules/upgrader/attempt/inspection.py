@@ -11,7 +11,7 @@ from beehive.messages.host import AttemptResult, RunStep, WatchStep
 from modules.upgrader.attempt.record import Plan, Record, load_record
 from modules.upgrader.attempt.request import Request, is_revert_pending, load_request
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.lock import Holder, Lock, current_holder, held
+from modules.upgrader.host.lock import Holder, Lock, current_holder, take_lock
 from modules.upgrader.host.names import attempt_key
 from modules.upgrader.host.process import boot_id
 
@@ -69,4 +69,4 @@ def lock_host(
 ) -> contextlib.AbstractContextManager[Lock]:
     """Return the context in which this process has the host lock. Raises Busy or OSError."""
     host.files.directory(host.layout.etc)
-    return held(host.layout.lock, holder_for(step, owner, time.time()))
+    return take_lock(host.layout.lock, holder_for(step, owner, time.time()))

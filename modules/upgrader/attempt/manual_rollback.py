@@ -17,9 +17,9 @@ def rollback_transition(record: Record, phase: Phase, following: Phase, problem:
     if phase is Phase.UNDO_STOP and record.kept is None:
         return record, Phase.UNDO_KEEP
     if problem and phase is Phase.UNDO_KEEP:  # Nothing has been changed yet.
-        return reverted(record, problem), Phase.UNDO_START
+        return begin_revert(record, problem), Phase.UNDO_START
     if problem and phase is not Phase.UNDO_STOP and can_revert(record):
-        return reverted(record, problem), Phase.UNDO_STOP
+        return begin_revert(record, problem), Phase.UNDO_STOP
     return record, following
 
 
@@ -28,10 +28,10 @@ def can_revert(record: Record) -> bool:
     return bool(record.kept) and not is_reverted(record.plan)
 
 
-def given_up(record: Record, why: str) -> Record:
+def give_up(record: Record, why: str) -> Record:
     """Update the record after too many tries: revert a requested rollback if possible, or set an upgrade's reason."""
     if can_revert(record):
-        return replace(reverted(record, why), phase=Phase.UNDO_STOP)
+        return replace(begin_revert(record, why), phase=Phase.UNDO_STOP)
     return record if record.plan.event == "Rollback" else replace(record, reason=record.reason or why)
 
 
@@ -46,7 +46,7 @@ def replaced_backup(layout: Layout, plan: Plan) -> Path:
     return layout.replaced if same_version else layout.backup(plan.from_version)
 
 
-def reverted(record: Record, problem: str) -> Record:
+def begin_revert(record: Record, problem: str) -> Record:
     """Return the record changed to restore the version that was installed before the requested rollback."""
     plan = record.plan
     back = replace(

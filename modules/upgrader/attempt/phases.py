@@ -81,13 +81,13 @@ class Observed(Struct, frozen=True):
     """Whether anyone started the service after keadm stopped the old version."""
 
 
-def after(phase: Phase, *, ok: bool, undo_failed: bool = False) -> Phase:
+def next_phase(phase: Phase, *, ok: bool, undo_failed: bool = False) -> Phase:
     """Return the next phase. A rollback that could not restore everything ends as failed even if the service runs."""
     following = NEXT[phase][0 if ok else 1]
     return Phase.ROLLBACK_FAILED if following is Phase.ROLLED_BACK and undo_failed else following
 
 
-def resume(progress: Progress, found: Observed) -> Phase:
+def phase_to_resume(progress: Progress, found: Observed) -> Phase:
     """Return the phase at which a restarted keadm resumes. The observed state takes precedence over the record."""
     phase = progress.phase
     if phase in TERMINAL:

@@ -183,7 +183,7 @@ def host_records(layout: Layout) -> dict[str, Record]:
     return dict(sorted(found.items(), key=lambda item: (item[1].number, item[1].began)))
 
 
-def numbered(layout: Layout, record: Record) -> Record:
+def assign_number(layout: Layout, record: Record) -> Record:
     """Return the record with the next sequence number and the layout's target, unless it already has a number."""
     if record.number:
         return record
@@ -200,7 +200,7 @@ def unreported_records(layout: Layout) -> dict[str, Record]:
     return {key: record for key, record in host_records(layout).items() if record.result and not record.reported}
 
 
-def unacknowledged(layout: Layout) -> Record | None:
+def unacknowledged_record(layout: Layout) -> Record | None:
     """Return the record of the latest job attempt if the cloud has not yet responded to the POST of its result."""
     last = next((one for one in reversed(host_records(layout).values()) if one.plan.job), None)
     return last if last and last.plan.is_posted and last.result and last.reported and not last.acknowledged else None

@@ -26,17 +26,17 @@ def result_of(record: Record, installed: str, running: str = "", repair: str = "
     plan = record.plan
     before, step = plan.from_version, "RollBack"
     if record.phase is Phase.ROLLED_BACK and record.fallback:
-        return AttemptResult(step, True, ROLLED_BACK, _fallen_back(record, record.fallback), before, plan.backup)
+        return AttemptResult(step, True, ROLLED_BACK, _explain_fallback(record, record.fallback), before, plan.backup)
     if record.phase is Phase.DONE or (record.phase is Phase.ROLLED_BACK and plan.as_upgrade and not plan.reverting):
         return AttemptResult("Upgrade", True, "", "", before, plan.to_version)
     if record.phase is Phase.ROLLED_BACK:
         return AttemptResult(step, True, ROLLED_BACK, sanitised(record.reason), before, plan.backup)
     return AttemptResult(
-        step, False, ROLLBACK_FAILED, _explained(record, installed, running, repair), before, installed
+        step, False, ROLLBACK_FAILED, _explain_failure(record, installed, running, repair), before, installed
     )
 
 
-def ignored_probes(record: Record) -> str:
+def describe_ignored_probes(record: Record) -> str:
     """Describe the probes that did not count, or return an empty string if there are none."""
     names = ", ".join(record.ignored_probes)
     return f"ignored probes that already failed before: {names}" if names else ""
@@ -52,7 +52,7 @@ def rollback_reason(record: Record, starts: int) -> str:
     return f"the {what} was interrupted"
 
 
-def _fallen_back(record: Record, fallback: Fallback) -> str:
+def _explain_fallback(record: Record, fallback: Fallback) -> str:
     """Explain why the host runs an older backup. That it does is never truncated."""
     outcome = f"; restored the last healthy backup, {record.plan.backup}, with its data"
     causes = [sanitised(cause) for cause in (record.reason, f"rollback: {fallback.error}") if cause]
@@ -60,9 +60,9 @@ def _fallen_back(record: Record, fallback: Fallback) -> str:
     return "; ".join(shortened(cause, each) for cause in causes) + outcome
 
 
-def _explained(record: Record, installed: str, running: str, repair: str) -> str:
+def _explain_failure(record: Record, installed: str, running: str, repair: str) -> str:
     """Explain why the upgrade and the rollback failed. Each cause is shortened separately, so both remain visible."""
-    advice = _advice(installed, running, repair or rollback_to(record.plan.backup, record.target))
+    advice = _advice(installed, running, repair or rollback_command(record.plan.backup, record.target))
     first, undo = sanitised(record.reason), sanitised(record.rollback_error or "unknown")
     label = "; rollback failed: " if first else "rollback failed: "
     budget = MAX_REASON - len(label) - len(advice)
@@ -70,7 +70,7 @@ def _explained(record: Record, installed: str, running: str, repair: str) -> str
     return f"{first}{label}{shortened(undo, budget - len(first))}{advice}"
 
 
-def rollback_to(backup: str, target: str = "") -> str:
+def rollback_command(backup: str, target: str = "") -> str:
     """Return the command that restores a backup."""
     return keadm_command("rollback", target) + (f" --historical-version {backup}" if backup else "")
 

@@ -22,14 +22,14 @@ from modules.upgrader.attempt.result import (
     CONTROL_PLANE_HALTED,
     ROLLBACK_FAILED,
     ROLLED_BACK,
-    ignored_probes,
+    describe_ignored_probes,
     restart_command,
-    rollback_to,
+    rollback_command,
     with_repair_advice,
 )
 from modules.upgrader.host.lock import Busy, Holder, current_holder
 from modules.upgrader.host.names import KEADM_COMMAND
-from modules.upgrader.host.service import Status, ended
+from modules.upgrader.host.service import Status, describe_exit
 from modules.upgrader.redaction import MAX_REASON, log_excerpt, sanitised, with_last_log_line
 
 _POLL = 0.1
@@ -110,7 +110,7 @@ class KeadmRunner:
         if record.reboot_from or record.rollback_reboot_from:
             down = "the host was rebooted" + " twice" * bool(record.reboot_from and record.rollback_reboot_from)
         why = "; ".join(
-            filter(None, (outcome.reason, ignored_probes(record), *self._notes(self.step, record, outcome)))
+            filter(None, (outcome.reason, describe_ignored_probes(record), *self._notes(self.step, record, outcome)))
         )
         why = shortened(sanitised(why), MAX_REASON - len(down) - 2)
         return replace(outcome, reason=f"{why}; {down}" if why else down)
@@ -214,7 +214,7 @@ class KeadmRunner:
         how = (
             f"could not be started: {self._start_error}"
             if self._start_error
-            else f"{ended(status)}, {_MAX_STARTS} times"
+            else f"{describe_exit(status)}, {_MAX_STARTS} times"
         )
         reason = with_last_log_line(f"keadm {how}", log)
         if self._is_untouched(self, installed):
@@ -226,7 +226,7 @@ class KeadmRunner:
         ):  # Nothing was changed, so no backup should be restored.
             repair = restart_command(self.host)
         else:
-            repair = rollback_to("", self.host.layout.target)
+            repair = rollback_command("", self.host.layout.target)
         explained = with_repair_advice(reason, installed, self.host.running_or_none(), repair)
         origin = record.plan.from_version if record else ""
         return AttemptResult("RollBack", False, ROLLBACK_FAILED, explained, origin, installed, log_excerpt(log))

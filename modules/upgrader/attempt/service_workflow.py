@@ -23,7 +23,7 @@ from modules.upgrader.attempt.hooks import (
     HookError,
     HookRunner,
 )
-from modules.upgrader.attempt.manual_rollback import reverted, rollback_transition
+from modules.upgrader.attempt.manual_rollback import begin_revert, rollback_transition
 from modules.upgrader.attempt.phases import (
     BEFORE_SWAP,
     TERMINAL,
@@ -31,9 +31,9 @@ from modules.upgrader.attempt.phases import (
     Observed,
     Phase,
     Progress,
-    after,
     first_rollback_phase,
-    resume,
+    next_phase,
+    phase_to_resume,
 )
 from modules.upgrader.attempt.record import Record, delete_record
 from modules.upgrader.attempt.result import HOOK_FAILED, restart_command, result_of, rollback_reason
@@ -102,7 +102,7 @@ class ServiceWorkflow(Part):
         found = self._observe()
         requested = self.plan.event == "Rollback"
         progress = Progress(self.record.phase, self.record.starts, bool(self.record.rollback_error), requested)
-        phase, reason = resume(progress, found), self.record.reason
+        phase, reason = phase_to_resume(progress, found), self.record.reason
         if undo and not requested and phase not in UNDO | TERMINAL:  # `undo` adds nothing to a requested rollback.
             phase, reason = first_rollback_phase(progress, found), reason or "a rollback was requested"
         if phase is Phase.UNDO_START and self._is_repeating(self.record.phase):
@@ -148,7 +148,7 @@ class ServiceWorkflow(Part):
             return
         if phase is Phase.UNDO_RESTORE and problem:
             self.record = replace(self.record, rollback_error=problem)
-        following = after(phase, ok=not problem, undo_failed=bool(self.record.rollback_error))
+        following = next_phase(phase, ok=not problem, undo_failed=bool(self.record.rollback_error))
         if self.plan.event == "Rollback":
             self.record, following = rollback_transition(self.record, phase, following, problem)
         following = self._after_early_failure(phase, following, problem) if problem else following
@@ -164,7 +164,7 @@ class ServiceWorkflow(Part):
             self.record = replace(self.record, phase=Phase.UNDO_STOP, result=None, reason=problem)
         elif phase not in TERMINAL:
             if phase not in UNDO:
-                self._enter(phase, self._after_early_failure(phase, after(phase, ok=False), problem), problem)
+                self._enter(phase, self._after_early_failure(phase, next_phase(phase, ok=False), problem), problem)
             self.attempt.save_if_possible()
 
     def _after_early_failure(self, phase: Phase, following: Phase, problem: str) -> Phase:
@@ -174,7 +174,7 @@ class ServiceWorkflow(Part):
             return Phase.UNDO_STOP
         if phase is Phase.PREPARE and (plan.event == "Upgrade" or plan.as_upgrade) and self.host.status().active:
             reason = f"{problem}; nothing was changed"
-            self.record = reverted(self.record, reason) if plan.as_upgrade else replace(self.record, reason=reason)
+            self.record = begin_revert(self.record, reason) if plan.as_upgrade else replace(self.record, reason=reason)
             return Phase.ROLLED_BACK
         if phase in (Phase.STOP, Phase.SAVE) and not self.change.observe().old:
             return Phase.UNDO_STOP  # The file on disk is not the version that was running.
@@ -191,7 +191,7 @@ class ServiceWorkflow(Part):
     def _end_untouched(self, error: HookError) -> None:
         """End an attempt whose `beforeStop` hook failed. Raises DeferredError if the hook asked for that."""
         reason = f"{error.reason}; nothing was changed"
-        record = reverted(self.record, reason) if self.plan.event == "Rollback" else self.record
+        record = begin_revert(self.record, reason) if self.plan.event == "Rollback" else self.record
         if error.deferral and not self._after_rollback():
             with contextlib.suppress(OSError):
                 self._run_steps(Point.BEFORE_END)

@@ -8,7 +8,7 @@ from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.probes import CONNECTED, NotApplicableError, ProbeSpec
-from modules.upgrader.host.service import Status, ended
+from modules.upgrader.host.service import Status, describe_exit
 from modules.upgrader.redaction import with_last_log_line
 
 _EXEC_POLL = 0.05
@@ -174,5 +174,5 @@ def _exit_error(host: Host, version: str, status: Status) -> RejectedError:
         log = host.services.log_tail(host.service, _LINES)
     except UnavailableError:
         log = []
-    what = f"was restarted {status.restarts} times" if status.restarts else ended(status)
+    what = f"was restarted {status.restarts} times" if status.restarts else describe_exit(status)
     return RejectedError(with_last_log_line(f"{version} {what}", log))

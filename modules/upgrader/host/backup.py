@@ -182,10 +182,10 @@ def load_backup(layout: Layout, version: str, path: Path | None = None) -> Backu
     for file in backup.further:
         if digest_of(path / file.name) != file.sha256:
             raise RejectedError(f"Backup {path} is damaged: {file.name} does not match the digest in the manifest")
-    return replace(backup, files=tuple(_verified(layout, path, backup, file) for file in backup.files))
+    return replace(backup, files=tuple(_verify_file(layout, path, backup, file) for file in backup.files))
 
 
-def _verified(layout: Layout, path: Path, backup: Backup, file: SavedFile) -> SavedFile:
+def _verify_file(layout: Layout, path: Path, backup: Backup, file: SavedFile) -> SavedFile:
     """Return the entry for the file as it is now. Raises RejectedError if the file is damaged."""
     if not file.name or (digest := _digest(layout, path, file)) == file.sha256:
         return file

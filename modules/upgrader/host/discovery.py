@@ -26,7 +26,7 @@ _LEASE_AGE = 0.625
 """The share of a Lease's duration after which it is stale. It is renewed every quarter, so two renewals are missing."""
 
 
-def resolved(config: Config, services: ServiceManager) -> Config:
+def resolve_paths(config: Config, services: ServiceManager) -> Config:
     """Replace the default paths of the target with those that it really uses. Other values are kept."""
     if config.target.preset == presets.BEEHIVE:
         return replace(config, target=_agent(config))

@@ -73,6 +73,6 @@ def placeholders(layout: Layout, version: str, image: str) -> dict[str, str]:
     }
 
 
-def filled(argument: str, values: Mapping[str, str]) -> str:
+def fill_placeholders(argument: str, values: Mapping[str, str]) -> str:
     """Substitute placeholders in a single pass, so that values from a job are never treated as templates."""
     return re.sub(r"\{(\w+)\}", lambda found: values.get(found[1], found[0]), argument)

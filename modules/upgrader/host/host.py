@@ -15,9 +15,9 @@ from modules.upgrader.config import Config
 from modules.upgrader.host import discovery, script
 from modules.upgrader.host.agent_probe import agent_version
 from modules.upgrader.host.backup import Backup, make_backup
-from modules.upgrader.host.external import filled
+from modules.upgrader.host.external import fill_placeholders
 from modules.upgrader.host.files import Files
-from modules.upgrader.host.kubeadm import lagging
+from modules.upgrader.host.kubeadm import lagging_version
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import unit_key
 from modules.upgrader.host.probes import Prober, ProbeSpec
@@ -49,7 +49,7 @@ class Host:
 
     def refresh(self) -> None:
         """Read the target's paths from the host's own configuration again, which may have been edited."""
-        self.config = config = discovery.resolved(self._settings, self.services)
+        self.config = config = discovery.resolve_paths(self._settings, self.services)
         self.layout = Layout(config)
         self.program = program_of(self.files, self.layout)
         self.service = Service(config.target.service, _start_command(config, self.layout), records=self.layout.records)
@@ -189,7 +189,7 @@ class Host:
 
     def is_at(self, version: str, current: Current) -> bool:
         """Return whether the service runs this version, and no control-plane component is behind it."""
-        return current.running and same(current.version, version) and not lagging(self.layout, version)
+        return current.running and same(current.version, version) and not lagging_version(self.layout, version)
 
     def marker(self, key: str) -> str:
         """Return the marker of an attempt's processes. It includes the root, as simulated hosts share the key."""
@@ -261,4 +261,4 @@ def _start_command(config: Config, layout: Layout) -> tuple[str, ...]:
         "database": str(layout.database or ""),
         "root": str(layout.root),
     }
-    return tuple(filled(argument, values) for argument in config.target.start)
+    return tuple(fill_placeholders(argument, values) for argument in config.target.start)

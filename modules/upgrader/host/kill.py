@@ -71,7 +71,7 @@ def mark(key: str) -> dict[str, str]:
     return {_MARK: key}
 
 
-def unmarked(environment: Mapping[str, str]) -> dict[str, str]:
+def without_mark(environment: Mapping[str, str]) -> dict[str, str]:
     """Remove the marker for a process that must outlive the attempt, such as a service started by a provider."""
     return {name: value for name, value in environment.items() if name != _MARK}
 
@@ -84,7 +84,7 @@ def kill_leftovers(key: str, timeout: float = 5.0) -> int:
     """
     stopped: set[int] = set()
     deadline = time.monotonic() + timeout
-    while found := set(_marked(key)):
+    while found := set(_marked_pids(key)):
         if time.monotonic() > deadline:
             some = ", ".join(map(str, sorted(found)))
             raise RejectedError(f"processes of an interrupted upgrade cannot be killed: pid {some}; stop them")
@@ -96,7 +96,7 @@ def kill_leftovers(key: str, timeout: float = 5.0) -> int:
     return len(stopped)
 
 
-def _marked(key: str) -> Iterator[int]:
+def _marked_pids(key: str) -> Iterator[int]:
     for path in Path("/proc").iterdir():
         if path.name.isdecimal() and int(path.name) != os.getpid() and _has_mark(path, key):
             yield int(path.name)

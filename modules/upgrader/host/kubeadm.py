@@ -70,7 +70,7 @@ def version_in_manifest(layout: Layout, component: str) -> str:
     return name.partition(":")[2].replace("_", "+")
 
 
-def lagging(layout: Layout, version: str) -> str:
+def lagging_version(layout: Layout, version: str) -> str:
     """Return the version of a control-plane component that is older than `version`, or an empty string."""
     found = (version_in_manifest(layout, one) for one in COMPONENTS) if layout.runs_kubeadm else ()
     return next((one for one in found if is_version(one) and is_newer(version, one)), "")
@@ -81,7 +81,7 @@ def begun_path(layout: Layout) -> Path:
     return layout.home / "unfinished.json"
 
 
-def unfinished(layout: Layout, kubelet: str) -> Begun | None:
+def unfinished_upgrade(layout: Layout, kubelet: str) -> Begun | None:
     """Return the begun upgrade, unless the manifests and the kubelet's version show that it was completed by hand."""
     if (begun := read_json(begun_path(layout), Begun)) is None:
         return None

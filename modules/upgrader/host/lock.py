@@ -77,7 +77,7 @@ class Lock:
 
 
 @contextlib.contextmanager
-def held(path: Path, holder: Holder) -> Iterator[Lock]:
+def take_lock(path: Path, holder: Holder) -> Iterator[Lock]:
     """Hold the host lock for the duration of the context. Raises Busy if another process holds it."""
     lock = _take(path, holder)
     try:
@@ -88,7 +88,7 @@ def held(path: Path, holder: Holder) -> Iterator[Lock]:
 
 
 @contextlib.contextmanager
-def lent(path: Path) -> Iterator[None]:
+def lend_lock(path: Path) -> Iterator[None]:
     """Rename the lock file temporarily, so that KubeEdge's keadm can create its own at the usual path.
 
     The caller must hold the lock, and keeps holding it under the other name.
@@ -139,7 +139,7 @@ def _take(path: Path, holder: Holder) -> Lock:
         lending = _who_holds(_aside(path))
         if _is_still(path, descriptor) and lending is None:
             with contextlib.suppress(FileNotFoundError):
-                _aside(path).unlink()  # Left by a holder that was killed inside `lent`.
+                _aside(path).unlink()  # Left by a holder that was killed inside `lend_lock`.
             return Lock(path, descriptor)
         found = lending or found
         os.close(descriptor)  # The previous holder deleted or renamed the file between the open and the flock.

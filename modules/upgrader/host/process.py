@@ -15,7 +15,7 @@ from msgspec import Struct
 from beehive.errors import UnavailableError
 from modules.upgrader.host import process_supervisor
 from modules.upgrader.host.files import Files
-from modules.upgrader.host.kill import unmarked
+from modules.upgrader.host.kill import without_mark
 from modules.upgrader.host.names import checked_name
 from modules.upgrader.host.service import Service, Status, Unit
 from modules.upgrader.host.service_log import without_given_values
@@ -199,7 +199,7 @@ def uptime() -> float:
 def _supervise(service: Service, spec: Path) -> None:
     """Start the service's supervisor and return once the service is running."""
     command = [sys.executable, "-I", "-S", process_supervisor.__file__, str(spec)]
-    environment = unmarked(os.environ) | dict(service.environment)
+    environment = without_mark(os.environ) | dict(service.environment)
     try:
         done = subprocess.run(
             command, stdin=subprocess.DEVNULL, capture_output=True, env=environment, timeout=_START_TIMEOUT, check=False

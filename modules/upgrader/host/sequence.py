@@ -16,7 +16,7 @@ class _Numbered(Struct):
 
 def sort_key(path: Path) -> tuple[int, int]:
     """Return a sort key that is larger for newer files. Files without a number are ordered by modification time."""
-    return _number(path), _written(path)
+    return _number(path), _modified_at(path)
 
 
 def next_number(others: Iterable[Path]) -> int:
@@ -28,7 +28,7 @@ def _number(path: Path) -> int:
     return (read_json(path, _Numbered) or _Numbered()).number
 
 
-def _written(path: Path) -> int:
+def _modified_at(path: Path) -> int:
     try:
         return path.stat().st_mtime_ns
     except OSError:

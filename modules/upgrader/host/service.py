@@ -118,7 +118,7 @@ class ServiceManager(Protocol):
         """Return whether the host is going down, so that no service can be started."""
 
 
-def ended(status: Status) -> str:
+def describe_exit(status: Status) -> str:
     """Describe how the process exited, to follow a subject: `exited with code 1 after 0.3 s`."""
     digits = 1 if (status.lasted or 0.0) >= 0.1 else 2
     after = f" after {status.lasted:.{digits}f} s" if status.lasted is not None else ""

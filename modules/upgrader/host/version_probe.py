@@ -160,7 +160,7 @@ def _output(descriptor: int, name: str, query: _Query, timeout: float) -> tuple[
         if query.config:
             descriptors.append(opened.enter_context(_sealed_file(query.config)))
             argv += ["--config", f"/proc/self/fd/{descriptors[-1]}"]
-        child = _started(descriptors, argv, timeout, user, confine)
+        child = _start_child(descriptors, argv, timeout, user, confine)
     try:
         output, in_time = _read(child, time.monotonic() + timeout)
     finally:
@@ -188,7 +188,7 @@ def _end(child: "subprocess.Popen[bytes]", command: str, user: int | None) -> No
     child.wait()
 
 
-def _started(
+def _start_child(
     descriptors: list[int], argv: list[str], timeout: float, user: int | None, confine: Callable[[], None]
 ) -> "subprocess.Popen[bytes]":
     """Start the sandboxed child, retrying on ETXTBSY.

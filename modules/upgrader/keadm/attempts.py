@@ -24,7 +24,7 @@ from modules.upgrader.host.names import attempt_key, keadm_log
 from modules.upgrader.keadm import logfile
 from modules.upgrader.kinds.table import kind_of, workflow_of
 from modules.upgrader.versions.prune import prune_versions
-from modules.upgrader.versions.report_file import is_announced, report_of, write_report
+from modules.upgrader.versions.report_file import is_report_written, report_of, write_report
 
 KEPT = 20
 """The number of finished attempts whose records are kept."""
@@ -71,7 +71,7 @@ def finish(host: Host, executor: Executor, *, undo: bool = False) -> AttemptResu
         keadm_log.info("%s finished: %s", executor.key, _describe_result(result))
     if not executor.record.reported:
         report = report_of(executor.record.plan, result)
-        if changes_program and not is_announced(executor.record, report):
+        if changes_program and not is_report_written(executor.record, report):
             write_report(host.files, host.layout, report)
         if changes_program and result.ok:
             host.program.trust()

@@ -84,53 +84,53 @@ def _parser() -> argparse.ArgumentParser:
         allow_abbrev=False,
     )
     actions = parser.add_subparsers(required=True, metavar="ACTION")
-    backup = _action(actions, "backup", "back up the installed version")
+    backup = _add_action(actions, "backup", "back up the installed version")
     backup.set_defaults(command=commands.backup)
-    upgrade = _action(actions, "upgrade", "install another version, and roll back automatically if it fails")
+    upgrade = _add_action(actions, "upgrade", "install another version, and roll back automatically if it fails")
     upgrade.set_defaults(command=commands.upgrade)
     upgrade.add_argument("--toVersion", dest="to_version", default="", metavar="VERSION", help="for example v1.23.0")
     upgrade.add_argument("--image", default="", help=f"repository (default {_IMAGE}, or the one that --target allows)")
     upgrade.add_argument("--image-digest", default="", metavar="sha256:…", help="require this image digest")
     upgrade.add_argument("--force", action="store_true", help="do not ask for confirmation")
     upgrade.add_argument("--request", type=Path, metavar="FILE", help="run the request that the agent wrote")
-    _deprecated(upgrade)
-    rollback = _action(actions, "rollback", "restore a version from its backup")
+    _add_deprecated_flags(upgrade)
+    rollback = _add_action(actions, "rollback", "restore a version from its backup")
     rollback.set_defaults(command=commands.rollback)
     rollback.add_argument("--historical-version", default="", metavar="VERSION", help="default: the latest backup")
     recover = actions.add_parser("recover", help="finish or roll back an interrupted operation; runs at every boot")
     recover.add_argument("what", choices=("edge",), metavar="edge", help="this host")
-    _common(recover)
+    _add_common_flags(recover)
     recover.set_defaults(command=recovery.command)
     control = actions.add_parser("ctl", help="confirm or reject the upgrade that is waiting", allow_abbrev=False)
     control.add_argument("word", choices=("confirm", "reject"))
     control.add_argument("--reason", default="", help="the reason for a rejection")
-    _common(control)
+    _add_common_flags(control)
     control.set_defaults(command=commands.control)
-    _targets(actions.add_parser("targets", help="list the programs that can be upgraded", allow_abbrev=False))
+    _add_targets_flags(actions.add_parser("targets", help="list the programs that can be upgraded", allow_abbrev=False))
     return parser
 
 
-def _targets(targets: argparse.ArgumentParser) -> None:
+def _add_targets_flags(targets: argparse.ArgumentParser) -> None:
     targets.add_argument("--detect", action="store_true", help="first enable the presets whose units are in use")
     targets.add_argument(
         "--allow",
         action="append",
         default=[],
-        type=enabling.allowance,
+        type=enabling.parse_allow,
         metavar="TARGET=REPOSITORY",
         help="enable a preset and set the repositories from which it may be installed; can be repeated",
     )
     targets.add_argument("--quiet", action="store_true", help=argparse.SUPPRESS)  # The installer restarts the agent.
-    _common(targets)
+    _add_common_flags(targets)
     targets.set_defaults(command=enabling.command)
 
 
-def _action(
+def _add_action(
     actions: "argparse._SubParsersAction[argparse.ArgumentParser]", name: str, text: str
 ) -> argparse.ArgumentParser:
     action = actions.add_parser(name, help=text, description=text, allow_abbrev=False)
     action.add_argument("what", choices=("edge",), metavar="edge", help="this host")
-    _common(action)
+    _add_common_flags(action)
     action.add_argument("--target", default="", metavar="NAME", help="the program, if it is not the default target")
     action.add_argument("--dry-run", action="store_true", help="print what would be done, and change nothing")
     action.add_argument("--pre-run", type=Path, metavar="PROGRAM", help="run this program first; it must succeed")
@@ -138,13 +138,13 @@ def _action(
     return action
 
 
-def _common(action: argparse.ArgumentParser) -> None:
+def _add_common_flags(action: argparse.ArgumentParser) -> None:
     action.add_argument("--config", default="", metavar="FILE", help="the target's configuration file (edgecore.yaml)")
     action.add_argument("--settings", type=Path, metavar="FILE", help=f"Beehive's settings file (default {_SETTINGS})")
     action.add_argument("--root", default="", metavar="DIR", help="the root directory of the host (default /)")
 
 
-def _deprecated(upgrade: argparse.ArgumentParser) -> None:
+def _add_deprecated_flags(upgrade: argparse.ArgumentParser) -> None:
     """Accept the flags that KubeEdge's v1alpha1 jobs pass. All are ignored, but `--upgradeID` skips the prompt."""
     for flag in ("--upgradeID", "--historyID", "--fromVersion", "--type"):
         upgrade.add_argument(flag, default="", help=argparse.SUPPRESS)

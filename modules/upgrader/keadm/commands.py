@@ -20,7 +20,7 @@ from modules.upgrader.attempt.inspection import is_healthy, lock_host
 from modules.upgrader.attempt.manual_rollback import replaced_backup
 from modules.upgrader.attempt.record import Plan, load_record, save_record
 from modules.upgrader.attempt.request import Request, is_revert_pending, read_request
-from modules.upgrader.attempt.result import HOOK_FAILED, ignored_probes, rollback_to
+from modules.upgrader.attempt.result import HOOK_FAILED, describe_ignored_probes, rollback_command
 from modules.upgrader.config import Config
 from modules.upgrader.host import checks, preflight
 from modules.upgrader.host.host import Host
@@ -45,7 +45,7 @@ def upgrade(arguments: argparse.Namespace, config: Config | None) -> int:
     """Run `keadm upgrade edge`, from a request file or from command-line flags."""
     if config is None:
         request, config = read_request(arguments.request)
-        return _by_request(Host(config), request)
+        return _upgrade_by_request(Host(config), request)
     if not arguments.to_version:
         print(f"Specify the version: {KEADM_COMMAND} upgrade edge --toVersion v1.23.0", file=sys.stderr)
         return EXIT_USAGE
@@ -54,7 +54,7 @@ def upgrade(arguments: argparse.Namespace, config: Config | None) -> int:
     arguments.image = arguments.image or _default_image(host)
     if arguments.dry_run:
         return _print_dry_run(dry_run.upgrade(host, version, arguments.image, arguments.image_digest))
-    if not (arguments.force or arguments.upgradeID or _confirmed(host, version)):
+    if not (arguments.force or arguments.upgradeID or _ask_for_confirmation(host, version)):
         return EXIT_OK
     with lock_host(host, "Upgrade") as lock:
         finish_interrupted(host)
@@ -144,7 +144,7 @@ def _print_dry_run(steps: list[str]) -> int:
     return EXIT_OK
 
 
-def _by_request(host: Host, request: Request) -> int:
+def _upgrade_by_request(host: Host, request: Request) -> int:
     key = attempt_key(request.uid, request.attempt)
     record = load_record(host.layout, key)
     if record is None or record.result is None or not record.reported or is_revert_pending(request, record):
@@ -222,7 +222,7 @@ async def _stage(host: Host, version: str, image: str, pin: str) -> str:
     return digest
 
 
-def _confirmed(host: Host, version: str) -> bool:
+def _ask_for_confirmation(host: Host, version: str) -> bool:
     installed = host.current_or_none().version
     older = " (a downgrade)" if installed and is_newer(installed, version) else ""
     change = f"{installed or 'unknown version'} → {version}{older}"
@@ -241,13 +241,13 @@ def _finish(host: Host, arguments: argparse.Namespace, result: AttemptResult, pl
     if record and (since := record.section(VersionSection).data_since):
         more += (
             f" The restored data are {describe_copy(since)}."
-            f" To restore the backup's data, run: {rollback_to(plan.backup, host.layout.target)}"
+            f" To restore the backup's data, run: {rollback_command(plan.backup, host.layout.target)}"
         )
     code = _print_result(result, host, more)
     if record and (snapshot := record.section(VersionSection).snapshot):
         print(f"Before the upgrade, {snapshot}.")
     if record and record.ignored_probes:
-        print(f"Warning: {ignored_probes(record)}.", file=sys.stderr)
+        print(f"Warning: {describe_ignored_probes(record)}.", file=sys.stderr)
     return _post_run(arguments) if code == EXIT_OK else code
 
 

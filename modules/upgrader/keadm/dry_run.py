@@ -25,7 +25,7 @@ def backup(host: Host) -> list[str]:
     """Return the steps of a backup. Raises the same precondition errors as the real command."""
     _check_free(host)
     installed = host.current().version
-    return [*_interrupted(host), f"save {installed}: {_size(host)} to {host.layout.backup(installed)}"]
+    return [*_describe_interrupted(host), f"save {installed}: {_size(host)} to {host.layout.backup(installed)}"]
 
 
 def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
@@ -38,34 +38,34 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
     if host.is_at(version, current) and not open_records(host.layout):
         return [f"{host.service.name} is already at {version}: nothing to do"]
     preflight.check_replaceable(host)
-    staged, image_size = _staging(host, version, image, pin)
+    staged, image_size = _describe_staging(host, version, image, pin)
     checks.require_disk_space(stager.disk_space(host, version, image_size))
     installer = installer_of(host.layout)
     installer.check_dry_run(host)
-    stop, change, start = _swapped(
+    stop, change, start = _describe_restart(
         host, installer.describe_installation(host, version) or f"replace {_place(host)} with {version}"
     )
     return [
         *(f"warning: {advice}" for advice in (preflight.kubeadm_advice(host), ownership_note(host)) if advice),
-        *_interrupted(host),
+        *_describe_interrupted(host),
         *staged,
-        *(f"fetch {image.name}, which {version} needs" for image in further_images.missing(host, version)),
+        *(f"fetch {image.name}, which {version} needs" for image in further_images.missing_images(host, version)),
         f"save {installed}: {_size(host)} to {host.layout.backup(installed)}",
         *(["take a snapshot of the datastore, if it is on this host"] if host.config.target.snapshot else []),
-        *_hooks(host, BEFORE_STOP, version),
+        *_describe_hooks(host, BEFORE_STOP, version),
         *installer.describe_preparation(host),
         stop,
         change,
-        *_hooks(host, AFTER_INSTALL, version),
-        *_reboot(host),
+        *_describe_hooks(host, AFTER_INSTALL, version),
+        *_describe_reboot(host),
         start,
-        *_hooks(host, AFTER_START, version),
+        *_describe_hooks(host, AFTER_START, version),
         f"if any step fails, restore {installed} with its configuration, database and unit",
-        *_hooks(host, AFTER_ROLLBACK, installed),
+        *_describe_hooks(host, AFTER_ROLLBACK, installed),
     ]
 
 
-def _staging(host: Host, version: str, image: str, pin: str) -> tuple[list[str], int]:
+def _describe_staging(host: Host, version: str, image: str, pin: str) -> tuple[list[str], int]:
     """Return the steps that obtain the new version, and the bytes of the image that are still to be fetched."""
 
     if not stager.uses_image(host, image):
@@ -97,14 +97,14 @@ def rollback(host: Host, to: str) -> list[str]:
     data = f" ({describe_copy(left[1].began)})" if left else ""
     changed += [f"{file.origin}{data}" for file in saved.files if file.role == "database" and file.name]
     what = ", ".join(changed) or "nothing, because the host matches the backup"
-    stop, change, start = _swapped(host, f"restore from {host.layout.backup(to)}: {what}")
+    stop, change, start = _describe_restart(host, f"restore from {host.layout.backup(to)}: {what}")
     installed = host.installed_or_none()
-    before = [*_interrupted(host), *_hooks(host, BEFORE_STOP, to), stop]
+    before = [*_describe_interrupted(host), *_describe_hooks(host, BEFORE_STOP, to), stop]
     after = [
         *filter(None, (installer_of(host.layout).describe_installation(host, to), change)),
-        *_reboot(host),
+        *_describe_reboot(host),
         start,
-        *_hooks(host, AFTER_ROLLBACK, to),
+        *_describe_hooks(host, AFTER_ROLLBACK, to),
     ]
     if not installed:  # The installed binary is broken, so it is not saved as a fallback.
         return [*before, *after]
@@ -113,14 +113,14 @@ def rollback(host: Host, to: str) -> list[str]:
     return [*before, keep, *after, f"if any step fails, restore {installed}"]
 
 
-def _hooks(host: Host, point: str, version: str) -> list[str]:
+def _describe_hooks(host: Host, point: str, version: str) -> list[str]:
     return [
         f"run the {point} hook, for at most {hook.timeout:g} s: {shlex.join(command_of(host, hook, version))}"
         for hook in hooks_of(host)[point]
     ]
 
 
-def _reboot(host: Host) -> list[str]:
+def _describe_reboot(host: Host) -> list[str]:
     policy = host.config.target.reboot
     if policy == "Never":
         return []
@@ -134,7 +134,7 @@ def _check_free(host: Host) -> None:
         raise Busy(holder, time.time())
 
 
-def _interrupted(host: Host) -> list[str]:
+def _describe_interrupted(host: Host) -> list[str]:
     """List the interrupted attempts that would be finished first."""
     return [
         f"first finish what was interrupted in {record.phase.value}: {_origin(record.plan.job, record.plan.attempt)}"
@@ -146,7 +146,7 @@ def _origin(job: str, attempt: int) -> str:
     return f"job {job}, attempt {attempt}" if job else "started manually"
 
 
-def _swapped(host: Host, change: str) -> list[str]:
+def _describe_restart(host: Host, change: str) -> list[str]:
     name, soak = host.service.name, host.config.soak
     dependents = ", ".join(host.services.dependents(host.service))
     probes = ", ".join(probe.name for probe in host.probes(host.services.status(host.service)))

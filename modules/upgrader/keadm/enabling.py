@@ -34,7 +34,7 @@ def command(arguments: argparse.Namespace, config: Config | None) -> int:
         entries = before
         if arguments.detect:  # An entry with settings of its own stays, even if its unit is not in use at present.
             customised = {name: entry for name, entry in before.items() if entry != NamedTarget()}
-            entries = dict.fromkeys(detected(config), NamedTarget()) | customised
+            entries = dict.fromkeys(detect_presets(config), NamedTarget()) | customised
         try:
             entries = _with_allowed(config, entries, arguments.allow)
         except RejectedError as error:
@@ -49,7 +49,7 @@ def command(arguments: argparse.Namespace, config: Config | None) -> int:
     return EXIT_OK
 
 
-def allowance(text: str) -> tuple[str, str]:
+def parse_allow(text: str) -> tuple[str, str]:
     """Parse the value of `--allow`."""
     name, _, repository = text.partition("=")
     if not (name and repository) or ":" in repository.rpartition("/")[2] or "@" in repository:
@@ -59,7 +59,7 @@ def allowance(text: str) -> tuple[str, str]:
     return name, repository
 
 
-def detected(config: Config) -> list[str]:
+def detect_presets(config: Config) -> list[str]:
     """Return the presets whose units start at boot or are running, and `beehive`.
 
     A unit file alone shows nothing, because RKE2 installs those of both its server and its agent.

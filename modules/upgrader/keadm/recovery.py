@@ -16,8 +16,8 @@ from pathlib import Path
 from beehive.errors import EXIT_FAILED, EXIT_OK, BeehiveError, UnavailableError
 from modules.upgrader.attempt.hosts import host_of, launch_keadm
 from modules.upgrader.attempt.inspection import lock_host, unit_runs
-from modules.upgrader.attempt.manual_rollback import given_up
-from modules.upgrader.attempt.record import Record, open_records, unacknowledged, unreported_records
+from modules.upgrader.attempt.manual_rollback import give_up
+from modules.upgrader.attempt.record import Record, open_records, unacknowledged_record, unreported_records
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.keadm import sweep_keadm
@@ -182,7 +182,7 @@ def _keadm_restarts(host: Host) -> bool:
 def _roll_back(host: Host) -> None:
     for key, record in open_records(host.layout).items():
         own = _ignoring_order(host_of(host, record))
-        finish(own, executor_of(own, key, given_up(record, _GAVE_UP)), undo=True)
+        finish(own, executor_of(own, key, give_up(record, _GAVE_UP)), undo=True)
 
 
 def _ignoring_order(host: Host) -> Host:
@@ -197,7 +197,7 @@ def _ignoring_order(host: Host) -> Host:
 def _retry_cloud_report(host: Host) -> None:
     """Start keadm's unit to post a result that the cloud has not acknowledged, for `cloud.timeout` seconds."""
     with contextlib.suppress(OSError):
-        pending = unacknowledged(host.layout)
+        pending = unacknowledged_record(host.layout)
         if pending and (host.layout.identity / "identity.json").exists():
             launch_keadm(host, pending)
 

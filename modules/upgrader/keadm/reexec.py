@@ -17,7 +17,7 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.lock import Busy, Holder, Lock, current_holder
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, unit_key
-from modules.upgrader.host.service import ended
+from modules.upgrader.host.service import describe_exit
 from modules.upgrader.host.systemd import has_unit
 from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.targets import Targets
@@ -72,7 +72,7 @@ def _wait_for_result(host: Host, plan: Plan) -> AttemptResult:
             raise Busy(current_holder(host.layout.lock) or Holder(), time.time())
         if time.monotonic() - alive > _RESUME_TIMEOUT:
             raise UnavailableError(
-                f"keadm {ended(status)} without a result (unit {unit_key(plan.uid, plan.attempt)}); "
+                f"keadm {describe_exit(status)} without a result (unit {unit_key(plan.uid, plan.attempt)}); "
                 f"to finish the operation, run: {KEADM_COMMAND} recover edge"
             )
         time.sleep(_POLL)

@@ -41,19 +41,19 @@ class _Staged(Struct, frozen=True):
     evidence: Evidence
 
 
-def needed(host: Host, version: str) -> list[Tagged]:
+def needed_images(host: Host, version: str) -> list[Tagged]:
     """Return the further images of a version. Raises RejectedError."""
     return [parse_tagged(image.replace("{tag}", tag_of(version))) for image in host.config.target.images]
 
 
-def missing(host: Host, version: str) -> list[Tagged]:
+def missing_images(host: Host, version: str) -> list[Tagged]:
     """Return the images that are neither staged nor known to the runtime. Blocks."""
-    return _not_loaded(host, [image for image in needed(host, version) if not _is_staged(host, version, image)])
+    return _not_loaded(host, [image for image in needed_images(host, version) if not _is_staged(host, version, image)])
 
 
 async def stage(host: Host, version: str, access: Access) -> CheckFailure | None:
     """Download the missing images, unless space is short. Raises RejectedError, UnavailableError or OSError."""
-    for image in await anyio.to_thread.run_sync(missing, host, version):
+    for image in await anyio.to_thread.run_sync(missing_images, host, version):
         request = ImageRequest(
             image=image.repository.name, version=version, tag=image.tag, pin=image.pin, architecture=host_architecture()
         )
@@ -78,7 +78,7 @@ def _disk_space(host: Host, version: str, size: int) -> list[DiskSpace]:
     """Return what the layers, the archive and the runtime's copy need. Two of them exist at a time."""
     layout, reserve = host.layout, host.config.limits.reserve_bytes
     places = (layout.state, layout.etc, *filter(None, [layout.images_dir]))
-    needs = {"image": 2 * size - stager.downloaded(layout.download(version)), "reserve": reserve}
+    needs = {"image": 2 * size - stager.downloaded_bytes(layout.download(version)), "reserve": reserve}
     return [DiskSpace(str(place), resources.disk_free(place), needs) for place in places]
 
 
@@ -105,7 +105,7 @@ async def _download(host: Host, image: Tagged, request: ImageRequest, access: Ac
 
 def install(host: Host, version: str, timeout: float) -> None:
     """Hand the staged images to the runtime, and require that it has all others. Raises RejectedError or OSError."""
-    images = needed(host, version)
+    images = needed_images(host, version)
     staged = [image for image in images if _is_staged(host, version, image)]
     if absent := _not_loaded(host, [image for image in images if image not in staged]):
         raise RejectedError(f"{_need(host, version, absent[0])}, which is no longer on this host (run the check again)")
@@ -139,7 +139,7 @@ def _import(host: Host, archive: Path, timeout: float) -> None:
 def prune(host: Host, versions: Iterable[str]) -> None:
     """Delete the archives that keadm has installed, except those of these versions."""
     with contextlib.suppress(OSError, RejectedError):
-        kept = {_file_name(image) for version in versions for image in needed(host, version)}
+        kept = {_file_name(image) for version in versions for image in needed_images(host, version)}
         for archive in host.layout.images_dir.glob(f"{_PREFIX}*.tar") if host.layout.images_dir else ():
             if archive.name not in kept:
                 host.files.discard(archive)

@@ -155,7 +155,7 @@ async def stage(host: Host, request: ImageRequest, access: Access | None = None)
     tool = WantedFile(path=KEADM_IN_IMAGE, to=keadm, mode=0o755, policy="any", optional=True)
     fetched = await fetch(
         request,
-        (*_wanted(host, program), tool),
+        (*_wanted_files(host, program), tool),
         await anyio.to_thread.run_sync(sources_of, host.config, request),
         layout.download(request.version),
         access=access or access_of(host.config),
@@ -208,7 +208,7 @@ def _save(files: Files, directory: Path, extracted: Extracted) -> None:
     files.replace(directory / MANIFEST, msgspec.json.format(msgspec.json.encode(extracted), indent=1) + b"\n")
 
 
-def _wanted(host: Host, program: Path) -> tuple[WantedFile, ...]:
+def _wanted_files(host: Host, program: Path) -> tuple[WantedFile, ...]:
     target, layout = host.config.target, host.layout
     if layout.packages:
         return (WantedFile(path=PACKAGES_IN_IMAGE, to=program, policy="any", directory=True),)
@@ -313,7 +313,7 @@ def disk_space(host: Host, version: str, image: int) -> list[DiskSpace]:
     `image` is the size of the version's layers in bytes, or 0 if the binary is already extracted.
     """
     times = 2 if image else 1  # The extracted copy, and a temporary one while the binary is replaced.
-    image = max(0, image - downloaded(host.layout.download(version)))
+    image = max(0, image - downloaded_bytes(host.layout.download(version)))
     layout, reserve = host.layout, host.config.limits.reserve_bytes
     keadm = layout.keadm.stat().st_size if layout.is_kubeedge and is_upstream_keadm(layout.keadm) else 0
     beside = sum(path.stat().st_size for path in _installed_companions(layout))
@@ -332,7 +332,7 @@ def disk_space(host: Host, version: str, image: int) -> list[DiskSpace]:
     ]
 
 
-def downloaded(directory: Path) -> int:
+def downloaded_bytes(directory: Path) -> int:
     """Return the bytes left by an earlier download, which will be either reused or freed."""
     return sum(part.stat().st_size for part in directory.glob("*"))
 

@@ -26,7 +26,7 @@ from modules.upgrader.staging import further_images
 from modules.upgrader.staging.stager import load_extracted
 from modules.upgrader.versions.fallback import backup_to_restore, fall_back, is_pointless
 from modules.upgrader.versions.planning import repair_command
-from modules.upgrader.versions.report_file import announced
+from modules.upgrader.versions.report_file import write_expected_report
 from modules.upgrader.versions.restore import adopt_database_copy, prune_database_copies, restore
 from modules.upgrader.versions.section import VersionSection
 from modules.upgrader.versions.snapshot import take_snapshot
@@ -110,7 +110,7 @@ class Backups(Part):
             self.record = self.record.with_section(VersionSection, saved_database=digest_of(saved))
 
     def _write_expected_report(self) -> None:
-        record = announced(self.files, self.layout, self.record)
+        record = write_expected_report(self.files, self.layout, self.record)
         if record != self.record:
             self.record = record
             self.attempt.save()

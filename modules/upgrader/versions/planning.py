@@ -7,11 +7,11 @@ from msgspec.structs import replace
 from beehive.api.version import same
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.inspection import record_of, unit_runs
-from modules.upgrader.attempt.manual_rollback import reverted
+from modules.upgrader.attempt.manual_rollback import begin_revert
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Plan, Record, all_records, load_record
 from modules.upgrader.attempt.request import Request, is_revert_pending, load_request, plan_of
-from modules.upgrader.attempt.result import REVERT_REASON, rollback_to
+from modules.upgrader.attempt.result import REVERT_REASON, rollback_command
 from modules.upgrader.host import preflight
 from modules.upgrader.host.backup import backup_digests, load_backup, read_manifest
 from modules.upgrader.host.host import Host
@@ -29,7 +29,7 @@ def record_for(host: Host, request: Request) -> Record:
     """Return the record from which keadm continues for a request. Raises RejectedError if a backup is unusable."""
     record = load_record(host.layout, attempt_key(request.uid, request.attempt))
     if record:
-        return _reopened(host, record) if is_revert_pending(request, record) else record
+        return _reopen_for_rollback(host, record) if is_revert_pending(request, record) else record
     if request.revert:
         return _rollback_without_record(host, request, REVERT_REASON)
     if has_lost_record(host, request):
@@ -64,10 +64,10 @@ def _rollback_without_record(host: Host, request: Request, reason: str) -> Recor
     with contextlib.suppress(RejectedError):
         digest = load_backup(host.layout, request.from_version).executable.sha256
     plan = replace(plan_of(request, digest), new_digest=request.digest or host.program.digest())
-    return _rolling_back(host, Record(plan=plan, reason=reason))
+    return _begin_rollback(host, Record(plan=plan, reason=reason))
 
 
-def _reopened(host: Host, record: Record) -> Record:
+def _reopen_for_rollback(host: Host, record: Record) -> Record:
     """Turn the record of a success into that of its rollback.
 
     One write thus withdraws the success and starts the rollback, which any release can then resume. The probes and the
@@ -81,23 +81,23 @@ def _reopened(host: Host, record: Record) -> Record:
         down=0.0,
         ended=0.0,
     )
-    return _rolling_back(host, reverted(record, REVERT_REASON) if record.plan.event == "Rollback" else record)
+    return _begin_rollback(host, begin_revert(record, REVERT_REASON) if record.plan.event == "Rollback" else record)
 
 
-def _rolling_back(host: Host, record: Record) -> Record:
+def _begin_rollback(host: Host, record: Record) -> Record:
     """Return the record at the start of a rollback, or at a terminal phase if the host must not be touched."""
     plan, status = record.plan, host.services.status(host.service)
     installed = host.installed_or_none()
     if installed and not same(installed, plan.to_version):
         if not same(installed, plan.from_version):
-            return _refused(record, f"the host has since moved to {installed}")
+            return _refuse_rollback(record, f"the host has since moved to {installed}")
         if host.runs_installed(status):
             return replace(record, phase=Phase.ROLLED_BACK, dependents=())
     try:
         preflight.check_replaceable(host)
         record = _with_usable_backup(host, record)
     except RejectedError as error:
-        return _refused(record, error.reason)
+        return _refuse_rollback(record, error.reason)
     return Record(
         plan=record.plan,
         fallback=record.fallback,
@@ -126,7 +126,7 @@ def _with_usable_backup(host: Host, record: Record) -> Record:
     return replace(record, plan=replace(plan, old_digest=backup.executable.sha256))
 
 
-def _refused(record: Record, problem: str) -> Record:
+def _refuse_rollback(record: Record, problem: str) -> Record:
     error = f"{problem}; nothing was changed"
     return replace(record, phase=Phase.ROLLBACK_FAILED, rollback_error=error, dependents=())
 
@@ -167,9 +167,9 @@ def repair_command(host: Host, backup: str) -> str:
     whole = [version for _, version, _ in _backups(host)]
     target = host.layout.target
     if backup in whole:
-        return rollback_to(backup, target)
+        return rollback_command(backup, target)
     return (
-        rollback_to(_preferred(host, whole), target)
+        rollback_command(_preferred_backup(host, whole), target)
         if whole
         else f"{keadm_command('upgrade', target)} --toVersion {backup}"
     )
@@ -195,10 +195,10 @@ def last_backup(host: Host, installed: str) -> str:
     others = [name for _, name, _ in _backups(host, replaced=False) if name != installed]
     if not others:
         raise RejectedError(f"There is no backup of another version in {host.layout.backups}; nothing to roll back to")
-    return _preferred(host, others)
+    return _preferred_backup(host, others)
 
 
-def _preferred(host: Host, oldest_first: list[str]) -> str:
+def _preferred_backup(host: Host, oldest_first: list[str]) -> str:
     points = rollback_points(host.layout)
     return ([name for name in oldest_first if host.layout.backups / name in points] or oldest_first)[-1]
 

@@ -14,12 +14,12 @@ from beehive.errors import RejectedError
 from modules.upgrader.attempt.record import Plan
 from modules.upgrader.config import Provider
 from modules.upgrader.host.checks import IMAGE_KEADM, KEADM
-from modules.upgrader.host.external import filled, placeholders, run_external
+from modules.upgrader.host.external import fill_placeholders, placeholders, run_external
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kill import kill_leftovers, mark
 from modules.upgrader.host.layout import KEADM as KEADM_NAME
-from modules.upgrader.host.lock import lent
+from modules.upgrader.host.lock import lend_lock
 from modules.upgrader.host.names import attempt_key
 from modules.upgrader.host.preflight import host_view
 from modules.upgrader.host.service import COMMAND_ENVIRONMENT
@@ -97,7 +97,7 @@ def _run_provider(host: Host, plan: Plan) -> None:
     check_provider(host, plan.tool, plan.to_version)
     provider = _provider(host, plan.tool)
     argv = argv_of(provider, placeholders(host.layout, plan.to_version, plan.image))
-    with lent(host.layout.lock):  # KubeEdge's keadm does not run while the lock file exists.
+    with lend_lock(host.layout.lock):  # KubeEdge's keadm does not run while the lock file exists.
         _run(host, plan, argv, provider.timeout)
 
 
@@ -105,7 +105,7 @@ def argv_of(provider: Provider, values: Mapping[str, str]) -> tuple[str, ...]:
     """Return the provider's arguments with placeholders substituted. A flag whose value is empty is omitted."""
     arguments: list[str] = []
     for argument in provider.run:
-        value = filled(argument, values)
+        value = fill_placeholders(argument, values)
         if value or not argument:
             arguments.append(value)
         elif arguments and arguments[-1].startswith("--"):

@@ -19,7 +19,7 @@ KEPT_VERSIONS = 2
 """The number of staged versions to keep, and also the number of backups."""
 
 
-def outdated(newest_first: Sequence[str], needed: Set[str], keep: int = KEPT_VERSIONS) -> list[str]:
+def versions_to_delete(newest_first: Sequence[str], needed: Set[str], keep: int = KEPT_VERSIONS) -> list[str]:
     """Return the versions to delete. Needed versions are kept, plus the newest others up to `keep` in total."""
     budget = max(0, keep - sum(version in needed for version in newest_first))
     return [version for version in newest_first if version not in needed][budget:]
@@ -31,11 +31,11 @@ def prune_versions(host: Host, ended: Plan) -> None:
     Versions that unfinished attempts need are kept, and so are the last backup that was seen healthy, the one
     that an undo restores, and directories without a Beehive manifest.
     """
-    needed = {ended.from_version, ended.to_version, ended.backup} | _needed(host)
+    needed = {ended.from_version, ended.to_version, ended.backup} | _needed_versions(host)
     layout, good = host.layout, last_known_good(host.layout)
-    _remove_versions(host.files, layout.upgrades, outdated(list_versions(layout.upgrades), needed))
+    _remove_versions(host.files, layout.upgrades, versions_to_delete(list_versions(layout.upgrades), needed))
     _remove_versions(
-        host.files, layout.backups, outdated(list_versions(layout.backups), needed | good | _way_back(layout))
+        host.files, layout.backups, versions_to_delete(list_versions(layout.backups), needed | good | _way_back(layout))
     )
     if layout.last_good.name not in good and layout.last_good.exists():
         _remove_versions(host.files, layout.backups, [layout.last_good.name])
@@ -50,8 +50,8 @@ def prune_staged(host: Host, installed: str, version: str) -> None:
     """
     coming = checked_version(version)
     others = [other for other in list_versions(host.layout.upgrades) if other != coming]
-    needed = {coming, checked_version(installed)} | _needed(host)
-    _remove_versions(host.files, host.layout.upgrades, outdated([coming, *others], needed))
+    needed = {coming, checked_version(installed)} | _needed_versions(host)
+    _remove_versions(host.files, host.layout.upgrades, versions_to_delete([coming, *others], needed))
 
 
 def sweep(host: Host, version: str) -> None:
@@ -66,7 +66,7 @@ def sweep(host: Host, version: str) -> None:
                 (host.files.remove_tree if left.is_dir() else host.files.remove)(left)
 
 
-def _needed(host: Host) -> set[str]:
+def _needed_versions(host: Host) -> set[str]:
     """Return the versions that unfinished attempts need."""
     orders = [record.plan for record in all_records(host.layout).values() if record.result is None]
     return {version for plan in orders for version in (plan.from_version, plan.to_version, plan.backup)}

@@ -67,7 +67,7 @@ def write_report(files: Files, layout: Layout, what: Report) -> None:
 _ENDS_IN = {Phase.START: Phase.DONE, Phase.VERIFY: Phase.DONE} | dict.fromkeys(UNDO, Phase.ROLLED_BACK)
 
 
-def announced(files: Files, layout: Layout, record: Record) -> Record:
+def write_expected_report(files: Files, layout: Layout, record: Record) -> Record:
     """Write the report that will be true if the next start succeeds, and return the record with that report noted.
 
     A later rollback overwrites the report. Nothing is written for an attempt that the agent started, since the agent
@@ -78,12 +78,12 @@ def announced(files: Files, layout: Layout, record: Record) -> Record:
     if record.plan.job or end is None:
         return record
     output = report_of(record.plan, result_of(replace(record, phase=end), ""))
-    if is_announced(record, output):
+    if is_report_written(record, output):
         return record
     write_report(files, layout, output)
     return record.with_section(VersionSection, announced=encode(output).decode())
 
 
-def is_announced(record: Record, report: Report) -> bool:
+def is_report_written(record: Record, report: Report) -> bool:
     """Return whether this report was already written before the last start."""
     return encode(report).decode() == record.section(VersionSection).announced

@@ -6,7 +6,7 @@ itself, because that would also undo everything else that has happened in the cl
 
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.host.database import copy_database
-from modules.upgrader.host.external import filled
+from modules.upgrader.host.external import fill_placeholders
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.probes import COMMAND, Prober, ProbeSpec
@@ -40,7 +40,7 @@ def _run_command(host: Host, timeout: float) -> str:
     if not (status.active and status.pid):  # The server itself writes the snapshot, and the upgrade may be its repair.
         return f"no snapshot was taken, because {host.service.name} was not running"
     values = {"executable": str(layout.executable), "dataDir": str(layout.data_dir or ""), "root": str(layout.root)}
-    argv = tuple(filled(argument, values) for argument in host.config.target.snapshot)
+    argv = tuple(fill_placeholders(argument, values) for argument in host.config.target.snapshot)
     try:
         Prober(0.0)(ProbeSpec("snapshot", COMMAND, argv, timeout))
     except UnavailableError as error:

@@ -14,7 +14,7 @@ from modules.upgrader.host import checks, kubeadm, preflight
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.checks import CheckFailure
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.lock import Busy, held
+from modules.upgrader.host.lock import Busy, take_lock
 from modules.upgrader.staging import stager
 from modules.upgrader.staging.download import Download
 from modules.upgrader.versions import planning, requests
@@ -126,7 +126,7 @@ def _check_version(step: Step) -> tuple[str, CheckFailure | None]:
     if failure or not current.version:
         return current.version, failure
     downgrade = spec.allow_downgrade or spec.rollback
-    running = current.running and not kubeadm.lagging(host.layout, spec.version)
+    running = current.running and not kubeadm.lagging_version(host.layout, spec.version)
     skip = checks.check_version(current.version, spec.version, allow_downgrade=downgrade, running=running)
     if skip:
         step.require_decided()
@@ -142,7 +142,7 @@ def _check_backup(step: Step, version: str) -> CheckFailure | None:
 def _clean_up(step: Step, installed: str) -> None:
     """Delete leftovers of earlier attempts before measuring, or a disk filled by them would fail every check."""
     host, version = step.host, step.task.spec.version
-    with contextlib.suppress(Busy, OSError), held(host.layout.lock, step.holder()):
+    with contextlib.suppress(Busy, OSError), take_lock(host.layout.lock, step.holder()):
         sweep(host, version)
         prune_staged(host, installed, version)
 
@@ -171,7 +171,7 @@ async def _back_up(step: Step) -> Outcome:
 def _back_up_now(step: Step) -> Outcome:
     host = step.host
     host.files.directory(host.layout.etc)
-    with held(host.layout.lock, step.holder()):
+    with take_lock(host.layout.lock, step.holder()):
         installed = host.current().version
         made = host.back_up(installed, attempt=step.key)
     return Outcome(True, "", f"backed up {made.summary()}", installed, step.version)

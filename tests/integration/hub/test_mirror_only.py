@@ -70,9 +70,9 @@ async def test_runtime_image_is_paced_and_real_programs_load_it(registry, tmp_pa
             assert (line.split()[0], digest in line, " complete (3/3)" in line) == (f"{runtime}:{NEW}", True, True), (
                 line
             )
-            assert not further_images.missing(imported, NEW)
+            assert not further_images.missing_images(imported, NEW)
             real.ctr("images", "remove", f"{runtime}:{NEW}")
-            assert further_images.missing(imported, NEW)
+            assert further_images.missing_images(imported, NEW)
 
 
 async def test_refusal_of_the_hub_is_final_unless_a_registry_answers(tmp_path):

@@ -168,7 +168,7 @@ def test_preset_is_detected_only_under_kubeadm_and_stored_so_that_earlier_releas
     assert load_enabled(worker.config)["kubernetes"] == NamedTarget()
     assert "executable" in yaml.safe_load(enabled_file(worker.config).read_text())["upgrader"]["targets"]["kubernetes"]
     (worker.root / FLAGS).unlink()
-    assert enabling.detected(worker.config) == ["kubelet", "beehive"]
+    assert enabling.detect_presets(worker.config) == ["kubelet", "beehive"]
 
 
 @pytest.mark.parametrize("name", ["kubeadm", "kubectl"])

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from beehive.errors import UnavailableError
-from modules.upgrader.host.service import Service, ServiceManager, ended
+from modules.upgrader.host.service import Service, ServiceManager, describe_exit
 from tests.support.fakes.edge_host import until
 
 
@@ -76,7 +76,7 @@ class Contract:
         assert status.lasted is not None
         assert 0.1 < status.lasted < 5
         assert manager.log_tail(service, 1) == ["last words"]
-        assert ended(status).startswith("exited with code 7 after 0.")
+        assert describe_exit(status).startswith("exited with code 7 after 0.")
 
     def test_signal_is_distinguished_from_exit_code(self, manager: ServiceManager, tmp_path: Path) -> None:
         service = Service("shot", (str(script(tmp_path, STAYS)),))
@@ -84,7 +84,7 @@ class Contract:
         os.kill(manager.status(service).pid, signal.SIGKILL)
         until(lambda: not manager.status(service).active, "the end")
         assert (manager.status(service).exit_code, manager.status(service).signal) == (None, signal.SIGKILL)
-        assert "was killed by SIGKILL" in ended(manager.status(service))
+        assert "was killed by SIGKILL" in describe_exit(manager.status(service))
 
     def test_service_that_ignores_sigterm_is_killed(self, manager: ServiceManager, tmp_path: Path) -> None:
         service = Service("stubborn", (str(script(tmp_path, "trap '' TERM\necho up\nwhile :; do sleep 60; done")),))

@@ -15,7 +15,7 @@ from modules.upgrader.host.backup import make_backup
 from modules.upgrader.host.database import copy_database
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.lock import Holder, held
+from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.keadm import recovery
 from modules.upgrader.keadm.attempts import executor_of, finish, finish_interrupted
 from modules.upgrader.versions import planning
@@ -118,7 +118,7 @@ def execute_plan(root: Path, plan: Plan, target: Target) -> CutHost:
     """Run the attempt from its current state to its result, recording all changes."""
     host = CutHost(root, target=target)
     host.memory.running, host.memory.serving, host.memory.dependent = host.installed(), True, "running"
-    with held(host.layout.lock, Holder()):
+    with take_lock(host.layout.lock, Holder()):
         finish_interrupted(host, excluding=KEY)
         finish(host, executor_of(host, KEY, load_record(host.layout, KEY) or Record(plan=plan)))
     return host
@@ -135,7 +135,7 @@ def recovered(host: CutHost, plan: Plan) -> AttemptResult:
         assert host.installed() == plan.from_version, "nothing was begun"
     elif record.result is None:
         assert host.memory.launched[-1:] == [f"beehive-tool@{KEY}"], "somebody is left to act"
-    with held(host.layout.lock, Holder()):
+    with take_lock(host.layout.lock, Holder()):
         finish_interrupted(host, excluding=KEY)
         # A rollback's request asks for the undo each time that its unit starts.
         undo = plan.event == "Rollback" and record is not None

@@ -121,7 +121,7 @@ class ConfigChange(Part):
                 if not self.layout.config_copy(key, _EDITED).exists():
                     save_copy(self.host, key, _EDITED, content)
                 if not self._restores_whole:
-                    source = save_copy(self.host, key, _MERGED, editing.taken_back(content, edit))
+                    source = save_copy(self.host, key, _MERGED, editing.take_back(content, edit))
         self._install(source)
 
     def verify_old(self, on_active: Callable[[], None]) -> None:

@@ -26,7 +26,7 @@ _NESTED = r"^( *)[^\s#-](?>[^\n]*:[ \t]*(?:#.*|$))\n(?:[ \t]*(?:#.*)?\n)*\1"
 _WIDTH = 2**20
 
 
-def rewritten(content: bytes, wanted: Tree) -> bytes:
+def rewrite(content: bytes, wanted: Tree) -> bytes:
     """Return the file changed to hold `wanted`. Raises UnusableError if that would change anything else."""
     current = tree.load(content)
     if tree.same(current, wanted):
@@ -98,11 +98,11 @@ def _set_entry(node: Any, key: Any, old: dict[Any, Any], value: Any, *, is_list:
         _update(inner, old[key], value)
     elif is_list and key not in old:
         comment = _take_comment(node, key - 1, own_line=True)
-        node.append(_styled(value))
+        node.append(_to_node(value))
         _give_comment(node, key, comment)
     else:
         comment = _take_comment(node, key) if isinstance(inner, dict | list) else None
-        node[key if key in old or is_list else _styled(key)] = _styled(value)
+        node[key if key in old or is_list else _to_node(key)] = _to_node(value)
         _give_comment(node, key, comment)
 
 
@@ -141,10 +141,10 @@ def _give_comment(node: Any, key: Any, token: Any) -> None:
         slot[at] = type(token)(slot[at].value + token.value.lstrip("\n"), slot[at].start_mark) if slot[at] else token
 
 
-def _styled(value: Any) -> Any:
+def _to_node(value: Any) -> Any:
     if isinstance(value, dict):
-        return CommentedMap({_styled(key): _styled(inner) for key, inner in value.items()})
+        return CommentedMap({_to_node(key): _to_node(inner) for key, inner in value.items()})
     if isinstance(value, list):
-        return CommentedSeq(map(_styled, value))
+        return CommentedSeq(map(_to_node, value))
     is_plain = not isinstance(value, str) or (_PLAIN.fullmatch(value) and value.lower() not in (*BOOLEANS, "null"))
     return value if is_plain else DoubleQuotedScalarString(value)

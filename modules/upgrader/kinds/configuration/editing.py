@@ -53,7 +53,7 @@ def update(content: bytes, fields: Mapping[str, str], rules: Rules) -> Edit:
     """Set the fields. Raises RejectedError, which names the first field that cannot be set."""
     wanted = current = tree.load(content)
     seen: dict[Keys, str] = {}
-    resolved = [(path, *_resolved(path, current, rules)) for path in fields]
+    resolved = [(path, *_resolve_path(path, current, rules)) for path in fields]
     for path, keys, kind in sorted(resolved, key=lambda one: [f"{key:>3}" for key in one[1]]):
         with _naming(path):
             if seen.setdefault(keys, path) != path:
@@ -74,18 +74,18 @@ def undo(content: bytes, earlier: Edit, rules: Rules) -> Edit:
             if not (_holds(value, change.new) or _holds(value, change.old)):
                 shown = tree.shown(change.keys, _disclosed(change.keys, value, rules, ()))
                 raise RejectedError(f"it was changed to {shown} after that job; set it with a new job instead")
-    after = taken_back(content, earlier)
-    return Edit(content, after, _described(current, tree.load(after), rules))
+    after = take_back(content, earlier)
+    return Edit(content, after, _describe_changes(current, tree.load(after), rules))
 
 
-def taken_back(content: bytes, earlier: Edit) -> bytes:
+def take_back(content: bytes, earlier: Edit) -> bytes:
     """Return the file with the earlier values of the changed fields, and with every other edit since.
 
     If there is no other edit, that is exactly the earlier file. Raises RejectedError.
     """
     if content in (earlier.before, earlier.after):
         return earlier.before
-    from modules.upgrader.kinds.configuration.document import rewritten  # noqa: PLC0415 - loads ruamel.yaml
+    from modules.upgrader.kinds.configuration.document import rewrite  # noqa: PLC0415 - loads ruamel.yaml
 
     wanted, before = tree.load(content), tree.load(earlier.before)
     for keys, old, _ in _differences(earlier):
@@ -93,7 +93,7 @@ def taken_back(content: bytes, earlier: Edit) -> bytes:
         for parent in (keys[:end] for end in range(len(keys) - 1, 0, -1)):
             if tree.get(wanted, parent) == {} and tree.get(before, parent) is None:
                 wanted = tree.put(wanted, parent, None)
-    return rewritten(content, wanted)
+    return rewrite(content, wanted)
 
 
 def observe(content: bytes, edit: Edit) -> tuple[bool, bool]:
@@ -124,7 +124,7 @@ def _holds(value: Any, expected: Any) -> bool:
     return tree.same(value, expected) or (value is None and not expected)
 
 
-def _resolved(path: str, current: Tree, rules: Rules) -> tuple[Keys, str]:
+def _resolve_path(path: str, current: Tree, rules: Rules) -> tuple[Keys, str]:
     with _naming(path):
         keys, kind = schema.resolve(path, rules.root, strict=False)
         if rules.strict and not (rules.is_newer and tree.get(current, keys) is not None):
@@ -133,14 +133,14 @@ def _resolved(path: str, current: Tree, rules: Rules) -> tuple[Keys, str]:
         _check_outranked(keys, rules)
     if kind == schema.ANY and rules.root == schema.ANY and rules.is_drop_in:  # K3s accepts a text for any list.
         return keys, kind
-    in_file = tree.get(tree.merged(rules.below, current), keys)
+    in_file = tree.get(tree.merge(rules.below, current), keys)
     return keys, _FILE_TYPES.get(type(in_file), kind) if kind == schema.ANY else kind
 
 
 def _set(wanted: Tree, keys: Keys, kind: str, text: str, rules: Rules) -> Any:
     if text.strip() == values.NULL:
         return tree.put(wanted, keys, None)
-    value, effective = values.parse(text, kind, keys, strict=rules.strict), tree.merged(rules.below, wanted)
+    value, effective = values.parse(text, kind, keys, strict=rules.strict), tree.merge(rules.below, wanted)
     if tree.same(tree.get(effective, keys), value):
         return wanted
     end = next((at for at, key in enumerate(keys) if isinstance(key, int)), len(keys))
@@ -188,14 +188,14 @@ def _check_outranked(keys: Keys, rules: Rules) -> None:
 
 
 def _edit(content: bytes, wanted: Tree, rules: Rules, given: Collection[str]) -> Edit:
-    from modules.upgrader.kinds.configuration.document import rewritten  # noqa: PLC0415 - loads ruamel.yaml
+    from modules.upgrader.kinds.configuration.document import rewrite  # noqa: PLC0415 - loads ruamel.yaml
 
-    changes = _described(tree.load(content), wanted, rules, given)
-    return Edit(content, rewritten(content, wanted) if changes else content, changes)
+    changes = _describe_changes(tree.load(content), wanted, rules, given)
+    return Edit(content, rewrite(content, wanted) if changes else content, changes)
 
 
-def _described(current: Tree, wanted: Tree, rules: Rules, given: Collection[str] = ()) -> tuple[str, ...]:
-    found = tree.differences(tree.merged(rules.below, current), tree.merged(rules.below, wanted))
+def _describe_changes(current: Tree, wanted: Tree, rules: Rules, given: Collection[str] = ()) -> tuple[str, ...]:
+    found = tree.differences(tree.merge(rules.below, current), tree.merge(rules.below, wanted))
     return tuple(
         Difference(keys, _disclosed(keys, old, rules, given), _disclosed(keys, new, rules, given)).describe()
         for keys, old, new in itertools.filterfalse(_is_header, found)

@@ -81,12 +81,12 @@ def rules_of(host: Host, location: Location, version: str) -> Rules:
     below: Tree = {}
     above: dict[str, Tree] = {}
     for path in _other_files(location):
-        with explained(path):
+        with name_file_in_errors(path):
             settings = tree.load(path.read_bytes())
         if str(path) != location.main and path > Path(location.path):
             above[str(path)] = settings
         else:
-            below = tree.merged(below, settings)
+            below = tree.merge(below, settings)
     return Rules(
         root=_ROOTS.get(kind, schema.ANY),
         strict=is_edgecore,
@@ -120,7 +120,7 @@ def _allowed(host: Host) -> tuple[str, ...]:
 
 
 @contextlib.contextmanager
-def explained(path: Path | str) -> Iterator[None]:
+def name_file_in_errors(path: Path | str) -> Iterator[None]:
     """Name the file in an error about its content."""
     try:
         yield

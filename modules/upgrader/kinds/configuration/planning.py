@@ -16,7 +16,7 @@ from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import attempt_key
 from modules.upgrader.kinds.configuration import editing
 from modules.upgrader.kinds.configuration.editing import Edit
-from modules.upgrader.kinds.configuration.location import explained, read, rules_of
+from modules.upgrader.kinds.configuration.location import name_file_in_errors, read, rules_of
 from modules.upgrader.kinds.configuration.plan import WORK, ConfigPlan, config_of
 
 BEFORE, AFTER = "before", "after"
@@ -38,7 +38,7 @@ def check_host(host: Host, config: ConfigPlan) -> None:
 def edit_of(host: Host, config: ConfigPlan, version: str) -> Edit:
     """Return what the update does to the file as it is now. Raises RejectedError or OSError."""
     content, rules = read(config.location), rules_of(host, config.location, version)
-    with explained(config.location.path):
+    with name_file_in_errors(config.location.path):
         if config.restores:
             return editing.undo(content, _earlier_edit(host.layout, config), rules)
         return editing.update(content, config.fields, rules)

@@ -95,10 +95,10 @@ def put(tree: Any, keys: Keys, value: Any, depth: int = 0) -> Any:
     return changed
 
 
-def merged(lower: Tree, upper: Tree) -> Tree:
+def merge(lower: Tree, upper: Tree) -> Tree:
     """Return `upper` applied over `lower`: maps are merged, and everything else is replaced."""
     both = {key for key in upper if isinstance(upper[key], dict) and isinstance(lower.get(key), dict)}
-    return lower | upper | {key: merged(lower[key], upper[key]) for key in both}
+    return lower | upper | {key: merge(lower[key], upper[key]) for key in both}
 
 
 def same(one: Any, other: Any) -> bool:

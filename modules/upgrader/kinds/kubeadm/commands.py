@@ -83,7 +83,7 @@ class Kubeadm:
     @functools.cached_property
     def begun(self) -> kubeadm.Begun | None:
         """The upgrade of this host's control plane that an earlier run has left unfinished."""
-        return kubeadm.unfinished(self.layout, self.host.current_or_none().version)
+        return kubeadm.unfinished_upgrade(self.layout, self.host.current_or_none().version)
 
     @functools.cached_property
     def cluster(self) -> dict[str, Any]:

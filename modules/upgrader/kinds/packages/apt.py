@@ -56,7 +56,9 @@ class Apt:
 
     def installed(self) -> dict[str, Installed]:
         found = {}
-        for line in _checked(self._commands.run("dpkg-query", "--show", f"--showformat={_STATUS}")).splitlines():
+        for line in _require_success(
+            self._commands.run("dpkg-query", "--show", f"--showformat={_STATUS}")
+        ).splitlines():
             name, architecture, version, status = line.split("\t")
             wanted, flag, state = status.split()
             if state not in ("not-installed", "config-files"):
@@ -82,7 +84,7 @@ class Apt:
     def _architectures(self) -> list[str]:
         """The host's own architecture, followed by the foreign ones."""
         options = ("--print-architecture", "--print-foreign-architectures")
-        return [name for option in options for name in _checked(self._commands.run("dpkg", option)).split()]
+        return [name for option in options for name in _require_success(self._commands.run("dpkg", option)).split()]
 
     def _name(self, name: str, architecture: str) -> str:
         return name if architecture in ("all", "", self._architectures[0]) else f"{name}:{architecture}"
@@ -104,7 +106,9 @@ class Apt:
             if not (output.code and exact):
                 break
             wanted += [Package(*one) for one in exact.items()]
-        return list(dict.fromkeys((*(Package(*found) for found in _INSTALLS.findall(_checked(output))), *wanted)))
+        return list(
+            dict.fromkeys((*(Package(*found) for found in _INSTALLS.findall(_require_success(output))), *wanted))
+        )
 
     def download(self, package: Package) -> Path:
         directory, problem = Path(tempfile.mkdtemp(dir=self._work)), self._update_problem
@@ -117,7 +121,7 @@ class Apt:
     def removals(self, files: Sequence[Path], remove: Sequence[str]) -> list[str]:
         options = self._options(online=False)
         output = self._commands.run("apt-get", *options, *_SIMULATE, *files, *(f"{name}-" for name in remove))
-        return _REMOVES.findall(_checked(output))
+        return _REMOVES.findall(_require_success(output))
 
     def _versions(self, name: str, options: Sequence[str]) -> list[str]:
         return re.findall(
@@ -146,7 +150,7 @@ class Apt:
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
-        with locks.holding(_DATABASE / "lock-frontend", self._commands):
+        with locks.take_lock(_DATABASE / "lock-frontend", self._commands):
             locks.wait_until_free(_DATABASE / "lock", self._commands)
             yield
 
@@ -167,15 +171,15 @@ class Apt:
         if (output := self._commands.change(command, _UNATTENDED)).code:
             raise RejectedError(f"dpkg failed: {_dpkg_cause(output)}")
 
-    def hold(self, names: Sequence[str]) -> None:
+    def lock_versions(self, names: Sequence[str]) -> None:
         selections = "".join(f"{name} hold\n" for name in names)
-        _checked(self._commands.run("dpkg", "--set-selections", stdin=selections, environment=_UNATTENDED))
+        _require_success(self._commands.run("dpkg", "--set-selections", stdin=selections, environment=_UNATTENDED))
 
     def repair(self) -> None:
         self._commands.change((*_DPKG, "--configure", "--pending"), _UNATTENDED)
 
 
-def _checked(output: Output) -> str:
+def _require_success(output: Output) -> str:
     if output.code:
         raise RejectedError(_cause(output))
     return output.text

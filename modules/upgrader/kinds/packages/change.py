@@ -11,7 +11,7 @@ from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.manual_rollback import is_reverted
 from modules.upgrader.attempt.phases import Observed
 from modules.upgrader.kinds.packages import target
-from modules.upgrader.kinds.packages.model import listed
+from modules.upgrader.kinds.packages.model import join_names
 from modules.upgrader.kinds.packages.store import Store, Transaction
 from modules.upgrader.kinds.packages.transactions import Packages
 from modules.upgrader.versions.backups import Backups
@@ -99,7 +99,7 @@ class PackageChange(Part):
                 self.record = replace(self.record, plan=replace(plan, old_digest=self.host.program.digest()))
             return bool(transaction.install)
         self.attempt.write_making_space(lambda: self._packages.roll_back(transaction))
-        note = f"only the program was put back, not the package {listed(transaction.missing)}"
+        note = f"only the program was put back, not the package {join_names(transaction.missing)}"
         if transaction.missing and note not in self.record.reason:
             self.record = replace(self.record, reason=f"{note}; {self.record.reason}")
         return False

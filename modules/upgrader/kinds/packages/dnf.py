@@ -52,7 +52,7 @@ class Dnf:
         return list(Path("/var/cache/dnf").glob(f"*/packages/{package.name}-{package.version.split(':')[-1]}.*.rpm"))
 
     def _query(self, *arguments: str | Path) -> str:
-        return _checked(self._commands.run("rpm", "--query", "--nosignature", *arguments))
+        return _require_success(self._commands.run("rpm", "--query", "--nosignature", *arguments))
 
     @functools.cached_property
     def _architectures(self) -> list[str]:
@@ -62,7 +62,7 @@ class Dnf:
     def _newest_first(self, packages: Iterable[Package]) -> list[Package]:
         def compare(one: Package, other: Package) -> int:
             script = f'%{{lua:print(rpm.vercmp("{other.version}", "{one.version}"))}}'
-            return int(_checked(self._commands.run("rpm", "--eval", script)))
+            return int(_require_success(self._commands.run("rpm", "--eval", script)))
 
         return sorted((one for one in packages if _VERSION.fullmatch(one.version)), key=functools.cmp_to_key(compare))
 
@@ -72,7 +72,9 @@ class Dnf:
         if offered is not None:
             return self._resolve_among(names, version, offered)
         query = ("repoquery", "--refresh", "--quiet", "--queryformat=%{name} %{arch} %{evr}", *names)
-        wanted = self._choose(names, version, _packages(_checked(self._dnf(*query))), "this host's repositories")
+        wanted = self._choose(
+            names, version, _packages(_require_success(self._dnf(*query))), "this host's repositories"
+        )
         return list(dict.fromkeys((*self._download("install", wanted), *wanted)))
 
     def _choose(self, names: Sequence[str], version: str, among: Iterable[Package], source: str) -> list[Package]:
@@ -108,7 +110,7 @@ class Dnf:
 
     def _download(self, action: str, packages: Sequence[Package]) -> list[Package]:
         directory = Path(tempfile.mkdtemp(dir=self._work))
-        _checked(self._dnf(action, "--downloadonly", f"--destdir={directory}", *map(_spec, packages)))
+        _require_success(self._dnf(action, "--downloadonly", f"--destdir={directory}", *map(_spec, packages)))
         found = {package: file for file in sorted(directory.glob("*.rpm")) if (package := self.describe(file))}
         self._downloaded |= found
         return list(found)
@@ -117,7 +119,7 @@ class Dnf:
         if _SIDE_BY_SIDE.search(self._query("--provides", "--package", *files)):
             raise RejectedError("The packages include a kernel, whose versions rpm must keep side by side; use dnf")
         erasing = ("--allowerasing", "--setopt=clean_requirements_on_remove=False", "--setopt=localpkg_gpgcheck=False")
-        text = _checked(self._dnf("install", "--downloadonly", "--disablerepo=*", *erasing, *files))
+        text = _require_success(self._dnf("install", "--downloadonly", "--disablerepo=*", *erasing, *files))
         sections = re.findall(r"^Removing.*:\n((?: .*\n)+)", text, re.MULTILINE)
         erased = [name for section in sections for name in re.findall(r"^ (\S+)", section, re.MULTILINE)]
         return [*erased, *_REPLACED.findall(text), *remove]
@@ -137,10 +139,10 @@ class Dnf:
 
     @functools.cached_property
     def _lock(self) -> Path:
-        return Path(_checked(self._commands.run("rpm", "--eval", "%{_rpmlock_path}")).strip())
+        return Path(_require_success(self._commands.run("rpm", "--eval", "%{_rpmlock_path}")).strip())
 
     def install(self, files: Sequence[Path]) -> None:
-        with edited.kept(self._cache.with_name("edited"), lambda: self._edited(files)):
+        with edited.preserve_files(self._cache.with_name("edited"), lambda: self._edited(files)):
             self._change(*_UPGRADE, *files)  # dnf or the image's policy has checked the signatures.
 
     def _edited(self, files: Sequence[Path]) -> list[Path]:
@@ -160,9 +162,9 @@ class Dnf:
             return not (outputs[-1].code and "can't create transaction lock" in "".join(outputs[-1].lines))
 
         self._commands.wait(has_run, f"another package manager holds {self._lock}")
-        _checked(outputs[-1])
+        _require_success(outputs[-1])
 
-    def hold(self, names: Sequence[str]) -> None:
+    def lock_versions(self, names: Sequence[str]) -> None:
         """Do nothing, as excludes and version locks are settings of dnf, which are never changed."""
 
     def repair(self) -> None:
@@ -189,7 +191,7 @@ def _spec(package: Package) -> str:
     )
 
 
-def _checked(output: Output) -> str:
+def _require_success(output: Output) -> str:
     if not output.code:
         return output.text
     lines = [line.strip() for line in output.lines if line.strip() and not line.startswith("(try to add")]

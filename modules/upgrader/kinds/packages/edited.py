@@ -9,7 +9,7 @@ from modules.upgrader.host.tree import walk
 
 
 @contextlib.contextmanager
-def kept(directory: Path, find: Callable[[], Iterable[Path]]) -> Iterator[None]:
+def preserve_files(directory: Path, find: Callable[[], Iterable[Path]]) -> Iterator[None]:
     """Copy the files into `directory`, and put them back at the end. After a power cut, the earlier copies count."""
     files, temporary = Files(), directory.with_name(f".{directory.name}.new")
     if not directory.exists():

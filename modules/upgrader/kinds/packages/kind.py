@@ -31,8 +31,10 @@ async def _fetch(step: Step, current: str) -> str:
     def download() -> str:
         packages = target.check_target(host, spec.timeout_seconds, anyio.from_thread.check_cancelled)
         if spec.rollback:
-            return target.warning(target.fetch_rollback(host, packages, current or spec.version, spec.version))
-        return target.warning(target.fetch_upgrade(host, packages, current, spec.version, from_image=from_image))
+            return target.rollback_warning(target.fetch_rollback(host, packages, current or spec.version, spec.version))
+        return target.rollback_warning(
+            target.fetch_upgrade(host, packages, current, spec.version, from_image=from_image)
+        )
 
     return await anyio.to_thread.run_sync(download)
 
@@ -41,7 +43,7 @@ def _fetch_by_hand(host: Host, installed: str, version: str, digest: str) -> str
     packages = target.check_target(host, MANUAL_LIMIT)
     transaction = target.fetch_upgrade(host, packages, installed, version, from_image=bool(digest))
     print(f"Downloaded {', '.join(str(one.package) for one in transaction.install) or 'no package'}.")
-    if note := target.warning(transaction):
+    if note := target.rollback_warning(transaction):
         print(f"Warning: {note}.", file=sys.stderr)
     return ""  # The program's digest is known only after the installation.
 

@@ -10,7 +10,7 @@ from modules.upgrader.kinds.packages.commands import Commands
 
 
 @contextlib.contextmanager
-def holding(path: Path, commands: Commands) -> Iterator[None]:
+def take_lock(path: Path, commands: Commands) -> Iterator[None]:
     """Wait for the lock and hold it. Raises UnavailableError if another program keeps it for too long."""
     descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o640)
     try:
@@ -22,7 +22,7 @@ def holding(path: Path, commands: Commands) -> Iterator[None]:
 
 def wait_until_free(path: Path, commands: Commands) -> None:
     """Wait for a lock that the next command takes itself."""
-    with holding(path, commands):
+    with take_lock(path, commands):
         return
 
 

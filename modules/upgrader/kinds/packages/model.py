@@ -31,7 +31,8 @@ class Installed(Struct, frozen=True):
 
     version: str
     complete: bool = True
-    held: bool = False
+    version_locked: bool = False
+    """Whether the administrator has excluded it from upgrades, as `apt-mark hold` does."""
 
 
 class Manager(Protocol):
@@ -66,8 +67,8 @@ class Manager(Protocol):
     def remove(self, names: Sequence[str]) -> None:
         """Remove packages that the next `install` makes unnecessary."""
 
-    def hold(self, names: Sequence[str]) -> None:
-        """Put packages on hold again, after `install` has released them."""
+    def lock_versions(self, names: Sequence[str]) -> None:
+        """Lock the packages' versions again, after `install` has unlocked them."""
 
     def repair(self) -> None:
         """Complete, as far as possible, what an interruption has left pending for other packages."""
@@ -89,10 +90,10 @@ def choose(name: str, version: str, newest_first: Sequence[str], source: str, hi
     for candidate in newest_first:
         if is_of_version(candidate, version):
             return Package(name, candidate)
-    found = f"found: {listed(dict.fromkeys(newest_first))}" if newest_first else "found no version of it"
+    found = f"found: {join_names(dict.fromkeys(newest_first))}" if newest_first else "found no version of it"
     raise RejectedError(f"No package {name} of {version} is in {source}; {found}" + (f"; {hint}" if hint else ""))
 
 
-def listed(items: Iterable[object]) -> str:
+def join_names(items: Iterable[object]) -> str:
     """Join the first few items for a message."""
     return some(list(items), limit=_SHOWN)

@@ -48,8 +48,8 @@ class Unfinished(Struct, frozen=True):
     """The note that is written before the package manager changes anything, and removed once all is on disk."""
 
     transaction: str
-    holds: tuple[str, ...]
-    """The packages that must be put on hold again."""
+    version_locks: tuple[str, ...] = msgspec.field(name="holds")
+    """The packages whose versions must be locked again."""
 
 
 class Store:

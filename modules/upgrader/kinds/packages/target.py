@@ -12,7 +12,7 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import checked_name
 from modules.upgrader.host.ownership import owner_of
 from modules.upgrader.host.tree import walk
-from modules.upgrader.kinds.packages.model import listed
+from modules.upgrader.kinds.packages.model import join_names
 from modules.upgrader.kinds.packages.store import Store, Transaction
 from modules.upgrader.kinds.packages.transactions import Packages
 from modules.upgrader.staging import stager
@@ -36,8 +36,8 @@ def check_target(host: Host, timeout: float, checkpoint: Callable[[], None] = la
     if owner not in names and host.layout.executable.exists():
         whose = f"the package {owner}" if owner else "no package"
         raise RejectedError(
-            f"{host.layout.executable} belongs to {whose}, so installing {listed(names)} would not replace it; correct "
-            "the target's `packages` or `executable`"
+            f"{host.layout.executable} belongs to {whose}, so installing {join_names(names)} would not replace it; "
+            "correct the target's `packages` or `executable`"
         )
     return packages
 
@@ -77,7 +77,7 @@ def prune(host: Host, installed: str, keep: str) -> None:
             Store(host.files, host.layout.package_store).prune(is_needed)
 
 
-def warning(transaction: Transaction) -> str:
+def rollback_warning(transaction: Transaction) -> str:
     """Return what a rollback could not restore, or an empty string."""
-    missing = listed(transaction.missing)
+    missing = join_names(transaction.missing)
     return missing and f"the package {missing} cannot be had, so a failure would put back only the program"

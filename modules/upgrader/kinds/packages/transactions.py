@@ -11,7 +11,7 @@ from modules.upgrader.host.service import COMMAND_ENVIRONMENT
 from modules.upgrader.kinds.packages.apt import Apt
 from modules.upgrader.kinds.packages.commands import Commands
 from modules.upgrader.kinds.packages.dnf import Dnf
-from modules.upgrader.kinds.packages.model import Installed, Manager, Package, is_of_version, listed
+from modules.upgrader.kinds.packages.model import Installed, Manager, Package, is_of_version, join_names
 from modules.upgrader.kinds.packages.store import Store, Stored, Transaction, Unfinished
 
 
@@ -38,7 +38,9 @@ class Packages:
         ]
         manager = next((one for one in managers if one.installed().keys() & set(names)), None)
         if manager is None:
-            raise RejectedError(f"Neither dpkg nor rpm has {listed(names)} installed; correct the target's `packages`")
+            raise RejectedError(
+                f"Neither dpkg nor rpm has {join_names(names)} installed; correct the target's `packages`"
+            )
         self._manager = manager
 
     # ---- Before the service is stopped ------------------------------------------------------------------------------
@@ -120,8 +122,8 @@ class Packages:
         removed = self._manager.removals([self._store.path(one) for one in install], remove)
         if others := sorted(set(removed) - own):
             raise RejectedError(
-                f"Installing {listed(one.package for one in install)} would remove {listed(others)}; remove or upgrade "
-                "that by hand first"
+                f"Installing {join_names(one.package for one in install)} would remove {join_names(others)}; "
+                "remove or upgrade that by hand first"
             )
 
     def load(self, name: str) -> Transaction:
@@ -179,9 +181,9 @@ class Packages:
         """Run the package manager. After an interruption its database may be ahead of the files, so all are written."""
         self._check_files(install)
         earlier, installed = self._store.unfinished(), self._manager.installed()
-        held = (one.package.name for one in install if installed.get(one.package.name, Installed("")).held)
-        holds = tuple(sorted({*held, *(earlier.holds if earlier else ())}))
-        self._store.note(Unfinished(transaction.name, holds))
+        locked = (one.package.name for one in install if installed.get(one.package.name, Installed("")).version_locked)
+        version_locks = tuple(sorted({*locked, *(earlier.version_locks if earlier else ())}))
+        self._store.note(Unfinished(transaction.name, version_locks))
         try:
             if present := [name for name in remove if name in installed]:
                 self._manager.remove(present)
@@ -190,9 +192,9 @@ class Packages:
             if earlier:
                 self._manager.repair()
         except (BeehiveError, OSError):
-            with contextlib.suppress(BeehiveError, OSError):  # The note keeps the holds for the next run.
-                self._manager.hold(holds)
+            with contextlib.suppress(BeehiveError, OSError):  # The note keeps the locks for the next run.
+                self._manager.lock_versions(version_locks)
             raise
-        self._manager.hold(holds)
+        self._manager.lock_versions(version_locks)
         self._host.files.sync_all()
         self._store.note(None)

@@ -25,7 +25,7 @@ from modules.upgrader.kinds.pull import through_hub
 from modules.upgrader.kinds.pull.puller import FAILED, PULLING, Puller
 from modules.upgrader.redaction import describe_error, sanitised
 from modules.upgrader.staging import endpoint
-from modules.upgrader.staging.logins import HeldLogins
+from modules.upgrader.staging.logins import LoginStore
 
 
 class PullStep:
@@ -36,7 +36,7 @@ class PullStep:
         config: Config,
         task: RunStep | WatchStep,
         work: Pull,
-        logins: HeldLogins,
+        logins: LoginStore,
         publish: Callable[[StepProgress], None],
         downloaded: Counter[str],
     ) -> None:

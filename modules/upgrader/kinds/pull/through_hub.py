@@ -75,7 +75,7 @@ def _prepare(config: Config, unpacked_in: Path, size: int) -> None:
     """Require space for the layers and the archive, and for containerd's packed and unpacked copies."""
     work, reserve = work_directory(config), config.limits.reserve_bytes
     work.mkdir(mode=0o700, parents=True, exist_ok=True)
-    own = {"download": 2 * size - stager.downloaded(work / "layers"), "reserve": reserve}
+    own = {"download": 2 * size - stager.downloaded_bytes(work / "layers"), "reserve": reserve}
     spaces = [
         DiskSpace(str(work), resources.disk_free(work), own),
         DiskSpace(str(unpacked_in), resources.disk_free(unpacked_in), {"image": 3 * size, "reserve": reserve}),

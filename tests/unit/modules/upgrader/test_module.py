@@ -9,7 +9,7 @@ import pytest
 from beehive.messages.host import Inspect, StepDone
 from modules.upgrader.config import Images, Limits
 from modules.upgrader.host.backup import Backup
-from modules.upgrader.host.lock import Holder, current_holder, held
+from modules.upgrader.host.lock import Holder, current_holder, take_lock
 from tests.support.fakes.edge_host import NEW, OLD, program
 from tests.support.fakes.peers import alone
 from tests.support.upgrader.driver import CRASHING, UID, Make, after_exit, done, look, run_step, upgrader
@@ -170,7 +170,7 @@ async def test_locked_host_reports_busy_and_the_holder(edge: Make) -> None:
     host = edge()
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
-        with held(host.layout.lock, Holder(job="south", uid="other", attempt=2, pid=4021, step="Upgrade")):
+        with take_lock(host.layout.lock, Holder(job="south", uid="other", attempt=2, pid=4021, step="Upgrade")):
             for step in ("Check", "BackUp", "Upgrade"):
                 busy = await done(peers, step)
                 assert (busy.ok, busy.code) == (False, "Busy"), busy
@@ -187,7 +187,7 @@ async def test_check_waits_for_a_finished_keadm_to_exit(edge: Make) -> None:
         assert (await done(peers, "Check")).ok
         assert (await done(peers, "Upgrade")).ok
         await after_exit(peers)
-        with held(host.layout.lock, Holder(job="north", uid=UID, attempt=0, pid=4021, step="Upgrade")):
+        with take_lock(host.layout.lock, Holder(job="north", uid=UID, attempt=0, pid=4021, step="Upgrade")):
             await peers.send(run_step("Check", attempt=1))
             with pytest.raises(AssertionError):
                 await peers.heard(StepDone, 0.5)

@@ -15,7 +15,7 @@ from modules.upgrader.attempt import confirmation
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record, save_record
 from modules.upgrader.host import process_supervisor
-from modules.upgrader.host.lock import Holder, held
+from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.host.service import Service
 from modules.upgrader.versions import planning
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program, until
@@ -104,7 +104,7 @@ async def test_agent_waits_for_recovery_of_the_same_attempt(edge: Make) -> None:
     unit = host.host.tool_unit(UID, 0)
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
-        with held(host.layout.lock, Holder(job="north", uid=UID, attempt=0, step="Recover")):
+        with take_lock(host.layout.lock, Holder(job="north", uid=UID, attempt=0, step="Recover")):
             await peers.send(run_step("Upgrade"))
             turned_away = lambda: host.host.services.status(unit).exit_code == 3  # noqa: E731
             await anyio.to_thread.run_sync(until, turned_away, "the tool is turned away")
@@ -268,7 +268,7 @@ async def test_started_upgrade_waits_for_the_lock(edge: Make) -> None:
         await peers.send(run_step("Upgrade"))
         await anyio.to_thread.run_sync(until, lambda: host.starts() == [OLD, NEW], "the new version's start", 30)
         await anyio.to_thread.run_sync(kill_with_its_keeper, host)
-        with held(host.layout.lock, Holder(step="Upgrade", pid=7)):
+        with take_lock(host.layout.lock, Holder(step="Upgrade", pid=7)):
             turned_away = lambda: host.host.services.status(host.host.tool_unit(UID, 0)).exit_code == 3  # noqa: E731
             await anyio.to_thread.run_sync(until, turned_away, "the tool is turned away", 30)
             with pytest.raises(AssertionError):
@@ -280,7 +280,7 @@ async def test_started_upgrade_waits_for_the_lock(edge: Make) -> None:
 async def test_rollback_waits_for_the_lock(edge: Make) -> None:
     host = edge()
     async with alone(upgrader(host)) as peers:
-        with held(host.layout.lock, Holder(job="", step="Upgrade")):
+        with take_lock(host.layout.lock, Holder(job="", step="Upgrade")):
             await peers.send(run_step("RollBack"))
             await look(peers)
             assert peers.all_of(StepDone) == [], "busy is no failed rollback"

@@ -15,7 +15,7 @@ from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record, all_records, open_records, prune_records, save_record
 from modules.upgrader.config import NamedTarget
-from modules.upgrader.host.lock import Holder, held
+from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.keadm import main
 from tests.support.fakes.edge_host import NEW, OLD, program, until
 from tests.support.fakes.peers import alone
@@ -101,7 +101,7 @@ async def test_refusals_change_nothing(host):
         assert (unknown.code, "it has edgecore, k3s" in unknown.reason) == ("NoSuchTarget", True)
         assert "upgrader.targets.k3s.allow" in (await done(peers, "Check", target="k3s")).reason
         assert "upgrader.images.allow" in (await done(peers, "Check", image=IMAGE)).reason
-        with held(host.edge.layout.lock, Holder(job="other", uid=OTHER_UID, step="Upgrade")):
+        with take_lock(host.edge.layout.lock, Holder(job="other", uid=OTHER_UID, step="Upgrade")):
             assert (await done(peers, "Check", target="k3s", image=IMAGE)).code == "Busy"
     assert (host.starts(), host.edge.starts()) == ([OLD], [OLD])
 

@@ -11,7 +11,7 @@ from beehive.messages.host import RunPrefetch
 from beehive.messages.tasks import PrefetchTask, TaskSpec
 from beehive.messages.uplink import SendToCloud
 from modules.upgrader.agent import prefetch
-from modules.upgrader.host.lock import Holder, held
+from modules.upgrader.host.lock import Holder, take_lock
 from tests.support.fakes.edge_host import IMAGE, NEW, OLD, program
 from tests.support.fakes.peers import alone
 from tests.support.upgrader.driver import UID, done, upgrader
@@ -98,7 +98,7 @@ async def test_prefetch_gives_way_to_a_keadm_that_is_started_by_hand(edge, monke
     monkeypatch.setattr(prefetch, "_LOCK_POLL", 0.01)
     host = edge()
     async with stalled(host) as (peers, *_):
-        with held(host.layout.lock, Holder(step="Upgrade")):
+        with take_lock(host.layout.lock, Holder(step="Upgrade")):
             assert await result(peers) == ("Failed", "keadm is running on the host")
 
 

@@ -7,13 +7,13 @@ import msgspec
 import pytest
 
 from beehive.messages.host import AttemptResult
-from modules.upgrader.attempt.manual_rollback import reverted
+from modules.upgrader.attempt.manual_rollback import begin_revert
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record
 from modules.upgrader.attempt.service_workflow import ServiceWorkflow
 from modules.upgrader.config import Target
 from modules.upgrader.host.backup import load_backup
-from modules.upgrader.host.lock import Holder, held
+from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.keadm.attempts import finish_interrupted, run_attempt
 from modules.upgrader.versions import planning
 from tests.support.fakes.edge_host import EdgeHost, program
@@ -41,7 +41,7 @@ def upgraded(root: Path, old: str = f"{OLD} good") -> MemoryHost:
 
 
 def rolled_back(host: MemoryHost) -> AttemptResult:
-    with held(host.layout.lock, Holder()):
+    with take_lock(host.layout.lock, Holder()):
         finish_interrupted(host)
         return run_attempt(host, planning.rollback(host, "by-hand", NEW, OLD))
 
@@ -66,7 +66,7 @@ def test_rollback_restores_the_data_from_the_manual_upgrade(tmp_path: Path) -> N
     host.back_up(OLD)
     host.memory.database.write_text(MONTHS)
     digest = host.program.digest_of(host.layout.artefact(NEW))
-    with held(host.layout.lock, Holder()):
+    with take_lock(host.layout.lock, Holder()):
         assert run_attempt(host, planning.manual_upgrade(host, "up", OLD, NEW, digest)).step == "Upgrade"
     assert rolled_back(host).ok
     assert there(host) == (OLD, OLD, MONTHS)
@@ -185,13 +185,13 @@ def test_revert_recorded_by_an_older_release_is_resumed(tmp_path: Path) -> None:
     host = upgraded(tmp_path, f"{OLD} crash")
     host.back_up(NEW, replaced=True)
     record = Record(plan=planning.rollback(host, "by-hand", NEW, OLD), kept=True, phase=Phase.UNDO_STOP)
-    fields = msgspec.to_builtins(reverted(record, f"{OLD} exited with code 1"))
+    fields = msgspec.to_builtins(begin_revert(record, f"{OLD} exited with code 1"))
     del fields["order"]["turned"]
     host.layout.executable.write_text(f"{OLD} crash")
     host.memory.database.write_text("touched by it")
     host.files.directory(host.layout.records)
     host.layout.record("by-hand-0").write_bytes(msgspec.json.encode(fields))
-    with held(host.layout.lock, Holder()):
+    with take_lock(host.layout.lock, Holder()):
         finish_interrupted(host)
     assert there(host) == (NEW, NEW, MONTHS)
 

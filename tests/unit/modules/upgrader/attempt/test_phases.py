@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from modules.upgrader.attempt.phases import NEXT, TERMINAL, UNDO, Observed, Phase, Progress, after, resume
+from modules.upgrader.attempt.phases import NEXT, TERMINAL, UNDO, Observed, Phase, Progress, next_phase, phase_to_resume
 
 
 def test_every_non_final_phase_has_both_transitions() -> None:
@@ -20,26 +20,26 @@ def test_swap_follows_stop_and_save() -> None:
     way, phase = [], Phase.PREPARE
     while phase not in TERMINAL:
         way.append(phase)
-        phase = after(phase, ok=True)
+        phase = next_phase(phase, ok=True)
     assert way == [Phase.PREPARE, Phase.STOP, Phase.SAVE, Phase.SWAP, Phase.START, Phase.VERIFY]
     assert phase is Phase.DONE
 
 
 @pytest.mark.parametrize("phase", [phase for phase in Phase if phase not in TERMINAL | UNDO])
 def test_any_failure_leads_to_the_old_version(phase: Phase) -> None:
-    following = after(phase, ok=False)
+    following = next_phase(phase, ok=False)
     seen = []
     while following not in TERMINAL:
         seen.append(following)
-        following = after(following, ok=True)
+        following = next_phase(following, ok=True)
     assert following is Phase.ROLLED_BACK
     changed = phase in (Phase.SWAP, Phase.START, Phase.VERIFY)
     assert (Phase.UNDO_RESTORE in seen) == changed, "before the swap there is nothing to restore"
 
 
 def test_failed_restore_ends_as_rollback_failed() -> None:
-    assert after(Phase.UNDO_VERIFY, ok=True) is Phase.ROLLED_BACK
-    assert after(Phase.UNDO_VERIFY, ok=True, undo_failed=True) is Phase.ROLLBACK_FAILED
+    assert next_phase(Phase.UNDO_VERIFY, ok=True) is Phase.ROLLED_BACK
+    assert next_phase(Phase.UNDO_VERIFY, ok=True, undo_failed=True) is Phase.ROLLBACK_FAILED
 
 
 OLD_ONLY, NEW_ONLY, NEITHER, SAME = (
@@ -82,7 +82,7 @@ OLD_ONLY, NEW_ONLY, NEITHER, SAME = (
     ],
 )
 def test_resume_depends_on_the_disk_state(phase: Phase, disk: Observed, expected: Phase) -> None:
-    assert resume(Progress(phase, starts=2), disk) is expected
+    assert phase_to_resume(Progress(phase, starts=2), disk) is expected
 
 
 @pytest.mark.parametrize(
@@ -95,8 +95,8 @@ def test_resume_depends_on_the_disk_state(phase: Phase, disk: Observed, expected
     ],
 )
 def test_fourth_start_rolls_back(phase: Phase, disk: Observed, expected: Phase) -> None:
-    assert resume(Progress(phase, starts=3), disk) not in UNDO
-    assert resume(Progress(phase, starts=4), disk) is expected
+    assert phase_to_resume(Progress(phase, starts=3), disk) not in UNDO
+    assert phase_to_resume(Progress(phase, starts=4), disk) is expected
 
 
 # ---- properties -----------------------------------------------------------------------------------------------------
@@ -168,7 +168,7 @@ class Model:
     def run(self) -> None:
         self.until_kill = self.kills.pop() if self.kills else 10**9
         self.starts += 1
-        self.phase = resume(
+        self.phase = phase_to_resume(
             Progress(self.phase, self.starts),
             Observed(
                 old=self.disk == "old",
@@ -179,7 +179,7 @@ class Model:
         )
         while self.phase not in TERMINAL:
             self.step()
-            self.phase = after(self.phase, ok=self.perform(self.phase))
+            self.phase = next_phase(self.phase, ok=self.perform(self.phase))
 
     def life(self) -> None:
         while True:

@@ -7,7 +7,7 @@ import pytest
 from beehive.messages.host import AttemptResult
 from modules.upgrader.host.database import restore_database
 from modules.upgrader.host.files import Files
-from modules.upgrader.host.lock import Holder, held
+from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.keadm.attempts import run_attempt
 from tests.support.fakes.memory_host import NEW, OLD, MemoryHost
 from tests.support.fakes.sqlite_data import OWNERS, leave, said
@@ -28,7 +28,7 @@ def full(*_: object) -> None:
 
 def upgraded(host: MemoryHost) -> AttemptResult:
     host.files.directory(host.layout.etc)
-    with held(host.layout.lock, Holder()):
+    with take_lock(host.layout.lock, Holder()):
         return run_attempt(host, host.plan())
 
 

@@ -17,7 +17,7 @@ from modules.upgrader.attempt.record import Plan, load_record
 from modules.upgrader.attempt.request import Request, settings_of, write_request
 from modules.upgrader.config import Provider
 from modules.upgrader.host import kill
-from modules.upgrader.host.kill import kill_leftovers, mark, unmarked
+from modules.upgrader.host.kill import kill_leftovers, mark, without_mark
 from modules.upgrader.host.names import unit_key
 from modules.upgrader.keadm import main
 from modules.upgrader.versions import providers
@@ -177,7 +177,7 @@ def test_provider_of_another_simulated_host_is_not_killed(edge: Make) -> None:
 
 
 def test_unmarked_removes_the_attempt_marker() -> None:
-    assert unmarked({"PATH": "/bin"} | mark(f"{RUN}-one-0")) == {"PATH": "/bin"}
+    assert without_mark({"PATH": "/bin"} | mark(f"{RUN}-one-0")) == {"PATH": "/bin"}
 
 
 def test_unkillable_provider_causes_a_rollback(edge: Make, monkeypatch: pytest.MonkeyPatch) -> None:

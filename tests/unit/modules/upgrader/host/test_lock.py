@@ -8,16 +8,16 @@ from pathlib import Path
 
 import pytest
 
-from modules.upgrader.host.lock import Busy, Holder, current_holder, held, lent
+from modules.upgrader.host.lock import Busy, Holder, current_holder, lend_lock, take_lock
 
 NORTH = Holder(job="north", uid="6b1f", attempt=1, step="Upgrade", pid=4021, since=100.0)
 
 
 def test_busy_error_names_the_holder(tmp_path: Path) -> None:
     path = tmp_path / "idempotency_record"
-    with held(path, NORTH):
+    with take_lock(path, NORTH):
         assert current_holder(path) == NORTH
-        with pytest.raises(Busy) as refused, held(path, Holder(since=112.0)):
+        with pytest.raises(Busy) as refused, take_lock(path, Holder(since=112.0)):
             raise AssertionError("two hold it")
         assert str(refused.value) == (
             "Another operation is running on this host: job north, attempt 1, pid 4021, step Upgrade, running for 12 s."
@@ -33,7 +33,7 @@ def test_stale_lock_file_does_not_block(tmp_path: Path, left: str) -> None:
     path = tmp_path / "idempotency_record"
     path.write_text(left)
     assert current_holder(path) is None
-    with held(path, NORTH):
+    with take_lock(path, NORTH):
         assert current_holder(path) == NORTH
 
 
@@ -41,7 +41,7 @@ def test_lock_is_released_when_its_holder_dies(tmp_path: Path) -> None:
     path = tmp_path / "idempotency_record"
     code = (
         "import sys; from pathlib import Path; from modules.upgrader.host.lock import *;"
-        "context = held(Path(sys.argv[1]), Holder(job='north')); context.__enter__();"
+        "context = take_lock(Path(sys.argv[1]), Holder(job='north')); context.__enter__();"
         "print('held', flush=True); input()"
     )
     environment = os.environ | {"PYTHONPATH": str(Path.cwd())}
@@ -50,11 +50,11 @@ def test_lock_is_released_when_its_holder_dies(tmp_path: Path) -> None:
     )
     assert child.stdout
     assert child.stdout.readline() == b"held\n"
-    with pytest.raises(Busy), held(path, NORTH):
+    with pytest.raises(Busy), take_lock(path, NORTH):
         pass
     child.kill()
     child.communicate()
-    with held(path, NORTH):
+    with take_lock(path, NORTH):
         assert current_holder(path) == NORTH
 
 
@@ -64,20 +64,20 @@ def test_shared_lock_blocks_only_while_held(tmp_path: Path) -> None:
     looking = os.open(path, os.O_RDWR)
     fcntl.flock(looking, fcntl.LOCK_SH)
     try:
-        with pytest.raises(Busy) as refused, held(path, NORTH):
+        with pytest.raises(Busy) as refused, take_lock(path, NORTH):
             pass
         assert "a manual command" in str(refused.value)
     finally:
         os.close(looking)
-    with held(path, NORTH):
+    with take_lock(path, NORTH):
         pass
 
 
 def test_failed_acquire_creates_no_file_while_lent(tmp_path: Path) -> None:
     """The lock is renamed for KubeEdge's keadm, which does not run if the file exists."""
     path = tmp_path / "idempotency_record"
-    with held(path, NORTH), lent(path):
-        with pytest.raises(Busy, match="job north"), held(path, Holder()):
+    with take_lock(path, NORTH), lend_lock(path):
+        with pytest.raises(Busy, match="job north"), take_lock(path, Holder()):
             pass
         assert not path.exists()
 
@@ -87,7 +87,7 @@ def test_symlink_at_the_lock_path_is_not_followed(tmp_path: Path) -> None:
     victim.write_text("precious")
     path = tmp_path / "idempotency_record"
     path.symlink_to(victim)
-    with pytest.raises(OSError, match="Too many levels"), held(path, NORTH):
+    with pytest.raises(OSError, match="Too many levels"), take_lock(path, NORTH):
         pass
     assert victim.read_text() == "precious"
 
@@ -104,7 +104,7 @@ def test_acquire_retries_if_the_file_is_deleted_before_flock(tmp_path: Path, mon
         really(descriptor, how)
 
     monkeypatch.setattr(fcntl, "flock", flock)
-    with held(path, NORTH):
+    with take_lock(path, NORTH):
         assert path.exists()
-        with pytest.raises(Busy), held(path, Holder()):
+        with pytest.raises(Busy), take_lock(path, Holder()):
             pass

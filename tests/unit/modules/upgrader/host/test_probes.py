@@ -194,7 +194,7 @@ class Wrapped:
 def test_paths_come_from_the_host_unless_they_are_set(tmp_path):
     (tmp_path / "edgecore").touch()
     (tmp_path / "core.yaml").write_text("database: {dataSource: /data/edge.db}")
-    target = discovery.resolved(Config(root=str(tmp_path)), Wrapped()).target
+    target = discovery.resolve_paths(Config(root=str(tmp_path)), Wrapped()).target
     assert (target.executable, target.config, target.database) == ("/edgecore", "/core.yaml", "/data/edge.db")
     explicit = Target(executable="/opt/edgecore", config="/core.yaml", database="/mine.db")
-    assert discovery.resolved(Config(root=str(tmp_path), target=explicit), Wrapped()).target == explicit
+    assert discovery.resolve_paths(Config(root=str(tmp_path), target=explicit), Wrapped()).target == explicit

@@ -14,7 +14,7 @@ from beehive.config import Duration
 from beehive.messages import wire
 from beehive.messages.fleet import NodeMessage, PostResult
 from modules.upgrader.agent.status import host_state
-from modules.upgrader.attempt.record import Record, load_record, save_record, unacknowledged
+from modules.upgrader.attempt.record import Record, load_record, save_record, unacknowledged_record
 from modules.upgrader.attempt.request import Request, write_request
 from modules.upgrader.host.names import attempt_key, unit_key
 from modules.upgrader.keadm import main
@@ -86,7 +86,7 @@ def test_only_the_latest_job_result_is_reposted(tmp_path: Path) -> None:
     host = host_with(tmp_path, TOLD)
     later = replace(TOLD, plan=replace(ORDER, uid="7c20f0aa-0000"), number=2, acknowledged=True)
     save_record(host.disk, host.layout, "7c20f0aa-0000-2", later)
-    assert unacknowledged(host.layout) is None
+    assert unacknowledged_record(host.layout) is None
     save_record(host.disk, host.layout, "7c20f0aa-0000-2", replace(later, acknowledged=False))
     assert at_boot(host) == 0
     assert host.memory.launched == ["beehive-tool@7c20f0aa-2"]
@@ -185,4 +185,4 @@ async def test_the_result_of_a_cloudcores_job_is_not_posted(edge, tmp_path):
         assert host.runs() == NEW
         with pytest.raises(AssertionError, match="no NodeMessage within"):
             await cloud.peers.heard(NodeMessage, 0.2)
-    assert unacknowledged(host.layout) is None
+    assert unacknowledged_record(host.layout) is None

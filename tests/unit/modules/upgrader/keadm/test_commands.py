@@ -9,7 +9,7 @@ import pytest
 
 from beehive.messages.host import Waiting
 from modules.upgrader.attempt.confirmation import wait_for
-from modules.upgrader.host.lock import Holder, held
+from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.host.service import Service
 from modules.upgrader.keadm import main
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program
@@ -84,7 +84,7 @@ def test_busy_host_exits_with_3_and_keeps_the_report(edge: Make, capsys: pytest.
     host.layout.etc.mkdir(exist_ok=True)
     host.layout.report.write_text("the running one's")
     for action in (("upgrade", "edge", "--toVersion", NEW, "--force"), ("rollback", "edge"), ("backup", "edge")):
-        with held(host.layout.lock, Holder(job="north", attempt=1, pid=4021, step="Upgrade")):
+        with take_lock(host.layout.lock, Holder(job="north", attempt=1, pid=4021, step="Upgrade")):
             assert keadm(host, *action) == 3
     assert (
         "Another operation is running on this host: job north, attempt 1, pid 4021, step Upgrade"

@@ -9,7 +9,7 @@ import pytest
 
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Plan, Record, save_record
-from modules.upgrader.host.lock import Holder, held
+from modules.upgrader.host.lock import Holder, take_lock
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program
 from tests.support.upgrader.keadm import keadm, settings
 
@@ -105,7 +105,7 @@ def test_locked_host_exits_with_code_3(edge: Make, capsys: pytest.CaptureFixture
     host = edge()
     host.layout.etc.mkdir(exist_ok=True)
     for action in (UPGRADE, ("rollback", "edge", "--historical-version", OLD), ("backup", "edge")):
-        with held(host.layout.lock, Holder(job="north", attempt=1, pid=4021, step="Upgrade")):
+        with take_lock(host.layout.lock, Holder(job="north", attempt=1, pid=4021, step="Upgrade")):
             assert rehearse(host, *action) == 3
     assert "job north, attempt 1, pid 4021, step Upgrade" in capsys.readouterr().err
 

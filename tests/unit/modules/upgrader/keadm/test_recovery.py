@@ -14,7 +14,7 @@ from modules.upgrader.attempt.phases import Observed, Phase
 from modules.upgrader.attempt.record import Record, load_record, open_records, save_record
 from modules.upgrader.attempt.request import read_request
 from modules.upgrader.attempt.service_workflow import ServiceWorkflow
-from modules.upgrader.host.lock import Holder, held
+from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.host.service import Service
 from modules.upgrader.keadm import main
 from modules.upgrader.keadm.attempts import executor_of, finish
@@ -252,7 +252,7 @@ def test_boot_leaves_the_record_alone_while_the_host_is_locked(
 ) -> None:
     host = MemoryHost(tmp_path, GOOD)
     before = stopped_at(host, Phase.SWAP)
-    with held(host.layout.lock, Holder(job="north", step="Upgrade")):
+    with take_lock(host.layout.lock, Holder(job="north", step="Upgrade")):
         assert at_boot(host) == 1
     assert "Another operation is running on this host: job north" in capsys.readouterr().err
     assert load_record(host.layout, KEY) == before
@@ -355,7 +355,7 @@ def test_boot_recovery_leaves_the_temporary_files_of_a_running_keadm(tmp_path: P
     host = MemoryHost(tmp_path)
     partial = host.layout.executable.with_name(".edgecore.new")
     partial.write_text("being written")
-    with held(host.layout.lock, Holder()):
+    with take_lock(host.layout.lock, Holder()):
         at_boot(host)
         assert partial.exists()
     at_boot(host)

@@ -9,7 +9,7 @@ import pytest
 from modules.upgrader.attempt.record import Record, load_record, save_record
 from modules.upgrader.attempt.request import request_of, write_request
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.lock import Holder, held
+from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.host.names import unit_key
 from modules.upgrader.keadm.attempts import executor_of, finish_interrupted
 from modules.upgrader.keadm.recovery import at_boot
@@ -19,7 +19,7 @@ KEY = "6b1f-0"
 
 
 def settled(host: Host) -> None:
-    with held(host.layout.lock, Holder()):
+    with take_lock(host.layout.lock, Holder()):
         finish_interrupted(host)
 
 

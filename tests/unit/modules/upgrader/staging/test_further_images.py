@@ -110,8 +110,8 @@ def test_archive_of_the_administrator_counts_under_its_public_name(edge, name, p
     host = edge(target=replace(TARGET, images=("registry.example/rancher/rke2-runtime:{tag}",)))
     (path := host.layout.images_dir / name).parent.mkdir(parents=True)
     path.write_bytes(pack(saved(f"rancher/rke2-runtime:{NEW}")))
-    assert bool(further_images.missing(host.host, NEW)) is not counts
-    assert further_images.missing(host.host, "v1.24.0")
+    assert bool(further_images.missing_images(host.host, NEW)) is not counts
+    assert further_images.missing_images(host.host, "v1.24.0")
 
 
 @pytest.mark.parametrize(
@@ -133,7 +133,7 @@ async def test_further_image_is_checked_like_the_first(edge, tmp_path, monkeypat
     except RejectedError as error:
         failure = error
     assert reason in failure.reason
-    assert further_images.missing(host.host, NEW)
+    assert further_images.missing_images(host.host, NEW)
 
 
 @pytest.mark.long
@@ -147,5 +147,7 @@ async def test_archives_are_kept_for_as_long_as_a_rollback_may_need_them(edge):
             offer_runtime(host, version)
             await upgraded(peers, attempt=attempt, version=version)
         await done(peers, "Check", attempt=9)  # It waits for keadm to exit.
-    assert [version for version in versions if not further_images.missing(Host(host.config), version)] == versions[1:]
+    assert [
+        version for version in versions if not further_images.missing_images(Host(host.config), version)
+    ] == versions[1:]
     assert (host.layout.images_dir / "mine.tar").exists()

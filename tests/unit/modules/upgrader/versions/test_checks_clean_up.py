@@ -9,7 +9,7 @@ from beehive.messages.host import StepDone
 from modules.upgrader.agent.steps import StepRunner
 from modules.upgrader.attempt.kind import Step
 from modules.upgrader.host import resources
-from modules.upgrader.host.lock import Holder, held
+from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.staging import stager
 from modules.upgrader.staging.images import ImageRequest, fetch
 from modules.upgrader.staging.stager import disk_space
@@ -91,7 +91,7 @@ async def test_cleanup_is_skipped_while_the_host_is_locked(edge: Make) -> None:
     host = edge()
     (host.layout.upgrades / ".v1.9.0.new").mkdir(parents=True)
     mine = run_step("Check")
-    with held(host.layout.lock, Holder(job="north", uid=mine.uid, attempt=mine.attempt, step="Upgrade")):
+    with take_lock(host.layout.lock, Holder(job="north", uid=mine.uid, attempt=mine.attempt, step="Upgrade")):
         assert (await check(host, NEW)).ok
     assert directories(host) == [".v1.9.0.new", NEW]
 

@@ -9,7 +9,7 @@ import pytest
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.record import Plan
 from modules.upgrader.host.backup import load_backup
-from modules.upgrader.host.lock import Holder, held
+from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.keadm.attempts import finish_interrupted, run_attempt
 from modules.upgrader.versions import planning
 from tests.support.fakes.memory_host import NEW, OLD, MemoryHost
@@ -35,7 +35,7 @@ def host(tmp_path: Path) -> MemoryHost:
 
 
 def run(host: MemoryHost, plan: Plan) -> AttemptResult:
-    with held(host.layout.lock, Holder()):
+    with take_lock(host.layout.lock, Holder()):
         finish_interrupted(host)
         return run_attempt(host, plan)
 

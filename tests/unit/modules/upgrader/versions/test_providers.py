@@ -16,7 +16,7 @@ from modules.upgrader.attempt.request import Request, settings_of, write_request
 from modules.upgrader.config import Provider, from_json
 from modules.upgrader.host.checks import check_tool
 from modules.upgrader.host.files import digest_of
-from modules.upgrader.host.lock import Busy, Holder, current_holder, held, lent
+from modules.upgrader.host.lock import Busy, Holder, current_holder, lend_lock, take_lock
 from modules.upgrader.host.names import unit_key
 from modules.upgrader.keadm import main
 from modules.upgrader.keadm.attempts import executor_of
@@ -140,7 +140,7 @@ def test_host_stays_locked_while_the_provider_runs(edge: Make, capsys: pytest.Ca
         holder = current_holder(host.layout.lock)
         assert holder
         assert (holder.job, holder.uid, holder.step) == ("north", UID, "Upgrade")
-        with pytest.raises(Busy, match="job north, attempt 0"), held(host.layout.lock, Holder()):
+        with pytest.raises(Busy, match="job north, attempt 0"), take_lock(host.layout.lock, Holder()):
             pass
     finally:
         (host.root / "go").touch()
@@ -226,8 +226,8 @@ def test_placeholders_are_substituted_once_per_argument(run: tuple[str, ...], ar
 
 def test_lent_lock_is_restored_and_leaves_no_files(tmp_path: Path) -> None:
     lock = tmp_path / "idempotency_record"
-    with held(lock, Holder(job="north", uid="a")):
-        with lent(lock):
+    with take_lock(lock, Holder(job="north", uid="a")):
+        with lend_lock(lock):
             assert not lock.exists()
             lock.write_text("a KubeEdge's keadm that was killed")
             assert (current_holder(lock) or Holder()).job == "north"
@@ -235,7 +235,7 @@ def test_lent_lock_is_restored_and_leaves_no_files(tmp_path: Path) -> None:
     assert current_holder(lock) is None
     assert list(tmp_path.iterdir()) == []
     (tmp_path / "idempotency_record.lent").write_text("of a tool that was killed")
-    with held(lock, Holder()):
+    with take_lock(lock, Holder()):
         pass
     assert list(tmp_path.iterdir()) == []
 
@@ -286,7 +286,7 @@ def test_boot_recovers_from_a_partial_provider_write(
     host.memory.boot()
     record = load_record(host.layout, KEY)
     assert record
-    with held(host.layout.lock, Holder()):
+    with take_lock(host.layout.lock, Holder()):
         result = executor_of(host, KEY, record).run()
     assert (result.step, result.ok) == (step, True)
     assert told.exists() == (step == "Upgrade")
@@ -303,7 +303,7 @@ def assert_durable_before_it_counts(host: MemoryHost) -> None:
 def test_provider_writes_are_synced_before_the_record(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("os.fsync", lambda _: None)
     host, plan = owned(tmp_path)
-    with held(host.layout.lock, Holder()):
+    with take_lock(host.layout.lock, Holder()):
         result = executor_of(host, KEY, Record(plan=plan)).run()
     assert (result.step, result.ok) == ("Upgrade", True), result
     assert_durable_before_it_counts(host)

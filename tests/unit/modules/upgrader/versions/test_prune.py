@@ -12,7 +12,7 @@ from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record, save_record
 from modules.upgrader.host.backup import load_backup, make_backup
 from modules.upgrader.keadm.attempts import executor_of, finish
-from modules.upgrader.versions.prune import KEPT_VERSIONS, outdated
+from modules.upgrader.versions.prune import KEPT_VERSIONS, versions_to_delete
 from tests.support.fakes.memory_host import NEW, OLD, MemoryHost
 
 versions = st.lists(st.sampled_from([f"v1.{n}.0" for n in range(8)]), unique=True)
@@ -20,7 +20,7 @@ versions = st.lists(st.sampled_from([f"v1.{n}.0" for n in range(8)]), unique=Tru
 
 @given(there=versions, needed=st.sets(st.sampled_from([f"v1.{n}.0" for n in range(8)])))
 def test_needed_and_newest_versions_are_kept(there: list[str], needed: set[str]) -> None:
-    gone = outdated(there, needed)
+    gone = versions_to_delete(there, needed)
     stays = [version for version in there if version not in gone]
     assert not needed & set(gone)
     assert set(stays) >= needed & set(there)

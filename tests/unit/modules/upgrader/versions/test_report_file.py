@@ -14,7 +14,7 @@ from modules.upgrader.config import Config, Limits, from_json, to_json
 from modules.upgrader.host.checks import DiskSpace, check_disk_space, check_items, check_load, check_tool, check_version
 from modules.upgrader.host.lock import Holder
 from modules.upgrader.host.names import attempt_key, checked_name, unit_key
-from modules.upgrader.host.service import Status, ended
+from modules.upgrader.host.service import Status, describe_exit
 from modules.upgrader.host.systemd import read_status
 from modules.upgrader.redaction import MAX_REASON, sanitised, with_last_log_line, without_secrets
 from modules.upgrader.versions.report_file import encode, report, report_of
@@ -90,7 +90,7 @@ def test_failed_rollback_reason_fits_256_characters() -> None:
 def test_crash_reason_includes_the_last_log_line() -> None:
     status = Status(exit_code=1, lasted=0.3)
     log = ["starting", "panic: x", "cannot open database: schema 9", ""]
-    said = with_last_log_line(f"v1.23.0 {ended(status)}", log)
+    said = with_last_log_line(f"v1.23.0 {describe_exit(status)}", log)
     assert said == 'v1.23.0 exited with code 1 after 0.3 s: "cannot open database: schema 9"'
     assert with_last_log_line("v1.23.0 stopped", []) == "v1.23.0 stopped"
 

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from beehive.errors import RejectedError
 from modules.upgrader.kinds.configuration import schema, tree
-from modules.upgrader.kinds.configuration.editing import Rules, taken_back, undo, update
+from modules.upgrader.kinds.configuration.editing import Rules, take_back, undo, update
 
 EDGECORE = Rules(root=schema.EDGECORE, strict=True, allowed=("*",))
 K = "modules.edged.tailoredKubeletConfig"
@@ -250,7 +250,7 @@ def test_undo_refuses_a_field_that_was_set_again():
 def test_any_text_arrives_as_text_and_can_be_taken_back(labels):
     edit = update(FILE, {"modules.edged.nodeLabels": json.dumps(labels)}, EDGECORE)
     assert yaml.safe_load(edit.after)["modules"]["edged"]["nodeLabels"] == labels
-    back = taken_back(edit.after + b"added: 1\n", edit)
+    back = take_back(edit.after + b"added: 1\n", edit)
     assert yaml.safe_load(back) == yaml.safe_load(FILE) | {"added": 1}
     assert comments(back) == comments(FILE)
 

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 from modules.upgrader.attempt import hosts
 from modules.upgrader.attempt.record import load_record, open_records
 from modules.upgrader.attempt.request import Request, settings_of
-from modules.upgrader.host.lock import Holder, held
+from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.host.service import Status
 from modules.upgrader.keadm import attempts, logfile, recovery
 from modules.upgrader.kinds.configuration.location import locate
@@ -57,7 +57,7 @@ def run(root: Path, target, field: str, value: str, *, starts: int = 1, revert: 
         work="ConfigUpdate", details=ConfigPlan(fields={field: value}, location=locate(host)),
         settings=settings_of(host.config),
     )  # fmt: skip
-    with held(host.layout.lock, Holder()):
+    with take_lock(host.layout.lock, Holder()):
         attempts.run_request(host, request)
     return host
 

@@ -103,7 +103,7 @@ def test_edited_file_is_put_back_after_a_failed_run(tmp_path):
     path.write_text("edited")
 
     def run():
-        with edited.kept(tmp_path / "edited", lambda: [path]):
+        with edited.preserve_files(tmp_path / "edited", lambda: [path]):
             path.write_text("default")
             raise RejectedError("rpm failed")
 
