@@ -19,7 +19,7 @@ from modules.console.doctor.cluster import Cluster, Object, at
 from modules.console.doctor.findings import Check, Finding
 from modules.console.doctor.installation import EDGE_LABEL, NODES, why_not_ready
 from modules.console.output import format_duration, parse_time
-from modules.taskmanager.cloud.plan.hold import is_on_hold
+from modules.taskmanager.cloud.plan.auto_suspension import is_auto_suspended
 from modules.taskmanager.codes import clean_version
 
 JOBS = f"/apis/{API_VERSION}/{PLURAL}"
@@ -153,7 +153,7 @@ def _of_job(check: Check, job: NodeUpgradeJob, now: float) -> Finding | None:
     idle = now - (parse_time(max(filter(None, times), default=None)) or now)
     if status.phase in (COMPLETED, FAILURE):
         return None
-    if is_on_hold(job):
+    if is_auto_suspended(job):
         return check.warning(f"job {name} is held, as it is old or was restored", f"beehive job resume {name}")
     if status.phase == NEW and idle > _UNSEEN:
         return check.error(f"job {name} has had no status for {format_duration(idle)}", f"beehive job describe {name}")

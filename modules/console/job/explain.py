@@ -27,7 +27,7 @@ from beehive.text import some
 from modules.console.output import format_duration, parse_time, relative
 from modules.console.view import outcome_of
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.plan.hold import hold_message, is_on_hold
+from modules.taskmanager.cloud.plan.auto_suspension import is_auto_suspended, suspension_message
 from modules.taskmanager.cloud.plan.summary import VERIFY, step_of
 from modules.taskmanager.codes import nodes
 
@@ -107,8 +107,11 @@ def reasons(job: NodeUpgradeJob, now: float) -> list[str]:
         return [*_end(job), *_remedies(job)]
     if stage := (job.metadata.labels or {}).get(PREFETCH_LABEL):
         return [f"It only prefetches the image for stage {stage} of its rollout, which deletes it when that starts."]
-    if is_on_hold(job) and not (job.spec.abort or job.metadata.deletion_timestamp):
-        return [f"It is {hold_message(job)}", f"If it is no longer wanted, run: beehive job abort {reference(job)}"]
+    if is_auto_suspended(job) and not (job.spec.abort or job.metadata.deletion_timestamp):
+        return [
+            f"It is {suspension_message(job)}",
+            f"If it is no longer wanted, run: beehive job abort {reference(job)}",
+        ]
     return [*_waiting(job, now), budget(job), *_remedies(job)] if job.status.phase else list(_unreconciled(job, now))
 
 

@@ -142,8 +142,8 @@ class ClusterCache:
         """Count the reports that no status holds yet. A metrics scrape calls this from another thread."""
         return sum(len(queue) for state in tuple(self.states.values()) for queue in tuple(state.pending.values()))
 
-    def reports(self, held: Container[str]) -> Mapping[str, Mapping[str, tuple[TaskReport, ...]]]:
-        """Return the unwritten reports by job UID. Skip the `held` jobs, which may have thousands and are not
+    def reports(self, postponed: Container[str]) -> Mapping[str, Mapping[str, tuple[TaskReport, ...]]]:
+        """Return the unwritten reports by job UID. Skip the `postponed` jobs, which may have thousands and are not
         planned.
         """
-        return {uid: state.reports() for uid, state in self.states.items() if state.pending and uid not in held}
+        return {uid: state.reports() for uid, state in self.states.items() if state.pending and uid not in postponed}

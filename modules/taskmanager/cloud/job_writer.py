@@ -1,4 +1,4 @@
-"""Patch a job's status, finalizer and hold. The controller acts on a new status only once it is stored."""
+"""Patch a job's status, finalizer and suspension. The controller acts on a new status only once it is stored."""
 
 import asyncio
 import logging
@@ -28,7 +28,7 @@ from beehive.text import shortened
 from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.job_state import RESTORED, JobErrorBoundary, JobState, PendingReport, is_alike, went_back
 from modules.taskmanager.cloud.metrics import ERRORS
-from modules.taskmanager.cloud.plan.hold import hold_patch, uid_patch
+from modules.taskmanager.cloud.plan.auto_suspension import suspension_patch, uid_patch
 from modules.taskmanager.cloud.plan.scheduler import head_start
 from modules.taskmanager.cloud.plan.status_patch import status_patch
 from modules.taskmanager.cloud.plan.summary import PROGRESSING
@@ -120,9 +120,9 @@ class JobWriter:
             operation = PatchOperation(op="remove", path=f"/metadata/finalizers/{finalizers.index(own)}")
         self._patch_job(state, (operation, *(uid_patch(state.job) if present else ())))
 
-    def hold(self, state: JobState, now: float) -> None:
+    def auto_suspend(self, state: JobState, now: float) -> None:
         """Suspend a job that must not start without an operator's approval. `now` is wall-clock time."""
-        self._patch_job(state, hold_patch(state.job, now))
+        self._patch_job(state, suspension_patch(state.job, now))
 
     def delete(self, state: JobState) -> None:
         """Delete the job, unless it has changed since it was cached."""

@@ -21,7 +21,7 @@ from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.dispatcher import Dispatcher
 from modules.taskmanager.cloud.job_state import JobState
 from modules.taskmanager.cloud.plan import PendingUpdates, gates
-from modules.taskmanager.cloud.plan.hold import is_on_hold, needs_hold
+from modules.taskmanager.cloud.plan.auto_suspension import is_auto_suspended, needs_auto_suspension
 from modules.taskmanager.cloud.plan.model import ALLOW, PlanContext
 from modules.taskmanager.cloud.plan.planner import age
 from modules.taskmanager.cloud.plan.prefetch import prefetches
@@ -116,8 +116,8 @@ class Prefetcher:
         """Return the jobs whose nodes prefetch now, oldest first."""
         found = (state for state in self._cache.states.values() if prefetches(state.job) and state.open)
         now = self._environment.now()
-        running = (one for one in found if not (one.stopped or one.is_quarantined or is_on_hold(one.job)))
-        return sorted((one for one in running if not needs_hold(one.job, now)), key=lambda one: age(one.job))
+        running = (one for one in found if not (one.stopped or one.is_quarantined or is_auto_suspended(one.job)))
+        return sorted((one for one in running if not needs_auto_suspension(one.job, now)), key=lambda one: age(one.job))
 
     def _may_prefetch(self, state: JobState, entry: NodeEntry | None, context: PlanContext) -> bool:
         return (

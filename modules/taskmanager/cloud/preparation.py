@@ -10,9 +10,9 @@ from typing import Protocol
 from beehive.api.kinds import disrupts
 from beehive.environment import Environment
 from modules.taskmanager.cloud.cache import ClusterCache
+from modules.taskmanager.cloud.plan.auto_suspension import is_auto_suspended, needs_auto_suspension
 from modules.taskmanager.cloud.plan.cordon import Owner, cordon_of
 from modules.taskmanager.cloud.plan.entries import attempt_of
-from modules.taskmanager.cloud.plan.hold import is_on_hold, needs_hold
 
 
 class NodePreparation(Protocol):
@@ -52,7 +52,11 @@ class Preparations:
     def assign(self) -> None:
         """Recompute from the stored statuses which job and attempt owns each node."""
         former, states, now = self.owners, self._cache.states, self._environment.now()
-        held = {uid for uid, state in states.items() if is_on_hold(state.job) or needs_hold(state.job, now)}
+        suspended = {
+            uid
+            for uid, state in states.items()
+            if is_auto_suspended(state.job) or needs_auto_suspension(state.job, now)
+        }
         self.owners = {
             entry.node_name: Owner(
                 state.job.metadata.name,
@@ -63,7 +67,7 @@ class Preparations:
             )
             for state, entry in self._cache.in_flight()
             if not state.deleting
-            if state.uid not in held or self._is_cordoned_for(entry.node_name, state.uid)
+            if state.uid not in suspended or self._is_cordoned_for(entry.node_name, state.uid)
         }
         self.prepared_at = {name: at for name, at in self.prepared_at.items() if name in self.owners}
         for name, owner in self.owners.items():
@@ -73,7 +77,7 @@ class Preparations:
     def _is_cordoned_for(self, name: str, uid: str) -> bool:
         """Return whether the node is cordoned for this job.
 
-        While KubeEdge's CRD is installed, a running Beehive job looks as if it needed a hold, but must keep its
+        While KubeEdge's CRD is installed, a running Beehive job looks as if it needed suspending, but must keep its
         cordons.
         """
         node = self._cache.nodes.get(name)

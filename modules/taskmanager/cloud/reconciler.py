@@ -28,9 +28,9 @@ from modules.taskmanager.cloud.job_writer import JobWriter, Written
 from modules.taskmanager.cloud.metrics import PENDING_REPORTS
 from modules.taskmanager.cloud.orphans import OrphanRecorder
 from modules.taskmanager.cloud.plan import PendingUpdates, Plan, Planner, Start
+from modules.taskmanager.cloud.plan.auto_suspension import needs_auto_suspension
 from modules.taskmanager.cloud.plan.commands import start_task
 from modules.taskmanager.cloud.plan.gates import eligibility_changed, only_version_changed
-from modules.taskmanager.cloud.plan.hold import needs_hold
 from modules.taskmanager.cloud.plan.reports import is_free
 from modules.taskmanager.cloud.pod_baseline import PodBaseline
 from modules.taskmanager.cloud.prefetcher import Prefetcher
@@ -282,12 +282,12 @@ class Reconciler:
 
     async def _plan(self) -> Plan:
         cache = self.cache
-        self._hold_jobs()
+        self._auto_suspend_jobs()
         self._finalizers.reconcile()
         digests = self._lookups.reconcile()
-        held = frozenset(uid for uid, state in cache.states.items() if self._is_held(state))
+        postponed = frozenset(uid for uid, state in cache.states.items() if self._is_postponed(state))
         updates = PendingUpdates(
-            reports=cache.reports(held),
+            reports=cache.reports(postponed),
             cordons=self._preparations.take_rejections(),
             delayed=self._preparations.delays(),
             cordoned_at=self._preparations.prepared_at,
@@ -297,7 +297,7 @@ class Reconciler:
             digests=digests,
             missing_logins=self._logins.reconcile(),
             unanswered={uid: tuple(state.unanswered) for uid, state in cache.states.items() if state.unanswered},
-            held=held,
+            postponed=postponed,
             stuck=frozenset(uid for uid, state in cache.states.items() if state.is_stuck),
             observations=self.verifier.reconcile(),
             outages=self.verifier.outages,
@@ -314,17 +314,17 @@ class Reconciler:
             with self._boundary.job(cache.states[job.metadata.uid]):
                 step(job)
             await self._yielder.after(len(updates.reports.get(job.metadata.uid, ())))
-        self._planned = {uid for uid, state in cache.states.items() if not state.is_quarantined} - updates.held
-        if not updates.held:  # otherwise an unplanned job still needs to know which nodes are free
+        self._planned = {uid for uid, state in cache.states.items() if not state.is_quarantined} - updates.postponed
+        if not updates.postponed:  # otherwise an unplanned job still needs to know which nodes are free
             self.handler.free.clear()
         return one.result()
 
-    def _hold_jobs(self) -> None:
-        """Hold old and restored jobs. The hold is the first write to such a job, and precedes any planning."""
+    def _auto_suspend_jobs(self) -> None:
+        """Suspend old and restored jobs. That is the first write to such a job, and precedes any planning."""
         now = self._environment.now()
         for state in self.cache.states.values():
-            if needs_hold(state.job, now) and self._may_write(state):
-                self._writer.hold(state, now)
+            if needs_auto_suspension(state.job, now) and self._may_write(state):
+                self._writer.auto_suspend(state, now)
 
     async def _acknowledge(self, state: JobState, reports: Iterable[PendingReport]) -> None:
         async for pending in self._yielder.between(reports):
@@ -339,11 +339,11 @@ class Reconciler:
             if state.pending and state.uid in self._planned and state.uid not in planned.statuses:
                 await self._acknowledge(state, state.drop_pending())
 
-    def _is_held(self, state: JobState) -> bool:
+    def _is_postponed(self, state: JobState) -> bool:
         """Return whether the job must be left out of this plan. A reconcile follows when that changes."""
         if state.deleting or state.is_quarantined or (state.active and not state.has_finalizer):
             return True
-        return not self._may_write(state) or needs_hold(state.job, self._environment.now())
+        return not self._may_write(state) or needs_auto_suspension(state.job, self._environment.now())
 
     def _may_write(self, state: JobState) -> bool:
         """Return whether the job may be written now. If it is merely too early, schedule a reconcile for later."""

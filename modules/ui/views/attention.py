@@ -8,7 +8,7 @@ from beehive.api.kinds import reference
 from beehive.api.nodeupgradejob import FAILURE, SUCCESSFUL, UNKNOWN, NodeUpgradeJob
 from modules.console.job.explain import ended
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.plan.hold import is_on_hold
+from modules.taskmanager.cloud.plan.auto_suspension import is_auto_suspended
 from modules.ui.cluster import Snapshot
 from modules.ui.views.rollouts import waiting_sentence
 
@@ -67,7 +67,7 @@ def waiting_objects(snapshot: Snapshot, failures: dict[str, str], now: float) ->
     unrepaired = set(failures.values())
     for name, job in sorted(snapshot.all_jobs().items()):
         about = {"view": "jobs", "name": reference(job)}
-        if is_on_hold(job) and not ended(job):
+        if is_auto_suspended(job) and not ended(job):
             yield {**about, "state": "Held", "text": "It is old or was restored, and starts no node until resumed."}
         elif job.status.reason == codes.INVALID and not api.owner_of(job.metadata):
             yield {**about, "state": "Invalid", "text": "It cannot run as it is written."}

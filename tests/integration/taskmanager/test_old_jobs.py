@@ -8,7 +8,10 @@ from tests.support.rollout import JOBS, RolloutEnvironment
 from tests.vectors import vector
 
 # The API server sets creationTimestamp itself, so this cloud counts every job as old.
-CLOUD = "from modules.taskmanager.cloud.plan import hold; hold._MAX_AGE_HOURS = 0; from beehive_cli import main; main()"
+CLOUD = (
+    "from modules.taskmanager.cloud.plan import auto_suspension; auto_suspension._MAX_AGE_HOURS = 0; "
+    "from beehive_cli import main; main()"
+)
 
 
 def test_jobs_left_by_kubeedge_are_held_until_they_are_resumed(own_apiserver, tmp_path):

@@ -26,7 +26,7 @@ from beehive.api.work import summary_of
 from beehive.messages.kubernetes import RecordEvent
 from beehive.text import shortened, some
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.plan.hold import HELD, hold_message, shows_hold
+from modules.taskmanager.cloud.plan.auto_suspension import HELD, shows_auto_suspension, suspension_message
 
 _MAX_SINGLE_FAILURE_EVENTS = 3
 """The number of failures that get an Event each. After that, there is one Event for each tenth of the job's nodes."""
@@ -65,20 +65,20 @@ def _was_validated(before: JobStatus, after: JobStatus) -> bool:
     return retried or before.phase == NEW != after.phase
 
 
-def _was_held(before: JobStatus, after: JobStatus) -> bool:
+def _was_auto_suspended(before: JobStatus, after: JobStatus) -> bool:
     """Return whether this write is the first to report the hold of an open job."""
-    return shows_hold(after) and not shows_hold(before) and after.phase not in _ENDED
+    return shows_auto_suspension(after) and not shows_auto_suspension(before) and after.phase not in _ENDED
 
 
 def _summary(before: JobStatus, job: NodeUpgradeJob) -> Iterator[RecordEvent]:
     status, spec = job.status, job.spec
-    if shows_hold(before) and not shows_hold(status):
+    if shows_auto_suspension(before) and not shows_auto_suspension(status):
         yield _on_job(job, "Released", "the hold was released")
     if _was_validated(before, status) and status.reason == codes.INVALID:
         message = next((one.message for one in status.conditions or () if one.type == "Accepted"), "")
         yield _on_job(job, codes.INVALID, message, warning=True)
-    elif _was_held(before, status):
-        yield _on_job(job, HELD, hold_message(job), warning=True)
+    elif _was_auto_suspended(before, status):
+        yield _on_job(job, HELD, suspension_message(job), warning=True)
     elif _was_validated(before, status):
         text = f"{codes.nodes(status.total)}, {spec.concurrency} at a time, tolerance {spec.failure_tolerate or '0.1'}"
         yield _on_job(job, "Started", text)
@@ -120,8 +120,8 @@ class Line(Struct, frozen=True):
 def log_lines(before: JobStatus, job: NodeUpgradeJob) -> Iterator[Line]:
     """Yield the log lines for the write that changed `before` to `job.status`."""
     status, name = job.status, job.metadata.name
-    if _was_held(before, status):
-        yield Line("job held", {"job": name, "reason": hold_message(job)}, warning=True)
+    if _was_auto_suspended(before, status):
+        yield Line("job held", {"job": name, "reason": suspension_message(job)}, warning=True)
     elif _was_validated(before, status):
         yield Line(
             "job began", {"job": name, "version": job.spec.version, "nodes": status.total, "phase": status.phase}

@@ -81,7 +81,7 @@ class PendingUpdates(Struct, frozen=True):
     """By job UID, why the logins in its pull Secrets are not available."""
     unanswered: Mapping[str, tuple[JobStatus, ...]] = {}
     """By job UID, the statuses whose writes got no response. Each may or may not have been stored."""
-    held: frozenset[str] = frozenset()
+    postponed: frozenset[str] = frozenset()
     """The UIDs of the jobs whose status cannot be written now. They still claim their nodes."""
     stuck: frozenset[str] = frozenset()
     """The UIDs of the jobs that are quarantined or whose status is rejected. They are planned last, so that no other

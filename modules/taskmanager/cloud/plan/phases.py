@@ -35,12 +35,12 @@ from beehive.api.size import base_size, fits
 from beehive.api.validate import problems
 from beehive.environment import rfc3339
 from modules.taskmanager import codes
+from modules.taskmanager.cloud.plan.auto_suspension import is_auto_suspended
 from modules.taskmanager.cloud.plan.builds import bind_builds, has_users
 from modules.taskmanager.cloud.plan.deadline import expire
 from modules.taskmanager.cloud.plan.entries import OPEN, Budget, attempt_of, entries_of, moved
 from modules.taskmanager.cloud.plan.etcd import clear_quorum_risk
 from modules.taskmanager.cloud.plan.gates import first_entries
-from modules.taskmanager.cloud.plan.hold import is_on_hold
 from modules.taskmanager.cloud.plan.logs import with_logs
 from modules.taskmanager.cloud.plan.model import PendingUpdates, PlanContext
 from modules.taskmanager.cloud.plan.prefetch import count_prefetched, failed_prefetches, record_prefetches
@@ -134,8 +134,8 @@ def _invalid(job: NodeUpgradeJob, status: JobStatus, errors: Sequence[str], now:
 
 
 def _open(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
-    if is_on_hold(job):
-        return _on_hold(job, context)
+    if is_auto_suspended(job):
+        return _plan_auto_suspended(job, context)
     old = entries_of(job.status)
     entries = list(context.merged[job.metadata.uid])
     _adopt(job, entries, context.now)
@@ -155,8 +155,8 @@ def _open(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     return _summarised(job, status, [*verifying, *_delayed(entries, context), *notes], context.now)
 
 
-def _on_hold(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
-    """Plan a held job. Its entries are not adopted and do not time out. An abort skips all open ones at once, since
+def _plan_auto_suspended(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
+    """The entries of such a job are not adopted and do not time out. An abort skips all open ones at once, since
     Beehive started none of them.
     """
     entries = list(context.merged[job.metadata.uid])

@@ -68,7 +68,7 @@ class Planner:
     def _merge_reports(self, job: NodeUpgradeJob) -> None:
         """Merge the job's pending reports, unless the job cannot be written now or is being deleted."""
         uid = job.metadata.uid
-        if uid not in self._updates.held and not job.metadata.deletion_timestamp:
+        if uid not in self._updates.postponed and not job.metadata.deletion_timestamp:
             self._context.merged[uid] = merged_entries(job, self._updates.reports.get(uid, {}), self._context.now)
 
     def _plan_job(self, job: NodeUpgradeJob) -> None:

@@ -29,8 +29,8 @@ from beehive.api.tolerance import tolerance
 from beehive.environment import rfc3339
 from beehive.text import some
 from modules.taskmanager import codes
+from modules.taskmanager.cloud.plan.auto_suspension import HELD, is_auto_suspended, suspension_message
 from modules.taskmanager.cloud.plan.entries import OPEN
-from modules.taskmanager.cloud.plan.hold import HELD, hold_message, is_on_hold
 
 _MAX_NAMED = 3
 """The number of reasons that the waiting message names."""
@@ -67,8 +67,8 @@ def counted(status: JobStatus, entries: Sequence[NodeEntry]) -> JobStatus:
 
 def waiting(job: NodeUpgradeJob, entries: Sequence[NodeEntry], notes: Sequence[Note]) -> str:
     """Describe in one line what an open job is waiting for. Ignore notes about nodes that have since finished."""
-    if is_on_hold(job):
-        return hold_message(job)
+    if is_auto_suspended(job):
+        return suspension_message(job)
     parts = []
     pending = sum(entry.phase == PENDING for entry in entries)
     noted = {note.node for note in notes}
@@ -152,20 +152,20 @@ def _condition_values(job: NodeUpgradeJob, status: JobStatus) -> Iterable[tuple[
     failed = status.failed + status.unknown
     yield FAILED, status.phase == FAILURE, *_failure(job, status, failed)
     reason, text = ("Suspended", "no further node is started") if job.spec.suspend else ("Running", "not suspended")
-    if is_on_hold(job):
-        reason, text = HELD, "the job ended while it was held" if ended else hold_message(job)
+    if is_auto_suspended(job):
+        reason, text = HELD, "the job ended while it was held" if ended else suspension_message(job)
     yield SUSPENDED, job.spec.suspend, reason, text
 
 
 def _is_paused(job: NodeUpgradeJob, status: JobStatus) -> bool:
-    return is_on_hold(job) or (job.spec.suspend and not status.in_progress)
+    return is_auto_suspended(job) or (job.spec.suspend and not status.in_progress)
 
 
 def _progress(job: NodeUpgradeJob, status: JobStatus) -> tuple[str, str]:
     if status.phase in (COMPLETED, FAILURE):
         return status.reason or status.phase, f"{status.done} done"
-    if is_on_hold(job):
-        return HELD, hold_message(job)
+    if is_auto_suspended(job):
+        return HELD, suspension_message(job)
     if status.in_progress:
         text = f"{status.in_progress} of {job.spec.concurrency} slots busy: {status.waiting}"
         return "NodesInFlight", text

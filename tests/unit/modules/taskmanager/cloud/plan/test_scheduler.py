@@ -275,7 +275,7 @@ def test_unwritable_job_is_not_planned_but_keeps_its_nodes() -> None:
     job = begun(a_job("a", created=START - 10), nodes("a"))
     other = a_job("a", name="south")
     other = written(other, planned(other, nodes=nodes("a")))
-    found = planned(job, other, nodes=nodes("a"), at=9999, held=frozenset({"uid-north"}))
+    found = planned(job, other, nodes=nodes("a"), at=9999, postponed=frozenset({"uid-north"}))
     assert "uid-north" not in found.statuses
     assert phases(written(other, found).status) == {"a": "Pending"}
 

@@ -1,7 +1,8 @@
-"""The hold on a job that nobody may expect to run: an old one that KubeEdge left behind, or a restored copy.
+"""Suspends a job that nobody may expect to run: an old one that KubeEdge left behind, or a restored copy.
 
-One patch sets `spec.suspend` and annotations. They stay, so that a released job is never held again. The reason of the
-Suspended condition tells the hold from a later, ordinary suspension.
+One patch sets `spec.suspend` and annotations. They stay, so that a resumed job is never suspended again. The reason of
+the Suspended condition tells this from a later, ordinary suspension. That reason, the annotations and the messages say
+"held", because they are released. In the code, only a node is held.
 """
 
 from beehive.api.convert import MAX_ANNOTATIONS_SIZE
@@ -16,7 +17,7 @@ HELD = "Held"
 """The reason of the conditions and of the Event."""
 HELD_AT = "beehive/held-at"
 HELD_UID = "beehive/held-uid"
-"""The UID of the copy that was held. `ORIGINAL_UID` stays as it is, because a GitOps tool may own that annotation."""
+"""The UID of the suspended copy. `ORIGINAL_UID` stays as it is, because a GitOps tool may own that annotation."""
 _MAX_AGE_HOURS = 24
 
 
@@ -29,8 +30,8 @@ def uid_patch(job: NodeUpgradeJob) -> tuple[PatchOperation, ...]:
     return (PatchOperation(op="add", path="/metadata/annotations", value=annotations),)
 
 
-def needs_hold(job: NodeUpgradeJob, now: float) -> bool:
-    """Return whether the job is open and has not been held, and is a copy or is old and new to Beehive."""
+def needs_auto_suspension(job: NodeUpgradeJob, now: float) -> bool:
+    """Return whether the job is open and was never auto-suspended, and is a copy or is old and new to Beehive."""
     meta, status = job.metadata, job.status
     if status.phase in (COMPLETED, FAILURE) or meta.deletion_timestamp:
         return False
@@ -46,12 +47,12 @@ def needs_hold(job: NodeUpgradeJob, now: float) -> bool:
         return False
 
 
-def is_on_hold(job: NodeUpgradeJob) -> bool:
-    """Return whether the hold was applied and has not been released."""
+def is_auto_suspended(job: NodeUpgradeJob) -> bool:
+    """Return whether Beehive has suspended the job and nobody has resumed it."""
     if not job.spec.suspend or HELD_AT not in (job.metadata.annotations or {}):
         return False
     unreported = not _has_own_status(job) if is_copy(job.metadata) else not job.status.observed_generation
-    return unreported or shows_hold(job.status)
+    return unreported or shows_auto_suspension(job.status)
 
 
 def _has_own_status(job: NodeUpgradeJob) -> bool:
@@ -60,14 +61,14 @@ def _has_own_status(job: NodeUpgradeJob) -> bool:
     return any(one.last_transition_time >= created for one in job.status.conditions or ())
 
 
-def shows_hold(status: JobStatus) -> bool:
-    """Return whether this status reports the hold."""
+def shows_auto_suspension(status: JobStatus) -> bool:
+    """Return whether this status reports the automatic suspension."""
     suspended = condition(status.conditions or (), "Suspended")
     return suspended is not None and suspended.reason == HELD
 
 
-def hold_message(job: NodeUpgradeJob) -> str:
-    """Return the message that explains why the job is held and how to release it."""
+def suspension_message(job: NodeUpgradeJob) -> str:
+    """Return the message that explains why the job is suspended and how to resume it."""
     old = f"it was more than {_MAX_AGE_HOURS} hours old when Beehive first saw it"
     return (
         f"held because {'it is a restored copy of an earlier job' if is_copy(job.metadata) else old}; "
@@ -75,7 +76,7 @@ def hold_message(job: NodeUpgradeJob) -> str:
     )
 
 
-def hold_patch(job: NodeUpgradeJob, now: float) -> tuple[PatchOperation, ...]:
+def suspension_patch(job: NodeUpgradeJob, now: float) -> tuple[PatchOperation, ...]:
     """Return the patch that holds the job.
 
     The test fails for a Beehive job that was cached under KubeEdge's CRD, which hides `observedGeneration`.
