@@ -35,6 +35,7 @@ def run(argv: Sequence[str]) -> int:
     except SystemExit as end:  # argparse has printed help or usage
         return int(end.code or 0)
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)-5s %(name)s  %(message)s")
+    logging.getLogger("httpx").setLevel(logging.WARNING)  # It logs URLs, and a redirect can have a key in its query.
     try:
         command: Callable[[argparse.Namespace, Config | None], int] = arguments.command
         return command(arguments, None if getattr(arguments, "request", None) else _settings_or_default(arguments))

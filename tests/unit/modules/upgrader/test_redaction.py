@@ -1,12 +1,15 @@
 """What the redaction removes and keeps, and what it costs."""
 
 import contextlib
+import logging
 
+import httpx
 import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from beehive.errors import RejectedError
+from beehive.errors import EXIT_CONFIG, RejectedError
+from beehive_cli import keadm
 from modules.console.doctor.bundle import redacted
 from modules.upgrader.kinds.configuration import values
 from modules.upgrader.redaction import arguments_of, log_excerpt, sanitised, without_values
@@ -48,3 +51,12 @@ def test_cost_is_linear(function, head, part):
 )
 def test_arguments_are_removed_from_a_commands_output(argv, output, shown):
     assert without_values(output, arguments_of(argv)) == (shown or output)
+
+
+def test_keadm_does_not_log_the_urls_that_it_requests(tmp_path, caplog):
+    caplog.set_level(logging.INFO, "httpx")
+    (tmp_path / "edge.yaml").write_text("upgrader: {soak: soon}")
+    assert keadm.run(["backup", "edge", "--settings", str(tmp_path / "edge.yaml")]) == EXIT_CONFIG
+    with httpx.Client(transport=httpx.MockTransport(lambda _: httpx.Response(200))) as client:
+        client.get("https://blobs.example/a?sig=hunter2")
+    assert "hunter2" not in caplog.text
