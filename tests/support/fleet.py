@@ -38,7 +38,8 @@ class Fleet:
         self.hosts: dict[str, Host] = {}
         server.kubectl("apply", "-f", str(TOP / "configs/crd/nodeupgradejobs.yaml"))
         server.kubectl("wait", "--for=condition=Established", "crd/nodeupgradejobs.operations.kubeedge.io")
-        token = server.service_account_token("beehive", "kubeedge", TOP / "configs" / "rbac.yaml")
+        rights = TOP / "configs/rbac.yaml", TOP / "configs/policies.yaml"
+        token = server.service_account_token("beehive", "kubeedge", *rights)
         (directory / "token").write_text(token)
         informer = {
             "server": server.url, "tokenFile": str(directory / "token"), "caFile": str(server.ca_file),
