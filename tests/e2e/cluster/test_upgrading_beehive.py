@@ -1,4 +1,4 @@
-"""docs/upgrading-beehive.md, typed word for word, from the newest release to this source and back.
+"""docs/upgrading-beehive.md, typed word for word, from a release to this source and back.
 
 The release is installed from its own quick start, in a cluster of its own. A rollout is in progress throughout.
 """
@@ -10,18 +10,21 @@ import subprocess
 import pytest
 
 from tests import TOP, VERSION
-from tests.compat.released import RELEASES
-from tests.support.cluster.fixtures import cluster, workstation
-from tests.support.cluster.quickstart import PAGE, build_and_publish
+from tests.compat.released import LATER
+from tests.support.cluster.fixtures import running_cluster, workstation_of
+from tests.support.cluster.quickstart import PAGE, build_and_publish, pods_of
 from tests.support.docs import blocks
 from tests.support.servers.build import build, kubernetes
 from tests.support.servers.processes import wait_until
-from tests.support.servers.shipped import released_tarball
+from tests.support.servers.shipped import released_edge_file, released_tarball
 
-__all__ = ["cluster", "workstation"]
+cluster = pytest.fixture(running_cluster, name="cluster")
+workstation = pytest.fixture(workstation_of, name="workstation")
 
 OLD, NEW = "1.33.4", "1.34.3"
-UPGRADING, RELEASE = "upgrading-beehive.md", RELEASES[-1]
+UPGRADING = "upgrading-beehive.md"
+BY_HAND = LATER[0]
+"""The release whose quick start loads the image and installs the agents by hand. Later ones use the DaemonSet."""
 ROLLOUT = f"""beehive rollout create north --target kubelet --version v{NEW} --image registry.example/kubelet --yes \\
   --selector node-role.kubernetes.io/edge --stage 'canary selector=kubernetes.io/hostname=edge-8 approval=Manual' \\
   --stage rest"""
@@ -30,13 +33,17 @@ pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(3600)]
 
 
 @pytest.fixture
-def reported(cluster, workstation):
-    """Follow steps 1 to 5 of the release's quick start, and return the version that the release reports."""
-    clone, packed = workstation.clone.with_name("released"), released_tarball(RELEASE)
+def reported(cluster, workstation, release):
+    """Follow the release's quick start up to the first job, and return the version that the release reports."""
+    clone, packed = workstation.clone.with_name("released"), released_tarball(release)
     (clone / "dist").mkdir(parents=True)
-    archive = subprocess.check_output(["git", "archive", RELEASE.commit], cwd=TOP)
+    archive = subprocess.check_output(["git", "archive", release.commit], cwd=TOP)
     subprocess.run(["tar", "-x", "-C", clone], input=archive, check=True)
     shutil.copy(packed, clone / "dist")
+    if release != BY_HAND:
+        shutil.copy(released_edge_file(release), clone / "dist")
+    (workstation.clone / "release").mkdir()
+    shutil.copy(build(kubernetes("kubelet", NEW)), workstation.clone / "release")
 
     def step(heading):
         return blocks(PAGE, heading, clone)
@@ -46,18 +53,20 @@ def reported(cluster, workstation):
     workstation.type(f"cd {clone}\n{step('1. Build')[0]}")
     for name, version in kubelets.items():
         cluster.wait_for_node(name, version)
-    cloud.receive(clone / "beehive.tar")
-    cloud.type(step("2. Load the image")[0])
     cluster.api.kubectl("label", "node", "edge-8", "node-role.kubernetes.io/edge=")
-    workstation.type(f"cd {clone}\n{step('3. Install the cloud side')[0]}")
-    token, installer = step("4. Install the agent")
-    for edge in edges:
-        workstation.type(token)
-        edge.receive(packed, workstation.clone / "join.token")
-        edge.type(installer.replace("--node edge-7", f"--node {edge.name}"))
-    (workstation.clone / "release").mkdir()
-    shutil.copy(build(kubernetes("kubelet", NEW)), workstation.clone / "release")
-    workstation.type(step("5. Choose what to upgrade")[1])
+    if release == BY_HAND:
+        cloud.receive(clone / "beehive.tar")
+        cloud.type(step("2. Load the image")[0])
+        workstation.type(f"cd {clone}\n{step('3. Install the cloud side')[0]}")
+        token, installer = step("4. Install the agent")
+        for edge in edges:
+            workstation.type(token)
+            edge.receive(packed, workstation.clone / "join.token")
+            edge.type(installer.replace("--node edge-7", f"--node {edge.name}"))
+        workstation.type(step("5. Choose what to upgrade")[1])
+    else:
+        workstation.type(f"cd {clone}\n{''.join(step('2. Install'))}")
+        workstation.type(*step("3. Publish a release"))
     return packed.name.split("-")[1]
 
 
@@ -74,9 +83,10 @@ def wait_for_cloud(cluster, version):
     """Wait until both Pods, and no others, have this version, and one of them leads."""
 
     def has_version():
-        pods = cluster.api.get("pods", "-n", "kubeedge")["items"]
+        pods = pods_of(cluster, "cloud")
         leads = any(pod["metadata"]["labels"].get("beehive/role") == "leader" for pod in pods)
-        return leads and [pod["spec"]["containers"][0]["image"] for pod in pods] == [f"beehive:{version}"] * 2
+        images = [pod["spec"]["containers"][0]["image"].removeprefix("registry.example/") for pod in pods]
+        return leads and images == [f"beehive:{version}"] * 2
 
     wait_until(has_version, 600, f"the cloud runs {version}", pause=1)
     assert cluster.api.kubectl("-n", "kubeedge", "exec", "deploy/beehive", "--", "beehive", "--version").split() == [
@@ -90,15 +100,17 @@ def agents(cluster):
     ]
 
 
-def test_release_is_upgraded_and_rolled_back_during_a_rollout(cluster, workstation, reported, record_property):
+@pytest.mark.parametrize("release", LATER, ids=str)
+def test_release_is_upgraded_and_rolled_back_during_a_rollout(cluster, workstation, release, reported, record_property):
     (upgrade_cloud, roll_back), (look,) = blocks(UPGRADING, "The cloud side"), blocks(UPGRADING, "See what runs where")
     wait_for_cloud(cluster, reported)
     released_path = workstation.type("echo $PATH").strip()
     build_and_publish(workstation)
-    export, containerd = blocks("install.md", "Without a registry")[:2]  # as the release's image was loaded
-    workstation.type(export)
-    cluster.nodes["cloud-1"].receive(workstation.clone / "beehive.tar")
-    cluster.nodes["cloud-1"].type(containerd)
+    if release == BY_HAND:
+        export, containerd = blocks("install.md", "Without a registry")[:2]  # as the release's image was loaded
+        workstation.type(export)
+        cluster.nodes["cloud-1"].receive(workstation.clone / "beehive.tar")
+        cluster.nodes["cloud-1"].type(containerd)
     workstation.type(f"PATH={released_path} {ROLLOUT}")
     wait_until(lambda: rollout(cluster).get("inProgress"), 300, "the canary has started", pause=1)
     revision = rollout(cluster)["revisionHash"]
@@ -111,7 +123,10 @@ def test_release_is_upgraded_and_rolled_back_during_a_rollout(cluster, workstati
     assert (f"beehive:{VERSION}" in workstation.type(look), agents(cluster)) == (True, [reported] * 2)
 
     publish, upgrade_agents = blocks(UPGRADING, "Edge hosts")
-    workstation.type(publish)
+    if release == BY_HAND:
+        workstation.type(publish)
+    else:
+        workstation.type("kubectl -n kubeedge rollout status daemonset/beehive-agent --timeout=500s")
     record_property("transcript", workstation.type(upgrade_agents))
     entry = cluster.entries("agents")["edge-7"]
     assert (entry["phase"], entry["historicVersion"]) == ("Successful", f"v{reported}"), entry

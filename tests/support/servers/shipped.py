@@ -93,8 +93,18 @@ def package_in(file: Path) -> tarfile.TarFile:
 
 def released_tarball(release: Release = FIRST) -> Path:
     """Return the tarball of a release, made by that commit's own build."""
+    (found,) = _released(release, "tarball").glob("*.tar.gz")
+    return found
 
-    options = () if release == FIRST else ("--only", "tarball", "--tools", str(toolchain_directory()))
+
+def released_edge_file(release: Release) -> Path:
+    """Return the single file of a release, made by that commit's own build."""
+    (found,) = _released(release, "edge").glob("beehive-edge-*")
+    return found
+
+
+def _released(release: Release, only: str) -> Path:
+    options = () if release == FIRST else ("--only", only, "--tools", str(toolchain_directory()))
 
     def make(out: Path) -> None:
         with tempfile.TemporaryDirectory(prefix="beehive-source-") as directory:
@@ -103,8 +113,7 @@ def released_tarball(release: Release = FIRST) -> Path:
             build = [sys.executable, "shipping/build.py", "--out", str(out), *options]
             _do(build, Path(directory))  # it imports from there
 
-    (found,) = _made(f"released-{release.commit}", make).glob("*.tar.gz")
-    return found
+    return _made(f"released-{release.commit}-{only}", make)
 
 
 def tarball_of(version: str) -> Path:
