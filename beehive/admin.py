@@ -89,9 +89,14 @@ class Admin:
     """Serves the admin port for one supervisor until it is closed."""
 
     def __init__(
-        self, supervisor: Supervisor, loop: asyncio.AbstractEventLoop, address: str, port: int,
-        tracing: Tracing | None = None, watchdog: Watchdog | None = None,
-    ) -> None:  # fmt: skip
+        self,
+        supervisor: Supervisor,
+        loop: asyncio.AbstractEventLoop,
+        address: str,
+        port: int,
+        tracing: Tracing | None = None,
+        watchdog: Watchdog | None = None,
+    ) -> None:
         self._supervisor, self._loop, self._watchdog = supervisor, loop, watchdog
         self._tracing = tracing or Tracing(supervisor.bus)
         is_6 = ":" in address
@@ -125,9 +130,13 @@ class Admin:
 
     def _page(self, request: AdminRequest) -> Page:
         pages = {
-            ("GET", "/livez"): self._livez, ("GET", "/readyz"): self._readyz, ("GET", "/metrics"): self._metrics,
-            ("GET", "/trace"): self._trace, ("POST", "/trace"): self._switch, ("GET", "/story"): self._trace_of,
-        }  # fmt: skip
+            ("GET", "/livez"): self._livez,
+            ("GET", "/readyz"): self._readyz,
+            ("GET", "/metrics"): self._metrics,
+            ("GET", "/trace"): self._trace,
+            ("POST", "/trace"): self._switch,
+            ("GET", "/story"): self._trace_of,
+        }
         page = pages.get((request.method, request.path))
         if page is None:
             return _text("404 Not Found", _KNOWN)

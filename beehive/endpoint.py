@@ -39,7 +39,7 @@ class Endpoint:
         "name",
         "ready_event",
         "waits_for",
-    )  # fmt: skip
+    )
 
     def __init__(self, name: str, bus: Bus, world: Environment | None = None) -> None:
         self.name = name

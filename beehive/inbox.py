@@ -56,7 +56,7 @@ class Inbox:
         "owner",
         "queue",
         "stale",
-    )  # fmt: skip
+    )
 
     def __init__(self, owner: str, capacity: int, watch: Watch | None = None) -> None:
         if capacity < 1:

@@ -57,9 +57,11 @@ class JsonFormatter(logging.Formatter):
             "level": record.levelname.lower(),
             "module": _module(record),
             "message": record.getMessage(),
-            **{key: value if isinstance(value, str | int | float | bool) else str(value)
-               for key, value in _extra(record).items()},
-        }  # fmt: skip
+            **{
+                key: value if isinstance(value, str | int | float | bool) else str(value)
+                for key, value in _extra(record).items()
+            },
+        }
         if record.exc_info:
             line["traceback"] = self.formatException(record.exc_info)
         return msgspec.json.encode(line).decode()

@@ -22,19 +22,21 @@ _OF_MODULE: dict[Metric, Callable[[ModuleRunner], float]] = {
     Metric("beehive_inbox_waiting", GAUGE, "Senders waiting for space in a module's inbox", _MODULE): (
         lambda one: one.endpoint.inbox.statistics().waiting
     ),
-    Metric("beehive_module_ready", GAUGE, "1 while the module is ready; `/readyz?verbose` says why it is not",
-           _MODULE): lambda one: 0 if one.endpoint.waits_for else 1,
+    Metric(
+        "beehive_module_ready", GAUGE, "1 while the module is ready; `/readyz?verbose` says why it is not", _MODULE
+    ): lambda one: 0 if one.endpoint.waits_for else 1,
     Metric("beehive_messages_taken", COUNTER, "Messages that a module received", _MODULE): (
         lambda one: one.endpoint.inbox.taken
     ),
     Metric("beehive_messages_stale", COUNTER, "Requests skipped because the requester had stopped waiting", _MODULE): (
         lambda one: one.endpoint.inbox.stale
     ),
-    Metric("beehive_events_missed", COUNTER, "Events dropped because an inbox was full; the module then resyncs",
-           _MODULE): lambda one: one.endpoint.inbox.missed,
+    Metric(
+        "beehive_events_missed", COUNTER, "Events dropped because an inbox was full; the module then resyncs", _MODULE
+    ): lambda one: one.endpoint.inbox.missed,
     Metric("beehive_module_failures", COUNTER, "Failures of a module", _MODULE): lambda one: one.failed,
     Metric("beehive_module_restarts", COUNTER, "Restarts of a module", _MODULE): lambda one: one.restarts,
-}  # fmt: skip
+}
 _OLDEST = Metric(
     "beehive_inbox_oldest_seconds",
     GAUGE,
@@ -48,9 +50,11 @@ _OF_LOOP: dict[Metric, Callable[[Watchdog], float]] = {
 }
 _BUILD = Metric("beehive_build_info", GAUGE, "Always 1; the labels give the versions", ("version", "python"))
 _COUNTED = Metric(
-    "beehive_counted", COUNTER, "A module's internal counters; each series appears with its first event",
+    "beehive_counted",
+    COUNTER,
+    "A module's internal counters; each series appears with its first event",
     ("module", "what"),
-)  # fmt: skip
+)
 
 CORE_METRICS: tuple[Metric, ...] = (_BUILD, *_OF_MODULE, _OLDEST, *_OF_LOOP, _COUNTED)
 """The metrics that every process exports, whatever its modules."""

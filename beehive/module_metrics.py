@@ -109,9 +109,10 @@ def _create(metric: Metric) -> Any:
 
 
 CERTIFICATE_EXPIRY = Metric(
-    "beehive_certificate_expiry_seconds", GAUGE,
+    "beehive_certificate_expiry_seconds",
+    GAUGE,
     "Seconds until a certificate expires; negative once it has. The certificates are `hub_ca` and `hub` (cloudhub), "
     "`webhook` and `webhook_ca` (admission), and `node` (the agent's own)",
     ("certificate",),
-)  # fmt: skip
+)
 """Shared by all modules that hold a certificate."""

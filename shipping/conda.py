@@ -24,9 +24,13 @@ async def install(directory: str, subdir: str, run_prefix: str, specs: Sequence[
     platform = rattler.Subdir(subdir)
     records = await rattler.solve([CHANNEL], specs, platforms=[platform, "noarch"], virtual_packages=system)
     await rattler.install(
-        records, directory, platform=platform, alternative_target_prefix=run_prefix, show_progress=False,
+        records,
+        directory,
+        platform=platform,
+        alternative_target_prefix=run_prefix,
+        show_progress=False,
         execute_link_scripts=False,
-    )  # fmt: skip
+    )
 
 
 if __name__ == "__main__":

@@ -24,17 +24,29 @@ _CLOUD_MODULES = tuple(
 """A host needs only what their settings import, because one file may configure both modes."""
 _OPERATORS = ("ca", "demo", "doctor", "etcd", "image", "job", "node", "revocation", "rollout", "token", "ui")
 _CLOUD_CODE = (
-    "modules.demo", "modules.ui", "modules.taskmanager.cloud", *(f"{name}.module" for name in _CLOUD_MODULES),
+    "modules.demo",
+    "modules.ui",
+    "modules.taskmanager.cloud",
+    *(f"{name}.module" for name in _CLOUD_MODULES),
     *(f"modules.console.{name}" for name in ("etcd", "image", "job", "kube_client", "node", "rollout", "tokens")),
-    "modules.bridge.access", "modules.bridge.controller_side", "modules.bridge.hub_side",
-    "modules.cloudhub.lookups", "modules.cloudhub.separate",
+    "modules.bridge.access",
+    "modules.bridge.controller_side",
+    "modules.bridge.hub_side",
+    "modules.cloudhub.lookups",
+    "modules.cloudhub.separate",
     *(f"beehive_cli.{name}" for name in _OPERATORS),
-)  # fmt: skip
+)
 _UNUSED_ON_HOSTS = (
-    "_pydecimal", *(f"_codecs_{name}" for name in ("cn", "hk", "iso2022", "jp", "kr", "tw")),
+    "_pydecimal",
+    *(f"_codecs_{name}" for name in ("cn", "hk", "iso2022", "jp", "kr", "tw")),
     # Libraries import these only if they are installed, or only for functions that a host does not call.
-    "ftplib", "propcache", "smtplib", "webbrowser", "xmlrpc", "yarl",
-)  # fmt: skip
+    "ftplib",
+    "propcache",
+    "smtplib",
+    "webbrowser",
+    "xmlrpc",
+    "yarl",
+)
 
 EXCLUDED = {FULL: _UNUSED, EDGE: (*_UNUSED, *_UNUSED_ON_HOSTS, *_CLOUD_LIBRARIES, *_CLOUD_CODE)}
 """The modules and packages that each program omits."""

@@ -47,10 +47,16 @@ def freeze(tools: Toolchain, program: str, targets: Sequence[Architecture], work
     }
     (work / "order.json").write_text(json.dumps(order))
     settings = {
-        "PATH": f"{tools.binutils(native)}:{os.environ['PATH']}", "HOME": str(work), "LANG": "C.UTF-8",
-        "ORDER": str(work / "order.json"), "PYTHONPATH": f"{ours}:{packages}", "PYTHONHASHSEED": "0",
-        "SOURCE_DATE_EPOCH": str(EPOCH), "PYTHONDONTWRITEBYTECODE": "1", "PYINSTALLER_CONFIG_DIR": str(work / "cache"),
-    }  # fmt: skip
+        "PATH": f"{tools.binutils(native)}:{os.environ['PATH']}",
+        "HOME": str(work),
+        "LANG": "C.UTF-8",
+        "ORDER": str(work / "order.json"),
+        "PYTHONPATH": f"{ours}:{packages}",
+        "PYTHONHASHSEED": "0",
+        "SOURCE_DATE_EPOCH": str(EPOCH),
+        "PYTHONDONTWRITEBYTECODE": "1",
+        "PYINSTALLER_CONFIG_DIR": str(work / "cache"),
+    }
     if program == contents.EDGE:  # Uncompressed modules load faster, and take less room in the compressed file.
         settings["PYINSTALLER_ZLIB_COMPRESSION_LEVEL"] = "0"
     python = tools.runtime(native) / "bin" / f"python{PYTHON}"
@@ -76,9 +82,11 @@ def _modules(directory: Path) -> list[str]:
 def _target(tools: Toolchain, target: Architecture) -> dict[str, str]:
     (bootloader,) = tools.packages(target).glob("PyInstaller/bootloader/*/run")
     return {
-        "machine": target.machine, "bootloader": str(bootloader), "binutils": str(tools.binutils(target)),
+        "machine": target.machine,
+        "bootloader": str(bootloader),
+        "binutils": str(tools.binutils(target)),
         "stdlib": str(tools.runtime(target) / "lib" / f"python{PYTHON}"),
-    }  # fmt: skip
+    }
 
 
 def _collect(tools: Toolchain, target: Architecture, files: Sequence[tuple[str, str, str]], lib: Path) -> None:

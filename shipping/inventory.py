@@ -8,17 +8,33 @@ from typing import Any
 
 from shipping.native import component
 
-NOT_SHIPPED = frozenset({
-    "pip", "setuptools", "pyinstaller", "pyinstaller-hooks-contrib", "altgraph", "packaging", "hatchling", "editables",
-    "pathspec", "pluggy", "tomlkit", "trove-classifiers", "beehive",
-})  # fmt: skip
+NOT_SHIPPED = frozenset(
+    {
+        "pip",
+        "setuptools",
+        "pyinstaller",
+        "pyinstaller-hooks-contrib",
+        "altgraph",
+        "packaging",
+        "hatchling",
+        "editables",
+        "pathspec",
+        "pluggy",
+        "tomlkit",
+        "trove-classifiers",
+        "beehive",
+    }
+)
 """Build tools and Beehive itself, which are not listed as components. PyInstaller's bootloader is added separately."""
 
 _OF_CLASSIFIER = {
-    "MIT License": "MIT", "Apache Software License": "Apache-2.0", "BSD License": "BSD-3-Clause",
-    "Python Software Foundation License": "PSF-2.0", "Mozilla Public License 2.0 (MPL 2.0)": "MPL-2.0",
+    "MIT License": "MIT",
+    "Apache Software License": "Apache-2.0",
+    "BSD License": "BSD-3-Clause",
+    "Python Software Foundation License": "PSF-2.0",
+    "Mozilla Public License 2.0 (MPL 2.0)": "MPL-2.0",
     "ISC License (ISCL)": "ISC",
-}  # fmt: skip
+}
 _OF_TEXT = (("MIT License", "MIT"), ("Apache License Version 2.0", "Apache-2.0"))
 """Opening phrases that identify a licence text, for packages without licence metadata."""
 _BOOTLOADER = "GPL-2.0-or-later WITH Bootloader-exception"
@@ -41,12 +57,21 @@ def inventory(version: str, packages: Sequence[dict[str, Any]]) -> dict[str, Any
     loader = component("pyinstaller-bootloader", tools.get("pyinstaller", ""), _BOOTLOADER)
     parts = [_component(one) for one in [*shipped, loader]]
     serial = uuid.uuid5(uuid.NAMESPACE_URL, repr((version, parts)))
-    main = {"type": "application", "bom-ref": "beehive", "name": "beehive", "version": version,
-            "licenses": [{"license": {"id": "Apache-2.0"}}]}  # fmt: skip
+    main = {
+        "type": "application",
+        "bom-ref": "beehive",
+        "name": "beehive",
+        "version": version,
+        "licenses": [{"license": {"id": "Apache-2.0"}}],
+    }
     return {
-        "bomFormat": "CycloneDX", "specVersion": "1.6", "serialNumber": f"urn:uuid:{serial}", "version": 1,
-        "metadata": {"component": main}, "components": parts,
-    }  # fmt: skip
+        "bomFormat": "CycloneDX",
+        "specVersion": "1.6",
+        "serialNumber": f"urn:uuid:{serial}",
+        "version": 1,
+        "metadata": {"component": main},
+        "components": parts,
+    }
 
 
 def licence(package: dict[str, Any]) -> str:

@@ -75,10 +75,12 @@ def _describe(one: importlib.metadata.Distribution) -> dict[str, Any]:
     head = one.metadata
     files = head.get_all("License-File") or []
     return {
-        "name": one.name, "version": one.version, "classifiers": head.get_all("Classifier") or [],
+        "name": one.name,
+        "version": one.version,
+        "classifiers": head.get_all("Classifier") or [],
         "license": head.get("License-Expression") or head.get("License") or "",
         "texts": [one.read_text(f"licenses/{name}") or one.read_text(name) or "" for name in files],
-    }  # fmt: skip
+    }
 
 
 def require_glibc(directory: Path, oldest: str) -> None:

@@ -16,9 +16,17 @@ def launcher(tools: Toolchain, architecture: Architecture, work: Path) -> bytes:
     """Compile the static program that unpacks the package and runs it."""
     made = work / f"launcher-{architecture.name}"
     settings = {
-        "HOME": str(work), "GOCACHE": str(tools.go_cache()), "GOENV": "off", "GOTOOLCHAIN": "local", "GOWORK": "off",
-        "CGO_ENABLED": "0", "GOOS": "linux", "GOARCH": architecture.name, "GOAMD64": "v1", "GOARM64": "v8.0",
-    }  # fmt: skip
+        "HOME": str(work),
+        "GOCACHE": str(tools.go_cache()),
+        "GOENV": "off",
+        "GOTOOLCHAIN": "local",
+        "GOWORK": "off",
+        "CGO_ENABLED": "0",
+        "GOOS": "linux",
+        "GOARCH": architecture.name,
+        "GOAMD64": "v1",
+        "GOARM64": "v8.0",
+    }
     options = ("-trimpath", "-buildvcs=false", f"-ldflags=-s -w -X main.glibc={GLIBC}", "-o", made)
     run([tools.go(), "build", "-C", SHIPPING / "launcher", *options, "."], settings)
     return made.read_bytes()

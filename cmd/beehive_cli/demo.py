@@ -10,9 +10,12 @@ from modules.demo.scenarios import SCENARIOS
 
 @click.command()
 @click.option(
-    "--scenario", type=click.Choice(list(SCENARIOS)), default="rollout", show_default=True,
+    "--scenario",
+    type=click.Choice(list(SCENARIOS)),
+    default="rollout",
+    show_default=True,
     help="The scenario to run; see the list above.",
-)  # fmt: skip
+)
 @click.option("--scene", type=click.Choice(list(SCENARIOS)), hidden=True, help="The former name of --scenario.")
 @click.option("--json", "as_json", is_flag=True, help="Print the result as one line of JSON.")
 @click.option("--keep", is_flag=True, help="Keep the demo running until Ctrl-C, and write a kubeconfig.")

@@ -33,10 +33,15 @@ def edge() -> None:
 
 @edge.command()
 @click.option("--cloud", "url", required=True, metavar="URL", help="The hub's HTTPS port: https://cloud.example:10002")
-@click.option("--token-file", metavar="FILE", type=click.Path(path_type=Path),
-              help="File with the join token; without it, $BEEHIVE_JOIN_TOKEN.")  # fmt: skip
-@click.option("--node", metavar="NAME", default=edge_join.own_name,
-              help="Name of the Node object; default: this host's name.")  # fmt: skip
+@click.option(
+    "--token-file",
+    metavar="FILE",
+    type=click.Path(path_type=Path),
+    help="File with the join token; without it, $BEEHIVE_JOIN_TOKEN.",
+)
+@click.option(
+    "--node", metavar="NAME", default=edge_join.own_name, help="Name of the Node object; default: this host's name."
+)
 @click.option(
     "--config",
     "file",

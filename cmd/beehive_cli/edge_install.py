@@ -42,20 +42,35 @@ class ScriptCommand(click.Command):
 
 @click.command(cls=ScriptCommand)
 @click.option("--cloud", "url", default="", metavar="URL", help="Join this cloud: https://cloud.example:10002")
-@click.option("--hub", default="", metavar="HOST:PORT",
-              help="The address that the agent connects to; default: the same host, port 10000.")  # fmt: skip
-@click.option("--token-file", default="", metavar="FILE",
-              help="File with the join token; without it, $BEEHIVE_JOIN_TOKEN.")  # fmt: skip
+@click.option(
+    "--hub",
+    default="",
+    metavar="HOST:PORT",
+    help="The address that the agent connects to; default: the same host, port 10000.",
+)
+@click.option(
+    "--token-file", default="", metavar="FILE", help="File with the join token; without it, $BEEHIVE_JOIN_TOKEN."
+)
 @click.option("--token", metavar="TOKEN", help="The token itself. Other processes can read it, so prefer --token-file.")
 @click.option("--node", default="", metavar="NAME", help="Name of the Node object; default: this host's name.")
-@click.option("--allow", multiple=True, metavar="TARGET=REPOSITORY",
-              help="Let jobs install this target from this image repository; can be repeated.")  # fmt: skip
+@click.option(
+    "--allow",
+    multiple=True,
+    metavar="TARGET=REPOSITORY",
+    help="Let jobs install this target from this image repository; can be repeated.",
+)
 @click.option("--no-start", is_flag=True, help="Install, but start nothing.")
 @click.option("--root", metavar="DIR", help="Install below DIR, for images; implies --no-start.")
 def install(
-    url: str, hub: str, token_file: str, token: str | None, node: str, allow: tuple[str, ...], no_start: bool,
+    url: str,
+    hub: str,
+    token_file: str,
+    token: str | None,
+    node: str,
+    allow: tuple[str, ...],
+    no_start: bool,
     root: str | None,
-) -> None:  # fmt: skip
+) -> None:
     """Install the agent on this host, join a cloud and start it. It is safe to run again."""
     layout = _layout(root)
     if token is not None:
@@ -84,9 +99,13 @@ def install(
     with _exit_codes():
         host.require_root()
         install_on(
-            layout, own_package(layout), uplink=lambda: edge_join.uplink(str(layout.settings)), cloud=cloud,
-            allow=allow, start=not no_start and root is None,
-        )  # fmt: skip
+            layout,
+            own_package(layout),
+            uplink=lambda: edge_join.uplink(str(layout.settings)),
+            cloud=cloud,
+            allow=allow,
+            start=not no_start and root is None,
+        )
 
 
 @click.command(cls=ScriptCommand)

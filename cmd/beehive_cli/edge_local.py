@@ -23,13 +23,17 @@ from modules.registry import MODULES
 _SETTINGS = Path("/etc/beehive/edge.yaml")
 
 agent_config_option: Callable[[Any], Any] = click.option(
-    "--config", "file", metavar="FILE",
+    "--config",
+    "file",
+    metavar="FILE",
     help=f"The agent's configuration file. Default: {_SETTINGS}, if it exists.",
-)  # fmt: skip
+)
 socket_option: Callable[[Any], Any] = click.option(
-    "--socket", metavar="FILE", type=click.Path(path_type=Path),
+    "--socket",
+    metavar="FILE",
+    type=click.Path(path_type=Path),
     help="The agent's socket (control.socket), for users who cannot read its configuration.",
-)  # fmt: skip
+)
 
 
 class AgentAddress(NamedTuple):

@@ -25,11 +25,12 @@ _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 
 def _registry_options(command: Any) -> Any:
     options = (
-        click.option("--auth-file", type=_FILE, metavar="FILE",
-                     help="Registry logins; by default those of skopeo or Docker."),
+        click.option(
+            "--auth-file", type=_FILE, metavar="FILE", help="Registry logins; by default those of skopeo or Docker."
+        ),
         click.option("--ca-file", type=_FILE, metavar="FILE", help="Further certificate authorities to trust."),
         click.option("--plain-http", is_flag=True, help="Contact the registry without TLS."),
-    )  # fmt: skip
+    )
     for option in reversed(options):
         command = option(command)
     return command
@@ -46,14 +47,26 @@ def image() -> None:
 @click.option("--target", required=True, metavar="NAME", help="The target, such as kubelet, kubernetes or edgecore.")
 @click.option("--version", required=True, metavar="V", help="The release's version, which becomes the tag.")
 @click.option("--arch", "architecture", required=True, metavar="NAME", help="The files' architecture, such as arm64.")
-@click.option("--layout", type=click.Path(file_okay=False, path_type=Path), metavar="DIRECTORY",
-              help="Write to this OCI layout instead of the registry.")  # fmt: skip
+@click.option(
+    "--layout",
+    type=click.Path(file_okay=False, path_type=Path),
+    metavar="DIRECTORY",
+    help="Write to this OCI layout instead of the registry.",
+)
 @click.option("--replace", is_flag=True, help="Replace other content that the tag has for this architecture.")
 @_registry_options
 def build(
-    files: tuple[Path, ...], name: str, target: str, version: str, architecture: str, layout: Path | None,
-    replace: bool, auth_file: Path | None, ca_file: Path | None, plain_http: bool,
-) -> None:  # fmt: skip
+    files: tuple[Path, ...],
+    name: str,
+    target: str,
+    version: str,
+    architecture: str,
+    layout: Path | None,
+    replace: bool,
+    auth_file: Path | None,
+    ca_file: Path | None,
+    plain_http: bool,
+) -> None:
     """Publish programs, or .deb or .rpm packages, as the image of a release, and print its digest.
 
     It refuses a file of another version or architecture, and runs each program in a sandbox to learn its version.
@@ -72,9 +85,13 @@ def build(
     if without_tag(name) != name:
         raise click.UsageError(f"Write {without_tag(name)} without a tag or digest; --version names the tag.")
     location = Location(
-        repository=parse_repository(name), layout=layout, plain_http=plain_http, ca_file=ca_file,
-        auth_file=auth_file or _logins(), names_in_full=True,
-    )  # fmt: skip
+        repository=parse_repository(name),
+        layout=layout,
+        plain_http=plain_http,
+        ca_file=ca_file,
+        auth_file=auth_file or _logins(),
+        names_in_full=True,
+    )
     tag = tag_of(canonical(version))
     placed = place(files, target, canonical(version), architecture, lambda text: click.echo(text, err=True))
     if layout:
@@ -91,21 +108,49 @@ def build(
 
 @image.command()
 @click.argument("name", metavar="IMAGE")
-@click.option("--from", "origins", required=True, multiple=True, metavar="VERSION",
-              help="The version that hosts run; can be repeated.")  # fmt: skip
+@click.option(
+    "--from",
+    "origins",
+    required=True,
+    multiple=True,
+    metavar="VERSION",
+    help="The version that hosts run; can be repeated.",
+)
 @click.option("--to", "version", required=True, metavar="VERSION", help="The version that they will be upgraded to.")
-@click.option("--layout", type=click.Path(exists=True, file_okay=False, path_type=Path), metavar="DIRECTORY",
-              help="Use this OCI layout instead of the image's registry.")  # fmt: skip
-@click.option("--path", "paths", multiple=True, metavar="PATH",
-              help="The program's path in the image, if it is not that of a preset; can be repeated.")  # fmt: skip
-@click.option("--arch", "architectures", multiple=True, metavar="NAME",
-              help="Only this architecture, such as arm64; can be repeated.")  # fmt: skip
+@click.option(
+    "--layout",
+    type=click.Path(exists=True, file_okay=False, path_type=Path),
+    metavar="DIRECTORY",
+    help="Use this OCI layout instead of the image's registry.",
+)
+@click.option(
+    "--path",
+    "paths",
+    multiple=True,
+    metavar="PATH",
+    help="The program's path in the image, if it is not that of a preset; can be repeated.",
+)
+@click.option(
+    "--arch",
+    "architectures",
+    multiple=True,
+    metavar="NAME",
+    help="Only this architecture, such as arm64; can be repeated.",
+)
 @_registry_options
 @click.option("-o", "--output", type=click.Choice(["json", "yaml"]), help="Print machine-readable output.")
 def delta(
-    name: str, origins: tuple[str, ...], version: str, layout: Path | None, paths: tuple[str, ...],
-    architectures: tuple[str, ...], auth_file: Path | None, ca_file: Path | None, plain_http: bool, output: str | None,
-) -> None:  # fmt: skip
+    name: str,
+    origins: tuple[str, ...],
+    version: str,
+    layout: Path | None,
+    paths: tuple[str, ...],
+    architectures: tuple[str, ...],
+    auth_file: Path | None,
+    ca_file: Path | None,
+    plain_http: bool,
+    output: str | None,
+) -> None:
     """Compute the patches from one version of IMAGE to another, and store them beside the image.
 
     IMAGE is a repository without a tag, or oci:DIRECTORY for a layout that names its images by their tags. A host that
@@ -155,10 +200,16 @@ def _print(stored: Sequence[StoredPatch], output: str | None) -> None:
         click.echo(serialized({"patches": stored}, output))
     else:
         rows = [
-            (one.architecture, one.from_version, str(one.layer), _mb(one.layer_bytes), _mb(one.patch_bytes),
-             ", ".join(one.bases))
+            (
+                one.architecture,
+                one.from_version,
+                str(one.layer),
+                _mb(one.layer_bytes),
+                _mb(one.patch_bytes),
+                ", ".join(one.bases),
+            )
             for one in stored
-        ]  # fmt: skip
+        ]
         click.echo("\n".join(table([("ARCH", "FROM", "LAYER", "SIZE", "PATCH", "HOST NEEDS"), *rows])))
         click.echo("".join(f"\nStored at the tag {tag}" for tag in dict.fromkeys(one.tag for one in stored)))
 

@@ -56,8 +56,11 @@ job.add_command(validate)
 @job.command("list")
 @where
 @output
-@click.option("--kind", type=click.Choice(["all", *(one.short_name for one in KINDS.values())]),
-              help="Default all for a table, and nuj (upgrades) with -o json, yaml or name.")  # fmt: skip
+@click.option(
+    "--kind",
+    type=click.Choice(["all", *(one.short_name for one in KINDS.values())]),
+    help="Default all for a table, and nuj (upgrades) with -o json, yaml or name.",
+)
 def list_(output: str | None, kind: str | None, where: Cluster) -> None:
     """List the jobs, newest first."""
     only = find_kind(kind) if kind else None if output in (None, "wide") else UPGRADES

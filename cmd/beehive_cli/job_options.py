@@ -110,9 +110,12 @@ def _complete(context: click.Context, _: click.Parameter, prefix: str) -> list[s
 
 
 output: Decorator = click.option(
-    "-o", "--output", type=click.Choice(["wide", "json", "yaml", "name"]), default=None,
+    "-o",
+    "--output",
+    type=click.Choice(["wide", "json", "yaml", "name"]),
+    default=None,
     help="wide: more columns; json, yaml: the complete object; name: only the name.",
-)  # fmt: skip
+)
 yes: Decorator = click.option("--yes", "-y", is_flag=True, help="Do not ask for confirmation.")
 dry_run: Decorator = click.option("--dry-run", "dry", is_flag=True, help="Validate on the server; change nothing.")
 client_dry_run: Decorator = click.option(_CLIENT_DRY_RUN, "offline", is_flag=True, hidden=True)

@@ -71,16 +71,31 @@ def _settings(_: click.Context, __: click.Parameter, given: tuple[str, ...]) -> 
 
 
 _OF_OTHER_KINDS = (
-    click.option("--pull", multiple=True, callback=_images, metavar="IMAGE",
-                 help="Instead of an upgrade, pull this image; may be repeated."),
-    click.option("--set", multiple=True, callback=_settings, metavar="PATH=VALUE",
-                 help="Instead of an upgrade, change this setting; may be repeated."),
-    click.option("--pull-secret", multiple=True, callback=joined, metavar="NAMESPACE/NAME",
-                 help="A Secret with logins for --pull; may be repeated."),
+    click.option(
+        "--pull",
+        multiple=True,
+        callback=_images,
+        metavar="IMAGE",
+        help="Instead of an upgrade, pull this image; may be repeated.",
+    ),
+    click.option(
+        "--set",
+        multiple=True,
+        callback=_settings,
+        metavar="PATH=VALUE",
+        help="Instead of an upgrade, change this setting; may be repeated.",
+    ),
+    click.option(
+        "--pull-secret",
+        multiple=True,
+        callback=joined,
+        metavar="NAMESPACE/NAME",
+        help="A Secret with logins for --pull; may be repeated.",
+    ),
     click.option("--pull-policy", type=click.Choice([IF_NOT_PRESENT, ALWAYS]), help="Always follows a moved tag."),
     click.option("--pull-retries", type=int, metavar="N", help="Further tries of a failed pull; default 0."),
     click.option("--pin", is_flag=True, help="Protect the pulled images from garbage collection."),
-)  # fmt: skip
+)
 
 
 def spec_options(command: Any) -> Any:
@@ -89,26 +104,47 @@ def spec_options(command: Any) -> Any:
         click.option("-f", "--filename", multiple=True, metavar="FILE", help="Jobs in YAML or JSON; - is stdin."),
         click.option("--version", default="", metavar="V", help="The version to upgrade to, such as v1.23.0."),
         click.option("--target", metavar="NAME", help="What to upgrade, such as kubelet; default each host's own."),
-        click.option("--selector", "-l", multiple=True, callback=selector, metavar="LABELS",
-                     help="Nodes by label. If repeated, all must match."),
+        click.option(
+            "--selector",
+            "-l",
+            multiple=True,
+            callback=selector,
+            metavar="LABELS",
+            help="Nodes by label. If repeated, all must match.",
+        ),
         click.option("--nodes", multiple=True, callback=joined, metavar="A,B", help="Nodes by name; may be repeated."),
         click.option("--nodes-file", multiple=True, metavar="FILE", help="Nodes from a list or a CSV; - is stdin."),
         click.option("--concurrency", type=int, metavar="N", help="Nodes at once; default 1."),
         click.option("--tolerate", metavar="SHARE", help="Share that may fail, such as 0.1 or 10%; default 0.1."),
         click.option("--timeout", default="", callback=duration, metavar="T", help="Report timeout; default 5m."),
         click.option("--on-offline", type=click.Choice(limits.ON_OFFLINE), help="Offline nodes; default Skip."),
-        click.option("--check", multiple=True, callback=joined, metavar="ITEMS",
-                     help="What each node checks first: cpu,mem,disk."),
+        click.option(
+            "--check",
+            multiple=True,
+            callback=joined,
+            metavar="ITEMS",
+            help="What each node checks first: cpu,mem,disk.",
+        ),
         click.option("--image", metavar="REPOSITORY", help="Repository of the installation image."),
         click.option("--confirm", is_flag=True, help="Each host's administrator must confirm."),
         click.option("--allow-downgrade", is_flag=True, help="Downgrade nodes that run a newer version."),
         click.option("--allow-not-ready", is_flag=True, help="Also start connected nodes that are NotReady."),
         click.option("--allow-version-skew", is_flag=True, help="Ignore Kubernetes' version skew rules."),
         click.option("--allow-quorum-loss", is_flag=True, help="Also start nodes that etcd needs for its quorum."),
-        click.option("--window", multiple=True, callback=windows, metavar="WHEN",
-                     help='Such as "Sat,Sun 22:00-04:00 Europe/Berlin"; may be repeated.'),
-        click.option("--group-by", multiple=True, callback=joined, metavar="LABELS",
-                     help="Label keys that form the groups of a disruption budget."),
+        click.option(
+            "--window",
+            multiple=True,
+            callback=windows,
+            metavar="WHEN",
+            help='Such as "Sat,Sun 22:00-04:00 Europe/Berlin"; may be repeated.',
+        ),
+        click.option(
+            "--group-by",
+            multiple=True,
+            callback=joined,
+            metavar="LABELS",
+            help="Label keys that form the groups of a disruption budget.",
+        ),
         click.option("--max-unavailable", type=int, metavar="N", help="Unavailable nodes per group; default 1."),
         click.option("--drain", is_flag=True, help="Evict each node's Pods first."),
         click.option("--drain-timeout", default="", callback=duration, metavar="T", help="Time to drain; default 10m."),
@@ -117,15 +153,25 @@ def spec_options(command: Any) -> Any:
         click.option("--skip-drain", is_flag=True, help="Do not drain for a minor upgrade of the target kubernetes."),
         click.option("--prefetch", type=int, metavar="N", help="Download ahead of time, on N nodes at once."),
         click.option("--verify", type=click.Choice(limits.VERIFY_MODES), help="How Nodes are verified; default Auto."),
-        click.option("--verify-timeout", default="", callback=duration, metavar="T",
-                     help="Time for a Node to become healthy; default 5m."),
-        click.option("--min-ready", default="", callback=duration, metavar="T",
-                     help="Time that a Node must stay healthy; default 0s."),
+        click.option(
+            "--verify-timeout",
+            default="",
+            callback=duration,
+            metavar="T",
+            help="Time for a Node to become healthy; default 5m.",
+        ),
+        click.option(
+            "--min-ready",
+            default="",
+            callback=duration,
+            metavar="T",
+            help="Time that a Node must stay healthy; default 0s.",
+        ),
         click.option("--verify-pods", is_flag=True, help="Pods that were Ready must be Ready again."),
         *_OF_OTHER_KINDS,
         click.option("--ttl", default="", callback=duration, metavar="T", help="Delete it this long after it ends."),
         click.option("--suspend", is_flag=True, help="Create the job suspended."),
-    )  # fmt: skip
+    )
     for option in reversed(options):
         command = option(command)
     return command

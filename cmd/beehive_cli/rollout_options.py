@@ -66,12 +66,17 @@ def spec_options(command: click.Command) -> click.Command:
     of_jobs = job_spec_options.spec_options(click.Command("job")).params
     own = (
         click.Option(["-f", "--filename"], metavar="FILE", help="A rollout in YAML or JSON; - is stdin."),
-        click.Option(["--stage"], multiple=True, callback=_stages, metavar="STAGE",
-                     help='Such as "canary size=1 selector=a=b soak=1h approval=Manual". Repeat it for each stage; '
-                          'the last, such as "rest", takes all other nodes.'),
+        click.Option(
+            ["--stage"],
+            multiple=True,
+            callback=_stages,
+            metavar="STAGE",
+            help='Such as "canary size=1 selector=a=b soak=1h approval=Manual". Repeat it for each stage; '
+            'the last, such as "rest", takes all other nodes.',
+        ),
         click.Option(["--on-failure"], type=click.Choice(ON_FAILURE), help="If a stage fails; default Halt."),
         click.Option(["--suspend"], is_flag=True, help="Create the rollout suspended."),
-    )  # fmt: skip
+    )
     command.params[:0] = [*own, *(one for one in reversed(of_jobs) if one.name not in _ONLY_FOR_JOBS)]
     return command
 

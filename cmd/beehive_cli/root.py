@@ -88,24 +88,43 @@ def _module_names() -> list[str]:
     context_settings={"help_option_names": ["-h", "--help"], "max_content_width": 100},
     epilog="Exit codes: 0 ok, 1 failed, 2 usage, 3 busy, 70 runtime failure, 78 invalid configuration.",
 )
-@click.option("--mode", metavar="cloud|hub|edge", callback=_one_of(lambda: ["cloud", "hub", "edge"], "mode"),
-              help="Run the cloud controller, a separate hub, or the agent on an edge host.")  # fmt: skip
+@click.option(
+    "--mode",
+    metavar="cloud|hub|edge",
+    callback=_one_of(lambda: ["cloud", "hub", "edge"], "mode"),
+    help="Run the cloud controller, a separate hub, or the agent on an edge host.",
+)
 @click.option("--config", "file", metavar="FILE", help="YAML configuration file. Without it, the defaults apply.")
 @click.option("--kubeconfig", metavar="FILE", help="Kubeconfig file; default $KUBECONFIG or ~/.kube/config.")
 @click.option("--context", "kube_context", metavar="NAME", help="A context in the kubeconfig.")
-@click.option("--modules", metavar="A,B", callback=_one_of(_module_names, "module"),
-              help="Run these modules only.")  # fmt: skip
-@click.option("--set", "settings", metavar="PATH=VALUE", multiple=True,
-              help="Override one setting, such as cloudhub.websocket.port=10000; can be repeated.")  # fmt: skip
-@click.option("--log-format", metavar="text|json", callback=_one_of(lambda: ["text", "json"], "log format"),
-              help="The format of log lines.")  # fmt: skip
+@click.option("--modules", metavar="A,B", callback=_one_of(_module_names, "module"), help="Run these modules only.")
+@click.option(
+    "--set",
+    "settings",
+    metavar="PATH=VALUE",
+    multiple=True,
+    help="Override one setting, such as cloudhub.websocket.port=10000; can be repeated.",
+)
+@click.option(
+    "--log-format",
+    metavar="text|json",
+    callback=_one_of(lambda: ["text", "json"], "log format"),
+    help="The format of log lines.",
+)
 @click.option("--trace", is_flag=True, help="Record the most recent messages between modules.")
 @click.version_option(package_name="beehive", message="%(version)s")
 @click.pass_context
 def beehive(
-    context: click.Context, mode: str | None, file: str | None, modules: str | None, settings: tuple[str, ...],
-    log_format: str | None, trace: bool, kubeconfig: str | None, kube_context: str | None,
-) -> None:  # fmt: skip
+    context: click.Context,
+    mode: str | None,
+    file: str | None,
+    modules: str | None,
+    settings: tuple[str, ...],
+    log_format: str | None,
+    trace: bool,
+    kubeconfig: str | None,
+    kube_context: str | None,
+) -> None:
     """Upgrade thousands of edge nodes from one Kubernetes object, and monitor etcd members.
 
     \b

@@ -55,15 +55,25 @@ def list_(where: Cluster, output: str | None) -> None:
     """List the tokens, without their secret values."""
     known = with_pki_admin(where, lambda admin: admin.all())
     if output:
-        fields = [{"id": one.id, "node": one.node, "used": len(one.used) if one.uses else None, "uses": one.uses,
-                 "expires": rfc3339(one.expires)} for one in known]  # fmt: skip
+        fields = [
+            {
+                "id": one.id,
+                "node": one.node,
+                "used": len(one.used) if one.uses else None,
+                "uses": one.uses,
+                "expires": rfc3339(one.expires),
+            }
+            for one in known
+        ]
         show(fields, output)
         return
     if not known:
         click.echo("No tokens. Create one: beehive token create", err=True)
         return
-    rows = [(one.id, one.node or "any", f"{len(one.used)}/{one.uses}" if one.uses else "any", until(one.expires, now()))
-            for one in known]  # fmt: skip
+    rows = [
+        (one.id, one.node or "any", f"{len(one.used)}/{one.uses}" if one.uses else "any", until(one.expires, now()))
+        for one in known
+    ]
     lines(table([("ID", "NODE", "USED", "EXPIRES"), *rows]))
 
 

@@ -23,9 +23,14 @@ def make_hub(config: Config, world: Environment, journal: Journal) -> Module:
 
 
 def make_controller(
-    config: Config, world: Environment, journal: Journal, *, writable_secrets: tuple[str, ...],
-    read_only_secrets: tuple[str, ...], agent_account: str,
-) -> Module:  # fmt: skip
+    config: Config,
+    world: Environment,
+    journal: Journal,
+    *,
+    writable_secrets: tuple[str, ...],
+    read_only_secrets: tuple[str, ...],
+    agent_account: str,
+) -> Module:
     """Create the bridge of a controller. The further arguments name the objects that hubs may use."""
     from modules.bridge.access import Access  # noqa: PLC0415 - an agent must not pay for loading its messages
     from modules.bridge.controller_side import ControllerBridge  # noqa: PLC0415 - loads the NATS client

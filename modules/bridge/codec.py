@@ -95,9 +95,17 @@ class Leaving(Struct, frozen=True, tag="bridge.leaving"):
 
 
 FromHub: TypeAlias = (
-    NodeMessage | NodeOnline | NodeOffline | InventoryReported | SessionAlive | RecordEvent
-    | Call | SomeSessions | Synced | Leaving
-)  # fmt: skip
+    NodeMessage
+    | NodeOnline
+    | NodeOffline
+    | InventoryReported
+    | SessionAlive
+    | RecordEvent
+    | Call
+    | SomeSessions
+    | Synced
+    | Leaving
+)
 ToHub: TypeAlias = SendToNode | PostResult | ProbeSession | EvictSession | SecretChanged | Result | Hubs
 
 encode = msgspec.json.Encoder().encode

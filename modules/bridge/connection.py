@@ -80,10 +80,18 @@ class Connection:
         context = await asyncio.to_thread(_context, self._config)
         async with asyncio.timeout(2 * _CONNECT_TIMEOUT):
             await client.connect(
-                f"tls://{server}", name=self._name, tls=context, error_cb=self._on_error, allow_reconnect=False,
-                max_reconnect_attempts=1, reconnect_time_wait=0, connect_timeout=_CONNECT_TIMEOUT,
-                ping_interval=_PING_INTERVAL, max_outstanding_pings=_MAX_PINGS, flush_timeout=_CONNECT_TIMEOUT,
-            )  # fmt: skip
+                f"tls://{server}",
+                name=self._name,
+                tls=context,
+                error_cb=self._on_error,
+                allow_reconnect=False,
+                max_reconnect_attempts=1,
+                reconnect_time_wait=0,
+                connect_timeout=_CONNECT_TIMEOUT,
+                ping_interval=_PING_INTERVAL,
+                max_outstanding_pings=_MAX_PINGS,
+                flush_timeout=_CONNECT_TIMEOUT,
+            )
         if self.problem:
             log.info("connected to NATS at %s", server)
         self._client, self.problem, self._silent_polls = client, "", 0

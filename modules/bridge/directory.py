@@ -47,9 +47,12 @@ class Directory:
     """The sessions of all hubs. `send` takes a hub and a command for it, and `publish` an event for the local bus."""
 
     def __init__(
-        self, new_epoch: Callable[[], int], clock: Callable[[], float], publish: Callable[[Event], None],
+        self,
+        new_epoch: Callable[[], int],
+        clock: Callable[[], float],
+        publish: Callable[[Event], None],
         send: Callable[[str, SendToNode | ProbeSession | EvictSession], None],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._new_epoch, self._clock, self._publish, self._send = new_epoch, clock, publish, send
         self._places: dict[str, _Place] = {}
         self._contests: dict[str, _Contest] = {}
@@ -132,8 +135,10 @@ class Directory:
         """Handle the answer to a probe."""
         node, contest = event.node, self._contests.get(event.node)
         if contest is None or (contest.probed.hub, contest.probed.epoch, contest.probe) != (
-            hub, event.epoch, event.probe,
-        ):  # fmt: skip
+            hub,
+            event.epoch,
+            event.probe,
+        ):
             return
         if contest.probed is contest.rival:
             self._probe(contest, self._places[node])

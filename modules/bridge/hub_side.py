@@ -45,12 +45,27 @@ class HubBridge:
     """The module that connects a hub to the leader."""
 
     accepts: Kinds = (
-        NodeMessage, NodeOnline, NodeOffline, InventoryReported, SessionsListed, SessionAlive, RecordEvent,
-        *get_args(codec.HubRequest), Lagged, ModuleFailed,
-    )  # fmt: skip
+        NodeMessage,
+        NodeOnline,
+        NodeOffline,
+        InventoryReported,
+        SessionsListed,
+        SessionAlive,
+        RecordEvent,
+        *get_args(codec.HubRequest),
+        Lagged,
+        ModuleFailed,
+    )
     sends: Kinds = (
-        SendToNode, PostResult, SendSessions, ProbeSession, EvictSession, ShareBandwidth, HandOverNodes, SecretChanged,
-    )  # fmt: skip
+        SendToNode,
+        PostResult,
+        SendSessions,
+        ProbeSession,
+        EvictSession,
+        ShareBandwidth,
+        HandOverNodes,
+        SecretChanged,
+    )
     asks: Kinds = ()
 
     def __init__(self, config: Config, environment: Environment) -> None:
@@ -81,9 +96,13 @@ class _Run:
     """The state of one run. Its hub ID is new, so the leader cannot confuse its links with those of an earlier run."""
 
     def __init__(
-        self, config: Config, environment: Environment, endpoint: Endpoint, group: asyncio.TaskGroup,
+        self,
+        config: Config,
+        environment: Environment,
+        endpoint: Endpoint,
+        group: asyncio.TaskGroup,
         counters: Counter[str],
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._endpoint, self._group, self._counters = endpoint, group, counters
         self._id = f"{re.sub('[^A-Za-z0-9]', '-', socket.gethostname())[:64]}-{environment.new_id()[-12:]}"
         self.connection = Connection(config, f"hub {self._id}", self._receive, environment.random())

@@ -7,16 +7,18 @@ from beehive.module_metrics import COUNTER, GAUGE, Metric, ModuleMetrics
 CONNECTED = Metric("beehive_bridge_connected", GAUGE, "1 while this process is connected to NATS, and otherwise 0")
 LINKED = Metric("beehive_bridge_linked", GAUGE, "In a hub, 1 while the leader responds, and otherwise 0")
 HUBS = Metric(
-    "beehive_hubs", GAUGE,
+    "beehive_hubs",
+    GAUGE,
     "In the leader, the hubs by state: `linked`, or `unreachable` while the presence of their nodes is unknown",
     ("state",),
-)  # fmt: skip
+)
 MESSAGES = Metric(
-    "beehive_bridge_messages", COUNTER,
+    "beehive_bridge_messages",
+    COUNTER,
     "Messages between a hub and the leader, by result: `sent`, `received`, `dropped` (no link, or too many are "
     "waiting), `invalid` or `denied`",
     ("result",),
-)  # fmt: skip
+)
 RETRANSMISSIONS = Metric(
     "beehive_bridge_retransmissions", COUNTER, "Batches of messages that were sent again for lack of an acknowledgement"
 )

@@ -77,9 +77,25 @@ class NodeConnection(WSListener):
     """One node's websocket connection, created from its upgrade request."""
 
     __slots__ = (
-        "_clock", "_parts", "_registry", "_retired", "_throttled", "_transport", "allowance", "begins", "claims",
-        "ends", "epoch", "features", "legacy", "node", "paused", "received_at", "refused", "unread_since",
-    )  # fmt: skip
+        "_clock",
+        "_parts",
+        "_registry",
+        "_retired",
+        "_throttled",
+        "_transport",
+        "allowance",
+        "begins",
+        "claims",
+        "ends",
+        "epoch",
+        "features",
+        "legacy",
+        "node",
+        "paused",
+        "received_at",
+        "refused",
+        "unread_since",
+    )
 
     def __init__(self, registry: Registry, request: WSUpgradeRequest) -> None:
         super().__init__()

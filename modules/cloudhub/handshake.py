@@ -52,10 +52,22 @@ class _Websocket(WSProtocol):  # type: ignore[misc]
             return upgrade(request, this.transport.underlying_transport.get_extra_info("peercert") or {})
 
         super().__init__(
-            None, None, False, answer, _QUIET, True, timeout,
-            False, 0.0, 0.0, WSAutoPingStrategy.PING_WHEN_IDLE, False,
-            wire.MAX_BYTES, None, _READ_BUFFER,
-        )  # fmt: skip
+            None,
+            None,
+            False,
+            answer,
+            _QUIET,
+            True,
+            timeout,
+            False,
+            0.0,
+            0.0,
+            WSAutoPingStrategy.PING_WHEN_IDLE,
+            False,
+            wire.MAX_BYTES,
+            None,
+            _READ_BUFFER,
+        )
 
     def connection_lost(self, exc: Exception | None) -> None:
         super().connection_lost(exc)
@@ -71,9 +83,15 @@ class HandshakeHandler:
     """
 
     def __init__(
-        self, fleet: NodeRegistry, cert_store: CertStore, timeout: float, unread: float, *, has_mirror: bool = False,
+        self,
+        fleet: NodeRegistry,
+        cert_store: CertStore,
+        timeout: float,
+        unread: float,
+        *,
+        has_mirror: bool = False,
         max_nodes: int = 0,
-    ) -> None:  # fmt: skip
+    ) -> None:
         self._max_nodes = max_nodes
         self._features = (*FEATURES, MIRROR_FEATURE) if has_mirror else FEATURES
         self._registry, self._cert_store, self._timeout, self._unread = fleet, cert_store, timeout, unread
@@ -141,7 +159,7 @@ async def received(
     try:
         _, made = await loop.connect_accepted_socket(
             protocol, one, ssl=contexts.current, ssl_handshake_timeout=timeout, ssl_shutdown_timeout=SHUTDOWN_TIMEOUT
-        )  # fmt: skip
+        )
     except ssl.SSLError as error:
         failed(address, getattr(error, "verify_message", "") or error.reason or str(error))
     except (OSError, TimeoutError) as error:

@@ -7,51 +7,80 @@ from beehive.messages.fleet import Session
 from beehive.module_metrics import CERTIFICATE_EXPIRY, COUNTER, GAUGE, Labels, Metric, ModuleMetrics
 
 CONNECTED = Metric(
-    "beehive_connected_nodes", GAUGE,
-    "Connected nodes, by kind of peer: `beehive`, or `legacy` for KubeEdge's EdgeCore", ("peer",),
-)  # fmt: skip
+    "beehive_connected_nodes",
+    GAUGE,
+    "Connected nodes, by kind of peer: `beehive`, or `legacy` for KubeEdge's EdgeCore",
+    ("peer",),
+)
 MAX_NODES = Metric("beehive_hub_max_nodes", GAUGE, "The setting `cloudhub.maxNodes`, which is 0 without a limit")
 DUPLICATES = Metric(
-    "beehive_duplicate_identities", GAUGE, "Nodes whose identity two hosts have used within the last two minutes",
-)  # fmt: skip
+    "beehive_duplicate_identities",
+    GAUGE,
+    "Nodes whose identity two hosts have used within the last two minutes",
+)
 REFUSED = Metric(
-    "beehive_handshakes_refused", COUNTER,
+    "beehive_handshakes_refused",
+    COUNTER,
     "Rejected connections, by reason: `identity` (a certificate for another node), `expired`, `unknown_ca`, "
     "`no_certificate`, `certificate` (any other certificate error), `timeout`, `upgrade` (not a KubeEdge websocket "
     "request), `standby` (this replica is not the leader), `full` (too many concurrent handshakes), "
     "`max_nodes` (too many nodes) or `other`",
     ("reason",),
-)  # fmt: skip
+)
 FRAMES = Metric(
-    "beehive_hub_frames", COUNTER, "Frames received from (`in`) and sent to (`out`) nodes", ("direction",),
-)  # fmt: skip
+    "beehive_hub_frames",
+    COUNTER,
+    "Frames received from (`in`) and sent to (`out`) nodes",
+    ("direction",),
+)
 MIRROR_REQUESTS = Metric(
-    "beehive_mirror_requests", COUNTER,
+    "beehive_mirror_requests",
+    COUNTER,
     "Requests to the hub's image mirror, by result: `served`, `missing` (hosts look for signatures and deltas that "
     "need not exist), `denied`, `busy` (too many connections) or `failed` (the registry, the layout or the cache)",
     ("result",),
-)  # fmt: skip
+)
 MIRROR_BYTES = Metric(
-    "beehive_mirror_bytes", COUNTER,
-    "Bytes of blobs that the mirror received from registries (`in`) and sent to nodes (`out`)", ("direction",),
-)  # fmt: skip
+    "beehive_mirror_bytes",
+    COUNTER,
+    "Bytes of blobs that the mirror received from registries (`in`) and sent to nodes (`out`)",
+    ("direction",),
+)
 MIRROR_CACHE = Metric("beehive_mirror_cache_bytes", GAUGE, "Size of the blobs in the mirror's cache")
 MIRROR_CONNECTIONS = Metric("beehive_mirror_connections", GAUGE, "Open connections of nodes to the mirror")
 ALL = (
-    CONNECTED, MAX_NODES, DUPLICATES, REFUSED, FRAMES, MIRROR_REQUESTS, MIRROR_BYTES, MIRROR_CACHE, MIRROR_CONNECTIONS,
+    CONNECTED,
+    MAX_NODES,
+    DUPLICATES,
+    REFUSED,
+    FRAMES,
+    MIRROR_REQUESTS,
+    MIRROR_BYTES,
+    MIRROR_CACHE,
+    MIRROR_CONNECTIONS,
     CERTIFICATE_EXPIRY,
-)  # fmt: skip
+)
 
 _NAMED = {
-    "refused_identity": "identity", "refused_upgrade": "upgrade", "refused_without_leadership": "standby",
-    "refused_without_certificate": "no_certificate", "cut_expired": "expired", "cut_revoked": "identity",
-    "refused_expired": "expired", "refused_full": "max_nodes",
-}  # fmt: skip
+    "refused_identity": "identity",
+    "refused_upgrade": "upgrade",
+    "refused_without_leadership": "standby",
+    "refused_without_certificate": "no_certificate",
+    "cut_expired": "expired",
+    "cut_revoked": "identity",
+    "refused_expired": "expired",
+    "refused_full": "max_nodes",
+}
 _TLS = (
-    ("expired", "expired"), ("issuer", "unknown_ca"), ("self-signed", "unknown_ca"), ("unknown_ca", "unknown_ca"),
-    ("did_not_return", "no_certificate"), ("timeout", "timeout"), ("timed_out", "timeout"),
+    ("expired", "expired"),
+    ("issuer", "unknown_ca"),
+    ("self-signed", "unknown_ca"),
+    ("unknown_ca", "unknown_ca"),
+    ("did_not_return", "no_certificate"),
+    ("timeout", "timeout"),
+    ("timed_out", "timeout"),
     ("certificate", "certificate"),
-)  # fmt: skip
+)
 """Pairs of a substring of an OpenSSL or system error and its reason label. The first match applies."""
 REASONS = frozenset({*_NAMED.values(), *(reason for _, reason in _TLS), "full", "other"})
 

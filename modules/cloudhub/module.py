@@ -329,9 +329,13 @@ class Running:
         config, fleet, web = self._config, self._registry, self._web
         assert web is not None
         handshakes = HandshakeHandler(
-            fleet, self._cert_store, config.handshake_timeout, config.write_timeout, has_mirror=config.mirror.enabled,
+            fleet,
+            self._cert_store,
+            config.handshake_timeout,
+            config.write_timeout,
+            has_mirror=config.mirror.enabled,
             max_nodes=make_room(config.max_nodes),
-        )  # fmt: skip
+        )
         websocket, https = self._listeners
         limit = RateLimit(config.anonymous_per_second, config.anonymous_burst)
         capacity = Capacity(config.max_handshakes, config.max_handshakes_per_address)

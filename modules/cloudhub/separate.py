@@ -31,9 +31,16 @@ class SeparateHub(CloudHub):
     """The module that owns the ports for nodes in a process of its own. The bridge stands in for the controller."""
 
     accepts: Kinds = (
-        SendToNode, PostResult, SendSessions, ProbeSession, EvictSession, ShareBandwidth, HandOverNodes, SecretChanged,
+        SendToNode,
+        PostResult,
+        SendSessions,
+        ProbeSession,
+        EvictSession,
+        ShareBandwidth,
+        HandOverNodes,
+        SecretChanged,
         Lagged,
-    )  # fmt: skip
+    )
     sends: Kinds = (NodeMessage, NodeOnline, NodeOffline, InventoryReported, SessionsListed, SessionAlive, RecordEvent)
     asks: Kinds = (GetSecret, PutSecret, NodeExists, ListGrants, ReviewPodToken, PatchObject)
     _running: "_SeparateRunning | None" = None

@@ -11,8 +11,12 @@ from modules.console.output import aligned, cut, parse_time, relative
 from modules.taskmanager.cloud.plan.summary import step_of
 
 COLOURS = {
-    api.SUCCESSFUL: "green", api.FAILURE: "red", api.UNKNOWN: "red", api.SKIPPED: "yellow", api.IN_PROGRESS: "yellow",
-}  # fmt: skip
+    api.SUCCESSFUL: "green",
+    api.FAILURE: "red",
+    api.UNKNOWN: "red",
+    api.SKIPPED: "yellow",
+    api.IN_PROGRESS: "yellow",
+}
 """The color of each phase: green for success, yellow for running or skipped, and red for failed or unknown."""
 
 _BAR = 36
@@ -106,9 +110,12 @@ def summary(job: NodeUpgradeJob, seconds: float) -> str:
     rolled_back = sum(one.reason_code == ReasonCode.ROLLED_BACK for one in status.node_status or ())
     rolled_back = rolled_back if job.spec.rollback is None else 0  # A rollback that was reverted has failed.
     counts = (
-        (status.successful, outcome_of(job)), (rolled_back, "rolled back"), (status.failed - rolled_back, "failed"),
-        (status.unknown, "unknown"), (status.skipped, "skipped"),
-    )  # fmt: skip
+        (status.successful, outcome_of(job)),
+        (rolled_back, "rolled back"),
+        (status.failed - rolled_back, "failed"),
+        (status.unknown, "unknown"),
+        (status.skipped, "skipped"),
+    )
     parts = ", ".join(f"{count} {what}" for count, what in counts if count)
     phase = f"{status.phase} ({status.reason})" if status.reason else status.phase
     return f" Done in {seconds:.1f} s: {parts or 'nothing to do'}. Job {job.metadata.name} is {phase}."

@@ -63,9 +63,14 @@ class Child:
 def command(*arguments: str, environment: Mapping[str, str] | None = None) -> str:
     """Run a `beehive` command and return its output. Raise RuntimeFailedError with its error message if it fails."""
     done = subprocess.run(
-        (*COMMAND, *arguments), check=False, capture_output=True, text=True, timeout=60, stdin=subprocess.DEVNULL,
+        (*COMMAND, *arguments),
+        check=False,
+        capture_output=True,
+        text=True,
+        timeout=60,
+        stdin=subprocess.DEVNULL,
         env={**os.environ, **(environment or {})},
-    )  # fmt: skip
+    )
     if done.returncode:
         raise RuntimeFailedError(f"beehive {' '.join(arguments)} failed: {(done.stderr or done.stdout).strip()}")
     return done.stdout

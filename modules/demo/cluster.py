@@ -57,10 +57,21 @@ class Cluster:
 
     def _start_api(self) -> Child:
         arguments = (
-            sys.executable, "-m", "modules.demo.apiserver", "--port", "0", "--namespace", NAMESPACE,
-            "--token-file", str(self.directory / "token"), *(f"--crd={path}" for path in self._crds),
-            "--certificate", str(self.ca), "--key", str(self.directory / "api.key"),
-        )  # fmt: skip
+            sys.executable,
+            "-m",
+            "modules.demo.apiserver",
+            "--port",
+            "0",
+            "--namespace",
+            NAMESPACE,
+            "--token-file",
+            str(self.directory / "token"),
+            *(f"--crd={path}" for path in self._crds),
+            "--certificate",
+            str(self.ca),
+            "--key",
+            str(self.directory / "api.key"),
+        )
         return Child("the API server", arguments, self.directory / "apiserver.log")
 
     def end(self) -> None:
@@ -146,18 +157,22 @@ class Cluster:
 
     def _informer(self) -> dict[str, Any]:
         return {
-            "server": self.url, "tokenFile": str(self.directory / "token"), "caFile": str(self.ca),
+            "server": self.url,
+            "tokenFile": str(self.directory / "token"),
+            "caFile": str(self.ca),
             "namespace": NAMESPACE,
             "lease": {"duration": "2s", "renewDeadline": "1500ms", "retryPeriod": "500ms"},
-        }  # fmt: skip
+        }
 
     def _kubeconfig(self) -> dict[str, Any]:
         return {
-            "apiVersion": "v1", "kind": "Config", "current-context": "demo",
+            "apiVersion": "v1",
+            "kind": "Config",
+            "current-context": "demo",
             "clusters": [{"name": "demo", "cluster": {"server": self.url, "certificate-authority": str(self.ca)}}],
             "users": [{"name": "demo", "user": {"token": self.token}}],
             "contexts": [{"name": "demo", "context": {"cluster": "demo", "user": "demo"}}],
-        }  # fmt: skip
+        }
 
 
 @contextlib.contextmanager

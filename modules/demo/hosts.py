@@ -76,18 +76,22 @@ class Host:
         return {
             "runtime": {"data": str(self.directory / "var/lib/beehive"), "admin": {"port": 0}},
             "edgehub": {
-                "servers": [f"127.0.0.1:{self._cloud.websocket_port}"], "maxBackoff": "1s",
+                "servers": [f"127.0.0.1:{self._cloud.websocket_port}"],
+                "maxBackoff": "1s",
                 "identity": str(self.directory / "etc/beehive/pki"),
             },
             "upgrader": {
-                "root": str(self.directory), "serviceManager": "process", "soak": "1s",
+                "root": str(self.directory),
+                "serviceManager": "process",
+                "soak": "1s",
                 "target": {
-                    "format": "any", "database": f"/{STATE}/schema",
+                    "format": "any",
+                    "database": f"/{STATE}/schema",
                     "start": ["{executable}", "--state", f"{{root}}/{STATE}"],
                 },
                 **self._upgrader,
             },
-        }  # fmt: skip
+        }
 
     # ---- lifecycle --------------------------------------------------------------------------------------------------
 

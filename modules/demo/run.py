@@ -72,8 +72,10 @@ def _heading(scenario: Scenario) -> str:
     change = ", ".join(f"{path}={value}" for path, value in scenario.settings.items()) or f"{OLD} → {NEW}"
     text_lines = (
         f" Beehive demo: 1 cluster (embedded), {len(scenario.hosts)} edge hosts, {change}, "
-        f"{scenario.concurrency} at a time, tolerance {scenario.tolerate}", f" ({scenario.title})", "",
-    )  # fmt: skip
+        f"{scenario.concurrency} at a time, tolerance {scenario.tolerate}",
+        f" ({scenario.title})",
+        "",
+    )
     return "\n".join(wrapped(text_lines, columns()))
 
 

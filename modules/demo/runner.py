@@ -130,10 +130,13 @@ class ScenarioRunner:
         verify = {"verify": {"node": "Required", "timeoutSeconds": 3}} if self.scenario.never_serves else {}
         work = {"updateFields": self.scenario.settings} if self.scenario.settings else {"version": NEW}
         return {
-            **work, "nodeNames": [plan.name for plan in self.scenario.hosts],
-            "concurrency": self.scenario.concurrency, "failureTolerate": self.scenario.tolerate,
-            "onOffline": self.scenario.on_offline, **verify,
-        }  # fmt: skip
+            **work,
+            "nodeNames": [plan.name for plan in self.scenario.hosts],
+            "concurrency": self.scenario.concurrency,
+            "failureTolerate": self.scenario.tolerate,
+            "onOffline": self.scenario.on_offline,
+            **verify,
+        }
 
     def _act(self, job: NodeUpgradeJob) -> None:
         """Trigger the power loss, reconnection, Node status or abort that the scenario calls for at this point."""

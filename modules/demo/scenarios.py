@@ -68,9 +68,7 @@ SCENARIOS = {
     ),
     "upgrade": Scenario("a successful upgrade, two hosts at a time", tuple(_host(number) for number in range(1, 5))),
     "rollback": Scenario("one host cannot run the new version and rolls back", (_host(1), _bad(2), _host(3))),
-    "powercut": Scenario(
-        "one host loses power while its binary is replaced", (_host(1), _host(2, cut=True), _host(3))
-    ),
+    "powercut": Scenario("one host loses power while its binary is replaced", (_host(1), _host(2, cut=True), _host(3))),
     "offline": Scenario(
         "one host is offline, and the job waits until it reconnects",
         (_host(1), _host(2, offline=True, returns=True), _host(3)),
@@ -102,11 +100,14 @@ SCENARIOS = {
     "abort": Scenario(
         "the job is aborted: running upgrades finish, and no others start",
         (
-            _host(1), _host(2, ends=("Successful", _ABORTED)), _host(3, ends=("Successful", _ABORTED)),
-            _host(4, ends=(_ABORTED,)), _host(5, ends=(_ABORTED,)),
+            _host(1),
+            _host(2, ends=("Successful", _ABORTED)),
+            _host(3, ends=("Successful", _ABORTED)),
+            _host(4, ends=(_ABORTED,)),
+            _host(5, ends=(_ABORTED,)),
         ),
         concurrency=1,
         aborted=True,
         phase=api.FAILURE,
     ),
-}  # fmt: skip
+}

@@ -197,9 +197,14 @@ class EdgeHub:
     async def _run_session(self, endpoint: Endpoint, connection: Connection) -> float | None:
         """Run a session until the connection closes, and return the reconnect window that the cloud requested."""
         session = Session(
-            self._network.node, connection, self._outbox, self._store, self._environment, self.counters,
+            self._network.node,
+            connection,
+            self._outbox,
+            self._store,
+            self._environment,
+            self.counters,
             self._renewer.ca_announced,
-        )  # fmt: skip
+        )
         self._session, self._since = session, self._environment.now()
         self._nudge.clear()  # A wake-up left from the connection attempt would skip the delay before the next one.
         endpoint.ready()

@@ -39,9 +39,15 @@ class Session:
     """The state of one connection. `ca_announced` is called with the CA's digest whenever the cloud announces it."""
 
     def __init__(
-        self, node: str, connection: Connection, pending: Outbox, store: OutboxStore, environment: Environment,
-        counters: Counter[str], ca_announced: Callable[[str], None],
-    ) -> None:  # fmt: skip
+        self,
+        node: str,
+        connection: Connection,
+        pending: Outbox,
+        store: OutboxStore,
+        environment: Environment,
+        counters: Counter[str],
+        ca_announced: Callable[[str], None],
+    ) -> None:
         self._node = node
         self._connection = connection
         self._outbox = pending

@@ -15,9 +15,14 @@ _ACTIONS = ("Check", "WaitingConfirmation", "BackUp", "Upgrade", "RollBack", "Pu
 """The operations of v1alpha2 tasks. Reports and errors use other operations."""
 _V1 = ("upgrade", "prepull")
 _EVENTS = {  # Maps the state in a v1alpha1 request to the event in its report.
-    "": "Init", "Init": "Init", "Checking": "Check", "BackingUp": "Backup", "Upgrading": "Upgrade",
-    "RollingBack": "Rollback", "Pulling": "Pull",
-}  # fmt: skip
+    "": "Init",
+    "Init": "Init",
+    "Checking": "Check",
+    "BackingUp": "Backup",
+    "Upgrading": "Upgrade",
+    "RollingBack": "Rollback",
+    "Pulling": "Pull",
+}
 
 
 class _Request(Struct, frozen=True, rename="pascal"):

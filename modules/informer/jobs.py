@@ -31,9 +31,15 @@ class JobStore:
     """The reflectors and patchers of the jobs, by the name of their kind."""
 
     def __init__(
-        self, client: Client, config: Config, environment: Environment, leader_until: LeaderUntil,
-        writers: ForeignWriters, on_changes: OnChanges, on_restored: Callable[[], None],
-    ) -> None:  # fmt: skip
+        self,
+        client: Client,
+        config: Config,
+        environment: Environment,
+        leader_until: LeaderUntil,
+        writers: ForeignWriters,
+        on_changes: OnChanges,
+        on_restored: Callable[[], None],
+    ) -> None:
         def reflector(kind: JobKind) -> Reflector[NodeUpgradeJob]:
             plain = jobs_of(kind)
             recording = replace(plain, read=writers.reading(plain.read))

@@ -28,22 +28,28 @@ LEASE = Metric(
 JOBS = Metric("beehive_jobs", GAUGE, "Jobs by phase. `New` means that the job has not been reconciled yet", ("phase",))
 SUSPENDED = Metric("beehive_jobs_suspended", GAUGE, "Unfinished jobs that are suspended")
 OUTSIDE_WINDOW = Metric(
-    "beehive_jobs_outside_window", GAUGE,
+    "beehive_jobs_outside_window",
+    GAUGE,
     "Unfinished jobs that are not suspended and whose maintenance windows are closed or depend on a Node label",
-)  # fmt: skip
+)
 NODES = Metric(
-    "beehive_nodes", GAUGE, "Node entries of all jobs, by phase and reason code",
+    "beehive_nodes",
+    GAUGE,
+    "Node entries of all jobs, by phase and reason code",
     ("phase", "reason"),
-)  # fmt: skip
+)
 BUDGET = Metric(
-    "beehive_job_budget_left", GAUGE,
+    "beehive_job_budget_left",
+    GAUGE,
     "Further failures that a job tolerates; at 0, the next one stops it. Only for the 20 oldest unfinished jobs",
     ("nodeupgradejob",),
-)  # fmt: skip
+)
 SPENT = Metric(
-    "beehive_job_budget_spent", GAUGE, "Failed and Unknown nodes of each of the 20 oldest unfinished jobs",
+    "beehive_job_budget_spent",
+    GAUGE,
+    "Failed and Unknown nodes of each of the 20 oldest unfinished jobs",
     ("nodeupgradejob",),
-)  # fmt: skip
+)
 PROGRESS = Metric(
     "beehive_job_nodes", GAUGE, "Nodes of each of the 20 oldest unfinished jobs, by phase", ("nodeupgradejob", "phase")
 )
@@ -52,24 +58,30 @@ TASK_JOBS = Metric(
 )
 TASK_NODES = Metric("beehive_task_nodes", GAUGE, "Node entries of those jobs, by phase", ("kind", "phase"))
 VERSIONS = Metric(
-    "beehive_target_nodes", GAUGE,
+    "beehive_target_nodes",
+    GAUGE,
     "Nodes by target and running version. Beyond the 100 most common pairs, both are `other`. An edge node without an "
     "inventory has the target `unknown`",
     ("target", "version"),
-)  # fmt: skip
+)
 UNANSWERED = Metric(
-    "beehive_dispatch_unanswered_seconds", GAUGE,
+    "beehive_dispatch_unanswered_seconds",
+    GAUGE,
     "Age of the oldest assignment for which the node has sent no report yet, less any drain timeout; otherwise 0",
-)  # fmt: skip
+)
 CALLS = Metric(
-    "beehive_api_calls", COUNTER, "Calls to kube-apiserver by verb and HTTP status. `none` means no response",
+    "beehive_api_calls",
+    COUNTER,
+    "Calls to kube-apiserver by verb and HTTP status. `none` means no response",
     ("verb", "code"),
-)  # fmt: skip
+)
 LATENCY = Metric(
-    "beehive_api_request_seconds", HISTOGRAM,
-    "Duration of the requests to kube-apiserver, other than watches, that got a response", ("verb",),
+    "beehive_api_request_seconds",
+    HISTOGRAM,
+    "Duration of the requests to kube-apiserver, other than watches, that got a response",
+    ("verb",),
     (0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0),
-)  # fmt: skip
+)
 CONTESTED = Metric("beehive_jobs_contested", GAUGE, "Jobs whose status another controller wrote within ten minutes")
 EVENTS_DROPPED = Metric(
     "beehive_kubernetes_events_dropped", COUNTER, "Kubernetes Events that could not be queued or written"

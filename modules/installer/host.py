@@ -40,9 +40,13 @@ def require_idle() -> None:
 def systemctl(*arguments: str, check: bool = True) -> str:
     """Run systemctl and return its output. With `check`, raises RejectedError if it fails."""
     done = subprocess.run(
-        ("systemctl", *arguments), stdin=subprocess.DEVNULL, capture_output=True, text=True, errors="replace",
+        ("systemctl", *arguments),
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        errors="replace",
         check=False,
-    )  # fmt: skip
+    )
     if check and done.returncode:
         raise RejectedError(f"systemctl {' '.join(arguments)} failed: {done.stderr.strip()}")
     return done.stdout

@@ -27,9 +27,14 @@ class Cloud(NamedTuple):
 
 
 def install(
-    layout: Layout, package: Package | None, *, uplink: Callable[[], Uplink], cloud: Cloud | None = None,
-    allow: Sequence[str] = (), start: bool = True,
-) -> None:  # fmt: skip
+    layout: Layout,
+    package: Package | None,
+    *,
+    uplink: Callable[[], Uplink],
+    cloud: Cloud | None = None,
+    allow: Sequence[str] = (),
+    start: bool = True,
+) -> None:
     """Install the package, or keep the installed program if there is none. `uplink` reads the installed settings.
 
     Raises UpgradingError, another BeehiveError, or OSError.
@@ -47,8 +52,10 @@ def install(
             _join(cloud, settings, joined=joined)
             changed |= _name_hub(files, layout, cloud.hub, settings)
     if not live:
-        say("nothing was started. Start it with: systemctl enable beehive-recover beehive-edge && "
-            "systemctl restart beehive-recover beehive-edge")  # fmt: skip
+        say(
+            "nothing was started. Start it with: systemctl enable beehive-recover beehive-edge && "
+            "systemctl restart beehive-recover beehive-edge"
+        )
         return
     start_agent(files, layout, changed=changed)
     say("the agent is running: systemctl status beehive-edge")
@@ -136,8 +143,10 @@ def enable_targets(layout: Layout, allow: Sequence[str]) -> bool:
 
 def _join(cloud: Cloud, settings: Uplink, *, joined: bool) -> None:
     if joined:
-        say(f"this host has already joined; its identity is in {settings.identity}. "
-            "To join again, move that directory away")  # fmt: skip
+        say(
+            f"this host has already joined; its identity is in {settings.identity}. "
+            "To join again, move that directory away"
+        )
         return
     try:
         cloud.join(settings)
@@ -152,8 +161,10 @@ def _name_hub(files: Files, layout: Layout, hub: str, settings: Uplink) -> bool:
     if PLACEHOLDER in text:
         return _put(files, layout.settings, text.replace(PLACEHOLDER, f'"{hub}"'), 0o600)
     if hub not in settings.servers:
-        say(f"{layout.settings} lists servers other than {hub} and was not changed. To make the agent connect there, "
-            f'set servers: ["{hub}"] and run: systemctl restart beehive-edge')  # fmt: skip
+        say(
+            f"{layout.settings} lists servers other than {hub} and was not changed. To make the agent connect there, "
+            f'set servers: ["{hub}"] and run: systemctl restart beehive-edge'
+        )
     return False
 
 

@@ -52,9 +52,16 @@ class InventoryKeeper:
     """The module that keeps the inventories and the condition `BeehiveAgentConnected` on the Nodes."""
 
     accepts: Kinds = (
-        LeadershipChanged, NodeChanged, NodeGone, NodeOnline, NodeOffline, InventoryReported, PresenceChanged,
-        StoreRestored, Lagged,
-    )  # fmt: skip
+        LeadershipChanged,
+        NodeChanged,
+        NodeGone,
+        NodeOnline,
+        NodeOffline,
+        InventoryReported,
+        PresenceChanged,
+        StoreRestored,
+        Lagged,
+    )
     sends: Kinds = ()
     asks: Kinds = (ListNodes, ListOnline, PatchNode, PatchNodeCondition)
 

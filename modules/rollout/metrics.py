@@ -10,19 +10,23 @@ from modules.rollout.plan.model import HELD
 
 ROLLOUTS = Metric("beehive_rollouts", GAUGE, "Rollouts by phase. Only the leader counts them", ("phase",))
 ROLLOUTS_HELD = Metric(
-    "beehive_rollouts_held", GAUGE,
+    "beehive_rollouts_held",
+    GAUGE,
     "Rollouts that have not failed but cannot continue by themselves, by reason, and those with a `Conflict`",
     ("reason",),
-)  # fmt: skip
+)
 NODES = Metric(
-    "beehive_rollout_nodes", GAUGE,
+    "beehive_rollout_nodes",
+    GAUGE,
     "Nodes of each of the 20 oldest rollouts that are `updated`, `in_progress`, `pending`, `failed` or `skipped`",
     ("noderollout", "state"),
-)  # fmt: skip
+)
 CHECKS = Metric(
-    "beehive_rollout_checks", COUNTER, "Queries of the stages' checks that were `passed`, `failed` or `unavailable`",
+    "beehive_rollout_checks",
+    COUNTER,
+    "Queries of the stages' checks that were `passed`, `failed` or `unavailable`",
     ("result",),
-)  # fmt: skip
+)
 ERRORS = Metric("beehive_rollout_errors", COUNTER, "Reconciliations of rollouts that failed and were repeated")
 
 ALL = (ROLLOUTS, ROLLOUTS_HELD, NODES, CHECKS, ERRORS)

@@ -61,14 +61,29 @@ class RolloutModule:
     """The NodeRollout controller. It acts only while this process leads."""
 
     accepts: Kinds = (
-        RolloutsChanged, JobChanged, JobGone, NodeChanged, NodeGone, NodeOnline, PresenceChanged, LeadershipChanged,
-        StoreRestored, Lagged,
-    )  # fmt: skip
+        RolloutsChanged,
+        JobChanged,
+        JobGone,
+        NodeChanged,
+        NodeGone,
+        NodeOnline,
+        PresenceChanged,
+        LeadershipChanged,
+        StoreRestored,
+        Lagged,
+    )
     sends: Kinds = (RecordEvent,)
     asks: Kinds = (
-        ListRollouts, ListJobs, ListNodes, ListOnline, PutRolloutStatus, AnnotateRollout, CreateJob, PatchJob,
+        ListRollouts,
+        ListJobs,
+        ListNodes,
+        ListOnline,
+        PutRolloutStatus,
+        AnnotateRollout,
+        CreateJob,
+        PatchJob,
         DeleteJob,
-    )  # fmt: skip
+    )
 
     def __init__(self, config: Config, environment: Environment, query: Query | None = None) -> None:
         self._config, self._environment = checked(config), environment

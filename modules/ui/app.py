@@ -29,10 +29,14 @@ from modules.ui.views.rollouts import new_rollout_view, rollout_list, rollout_vi
 _PAGES = ("/", "/rollouts", "/rollouts/{name}", "/jobs", "/new-rollout", "/jobs/{name:path}", "/nodes/{name}", "/etcd")
 _MEDIA_TYPES = {".html": "text/html", ".js": "text/javascript", ".css": "text/css", ".svg": "image/svg+xml"}
 _KINDS = {
-    "fleet": ("Nodes", "NodeUpgradeJobs"), "jobs": ("NodeUpgradeJobs",), "job": ("NodeUpgradeJobs", "Nodes"),
-    "rollouts": ("NodeRollouts",), "rollout": ("NodeRollouts", "NodeUpgradeJobs"),
-    "node": ("Nodes", "NodeUpgradeJobs"), "new-rollout": ("Nodes", "NodeRollouts"),
-}  # fmt: skip
+    "fleet": ("Nodes", "NodeUpgradeJobs"),
+    "jobs": ("NodeUpgradeJobs",),
+    "job": ("NodeUpgradeJobs", "Nodes"),
+    "rollouts": ("NodeRollouts",),
+    "rollout": ("NodeRollouts", "NodeUpgradeJobs"),
+    "node": ("Nodes", "NodeUpgradeJobs"),
+    "new-rollout": ("Nodes", "NodeRollouts"),
+}
 """The kinds that each view shows, the essential one first."""
 _WITH_EVENTS = {"rollout": "NodeRollout", "node": "Node"}
 _REFRESH_SECONDS = 5.0
@@ -62,10 +66,16 @@ class Page:
         self._access = Access(client)
         self._files = {one.name: one.read_bytes() for one in (files(__package__) / "static").iterdir()}
         self._views: Mapping[str, View] = {
-            "fleet": Fleet(), "jobs": job_list, "job": job_view, "entry": entry_view,
-            "rollouts": rollout_list, "rollout": rollout_view, "etcd": etcd_view, "node": node_view,
+            "fleet": Fleet(),
+            "jobs": job_list,
+            "job": job_view,
+            "entry": entry_view,
+            "rollouts": rollout_list,
+            "rollout": rollout_view,
+            "etcd": etcd_view,
+            "node": node_view,
             "new-rollout": new_rollout_view,
-        }  # fmt: skip
+        }
         self._is_closed = False
 
     def close(self) -> None:

@@ -48,9 +48,16 @@ async def serve(api: Config, report: str, port: int, announce: Callable[[str], N
         with _listener(port) as listener:
             port = listener.getsockname()[1]
             config = uvicorn.Config(
-                Guard(page.application(), token, port), loop="none", http="httptools", ws="none", lifespan="off",
-                log_level="warning", access_log=False, server_header=False, proxy_headers=False,
-            )  # fmt: skip
+                Guard(page.application(), token, port),
+                loop="none",
+                http="httptools",
+                ws="none",
+                lifespan="off",
+                log_level="warning",
+                access_log=False,
+                server_header=False,
+                proxy_headers=False,
+            )
             async with asyncio.TaskGroup() as group:
                 watching = group.create_task(cluster.run())
                 announce(f"http://{_LOOPBACK}:{port}/#token={token}")

@@ -49,11 +49,18 @@ class HostDoctor:
     def examine(self) -> list[Finding]:
         """Run all checks."""
         checks: dict[str, Callable[[Check], Iterator[Finding]]] = {
-            "agent": self._agent, "identity": self._identity, "proxy": self._proxy, "hub": self._hub,
-            "clock": self._clock, "registry": lambda check: registries(self._hosts, check), "disk": self._disk,
-            "targets": self._targets, "probes": self._probes, "signatures": self._signatures,
+            "agent": self._agent,
+            "identity": self._identity,
+            "proxy": self._proxy,
+            "hub": self._hub,
+            "clock": self._clock,
+            "registry": lambda check: registries(self._hosts, check),
+            "disk": self._disk,
+            "targets": self._targets,
+            "probes": self._probes,
+            "signatures": self._signatures,
             "kubeedge": self._kubeedge,
-        }  # fmt: skip
+        }
         found: list[Finding] = []
         for name, function in checks.items():
             try:

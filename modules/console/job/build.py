@@ -114,22 +114,43 @@ def window(text: str) -> dict[str, Any]:
 
 
 _FIELDS = {
-    "selector": "labelSelector", "concurrency": "concurrency", "tolerate": "failureTolerate", "image": "image",
-    "timeout": "timeoutSeconds", "on_offline": "onOffline", "confirm": "requireConfirmation", "suspend": "suspend",
-    "allow_downgrade": "allowDowngrade", "allow_not_ready": "allowNotReady", "ttl": "ttlSecondsAfterFinished",
-    "target": "target", "allow_version_skew": "allowVersionSkew", "allow_quorum_loss": "allowQuorumLoss",
-    "window": "windows", "pull": "images", "pull_secret": "imageSecrets", "pull_policy": "pullPolicy", "pin": "pin",
-    "pull_retries": "retryTimes", "set": "updateFields", "skip_drain": "skipDrain",
+    "selector": "labelSelector",
+    "concurrency": "concurrency",
+    "tolerate": "failureTolerate",
+    "image": "image",
+    "timeout": "timeoutSeconds",
+    "on_offline": "onOffline",
+    "confirm": "requireConfirmation",
+    "suspend": "suspend",
+    "allow_downgrade": "allowDowngrade",
+    "allow_not_ready": "allowNotReady",
+    "ttl": "ttlSecondsAfterFinished",
+    "target": "target",
+    "allow_version_skew": "allowVersionSkew",
+    "allow_quorum_loss": "allowQuorumLoss",
+    "window": "windows",
+    "pull": "images",
+    "pull_secret": "imageSecrets",
+    "pull_policy": "pullPolicy",
+    "pin": "pin",
+    "pull_retries": "retryTimes",
+    "set": "updateFields",
+    "skip_drain": "skipDrain",
     "if_required": "ifRequired",
-}  # fmt: skip
+}
 _LISTS = {"nodes": "nodeNames", "check": "checkItems"}
 _NESTED = {
-    "verify": ("verify", "node"), "verify_timeout": ("verify", "timeoutSeconds"),
-    "min_ready": ("verify", "minReadySeconds"), "verify_pods": ("verify", "pods"),
-    "group_by": ("disruptionBudget", "groupBy"), "max_unavailable": ("disruptionBudget", "maxUnavailable"),
-    "drain_timeout": ("drain", "timeoutSeconds"), "drain_delete_emptydir_data": ("drain", "deleteEmptyDirData"),
-    "drain_force": ("drain", "force"), "prefetch": ("prefetch", "concurrency"),
-}  # fmt: skip
+    "verify": ("verify", "node"),
+    "verify_timeout": ("verify", "timeoutSeconds"),
+    "min_ready": ("verify", "minReadySeconds"),
+    "verify_pods": ("verify", "pods"),
+    "group_by": ("disruptionBudget", "groupBy"),
+    "max_unavailable": ("disruptionBudget", "maxUnavailable"),
+    "drain_timeout": ("drain", "timeoutSeconds"),
+    "drain_delete_emptydir_data": ("drain", "deleteEmptyDirData"),
+    "drain_force": ("drain", "force"),
+    "prefetch": ("prefetch", "concurrency"),
+}
 
 
 def spec(version: str, flags: dict[str, Any]) -> dict[str, Any]:

@@ -19,7 +19,7 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
     NodeUpgradeJobSpec,
-)  # fmt: skip
+)
 from beehive.api.reasons import REASONS, ReasonCode
 from beehive.api.tolerance import tolerance
 from beehive.api.work import summary_of, work_of

@@ -22,7 +22,7 @@ from beehive.api.nodeupgradejob import (
     JobStatus,
     NodeEntry,
     NodeUpgradeJob,
-)  # fmt: skip
+)
 from beehive.api.selection import selected
 from beehive.api.tolerance import tolerance
 from beehive.api.validate import problems

@@ -37,10 +37,15 @@ def listing(jobs: Sequence[NodeUpgradeJob], now: float, *, wide: bool = False, s
     for job in sorted(jobs, key=lambda one: (one.metadata.creation_timestamp or "", one.metadata.name), reverse=True):
         status = job.status
         line = [
-            reference(job), summary_of(job.spec), _phase(job), status.done or "-",
-            str(status.failed + status.unknown), _successes(job), str(status.skipped),
+            reference(job),
+            summary_of(job.spec),
+            _phase(job),
+            status.done or "-",
+            str(status.failed + status.unknown),
+            _successes(job),
+            str(status.skipped),
             since(job.metadata.creation_timestamp, now),
-        ]  # fmt: skip
+        ]
         rows.append(line + ([status.reason or "-", relative(status.waiting, now) or "-"] if wide else []))
     if screen and screen < _NARROW:
         rows = [row[:5] + row[7:] for row in rows]

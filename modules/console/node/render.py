@@ -21,9 +21,14 @@ def listing(nodes: Sequence[NodeSummary], now: float, *, wide: bool = False) -> 
     for one in nodes:
         targets = ",".join(f"{name}={version or '?'}" for name, version in one.targets.items() if name != AGENT_TARGET)
         row = [
-            one.name, _connection(one, now), _readiness(one), one.agent_version or _NONE, targets or _NONE,
-            _brief(one.current_job), _brief(one.last_result),
-        ]  # fmt: skip
+            one.name,
+            _connection(one, now),
+            _readiness(one),
+            one.agent_version or _NONE,
+            targets or _NONE,
+            _brief(one.current_job),
+            _brief(one.last_result),
+        ]
         row += [one.architecture or _NONE, _expiry(one, now), one.os or _NONE] if wide else []
         rows.append(row + ([_hold(one)] if has_holds else []))
     return table(rows)
@@ -39,10 +44,16 @@ def described(node: Node, one: NodeSummary, entries: Sequence[JobEntry], now: fl
         lines += ["", *table([["TARGET", "INSTALLED BY", "BACKUPS"], *ways], screen=screen)]
     if entries:
         rows = [
-            [each.job, each.target or one.default_target or _NONE, each.version, each.phase, since(each.since, now),
-             relative(each.message, now) or _NONE]
+            [
+                each.job,
+                each.target or one.default_target or _NONE,
+                each.version,
+                each.phase,
+                since(each.since, now),
+                relative(each.message, now) or _NONE,
+            ]
             for each in reversed(entries)
-        ]  # fmt: skip
+        ]
         lines += ["", *table([["JOB", "TARGET", "VERSION", "PHASE", "AGE", "WHY"], *rows], screen=screen)]
     return lines
 

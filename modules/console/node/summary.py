@@ -65,12 +65,16 @@ def entries_by_node(jobs: Iterable[NodeUpgradeJob], names: Container[str] | None
             if (names is None or entry.node_name in names) and not (ended and entry.phase in (PENDING, IN_PROGRESS)):
                 found[entry.node_name].append(
                     JobEntry(
-                        job=reference(job), target=job.spec.target or "", from_version=entry.historic_version,
+                        job=reference(job),
+                        target=job.spec.target or "",
+                        from_version=entry.historic_version,
                         version=summary_of(job.spec) if work_of(job.spec) else job.spec.version_for(entry.node_name),
                         phase=entry.phase,
-                        reason_code=entry.reason_code, message=message_of(entry, job), since=entry.since,
+                        reason_code=entry.reason_code,
+                        message=message_of(entry, job),
+                        since=entry.since,
                     )
-                )  # fmt: skip
+                )
     return found
 
 

@@ -26,9 +26,14 @@ def listing(rollouts: Sequence[NodeRollout], now: float, *, wide: bool = False, 
     for rollout in rollouts:
         status = rollout.status
         row = [
-            rollout.metadata.name, rollout.spec.template.version, status.phase or "new", status.stage or "-",
-            status.done or "-", str(status.failed), since(rollout.metadata.creation_timestamp, now),
-        ]  # fmt: skip
+            rollout.metadata.name,
+            rollout.spec.template.version,
+            status.phase or "new",
+            status.stage or "-",
+            status.done or "-",
+            str(status.failed),
+            since(rollout.metadata.creation_timestamp, now),
+        ]
         rows.append(row + ([str(status.revision), waiting(rollout, now) or "-"] if wide else []))
     return table(rows, screen=screen, gap=2 if screen else 3)
 

@@ -41,8 +41,13 @@ def causes(value: Any, schema: Schema, old: Any = NOTHING, path: str = "") -> It
 
 
 _TYPES: Final[dict[str, tuple[type, ...]]] = {
-    "string": (str,), "integer": (int,), "number": _NUMBERS, "boolean": (bool,), "array": (list,), "object": (dict,),
-}  # fmt: skip
+    "string": (str,),
+    "integer": (int,),
+    "number": _NUMBERS,
+    "boolean": (bool,),
+    "array": (list,),
+    "object": (dict,),
+}
 
 
 def type_name(value: Any) -> str:

@@ -64,9 +64,14 @@ def _check(layout: Layout, source: Source) -> subprocess.CompletedProcess[str]:
 
 def _run(layout: Layout, *arguments: str, directory: str = "/") -> subprocess.CompletedProcess[str]:
     done = subprocess.run(
-        (layout.program, *arguments), cwd=directory, stdin=subprocess.DEVNULL, capture_output=True, text=True,
-        errors="replace", check=False,
-    )  # fmt: skip
+        (layout.program, *arguments),
+        cwd=directory,
+        stdin=subprocess.DEVNULL,
+        capture_output=True,
+        text=True,
+        errors="replace",
+        check=False,
+    )
     if done.returncode in (-signal.SIGKILL, -signal.SIGTERM):  # That says nothing about the program.
         raise UnavailableError(f"{layout.program} was killed, perhaps for lack of memory. Nothing was changed")
     return done

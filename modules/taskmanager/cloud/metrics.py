@@ -7,16 +7,20 @@ from beehive.environment import from_rfc3339
 from beehive.module_metrics import COUNTER, GAUGE, HISTOGRAM, Metric
 
 STEP = Metric(
-    "beehive_step_seconds", HISTOGRAM,
+    "beehive_step_seconds",
+    HISTOGRAM,
     "Duration of each step of a finished attempt, in whole seconds by the node's clock",
-    ("step", "result"), (1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0, 600.0, 1800.0, 3600.0),
-)  # fmt: skip
+    ("step", "result"),
+    (1.0, 2.0, 5.0, 10.0, 30.0, 60.0, 120.0, 300.0, 600.0, 1800.0, 3600.0),
+)
 PENDING_REPORTS = Metric("beehive_reports_pending", GAUGE, "Node reports that are not yet stored in a job's status")
 ERRORS = Metric(
-    "beehive_reconcile_errors", COUNTER,
+    "beehive_reconcile_errors",
+    COUNTER,
     "Failed reconciles by kind: `plan` (an internal error quarantined the job), `refused` (the API server rejected a "
-    "write), `unanswered` (a write got no response), `unread` (listing jobs, nodes and sessions failed)", ("kind",),
-)  # fmt: skip
+    "write), `unanswered` (a write got no response), `unread` (listing jobs, nodes and sessions failed)",
+    ("kind",),
+)
 KINDS = ("plan", "refused", "unanswered", "unread")
 ALL = (STEP, PENDING_REPORTS, ERRORS)
 

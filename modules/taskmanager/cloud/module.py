@@ -64,15 +64,42 @@ class CloudTaskManager:
     """The controller of all kinds of job. It assigns nodes in a job's status, then cordons them, then starts them."""
 
     accepts: Kinds = (
-        JobChanged, OtherJobChanged, JobGone, NodeChanged, NodeGone, LeadershipChanged, NodeOnline, NodeOffline,
-        PresenceChanged, NodeMessage, QuorumEvaluated, StoreRestored, ApiReachabilityChanged, CloudCoreDetected, Lagged,
+        JobChanged,
+        OtherJobChanged,
+        JobGone,
+        NodeChanged,
+        NodeGone,
+        LeadershipChanged,
+        NodeOnline,
+        NodeOffline,
+        PresenceChanged,
+        NodeMessage,
+        QuorumEvaluated,
+        StoreRestored,
+        ApiReachabilityChanged,
+        CloudCoreDetected,
+        Lagged,
         *_RESULTS,
-    )  # fmt: skip
+    )
     sends: Kinds = (SendToNode, PostResult, RecordEvent, *_RESULTS)
     asks: Kinds = (
-        ListJobs, ListNodes, ListOnline, PatchJobStatus, PatchJob, PatchNode, LookUpDigests, GetNodeLease, ListPods,
-        DeleteJob, GetServerVersion, CheckDrainAccess, ListNodePods, EvictPod, GetLeaseRenewal, ReadLogins,
-    )  # fmt: skip
+        ListJobs,
+        ListNodes,
+        ListOnline,
+        PatchJobStatus,
+        PatchJob,
+        PatchNode,
+        LookUpDigests,
+        GetNodeLease,
+        ListPods,
+        DeleteJob,
+        GetServerVersion,
+        CheckDrainAccess,
+        ListNodePods,
+        EvictPod,
+        GetLeaseRenewal,
+        ReadLogins,
+    )
 
     def __init__(self, config: CloudConfig, environment: Environment) -> None:
         self._config = config

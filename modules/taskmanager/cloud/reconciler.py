@@ -68,9 +68,15 @@ class Reconciler:
     """The controller's state for one leader term. It is discarded when the lease ends."""
 
     def __init__(
-        self, number: int, endpoint: Endpoint, group: asyncio.TaskGroup, config: CloudConfig, environment: Environment,
-        metrics: ModuleMetrics, leads: Callable[[], bool],
-    ) -> None:  # fmt: skip
+        self,
+        number: int,
+        endpoint: Endpoint,
+        group: asyncio.TaskGroup,
+        config: CloudConfig,
+        environment: Environment,
+        metrics: ModuleMetrics,
+        leads: Callable[[], bool],
+    ) -> None:
         self._environment = environment
         self.timer = RequeueTimer(environment.now)
         self._boundary = JobErrorBoundary(self.timer, environment, metrics)

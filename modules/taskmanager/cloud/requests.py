@@ -176,6 +176,15 @@ class ServerVersionRead(Command, frozen=True, kw_only=True, gc=False, tag="taskm
 
 
 Response: TypeAlias = (
-    StatusWritten | JobWritten | NodeWritten | DigestsFound | JobsListed | NodeInspected | PodsListed
-    | DrainAccessChecked | DrainPolled | ServerVersionRead | LoginsRead
-)  # fmt: skip
+    StatusWritten
+    | JobWritten
+    | NodeWritten
+    | DigestsFound
+    | JobsListed
+    | NodeInspected
+    | PodsListed
+    | DrainAccessChecked
+    | DrainPolled
+    | ServerVersionRead
+    | LoginsRead
+)

@@ -52,9 +52,20 @@ class EdgeTaskManager:
     """The module that runs a node's attempts. `handlers`, `state_machine` and `recovery` make its decisions."""
 
     accepts = (
-        StartTask, CancelTask, RollBackTask, RejectTask, ReportAck, StepDone, ConfirmationGiven, CloudReached, Lagged,
-        ListAttempts, ModuleFailed, StepProgress, PrefetchTask,
-    )  # fmt: skip
+        StartTask,
+        CancelTask,
+        RollBackTask,
+        RejectTask,
+        ReportAck,
+        StepDone,
+        ConfirmationGiven,
+        CloudReached,
+        Lagged,
+        ListAttempts,
+        ModuleFailed,
+        StepProgress,
+        PrefetchTask,
+    )
     sends = (RunStep, WatchStep, StopStep, RunPrefetch, GiveLogins, SendToCloud)
     asks = (Inspect,)
 

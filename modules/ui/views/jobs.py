@@ -34,10 +34,14 @@ def job_row(job: NodeUpgradeJob) -> dict[str, object]:
         "rollout": labels.get(ROLLOUT_LABEL),
         "stage": labels.get(STAGE_LABEL),
         "counts": {
-            "Successful": status.successful, "Failure": status.failed, "Unknown": status.unknown,
-            "InProgress": status.in_progress, "Skipped": status.skipped, "Pending": status.pending,
+            "Successful": status.successful,
+            "Failure": status.failed,
+            "Unknown": status.unknown,
+            "InProgress": status.in_progress,
+            "Skipped": status.skipped,
+            "Pending": status.pending,
         },
-    }  # fmt: skip
+    }
 
 
 def _title(job: NodeUpgradeJob) -> str:

@@ -34,10 +34,14 @@ def _row(rollout: NodeRollout, now: float) -> dict[str, object]:
         "created": rollout.metadata.creation_timestamp,
         "waiting": waiting_sentence(rollout, now),
         "counts": {
-            "Successful": status.updated, "Failure": status.failed, "InProgress": status.in_progress,
-            "RolledBack": returned, "Skipped": status.skipped, _unstarted(rollout): status.pending - returned,
+            "Successful": status.updated,
+            "Failure": status.failed,
+            "InProgress": status.in_progress,
+            "RolledBack": returned,
+            "Skipped": status.skipped,
+            _unstarted(rollout): status.pending - returned,
         },
-    }  # fmt: skip
+    }
 
 
 def _unstarted(rollout: NodeRollout) -> str:
