@@ -3869,6 +3869,10 @@ spec:
                       nodes of the abandoned revisions.
                     type: boolean
                     default: false
+                  check:
+                    description: The name of the check that failed, with the reason
+                      CheckFailed. Releases before 0.4.0 do not set it.
+                    type: string
                 required:
                 - stage
                 - reason

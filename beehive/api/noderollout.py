@@ -175,15 +175,8 @@ class Failure(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=T
     """Whether the revision's upgraded nodes are returned to their backups."""
     undone: bool = False
     """Whether an undo asked for that. It also returns the nodes of the abandoned revisions."""
-
-    @classmethod
-    def of_check(cls, stage: str, check: str, found: str) -> "Failure":
-        """Return the failure of a check. The CRD has no field for the check's name, so it is stored in the message."""
-        return cls(stage=stage, reason=CHECK_FAILED, message=f"check {check} returned {found}")
-
-    def is_of_check(self, check: str) -> bool:
-        """Return whether `of_check` made this failure for the check."""
-        return self.reason == CHECK_FAILED and self.message.startswith(f"check {check} ")
+    check: str = ""
+    """The name of the check that failed, with the reason CheckFailed. Releases before 0.4.0 do not set it."""
 
 
 class Revision(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):

@@ -111,5 +111,6 @@ def _check_queries(snapshot: Snapshot, stage: Stage, begun: float) -> Failure | 
     for check in stage.checks or ():
         result = snapshot.observed.checks.get(check.query)
         if result is not None and result.found and result.asked_at >= begun - 1:  # the start was rounded up
-            return Failure.of_check(stage.name, check.name, result.found)
+            message = f"check {check.name} returned {result.found}"
+            return Failure(stage=stage.name, reason=api.CHECK_FAILED, message=message, check=check.name)
     return None

@@ -127,7 +127,7 @@ def _check_state(rollout: NodeRollout, row: StageStatus, check: Check) -> str:
     """Derive a check's state from the stage's, because the status names only a check that has failed."""
     failure = rollout.status.failure
     if failure and failure.stage == row.name:
-        return "Failed" if failure.is_of_check(check.name) else "Stopped"
+        return "Failed" if (failure.reason, failure.check) == (api.CHECK_FAILED, check.name) else "Stopped"
     if row.phase in (api.SOAKING, api.AWAITING_APPROVAL):
         return "Unavailable" if rollout.status.reason == CHECK_UNAVAILABLE else "Running"
     return "Passed" if row.phase == api.PASSED else "Pending"

@@ -11,13 +11,16 @@ from beehive.environment import Environment, rfc3339
 from beehive.errors import RejectedError
 from modules.informer.config import Config
 from modules.kube.responses import Reply
+from modules.rollout.plan.model import CheckResult
 from modules.ui import actions
 from modules.ui.app import changes
 from modules.ui.cluster import ClusterView, Snapshot
 from modules.ui.views.etcd import etcd_view
 from modules.ui.views.fleet import PAGE_SIZE, Fleet
 from modules.ui.views.jobs import job_view
+from modules.ui.views.rollouts import rollout_view
 from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, an_entry, with_status
+from tests.support.rollout_simulation import Simulation
 from tests.support.taskmanager.planning import entry_changed
 
 
@@ -26,7 +29,6 @@ def snapshot_of(nodes, *entries, phase="InProgress"):
     return Snapshot(nodes=nodes, jobs={"north": job})
 
 
-@pytest.mark.long
 def test_update_of_a_large_fleet_carries_only_what_changed():
     nodes = {f"n{number:05}": a_node(f"n{number:05}") for number in range(10_000)}
     before = snapshot_of(nodes, *(an_entry(name, "Pending") for name in list(nodes)[:5000]))
@@ -100,3 +102,15 @@ async def test_cluster_without_an_observer_of_etcd_is_no_error(status, is_off):
     view = ClusterView(client, Config(), "kubeedge/beehive-etcd", Environment())
     await view._read_etcd_report()
     assert etcd_view(view.snapshot(), {}, START)["isOff"] is is_off
+
+
+def test_failed_check_is_marked_whatever_the_message_says():
+    sim = Simulation(1)
+    sim.prometheus = lambda query: CheckResult(sim.now, found="errors{}" if query == "errors" else "")
+    checks = [{"name": name, "query": name} for name in ("latency", "errors")]
+    sim.apply(stages=[{"name": "all", "soakSeconds": 600, "checks": checks}])
+    sim.run()
+    status = replace(sim.status, failure=replace(sim.status.failure, message="check latency is fine"))
+    snapshot = Snapshot(rollouts={"north": replace(sim.rollout, status=status)})
+    (stage,) = rollout_view(snapshot, {"name": "north"}, sim.now)["stages"]
+    assert [one["state"] for one in stage["checks"]] == ["Stopped", "Failed"]
