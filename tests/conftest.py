@@ -1,6 +1,7 @@
 """Set-up for every tier: virtual time, the option that regenerates transcripts, and a check for secrets in logs."""
 
 import gc
+import logging
 import os
 from collections.abc import Iterator
 
@@ -46,6 +47,17 @@ def _no_leaked_secrets(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Non
     yield
     told = leaked_secrets(tmp_path_factory.getbasetemp())
     assert not told, "a secret got into a log:\n  " + "\n  ".join(told)
+
+
+@pytest.fixture(autouse=True)
+def _no_stale_log_handlers() -> Iterator[None]:
+    """Remove the handler of a command that ran in this process, whose captured stream closes with the test."""
+    root = logging.getLogger()
+    before = set(root.handlers)
+    yield
+    for handler in set(root.handlers) - before:
+        if type(handler) is logging.StreamHandler:
+            root.removeHandler(handler)
 
 
 @pytest.fixture

@@ -31,6 +31,8 @@ from tests.support.servers.go import BuildError, install_go
 BIN = Path(sys.executable).parent
 EXHAUSTIVE = {"BEEHIVE_BACK_AND_FORTH": "50", "TESTS_RANDOM_EXAMPLES": "1", "PYTEST_TIMEOUT": "1800"}
 """The variables that make tests repeat more often and property tests try new examples, with the time for it."""
+_BY_TEST = ("--dist", "worksteal")
+_BY_FILE = ("--dist", "loadfile", "--no-loadscope-reorder", "--longest-first")
 NO_TESTS = 5
 """pytest's exit code when nothing was selected."""
 FAILURES: list[str] = []
@@ -46,6 +48,8 @@ class Tier:
     directories: tuple[str, ...]
     workers: int = 3
     """The number of pytest processes. It exceeds the two cores that are assumed, because many tests mostly wait."""
+    by_file: bool = False
+    """Whether one worker runs all tests of a file, so that the servers which they share start only once."""
     checks: tuple[str, ...] = ()
     """Commands in the virtual environment that must also succeed."""
     programs: Mapping[str, str] = field(default_factory=dict)
@@ -94,6 +98,7 @@ TIERS = {
     ),
     "integration": Tier(
         ("tests/integration",),
+        by_file=True,
         programs={
             "docker-registry": "docker-registry",
             "skopeo": "skopeo",
@@ -234,7 +239,7 @@ def _test(
     checks = () if expression else tier.checks
     broken = [check.split()[0] for check in checks if _code([str(BIN / check.split()[0]), *check.split()[1:]])]
     selection += [] if exhaustive else ["-m", "not exhaustive"]
-    workers = ("-n", str(tier.workers), "--dist", "worksteal") if tier.workers else ()
+    workers = ("-n", str(tier.workers), *(_BY_FILE if tier.by_file else _BY_TEST)) if tier.workers else ()
     with tempfile.TemporaryDirectory() as directory:
         report, log = Path(directory, "junit.xml"), (logs or Path(directory)) / f"{name}.jsonl"
         earlier = progress.read(log)

@@ -72,7 +72,6 @@ ALLOWED_BREADTH = {
 """The paths where `except Exception` is allowed. Other code uses `beehive.error_boundary`."""
 
 
-@pytest.mark.long
 def test_broad_except_only_where_allowed() -> None:
     broad = [
         relative(path)

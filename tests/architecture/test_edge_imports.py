@@ -4,8 +4,6 @@ import json
 import subprocess
 import sys
 
-import pytest
-
 FORBIDDEN = {
     "kubernetes_asyncio",
     "aiohttp",
@@ -32,7 +30,6 @@ print(json.dumps({"modules": sorted({name.partition(".")[0] for name in sys.modu
 """
 
 
-@pytest.mark.long
 def test_edge_process_imports_no_cloud_libraries() -> None:
     done = subprocess.run((sys.executable, "-c", _PROBE), capture_output=True, text=True, check=True, timeout=60)
     seen = json.loads(done.stdout)

@@ -45,7 +45,6 @@ def circle(graph: Mapping[str, set[str]]) -> list[str]:
     return []
 
 
-@pytest.mark.long
 def test_no_import_cycles() -> None:
     known = files()
     graph = {name: imported(path.read_text(encoding="utf-8"), known) - {name} for name, path in known.items()}

@@ -4,12 +4,9 @@ import re
 import subprocess
 import sys
 
-import pytest
-
 from tests.support.source_tree import TOP, relative, tracked
 
 
-@pytest.mark.long
 def test_lock_satisfies_all_requirements() -> None:
     looked = subprocess.run([sys.executable, "-m", "pip", "check"], capture_output=True, text=True, check=False)
     assert looked.returncode == 0, looked.stdout

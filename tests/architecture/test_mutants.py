@@ -63,7 +63,6 @@ def project(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("mutant", "result"),
     [
@@ -80,7 +79,6 @@ def test_only_test_failure_counts_and_file_is_restored(project: Path, mutant: Mu
 ONCE = "import os, time\ndef test_busy():\n    if not os.path.exists('ran'):\n        os.mkdir('ran')\n        {}\n"
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("tests", "mutant", "result"),
     [

@@ -4,8 +4,6 @@ import ast
 import re
 from collections.abc import Iterator
 
-import pytest
-
 from beehive.config import Source, environment_names, former_paths, load
 from beehive.runtime import sections
 from modules.registry import MODULES
@@ -26,7 +24,6 @@ def sentences() -> Iterator[tuple[str, str]]:
                 yield f"{relative(path)}:{node.lineno}", node.value
 
 
-@pytest.mark.long
 def test_mentioned_settings_exist() -> None:
     named = [(where, name) for where, text in sentences() for name in NAMED.findall(text) if name not in OTHERS]
     assert len(named) > 20

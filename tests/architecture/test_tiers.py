@@ -101,7 +101,6 @@ def project(tmp_path, monkeypatch):
     return tmp_path
 
 
-@pytest.mark.long
 def test_exhaustive_tests_run_only_on_request(project):
     source = "import pytest\ndef test_sample(): pass\n@pytest.mark.exhaustive\ndef test_matrix(): assert False\n"
     (project / "test_it.py").write_text(source)
@@ -109,7 +108,6 @@ def test_exhaustive_tests_run_only_on_request(project):
     assert (tiers.run("unit", tier, ""), tiers.run("unit", tier, "", exhaustive=True)) == ("passed", "failed: pytest")
 
 
-@pytest.mark.long
 def test_timeout_also_interrupts_cleanup_that_hangs(project):
     source = "import time\ndef test_it():\n    try:\n        time.sleep(600)\n    finally:\n        time.sleep(600)\n"
     (project / "test_it.py").write_text(source)
@@ -121,7 +119,6 @@ def test_timeout_also_interrupts_cleanup_that_hangs(project):
     assert (done.returncode, b"Timeout" in done.stdout) == (1, True)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("source", "result"),
     [
@@ -135,7 +132,6 @@ def test_tier_result_follows_pytest(project: Path, source: str, result: str) -> 
     assert tiers.run("unit", Tier((".",), workers=0), "") == result
 
 
-@pytest.mark.long
 def test_failed_check_fails_tier_unless_tests_are_selected(project: Path) -> None:
     (project / "test_it.py").write_text("def test_good() -> None:\n    assert True\n")
     tier = Tier((".",), workers=0, checks=("python -c raise(SystemExit(1))",))
@@ -156,7 +152,6 @@ def test_unknown_tier_or_shard_is_usage_error(arguments: list[str]) -> None:
     assert not done.stdout
 
 
-@pytest.mark.long
 def test_background_tier_runs_beside_the_others_and_its_failure_counts(project, monkeypatch, capfd):
     """The first tier can finish only once the second has begun."""
     waits = "import os, time\ndef test_waits():\n    while not os.path.exists('begun'): time.sleep(0.05)\n"
@@ -168,7 +163,6 @@ def test_background_tier_runs_beside_the_others_and_its_failure_counts(project, 
     assert "test_fails" in capfd.readouterr().out.partition("== second")[2]
 
 
-@pytest.mark.long
 def test_last_lines_name_the_failed_tests_of_every_tier(project, monkeypatch, capfd):
     (project / "test_first.py").write_text("def test_bad():\n    raise ValueError('the\\ncause')\n")
     (project / "test_second.py").write_text("def test_good(record_property):\n    record_property('a', 'b')\n")
@@ -189,7 +183,6 @@ def test_repaired(): assert os.path.exists('repaired')
 """
 
 
-@pytest.mark.long
 def test_resumed_run_repeats_only_what_has_not_passed_on_this_source(project, monkeypatch, capfd):
     def resume(source, how="same"):
         monkeypatch.setattr(progress, "source_digest", lambda: source)
@@ -212,7 +205,6 @@ def test_resumed_run_repeats_only_what_has_not_passed_on_this_source(project, mo
     assert resume("second") == (0, 2)
 
 
-@pytest.mark.long
 def test_resumed_run_repeats_the_whole_file_of_tests_that_continue_each_other(project, monkeypatch):
     (project / "test_it.py").write_text(COUNTING)
     (project / "test_other.py").write_text("def test_good(): open('runs', 'a').write('o')\n")
@@ -224,7 +216,6 @@ def test_resumed_run_repeats_the_whole_file_of_tests_that_continue_each_other(pr
     assert (tiers.main(["--resume", "same"]), (project / "runs").read_text()) == (0, "xox")
 
 
-@pytest.mark.long
 def test_stopped_run_cleans_up_and_names_what_did_not_run(project):
     stops = "import os, time\ndef test_it():\n    try:\n        os.kill(os.getppid(), 15)\n        time.sleep(600)\n"
     (project / "test_it.py").write_text(f"{stops}    finally:\n        open('cleaned', 'w').close()\n")

@@ -3,8 +3,6 @@
 import ast
 import importlib
 
-import pytest
-
 from tests import TOP
 from tests.support import docs
 
@@ -30,7 +28,6 @@ def typed_sections():
                     yield tuple(constant(argument, module) for argument in node.args)
 
 
-@pytest.mark.long
 def test_each_typed_section_has_commands():
     sections = set(typed_sections())
     assert ("kubeadm.md", "Upgrade") in sections

@@ -32,7 +32,6 @@ def source(kind, values):
     return Source(text=json.dumps(tree, indent=1))
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("kind", ["file", "environment", "flags"])
 def test_former_name_sets_the_same_value(kind):
     assert len(RENAMED) >= 21

@@ -118,7 +118,6 @@ def test_the_released_code_reads_todays_frames(released, tmp_path):
     assert list(formats.lost({name: one["read"] for name, one in wire.items()}, read)) == []
 
 
-@pytest.mark.long
 def test_the_released_code_reads_every_value_that_todays_code_can_store(released, tmp_path):
     """After a rollback it has to. It ignores a new field, but a new value of an enum makes the file unreadable."""
     (tmp_path / "samples").mkdir()

@@ -2,7 +2,6 @@
 
 import json
 
-import pytest
 from msgspec.structs import replace
 
 from modules.upgrader.attempt.record import Record, load_record, save_record
@@ -13,7 +12,6 @@ from tests.compat.released import WITH_KINDS
 from tests.support.fakes.memory_host import MemoryHost
 
 
-@pytest.mark.long
 def test_a_release_reads_an_upgrade_and_an_update_only_if_it_knows_updates(released, tmp_path):
     host = MemoryHost(tmp_path)
     config = replace(host.config, targets={"kubelet": NamedTarget(config_fields=("maxPods",))})

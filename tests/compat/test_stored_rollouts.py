@@ -82,7 +82,6 @@ def test_a_prefetched_program_needs_no_second_download(old):
     assert stager.load_extracted(layout, NEW).image == f"docker.io/kubeedge/installation-package:{NEW}"
 
 
-@pytest.mark.long
 @pytest.mark.anyio
 async def test_a_delta_rebuilds_a_layer_that_no_source_has(old, tmp_path):
     images = Images(layout=str(shutil.copytree(old.golden / "delta", tmp_path / "images")), registry=False)

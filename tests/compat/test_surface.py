@@ -44,7 +44,6 @@ def test_nothing_that_operators_use_was_removed(old, topic, facts):
     assert sorted(fact for fact in set(recorded) - set(facts[topic]) if not is_allowed_by_a_pattern(fact)) == []
 
 
-@pytest.mark.long
 def test_every_public_python_name_can_be_used_as_before(release):
     api = release.recorded("python-api.json")
     assert {"modules.registry:MODULES", "beehive.endpoint:Endpoint.ask", "modules.edgehub.config:Config"} <= set(api)

@@ -8,7 +8,7 @@ import json
 import statistics
 import sys
 from collections import defaultdict
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 
 import pytest
 
@@ -45,11 +45,22 @@ def _exists(function: str) -> bool:
     return (TOP / file).exists() and name in (TOP / file).read_text()
 
 
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption("--longest-first", action="store_true", help="begin with the files that take the longest")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Iterator[None]:
     slow = load()
     for item in items:
         if function_of(item.nodeid) in slow:
             item.add_marker(pytest.mark.long)
+    yield  # pytest deselects by the markers here.
+    if config.getoption("--longest-first"):
+        files = defaultdict(float)
+        for item in items:
+            files[item.path] += slow.get(function_of(item.nodeid), 0)
+        items.sort(key=lambda item: -files[item.path])
 
 
 def main() -> None:

@@ -254,7 +254,6 @@ async def test_stalled_subscriber_inbox_is_bounded() -> None:
     assert len(owner.inbox.queue) <= 9
 
 
-@pytest.mark.long
 async def test_completed_requests_leak_no_envelopes() -> None:
     caller, owner, bus = pair(capacity=64)
     taking = asyncio.create_task(drain(owner))
@@ -267,7 +266,6 @@ async def test_completed_requests_leak_no_envelopes() -> None:
     assert sum(isinstance(one, Envelope) and one.source == "caller" for one in gc.get_objects()) == 0
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("ends", ["no answer", "stopped", "failed", "cancelled"])
 async def test_failed_waiting_request_leaks_nothing(ends: str) -> None:
     """The error references its traceback's frames. If one of them held the envelope, the cycle could not be freed."""

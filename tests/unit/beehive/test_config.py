@@ -182,7 +182,6 @@ def test_every_setting_has_a_variable() -> None:
     }
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("text", "said"),
     [

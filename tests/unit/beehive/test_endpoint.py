@@ -220,7 +220,6 @@ async def test_receiver_wakes_after_tracing_is_toggled(say: str) -> None:
     await taking
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     "say",
     [

@@ -76,7 +76,6 @@ async def make_much() -> None:
         await asyncio.sleep(0)
 
 
-@pytest.mark.long
 async def test_collects_when_idle_and_freezes_survivors(bus: Bus, closing: contextlib.ExitStack) -> None:
     gc.collect()
     closing.callback(GcScheduler(bus, asyncio.get_running_loop()).close)
@@ -85,7 +84,6 @@ async def test_collects_when_idle_and_freezes_survivors(bus: Bus, closing: conte
     assert gc.get_freeze_count() > 1000
 
 
-@pytest.mark.long
 async def test_no_collection_while_message_is_queued(bus: Bus, closing: contextlib.ExitStack) -> None:
     gc.collect()
     inbox = bus.inboxes["a"]
@@ -137,7 +135,6 @@ async def until(condition: Callable[[], bool]) -> None:
             await asyncio.sleep(0.01)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("mode", "ours"), [("cloud", True), ("edge", False)])
 async def test_only_cloud_mode_schedules_collections(mode: str, ours: bool, tmp_path: Path) -> None:
     async with running("making", mode, tmp_path) as one:

@@ -21,7 +21,6 @@ async def test_sigterm_drains_and_exits_0(mode: str, tmp_path: Path) -> None:
         assert await one.log() == ""
 
 
-@pytest.mark.long
 @MODES
 async def test_second_signal_exits_70_immediately(mode: str, tmp_path: Path) -> None:
     async with running("deaf", mode, tmp_path) as one:
@@ -34,7 +33,6 @@ async def test_second_signal_exits_70_immediately(mode: str, tmp_path: Path) -> 
         assert await one.log() == "Received a second stop signal: exiting at once.\n"
 
 
-@pytest.mark.long
 @MODES
 async def test_blocked_loop_is_logged_and_second_signal_exits(mode: str, tmp_path: Path) -> None:
     async with running("blocking", mode, tmp_path) as one:
@@ -48,7 +46,6 @@ async def test_blocked_loop_is_logged_and_second_signal_exits(mode: str, tmp_pat
         assert "in live" in await one.log()
 
 
-@pytest.mark.long
 async def test_uncancellable_module_is_abandoned(tmp_path: Path) -> None:
     async with running("stubborn", "edge", tmp_path) as one:
         await one.says("ready")
@@ -59,7 +56,6 @@ async def test_uncancellable_module_is_abandoned(tmp_path: Path) -> None:
         assert "a task or thread did not stop; exiting without it" in log
 
 
-@pytest.mark.long
 async def test_stuck_thread_is_abandoned(tmp_path: Path) -> None:
     async with running("threaded", "edge", tmp_path) as one:
         await one.says("ready")

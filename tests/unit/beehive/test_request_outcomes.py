@@ -23,7 +23,6 @@ CALLERS = 64
 EACH = 40
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("capacity", "seed"), [(3, 1), (1024, 2)])
 async def test_every_request_has_one_outcome(capacity: int, seed: int) -> None:
     caller, owner, bus = pair(capacity)
@@ -72,7 +71,6 @@ async def test_every_request_has_one_outcome(capacity: int, seed: int) -> None:
     await answering
 
 
-@pytest.mark.long
 async def test_stalled_receiver_bounds_sender_memory() -> None:
     """The receiver takes nothing for an hour while other modules keep sending, requesting and publishing."""
     caller, owner, bus = pair(capacity=8)
@@ -113,7 +111,6 @@ async def test_stalled_receiver_bounds_sender_memory() -> None:
 
 
 @pytest.mark.exhaustive
-@pytest.mark.long
 @pytest.mark.parametrize("loop", [uvloop.new_event_loop, asyncio.new_event_loop])
 def test_real_time_requests_have_one_outcome_each(
     loop: Callable[[], asyncio.AbstractEventLoop],

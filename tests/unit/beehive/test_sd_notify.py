@@ -45,7 +45,6 @@ async def process(
         await started.communicate()
 
 
-@pytest.mark.long
 async def test_sends_ready_then_watchdog(channel: socket.socket, tmp_path: Path) -> None:
     async with process("good", channel, tmp_path):
         words = [await word(channel) for _ in range(4)]
@@ -53,7 +52,6 @@ async def test_sends_ready_then_watchdog(channel: socket.socket, tmp_path: Path)
     assert words.count("WATCHDOG=1") == 3
 
 
-@pytest.mark.long
 async def test_no_watchdog_messages_unless_requested(channel: socket.socket, tmp_path: Path) -> None:
     async with process("good", channel, tmp_path, watchdog=""):
         assert await word(channel) == "READY=1"
@@ -61,7 +59,6 @@ async def test_no_watchdog_messages_unless_requested(channel: socket.socket, tmp
             await word(channel, within=0.5)
 
 
-@pytest.mark.long
 async def test_blocked_loop_stops_watchdog_messages(channel: socket.socket, tmp_path: Path) -> None:
     async with process("blocking", channel, tmp_path):
         heard = await word(channel)
@@ -72,7 +69,6 @@ async def test_blocked_loop_stops_watchdog_messages(channel: socket.socket, tmp_
         assert time.monotonic() < deadline, f"it still says {heard}"
 
 
-@pytest.mark.long
 async def test_failed_start_sends_no_ready(channel: socket.socket, tmp_path: Path) -> None:
     async with process("broken", channel, tmp_path, watchdog="600000000") as ended:
         assert await ended.wait() == 70

@@ -121,7 +121,6 @@ async def test_blocking_module_and_location_are_reported(hold: Hold) -> None:
     TASKS.clear()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("library", [ctypes.PyDLL, ctypes.CDLL], ids=["lock held", "lock free"])
 async def test_stall_just_over_limit_is_counted(library: type[ctypes.CDLL]) -> None:
     """`PyDLL` holds the GIL, as garbage collection or a decoder does, so no other thread runs during the call."""
@@ -141,7 +140,6 @@ async def test_stall_right_after_check_is_counted(monkeypatch: pytest.MonkeyPatc
         await until(lambda: watchdog.stalls, "the stall is counted", 5)
 
 
-@pytest.mark.long
 async def test_late_watchdog_thread_reports_no_stall(monkeypatch: pytest.MonkeyPatch) -> None:
     """A busy event loop can reacquire the GIL before the watchdog's thread gets it."""
     plain, blocks, woke = threading.Event.wait, Blocks(), list[float]()
@@ -169,7 +167,6 @@ async def test_cpu_starvation_is_reported_as_overload(monkeypatch: pytest.Monkey
     assert blocks.blocks[0][2].endswith(", without a CPU for 60.0s of it: the machine is overloaded")
 
 
-@pytest.mark.long
 def test_run_queue_wait_is_measured() -> None:
     """Two busy processes that are pinned to one CPU must wait for each other."""
     busy = (

@@ -24,7 +24,6 @@ def files(tmp_path, monkeypatch):
     monkeypatch.setenv("KUBECONFIG", "default")
 
 
-@pytest.mark.long
 @pytest.mark.usefixtures("files")
 @pytest.mark.parametrize("command", COMMANDS)
 def test_options_select_the_cluster(command, capsys):

@@ -27,14 +27,12 @@ def path(tmp_path):
     return [OURS.parent, tmp_path / "second", OURS.parent, tmp_path / "other"]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("arguments", [("join", "--token", "a b"), ("upgrade", "cloud"), ("ctl", "get", "pod")])
 def test_unknown_subcommand_goes_to_next_keadm(path, arguments):
     done = keadm(path, *arguments)
     assert (done.returncode, done.stdout) == (7, "".join(f"<{word}>" for word in arguments))
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     "arguments", [("--help",), ("rollback", "edge", "--help"), ("upgrade", "--force", "edge", "-h")]
 )

@@ -251,7 +251,6 @@ def test_admin_port_in_use_fails_immediately(tmp_path: Path) -> None:
     assert "Traceback" not in done.stderr
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("which", ["cloudhub.websocket", "cloudhub.https", "admission"])
 def test_port_in_use_fails_without_api_server(which: str, tmp_path: Path) -> None:
     settings = {"informer.server": "http://127.0.0.1:1", "runtime.data": f"{tmp_path}/data", "runtime.admin.port": "0"}
@@ -326,7 +325,6 @@ def completed(words: str, shell: str = "bash") -> list[str]:
     return [line.split(",")[-1] for line in done.stdout.splitlines() if line]
 
 
-@pytest.mark.long
 def test_shell_completion_works_without_errors() -> None:
     assert completed("beehive job desc") == ["describe"]
     assert "--mode" in completed("beehive --mo")

@@ -20,7 +20,6 @@ INPUTS = {
 }
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("command", "case"),
     [*(("job validate", case) for case in INPUTS), ("job plan -f", "aliases"), ("config check", "large")],

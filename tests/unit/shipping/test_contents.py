@@ -3,8 +3,6 @@
 import subprocess
 import sys
 
-import pytest
-
 from shipping.contents import EDGE, FULL, roots
 from tests import TOP
 
@@ -23,7 +21,6 @@ print([run(command.split()) for command in commands])
 """
 
 
-@pytest.mark.long
 def test_hosts_code_runs_without_the_excluded_modules() -> None:
     command = [sys.executable, "-c", _WITHOUT_THE_EXCLUDED]
     done = subprocess.run(command, cwd=TOP, capture_output=True, text=True, check=False)

@@ -4,13 +4,10 @@ import shutil
 import subprocess
 import sys
 
-import pytest
-
 from tests import TOP
 from tests.support.source_tree import relative, tracked
 
 
-@pytest.mark.long
 def test_site_is_built_and_a_broken_link_fails_it(tmp_path):
     for file in (one for one in map(relative, tracked()) if not str(one).startswith("tests/")):
         (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)

@@ -35,7 +35,6 @@ async def test_thread_work_does_not_advance_virtual_time() -> None:
     assert loop.time() < 1
 
 
-@pytest.mark.long
 def test_waiting_forever_raises_deadlock() -> None:
     async def stuck() -> None:
         await asyncio.Event().wait()

@@ -40,7 +40,6 @@ def wired(item: dict[str, Any]) -> dict[str, Any]:
 # ---- properties -----------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 @settings(max_examples=35, deadline=None)
 @given(JOBS2)
 def test_round_trip_from_v1alpha2(item: dict[str, Any]) -> None:
@@ -80,7 +79,6 @@ def test_v1alpha1_client_reads_later_controller_writes(item: dict[str, Any], sta
     assert up(down(later)) == later
 
 
-@pytest.mark.long
 @settings(max_examples=25, deadline=None)
 @given(
     st.sampled_from([V1ALPHA1, V1ALPHA2]),

@@ -15,12 +15,10 @@ def problems(item):
     return rollout_problems(rollout.metadata.name, rollout.spec)
 
 
-@pytest.mark.long
 def test_committed_crd_is_up_to_date():
     assert CRD.read_text() == rollout_crd_yaml(), "the Structs changed; run make manifests"
 
 
-@pytest.mark.long
 def test_template_has_every_field_of_a_job_that_the_rollout_does_not_manage():
     job = schema()["properties"]["spec"]["properties"]
     template = rollout_schema()["properties"]["spec"]["properties"]["template"]

@@ -400,7 +400,6 @@ def refusal_of(data: bytes) -> str:
     return said
 
 
-@pytest.mark.long
 @given(REPORTS, NAMES)
 def test_any_report_round_trips(body: TaskReport, node: str) -> None:
     read = wire.from_edge(wire.to_cloud(body, node, "m", NOW))
@@ -420,7 +419,6 @@ def test_any_bytes_are_decoded_or_rejected(data: bytes) -> None:
     assert len(refusal_of(data)) < 1000
 
 
-@pytest.mark.long
 @given(JSON, JSON, st.sampled_from(["Check", "UpdateNodeActionStatus", "Hello", "CancelTask", "response", "x"]))
 def test_any_json_is_decoded_or_rejected(content: Any, own: Any, operation: str) -> None:
     route = {"operation": operation, "resource": TASK_RESOURCE.decode()}

@@ -76,7 +76,6 @@ def test_both_paths_agree_on_damaged_frames(data: bytes) -> None:
             assert said(of_edge_a, damaged) == said(decode.in_parts, damaged), damaged
 
 
-@pytest.mark.long
 @given(REPORTS, NAMES | st.just("edge-a"))
 def test_both_paths_agree_on_any_report(body: TaskReport, node: str) -> None:
     data = wire.to_cloud(body, node, "m", NOW)
@@ -94,7 +93,6 @@ TASKS = st.builds(
 )  # fmt: skip
 
 
-@pytest.mark.long
 @given(st.lists(TASKS, min_size=1, max_size=3), st.lists(st.integers(0, 2), max_size=8))
 def test_encoded_task_cache_never_mixes_tasks(tasks: list[StartTask], order: list[int]) -> None:
     """The cached encoding of the last task must not be sent for a different one."""

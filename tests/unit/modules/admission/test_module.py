@@ -112,7 +112,6 @@ async def test_validation_exception_fails_one_review_with_logged_id(
         assert module.counters == {500: 1, 200: 1}
 
 
-@pytest.mark.long
 async def test_concurrent_reviews_succeed() -> None:
     module = Admission(config(), ENVIRONMENT)
     body = asked(request(new=job(nodeNames=[f"edge-{i}" for i in range(100)])))

@@ -23,7 +23,6 @@ async def tried(http: httpx.AsyncClient, token: str) -> int:
     return (await certificate(http, "edge-a", csr(), "Bearer " + token.partition(".")[2])).status_code
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("kind", ["none was made", "forged", "of another node"])
 async def test_invalid_tokens_are_rejected_from_the_cache(tmp_path: Path, kind: str) -> None:
     secrets = Counting()

@@ -4,7 +4,6 @@ import asyncio
 import itertools
 import tracemalloc
 
-import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -18,7 +17,6 @@ FRAMES = [path.read_bytes() for path in sorted(KUBEEDGE.glob("ws_*.json"))]
 FRAMES.append(wire.to_cloud(report(1), "edge-a", "m-1", 1.0))
 
 
-@pytest.mark.long
 @settings(max_examples=150)
 @given(st.sampled_from(FRAMES), FAULTS, st.booleans())
 def test_no_frame_causes_an_internal_error(data: bytes, faults: list[tuple[int, int, bytes]], legacy: bool) -> None:
@@ -34,7 +32,6 @@ def test_no_frame_causes_an_internal_error(data: bytes, faults: list[tuple[int, 
     asyncio.run(say())
 
 
-@pytest.mark.long
 def test_bad_frames_leak_no_memory() -> None:
     async def say() -> None:
         made, node = fleet(), Connected("edge-a", legacy=True)

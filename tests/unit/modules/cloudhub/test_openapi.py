@@ -57,7 +57,6 @@ def test_openapi_lists_exactly_the_routes(app: Any) -> None:
     assert routes == set(OPERATIONS)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("certificate", [None, CERTIFICATE], ids=["nobody", "edge-a"])
 @pytest.mark.parametrize(("path", "verb"), OPERATIONS)
 def test_only_documented_statuses_are_returned(app: Any, path: str, verb: str, certificate: Any) -> None:
@@ -83,7 +82,6 @@ def test_only_documented_statuses_are_returned(app: Any, path: str, verb: str, c
     assert not refused or set(seen) == {401}
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("path", ["/nodeupgrade", "/edge.crt"])
 async def test_requests_with_unique_names_leak_no_memory(app: Any, path: str) -> None:
     request = csr()

@@ -129,7 +129,6 @@ READERS: dict[str, tuple[bytes, Callable[[bytes], object]]] = {
 }
 
 
-@pytest.mark.long
 @pytest.mark.filterwarnings("ignore::UserWarning")  # odd serial numbers and names are still parsed
 @pytest.mark.parametrize(("good", "read"), READERS.values(), ids=READERS.keys())
 def test_corrupted_byte_is_rejected_or_harmless(good: bytes, read: Callable[[bytes], object]) -> None:

@@ -276,7 +276,6 @@ async def test_token_that_cannot_be_checked_gives_503(tmp_path: Path) -> None:
             assert (await certificate(http, "edge-a", csr(), good)).status_code == 200
 
 
-@pytest.mark.long
 async def test_concurrent_joins_respect_the_use_limit(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()

@@ -65,7 +65,6 @@ async def test_recorded_kubeedge_requests_get_the_same_responses(tmp_path: Path)
                 assert answer.headers["content-type"] == theirs["content_type"]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("path", ["/nodeupgrade", "/task/upgrade/name/job-1/node/edge-a/status"])
 async def test_unauthorised_or_invalid_report_is_not_forwarded(tmp_path: Path, path: str) -> None:
     async with hub(tmp_path) as cloud:
@@ -87,7 +86,6 @@ async def test_unauthorised_or_invalid_report_is_not_forwarded(tmp_path: Path, p
         assert cloud.peers.all_of(NodeMessage) == []
 
 
-@pytest.mark.long
 async def test_declared_oversized_body_is_rejected_unread(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()
@@ -122,7 +120,6 @@ async def test_chunked_body_is_limited_to_1_mib(tmp_path: Path) -> None:
         assert sent < 32 << 20
 
 
-@pytest.mark.long
 async def test_unanswered_posts_time_out_and_block_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """KubeEdge's CloudCore stops working after 65 such requests."""
     monkeypatch.setattr(pending_posts, "POST_TIMEOUT", 0.3)
@@ -168,7 +165,6 @@ async def test_node_lookup(tmp_path: Path) -> None:
                 assert (answer.status_code, answer.text) == (status, text)
 
 
-@pytest.mark.long
 async def test_concurrent_posts_are_limited_per_node(tmp_path: Path) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()

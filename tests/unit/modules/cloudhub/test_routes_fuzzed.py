@@ -3,7 +3,6 @@
 import asyncio
 from typing import Any
 
-import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -34,7 +33,6 @@ CERTIFICATES: Any = st.sampled_from([
 ])  # fmt: skip
 
 
-@pytest.mark.long
 @settings(max_examples=150)
 @given(REQUESTS, HEADERS, BODIES, CERTIFICATES)
 def test_no_request_causes_a_500(

@@ -26,7 +26,6 @@ def kept() -> Counter[str]:
     return Counter(type(one).__name__ for one in gc.get_objects() if type(one).__name__ in kinds)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("way", ["goodbye", "abort", "newer one"])
 async def test_closed_session_is_freed_without_gc(way: str, tmp_path: Path, no_collector: None) -> None:
     async with hub(tmp_path) as cloud:
@@ -46,7 +45,6 @@ async def test_closed_session_is_freed_without_gc(way: str, tmp_path: Path, no_c
         await until(lambda: kept() == before, "all is forgotten")
 
 
-@pytest.mark.long
 async def test_rejected_connection_is_freed_without_gc(tmp_path: Path, no_collector: None) -> None:
     async with hub(tmp_path) as cloud:
         await cloud.lead()

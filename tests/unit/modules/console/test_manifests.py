@@ -127,7 +127,6 @@ def test_command_names_file_and_exits_1(tmp_path: Path) -> None:
     assert CliRunner().invoke(validate, []).exit_code == 2
 
 
-@pytest.mark.long
 @settings(max_examples=30, deadline=None)
 @given(st.text(alphabet="ab:-[]{}&*!|>'\"# \n\t0\x00é", max_size=40))
 def test_arbitrary_text_does_not_raise(text: str) -> None:

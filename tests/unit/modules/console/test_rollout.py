@@ -35,7 +35,6 @@ def cluster(sim: Simulation) -> plan.Cluster:
 # ---- input ----------------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 def test_options_become_a_manifest(capsys):
     stages = ("--stage", "canary selector=a=b,c size=2 soak=1h approval=manual", "--stage", "early size=5%")
     options = ("--version", NEW, "-l", "region=north", "--concurrency", "5", "--window", "22:00-04:00", "--suspend")
@@ -51,7 +50,6 @@ def test_options_become_a_manifest(capsys):
     )
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("arguments", "code", "message"),
     [
@@ -70,7 +68,6 @@ def test_wrong_options_are_explained(capsys, arguments, code, message):
     assert message in capsys.readouterr().err
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("text", "message"),
     [
@@ -88,7 +85,6 @@ def test_wrong_file_is_explained(text, message):
         build.rollout_of(build.from_text(text, "north.yaml"))
 
 
-@pytest.mark.long
 def test_example_in_the_manual_is_valid():
     example = re.findall(r"```yaml\n(.*?)```", (TOP / "docs/rollouts.md").read_text(), re.DOTALL)[0]
     stages = build.rollout_of(build.from_text(example, "the manual")).spec.stages

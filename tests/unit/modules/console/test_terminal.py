@@ -133,7 +133,6 @@ def test_wrapping_indents_continuation_lines() -> None:
     assert table([("A", "B"), ("a", "b")], screen=30) == ["A   B", "a   b"]
 
 
-@pytest.mark.long
 @WIDTHS
 def test_command_detects_terminal_width(width: int, tmp_path: Path) -> None:
     """Run `beehive edge status` on a real pseudoterminal, for a host that has not joined."""

@@ -95,7 +95,6 @@ async def test_status_and_logs_come_from_the_other_modules(place: Path) -> None:
         assert (await answer(place, Logs(lines=3)))["lines"] == ["line 0", "line 1", "line 2"]
 
 
-@pytest.mark.long
 async def test_status_is_partial_if_a_module_times_out(place: Path) -> None:
     async with serving(place) as peers:
         peers.answer(LinkState, lambda _: asyncio.sleep(3))
@@ -163,7 +162,6 @@ async def test_oversized_request_is_not_buffered(place: Path) -> None:
         assert "node" in await answer(place, Status())
 
 
-@pytest.mark.long
 async def test_incomplete_request_times_out_or_is_dropped(place: Path) -> None:
     async with serving(place):
         assert await said(place, b'{"ask": "sta') == '{"problem":"no request arrived within 1 s"}\n'

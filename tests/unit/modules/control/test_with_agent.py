@@ -13,7 +13,6 @@ import pytest
 
 from beehive_cli.root import run
 
-pytestmark = pytest.mark.long
 CONFIG = """
 runtime: {{data: {0}/data, admin: {{port: 0}}}}
 edgehub: {{servers: ["127.0.0.1:9"], identity: {0}/pki}}

@@ -173,7 +173,6 @@ async def test_oversized_body_is_not_read(tmp_path: Path, announced: bool) -> No
     assert sent < 8 * MAX_MANIFEST_BYTES
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("begins", [True, False], ids=["drip by drip", "not at all"])
 async def test_slow_registry_times_out(tmp_path: Path, begins: bool) -> None:
     async def serve(writer: asyncio.StreamWriter) -> None:

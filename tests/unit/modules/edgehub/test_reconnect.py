@@ -121,7 +121,6 @@ def test_one_dial_at_a_time_and_waits_are_capped(news: list[tuple[Input, float]]
             assert now <= state.until <= now + max(30.0, spread)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("state", [Waiting(5.0), Dialling(0, None), Connected(0.0, 0)])
 @given(news=INPUTS)
 def test_unexpected_input_is_ignored(state: State, news: Input) -> None:

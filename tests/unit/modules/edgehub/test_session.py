@@ -194,7 +194,6 @@ async def test_report_is_resent_every_20_seconds_and_on_reconnect(tmp_path: Path
         assert len(second.reports()) == 1
 
 
-@pytest.mark.long
 async def test_report_is_sent_after_a_month_offline(tmp_path: Path, environment: Environment) -> None:
     """The agent restarts halfway through the month, and keeps retrying at the maximum backoff."""
     config = Config(max_backoff=Duration(3600))
@@ -270,7 +269,6 @@ async def test_backpressure_pauses_reading_without_disconnecting(tmp_path: Path,
         assert [(await host.heard(StartTask)).attempt for _ in range(3)] == [0, 1, 2]
 
 
-@pytest.mark.long
 def test_import_loads_no_cloud_libraries() -> None:
     """The edge process must stay small. `cryptography` and `httpx` are loaded only to join or renew."""
     code = (

@@ -2,7 +2,6 @@
 
 from typing import Any
 
-import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -180,7 +179,6 @@ CHECKS = (
 )
 
 
-@pytest.mark.long
 @EXAMPLES
 @given(several, st.frozensets(st.integers(1, 6), max_size=1))
 def test_invariants_hold_over_successive_probes(
@@ -191,7 +189,6 @@ def test_invariants_hold_over_successive_probes(
         check(found)
 
 
-@pytest.mark.long
 @EXAMPLES
 @given(looks())
 def test_unchanged_cluster_gives_a_stable_report(look: ClusterSnapshot) -> None:

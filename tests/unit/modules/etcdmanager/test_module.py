@@ -215,7 +215,6 @@ async def test_lost_etcd_leader_is_reported_in_first_cycle(environment: Environm
         assert len(written(peers)) == 9
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("seconds", [1, 3600 * 24])
 async def test_stable_cluster_causes_only_heartbeat_writes(
     environment: Environment, cluster: ScriptedCluster, seconds: int

@@ -126,7 +126,7 @@ async def test_absence_counts_after_offline_after_and_is_dated_back(environment)
         assert (fleet.state(), len(fleet.writes)) == ((FIRST, True), 4)
 
 
-@pytest.mark.parametrize("count", [20, pytest.param(5000, marks=pytest.mark.long)])
+@pytest.mark.parametrize("count", [20, 5000])
 async def test_leader_change_writes_only_the_node_that_stays_away(environment, count):
     names = [f"edge-{number}" for number in range(count)]
     fleet = Fleet(environment, *names)

@@ -10,7 +10,6 @@ from hypothesis.stateful import run_state_machine_as_test
 from tests.compat.released import RELEASES, Released
 from tests.support.rollout_machine import FAULTS, Operator, find_violation
 
-pytestmark = pytest.mark.long
 EXAMPLES = 500 if os.environ.get("TESTS_RANDOM_EXAMPLES") == "1" else 40
 
 

@@ -60,7 +60,6 @@ async def serving(body: bytes | None, context: ssl.SSLContext | None = None):
         yield server.sockets[0].getsockname()[1], heads
 
 
-@pytest.mark.long
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 async def test_ca_and_token_files_are_used_and_the_token_is_never_shown(tmp_path):
     ca, context, token = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER), tmp_path / "bearer"
@@ -80,7 +79,6 @@ async def test_ca_and_token_files_are_used_and_the_token_is_never_shown(tmp_path
             await query(config, "up")
 
 
-@pytest.mark.long
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning")
 @pytest.mark.parametrize(
     ("size", "timeout", "message"), [(None, 0.5, "did not respond in time"), (9 << 20, 60, "larger than 8 MiB")]
@@ -91,7 +89,6 @@ async def test_time_and_size_of_a_response_are_limited(size, timeout, message):
             await query(Prometheus(url=f"http://127.0.0.1:{port}", timeout=timeout), "up")
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
 async def test_headers_are_sent(tmp_path, encoding):
     (tmp_path / "headers").write_bytes("# Mimir\r\nX-Scope-OrgID: edge|lab \r\n\r\nX-Other:a: b".encode(encoding))

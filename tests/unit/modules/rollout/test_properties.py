@@ -4,7 +4,6 @@ import contextlib
 import os
 from collections import Counter, defaultdict
 
-import pytest
 from hypothesis import assume, example, given, settings
 from hypothesis import strategies as st
 from msgspec.structs import replace
@@ -20,7 +19,6 @@ from tests.support.fakes.jobs import NEW, OLD
 from tests.support.noderollouts import REST, decoded, manifest
 from tests.support.rollout_simulation import Simulation, job_size
 
-pytestmark = pytest.mark.long
 EXAMPLES = 400 if os.environ.get("TESTS_RANDOM_EXAMPLES") == "1" else 40
 NODES = st.lists(
     st.fixed_dictionaries(

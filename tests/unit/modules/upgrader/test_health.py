@@ -216,7 +216,6 @@ async def test_file_that_is_not_running_is_not_already_at_version(edge):
     assert host.runs() == NEW
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("variant", "end"), [(Variant.GOOD, NEW), (Variant.CRASHING, OLD)])
 async def test_program_replaced_without_a_restart_is_backed_up_from_its_process(edge, variant, end):
     new = standin(NEW, variant).read_bytes()

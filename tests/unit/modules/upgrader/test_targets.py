@@ -21,7 +21,6 @@ from tests.support.fakes.edge_host import NEW, OLD, program, until
 from tests.support.fakes.peers import alone
 from tests.support.upgrader.driver import after_exit, done, upgrader
 
-pytestmark = pytest.mark.long
 IMAGE = "docker.io/rancher/k3s-upgrade"
 OTHER_UID = "7c2e3d45-0000-4000-8000-000000000000"
 DATA, ENVIRONMENT = "var/lib/rancher/k3s", "etc/systemd/system/k3s.service.env"

@@ -124,7 +124,6 @@ def once_seen(monkeypatch: pytest.MonkeyPatch) -> Callable[[Callable[[], None]],
     return arrange
 
 
-@pytest.mark.long
 def test_job_lifecycle_from_plan_to_retry(api: Embedded, beehive: Run) -> None:
     code, out, err = beehive("list")
     assert (code, out) == (0, "")
@@ -173,7 +172,6 @@ def test_job_lifecycle_from_plan_to_retry(api: Embedded, beehive: Run) -> None:
     assert beehive("resume", "north")[0] == 0, "a retry has opened it, though the cloud has not said so yet"
 
 
-@pytest.mark.long
 def test_resume_rejects_finished_and_aborted_jobs(api: Embedded, beehive: Run) -> None:
     assert beehive("create", "north", "--version", "v1.23.0", "--nodes", "a", "--suspend", "--yes")[0] == 0
     ended = "Job north has ended (Failure); there is nothing to resume."
@@ -192,7 +190,6 @@ def test_resume_rejects_finished_and_aborted_jobs(api: Embedded, beehive: Run) -
     assert err == "Job north was aborted, which is final. Create a new job for the remaining nodes.\n"
 
 
-@pytest.mark.long
 def test_abort_shows_effect_and_needs_confirmation(api: Embedded, beehive: Run) -> None:
     assert beehive("create", "north", "--version", "v1.23.0", "--nodes", "a,b", "--yes")[0] == 0
     api.status("north", phase="InProgress", total=2, pending=1, inProgress=1, done="0/2")
@@ -209,7 +206,6 @@ def test_abort_shows_effect_and_needs_confirmation(api: Embedded, beehive: Run) 
     assert (code, "aborted, which is final" in err) == (1, True)
 
 
-@pytest.mark.long
 def test_create_names_missing_nodes_before_it_asks_and_the_cluster_decides_an_ambiguous_file(
     api: Embedded, beehive: Run, tmp_path: Path
 ) -> None:
@@ -258,7 +254,6 @@ def test_create_passes_explicit_zero_values(api: Embedded, beehive: Run) -> None
     assert api.job("north")["spec"]["timeoutSeconds"] == 0
 
 
-@pytest.mark.long
 def test_output_formats(api: Embedded, beehive: Run) -> None:
     assert beehive("create", "north", "--version", "v1.23.0", "--nodes", "a", "--yes", "-o", "yaml")[0] == 0
     assert json.loads(beehive("describe", "north", "-o", "json")[1]) == api.job("north")
@@ -278,7 +273,6 @@ def test_unknown_context_is_named(api: Embedded, beehive: Run, tmp_path: Path) -
     assert (code, said in err) == (78, True), err
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("verb", ["get", "describe", "logs", "watch", "suspend", "resume", "abort", "retry"])
 def test_missing_job_and_invalid_name_are_reported(api: Embedded, beehive: Run, verb: str) -> None:
     code, out, err = beehive(verb, "nrth")
@@ -287,7 +281,6 @@ def test_missing_job_and_invalid_name_are_reported(api: Embedded, beehive: Run, 
     assert (code, "is not a valid job name" in err) == (1, True)
 
 
-@pytest.mark.long
 def test_missing_kubeconfig_and_unreachable_server(
     beehive: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -313,7 +306,6 @@ def test_missing_kubeconfig_and_unreachable_server(
     assert "right server. If etcd has lost its quorum, run beehive etcd status --direct" in capsys.readouterr().err
 
 
-@pytest.mark.long
 def test_watch_prints_changes_until_job_ends(
     api: Embedded, beehive: Run, once_seen: Callable[[Callable[[], None]], None]
 ) -> None:
@@ -337,7 +329,6 @@ def test_watch_prints_changes_until_job_ends(
     assert lines[-1] == "Job north is Completed: 1 upgraded, 1 skipped."
 
 
-@pytest.mark.long
 def test_watch_exits_1_on_timeout_deletion_or_failure(
     api: Embedded, beehive: Run, once_seen: Callable[[Callable[[], None]], None]
 ) -> None:
@@ -372,7 +363,6 @@ def test_terminal_gets_live_table(monkeypatch: pytest.MonkeyPatch) -> None:
     assert not isinstance(screen(console), Redrawn)
 
 
-@pytest.mark.long
 def test_logs_prints_each_step_once_and_follows(
     api: Embedded, beehive: Run, once_seen: Callable[[Callable[[], None]], None]
 ) -> None:
@@ -404,7 +394,6 @@ def test_create_passes_the_verification_flags(api: Embedded, beehive: Run) -> No
     assert spec["verify"] == {"node": "Required", "timeoutSeconds": 120, "minReadySeconds": 45, "pods": True}
 
 
-@pytest.mark.long
 def test_rollback_warns_about_the_data_and_needs_confirmation(api: Embedded, beehive: Run) -> None:
     for name in "ab":
         api.node(name)

@@ -151,7 +151,6 @@ async def test_node_patch_warning_lasts_only_while_it_applies(environment: Envir
         await cluster.until(lambda: not cluster.manager.warning, "it is said no more", limit=BACK)
 
 
-@pytest.mark.long
 async def test_long_outage_does_not_accumulate_statuses(environment: Environment) -> None:
     def statuses() -> int:
         gc.collect()

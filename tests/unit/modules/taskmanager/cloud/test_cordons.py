@@ -26,7 +26,6 @@ async def in_flight(cluster: Cluster, *nodes: str, **spec: Any) -> None:
 # ---- the unschedulable flag -----------------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("end", ["success", "failure", "timeout", "abort", "deletion"])
 @pytest.mark.parametrize("was", [False, True])
 async def test_unschedulable_is_restored(environment: Environment, end: str, was: bool) -> None:

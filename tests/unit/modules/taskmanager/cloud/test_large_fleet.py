@@ -74,7 +74,6 @@ async def play(cluster: Cluster, seconds: float, counted: list[float]) -> None:
     await cluster.until(lambda: len(cluster.seen()) == len(nodes), "every word is acknowledged")
 
 
-@pytest.mark.long
 async def test_reconciles_scale_with_writes_not_reports(environment: Environment, looks: list[float]) -> None:
     cluster = Cluster(environment, *names(200))
     async with cluster.planner():
@@ -83,7 +82,6 @@ async def test_reconciles_scale_with_writes_not_reports(environment: Environment
     assert len(looks) <= 2 * cluster.writes() + 10, f"{len(looks)} looks, {cluster.writes()} writes"
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("count", "marked"), [(500, 500), (600, 75)])
 async def test_dispatch_log_follows_cordons_and_survives_lease_loss(
     environment: Environment, caplog: pytest.LogCaptureFixture, count: int, marked: int
@@ -135,7 +133,6 @@ async def test_batch_gets_identical_starts_with_rounded_down_lease(environment: 
     assert all(-1e-6 < lease(job, entry, now) - one.lease_seconds < 0.101 for now, one in told.items())
 
 
-@pytest.mark.long
 async def test_status_write_volume_for_600_nodes(environment: Environment, looks: list[float]) -> None:
     """Count the exact bytes that are sent, and those that the API server stores again as a result."""
     cluster = Cluster(environment, *names(600))
@@ -158,7 +155,6 @@ async def test_status_write_volume_for_600_nodes(environment: Environment, looks
 
 
 @pytest.mark.exhaustive
-@pytest.mark.long
 async def test_event_loop_is_not_blocked_with_5000_nodes(environment: Environment, turns: list[float]) -> None:
     """Take the best of three runs. The garbage collector is off, as its cost depends on what other tests left."""
     longest = []

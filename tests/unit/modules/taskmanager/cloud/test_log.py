@@ -30,7 +30,6 @@ async def upgrade(cluster: Cluster, *, bad: int) -> None:
     await cluster.until(lambda: cluster.status().phase == "Completed", "the job ends")
 
 
-@pytest.mark.long
 async def test_large_job_logs_at_most_three_lines_per_node(
     environment: Environment, caplog: pytest.LogCaptureFixture
 ) -> None:

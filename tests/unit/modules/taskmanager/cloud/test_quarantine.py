@@ -59,7 +59,6 @@ async def test_planning_error_quarantines_only_its_job(
         await cluster.until(lambda: "a#1" in cluster.started(), "a change of its spec takes it up again")
 
 
-@pytest.mark.long
 async def test_quarantined_job_releases_its_pending_nodes(
     environment: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:

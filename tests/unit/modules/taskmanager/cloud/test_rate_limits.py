@@ -47,7 +47,6 @@ async def test_first_node_starts_without_reconcile_pauses(environment: Environme
         assert asyncio.get_running_loop().time() - looks[0] < 5 * COST, "finalizer, Init, mark, and what follows"
 
 
-@pytest.mark.long
 async def test_busy_jobs_use_under_a_fifth_of_the_time(environment: Environment, looks: list[float]) -> None:
     nodes = names(40)
     cluster = Cluster(environment, *nodes)
@@ -75,7 +74,6 @@ async def test_pause_after_a_frozen_reconcile_is_capped(environment: Environment
     assert alarm.is_due()
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("hanging", [slice(2), slice(100, 120)])
 async def test_hanging_cordons_delay_others_only_briefly(environment: Environment, hanging: slice) -> None:
     nodes = names(300)
@@ -88,7 +86,6 @@ async def test_hanging_cordons_delay_others_only_briefly(environment: Environmen
         assert len(cluster.started()) == len(nodes) - len(nodes[hanging])
 
 
-@pytest.mark.long
 async def test_final_events_do_not_wait_for_the_log(environment: Environment) -> None:
     """The next leader would not emit them."""
     nodes = names(300)
@@ -116,7 +113,6 @@ async def test_first_cordons_precede_node_events(environment: Environment) -> No
         assert len(cluster.events("Node")) == len(nodes)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("concurrency", "writes"), [(500, [(0, 0), (0, 0)]), (560, [(0, 0), (0, 0), (70, 70)])])
 async def test_an_eighth_of_a_large_batch_starts_first(
     environment: Environment, concurrency: int, writes: list[tuple[int, int]]

@@ -119,7 +119,6 @@ class Play:
         return all(job.status.phase == "Completed" for job in self.cluster.store.jobs.values())
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("seed", range(20))
 async def test_every_assigned_node_starts_and_both_jobs_end(environment: Environment, seed: int) -> None:
     play = Play(environment, seed)

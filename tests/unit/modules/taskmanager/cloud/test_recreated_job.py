@@ -77,7 +77,6 @@ async def must_be_the_new_ones(cluster: Cluster, order: Sequence[str]) -> None:
     assert cluster.history("a") == "v1.22.0->v1.23.0", order
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("first", STEPS)
 async def test_late_reports_never_affect_a_recreated_job(environment: Environment, first: str) -> None:
     for order in ORDERS:

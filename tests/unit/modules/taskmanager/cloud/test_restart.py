@@ -115,7 +115,6 @@ def must_be_right(cluster: Cluster, hosts: Hosts) -> None:
     assert not hosts._unseen, "every word is acknowledged"
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("when", ["before", "after"])
 async def test_job_finishes_after_a_kill_at_any_write(environment: Environment, when: str) -> None:
     _, _, writes = await played(environment, 0, when)

@@ -50,7 +50,6 @@ async def stopped_until_granted_anew(cluster: Cluster, begun: Callable[[], objec
     cluster.lead()
 
 
-@pytest.mark.long
 async def test_lease_loss_stops_dispatching(environment: Environment) -> None:
     cluster = Cluster(environment, *NODES)
     cluster.connect(*NODES)
@@ -135,7 +134,6 @@ async def test_lease_loss_during_a_blocked_send_stops_the_next(environment: Envi
     assert said == ["a"]
 
 
-@pytest.mark.long
 async def test_controller_yields_between_merging_and_planning(
     environment: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -164,7 +164,6 @@ def bug(*_, **__):
     raise ZeroDivisionError("a bug")
 
 
-@pytest.mark.long
 async def test_a_bug_in_a_step_fails_the_attempt_and_no_module(host, monkeypatch):
     monkeypatch.setattr(confirmation, "wait_for", bug)
     async with supervised(host) as (endpoint, runners):
@@ -174,7 +173,6 @@ async def test_a_bug_in_a_step_fails_the_attempt_and_no_module(host, monkeypatch
         assert [keeper.failed for keeper in runners.values()] == [0, 0]
 
 
-@pytest.mark.long
 async def test_confirmation_wait_survives_upgrader_restart(host, monkeypatch):
     monkeypatch.setattr(status, "host_state", bug)
     async with supervised(host) as (endpoint, runners):

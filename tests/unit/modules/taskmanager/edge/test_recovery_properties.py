@@ -6,7 +6,6 @@ Hypothesis chooses the moments of interruption: between saving and acting, insid
 
 from collections.abc import Iterator
 
-import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 from msgspec import Struct
@@ -202,7 +201,6 @@ ways = st.builds(Ways, st.booleans(), st.booleans(), st.booleans(), st.booleans(
 cuts = st.lists(st.tuples(st.integers(1, 14), st.booleans()), max_size=8)
 
 
-@pytest.mark.long
 @settings(max_examples=1500, deadline=None)
 @given(ways, cuts)
 def test_final_report_is_true_after_up_to_eight_cuts(how: Ways, when: list[tuple[int, bool]]) -> None:

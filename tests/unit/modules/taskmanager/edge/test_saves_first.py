@@ -4,7 +4,6 @@ import asyncio
 from typing import Any
 
 import msgspec
-import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -78,7 +77,6 @@ evidence = st.builds(
 )
 
 
-@pytest.mark.long
 @settings(max_examples=200, deadline=None)
 @given(st.lists(st.one_of(messages, evidence), max_size=30))
 def test_record_is_saved_before_any_action(heard: list[object]) -> None:

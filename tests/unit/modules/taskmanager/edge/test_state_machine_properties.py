@@ -1,6 +1,5 @@
 """Invariants of the edge state machine that hold for any sequence of messages."""
 
-import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
@@ -16,7 +15,6 @@ from tests.support.taskmanager.edge_strategies import attempt_endings, messages
 POLICY = Policy()
 
 
-@pytest.mark.long
 @settings(max_examples=400, deadline=None)
 @given(st.lists(st.tuples(messages, st.floats(0, 100)), max_size=40))
 def test_invariants_hold_for_any_message_order(heard: list[tuple[object, float]]) -> None:

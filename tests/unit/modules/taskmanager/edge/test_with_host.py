@@ -117,7 +117,6 @@ def order(attempt: int = 1, lease: float = 600.0, **spec: object) -> StartTask:
     return StartTask(job="north", uid=UID, attempt=attempt, spec=task, lease_seconds=lease)
 
 
-@pytest.mark.long
 async def test_successful_upgrade(host: EdgeHost) -> None:
     host.offer(program(NEW))
     async with agent(host) as (cloud, _):
@@ -137,7 +136,6 @@ async def test_successful_upgrade(host: EdgeHost) -> None:
     assert host.starts() == [OLD, NEW]
 
 
-@pytest.mark.long
 async def test_crashing_version_is_rolled_back(host: EdgeHost) -> None:
     host.offer(CRASHING)
     async with agent(host) as (cloud, _):
@@ -150,7 +148,6 @@ async def test_crashing_version_is_rolled_back(host: EdgeHost) -> None:
     assert host.starts() == [OLD, NEW, OLD]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("new", [program(NEW), CRASHING], ids=["good", "crashing"])
 async def test_agent_killed_during_upgrade_reports_after_restart(host: EdgeHost, new: bytes) -> None:
     host.offer(new)
@@ -164,7 +161,6 @@ async def test_agent_killed_during_upgrade_reports_after_restart(host: EdgeHost,
     assert host.starts() == ([OLD, NEW] if new != CRASHING else [OLD, NEW, OLD]), "nothing is done twice"
 
 
-@pytest.mark.long
 async def test_soak_is_repeated_when_agent_and_keadm_are_killed(host: EdgeHost) -> None:
     """The version that runs after the restart is unverified. Only a keadm that finishes the soak may accept it."""
     host.config = msgspec.structs.replace(host.config, soak=Duration(5))
@@ -193,7 +189,6 @@ def kill_tool_and_keeper(host: EdgeHost) -> None:
     until(lambda: process_supervisor.start_ticks(pid) == 0, "its end")
 
 
-@pytest.mark.long
 async def test_attempt_cancelled_during_confirmation_can_restart(
     host: EdgeHost,
 ) -> None:
@@ -216,7 +211,6 @@ async def ask(host: EdgeHost, question: ControlRequest) -> ControlResponse:
     return await anyio.to_thread.run_sync(call, host.root / "control.sock", question)
 
 
-@pytest.mark.long
 async def test_administrator_can_confirm_after_a_restart(host: EdgeHost) -> None:
     host.offer(program(NEW))
     async with agent(host) as (cloud, _):
@@ -268,7 +262,6 @@ async def test_rejection_is_final_across_restarts(host: EdgeHost) -> None:
     assert host.starts() == [OLD]
 
 
-@pytest.mark.long
 async def test_no_upgrade_without_a_lease(host: EdgeHost) -> None:
     host.offer(program(NEW))
     async with agent(host) as (cloud, _):

@@ -10,8 +10,6 @@ from modules.upgrader.attempt.record import Record, load_record
 from modules.upgrader.keadm.attempts import executor_of
 from tests.support.fakes.memory_host import NEW, OLD, Killed, MemoryHost
 
-pytestmark = pytest.mark.long
-
 GOOD, CRASHING, MIGRATING = f"{NEW} good", f"{NEW} crash", f"{NEW} migrates"
 
 

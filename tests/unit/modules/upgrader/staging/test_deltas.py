@@ -40,7 +40,6 @@ from tests.support.upgrader.delivery import (
 from tests.support.upgrader.driver import done, upgrader
 from tests.support.upgrader.fake_registry import FakeRegistry, FakeResponse, ReceivedRequest
 
-pytestmark = pytest.mark.long
 _KEY = "io.kubeedge.beehive.delta."
 
 

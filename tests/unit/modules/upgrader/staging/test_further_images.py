@@ -136,7 +136,6 @@ async def test_further_image_is_checked_like_the_first(edge, tmp_path, monkeypat
     assert further_images.missing_images(host.host, NEW)
 
 
-@pytest.mark.long
 async def test_archives_are_kept_for_as_long_as_a_rollback_may_need_them(edge):
     host, versions = edge(target=TARGET), [NEW, "v1.24.0", "v1.25.0", "v1.26.0"]
     host.layout.images_dir.mkdir(parents=True)

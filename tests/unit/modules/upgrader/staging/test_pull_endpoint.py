@@ -95,7 +95,6 @@ async def test_pin_request_has_the_target_without_which_containerd_2_crashes(tmp
     assert [one.field_number for one in UnknownFieldSet(Empty.FromString(image))] == [1, 2, 3]
 
 
-@pytest.mark.long
 def test_agent_starts_without_the_libraries_for_pulls():
     code = "import sys, modules.upgrader.module; print({'grpclib', 'h2', 'pure_protobuf'} & set(sys.modules))"
     assert subprocess.check_output([sys.executable, "-c", code], cwd=TOP, text=True) == "set()\n"

@@ -133,7 +133,6 @@ def test_changed_payload_or_signature_and_unrelated_index_are_refused() -> None:
         check_signed(evidence, DIGEST, required)
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("how", ["--force", "--dry-run"])
 def test_keadm_run_by_hand_refuses_an_unsigned_image(
     edge: Make, key_file: Path, capsys: pytest.CaptureFixture[str], how: str
@@ -147,7 +146,6 @@ def test_keadm_run_by_hand_refuses_an_unsigned_image(
     assert not host.layout.upgrades.exists()
 
 
-@pytest.mark.long
 async def test_key_that_is_withdrawn_after_the_check_stops_the_upgrade(edge: Make, key_file: Path) -> None:
     host = edge()
     digest = json.loads((host.images.directory / "index.json").read_text())["manifests"][0]["digest"]
@@ -167,7 +165,6 @@ async def test_key_that_is_withdrawn_after_the_check_stops_the_upgrade(edge: Mak
     assert host.starts() == [OLD]
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("tool", ["image-keadm", "puller"])
 async def test_job_cannot_choose_a_tool_that_pulls_the_image_by_itself(edge: Make, key_file: Path, tool: str) -> None:
     host = edge(providers={"puller": Provider(run=("true", "{image}"), image=False)})

@@ -164,7 +164,6 @@ def test_last_healthy_backup_is_never_pruned_and_is_the_default_of_a_rollback(tm
     assert planning.last_backup(host, NEW) == OLDER
 
 
-@pytest.mark.long
 def test_fallback_survives_a_kill_at_every_step(tmp_path, monkeypatch):
     monkeypatch.setattr("os.fsync", lambda _: None)
     whole = with_older(tmp_path / "whole", f"{OLD} crash")
@@ -182,7 +181,6 @@ def test_fallback_survives_a_kill_at_every_step(tmp_path, monkeypatch):
 # ---- Everything but the backups is lost ------------------------------------------------------------------------------
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("crashes", "attempt"), [(True, 0), (False, 0), (True, 1)], ids=["crash", "up", "retried"])
 async def test_host_that_lost_its_journal_and_records_returns_to_the_old_version(edge, crashes, attempt):
     dies = 'while [ ! -e "$state/die" ]; do sleep 0.05; done; exit 1'
@@ -234,7 +232,6 @@ def test_script_that_is_started_through_a_link_counts_as_running(edge):
     assert linked.runs_installed(linked.services.status(linked.service))
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("how", ["renamed over", "copied with its time", "overwritten"])
 @pytest.mark.parametrize("script", [program, python_program])
 async def test_script_replaced_without_a_restart_is_not_already_at_version(edge, script, how):

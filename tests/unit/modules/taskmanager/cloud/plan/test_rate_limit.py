@@ -143,7 +143,6 @@ def test_retry_emits_an_event() -> None:
     assert told(end, settled(with_spec(end, retry=1), nodes=environment))[0] == "north Retried"
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("word", [success, rolled_back])
 def test_large_job_emits_about_a_dozen_events(word: Any) -> None:
     job, environment = a_run(1000, failure_tolerate="1")

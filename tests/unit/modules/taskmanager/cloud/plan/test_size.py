@@ -39,7 +39,6 @@ def stored(job: NodeUpgradeJob) -> int:
     return len(msgspec.json.encode(job)) + sum(not entry.revision for entry in entries) * len(',"revision":0')
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("kind", ["in flight", "failed", "waiting", "upgraded", "mixed"])
 def test_5000_nodes_stay_under_a_mebibyte(kind: str) -> None:
     names = [f"edge-{number:05}" for number in range(5000)]
@@ -117,7 +116,6 @@ def test_mandatory_fields_are_never_dropped() -> None:
     )
 
 
-@pytest.mark.long
 def test_accepted_job_has_room_for_wait_seconds() -> None:
     """Without the field, the wait would default to an hour. The sizes range from just fitting to rejected."""
     nodes, word = {"a": a_node("a")}, a_report(3, code="WaitingConfirmation", wait_seconds=604800.0)
@@ -161,7 +159,6 @@ def annotated(job: NodeUpgradeJob, annotations: dict[str, str]) -> NodeUpgradeJo
     return msgspec.structs.replace(job, metadata=msgspec.structs.replace(job.metadata, annotations=annotations))
 
 
-@pytest.mark.long
 def test_5000_nodes_fit_through_verification_and_rollback() -> None:
     known = nodes(*(f"edge-{number:04}.{'x' * 20}" for number in range(5000)))
     job = a_job(*known, concurrency=5000, failure_tolerate="1")

@@ -57,7 +57,6 @@ def test_symlink_stays_one(host):
     assert (host.layout.config.is_symlink(), real.read_text()) == (True, "kind: EdgeCore\napiVersion: v2\n")
 
 
-@pytest.mark.long
 def test_updates_are_pruned_without_displacing_the_record_of_an_upgrade(host):
     run_attempt(host, host.plan())
     for attempt in range(KEPT + 2):

@@ -62,7 +62,6 @@ def run(root: Path, target, field: str, value: str, *, starts: int = 1, revert: 
     return host
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("again", [0, pytest.param(1, marks=[pytest.mark.exhaustive, pytest.mark.timeout(1800)])])
 @pytest.mark.parametrize(("value", "revert"), [("good", False), ("bad", False), ("good", True)])
 @pytest.mark.parametrize("kind", TARGETS)

@@ -9,7 +9,6 @@ from tests.support.fakes.peers import alone
 from tests.support.upgrader.configuration import FILE, HEARTBEAT, READS, configured, step, task, updated
 from tests.support.upgrader.driver import Make, done, upgrader
 
-pytestmark = pytest.mark.long
 GOOD, BAD = {HEARTBEAT: "30"}, {HEARTBEAT: "0"}
 CHANGED = FILE.replace("15", "30")
 

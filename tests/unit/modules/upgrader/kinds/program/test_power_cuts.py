@@ -69,7 +69,6 @@ def test_any_cut_ends_in_a_working_version(place: Path, new: str, rollback: bool
     assert len(made.ends) == 1, "the same version whenever the power went"
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(
     ("new", "rollback", "data"),
     [(MIGRATING, False, HOT), (CRASHING, False, LOGGED), (GOOD, True, LOGGED)],
@@ -81,21 +80,18 @@ def test_any_cut_preserves_the_database_rows(place: Path, new: str, rollback: bo
     assert len(made.ends) == 1
 
 
-@pytest.mark.long
 def test_any_cut_in_a_failing_rollback_ends_where_it_began(place: Path) -> None:
     made = sweep(place, GOOD, FEW, rollback=True, wanted=f"{OLD} crash", data=LOGGED)
     assert made.states > 60
     assert set(made.ends) == {NEW}
 
 
-@pytest.mark.long
 def test_any_cut_restores_the_copy_from_a_failed_rollback(place: Path) -> None:
     made = sweep(place, GOOD, FEW, rollback=True, data=LOGGED, failed=True)
     assert made.states > 60
     assert set(made.ends) == {OLD}
 
 
-@pytest.mark.long
 @pytest.mark.parametrize(("wanted", "end"), [(f"{OLD} good", OLD), (f"{OLD} crash", AS_BEFORE)])
 def test_any_cut_in_a_same_version_rollback_loses_nothing(place: Path, wanted: str, end: str) -> None:
     made = sweep(place, f"{OLD} good", FEW, rollback=True, wanted=wanted, data=LOGGED)
@@ -104,7 +100,6 @@ def test_any_cut_in_a_same_version_rollback_loses_nothing(place: Path, wanted: s
 
 
 @pytest.mark.exhaustive
-@pytest.mark.long
 @pytest.mark.timeout(2400)  # tens of thousands of hosts, on a machine that may be busy
 @pytest.mark.parametrize(("new", "rollback"), CASES, ids=NAMES)
 def test_second_cut_during_recovery(place: Path, new: str, rollback: bool) -> None:
@@ -117,7 +112,6 @@ def test_second_cut_during_recovery(place: Path, new: str, rollback: bool) -> No
 
 
 @pytest.mark.exhaustive
-@pytest.mark.long
 @pytest.mark.timeout(600)  # thousands of hosts
 @pytest.mark.parametrize("target", [TREE, K3S], ids=["a tree behind a symlink", "K3s' agent"])
 @pytest.mark.parametrize("new", [GOOD, CRASHING], ids=["upgrade", "upgrade that is rolled back"])
@@ -127,7 +121,6 @@ def test_any_cut_with_other_targets(place: Path, new: str, target: Target) -> No
     assert set(made.ends) == {NEW if new == GOOD else OLD}
 
 
-@pytest.mark.long
 @pytest.mark.timeout(600)
 @pytest.mark.parametrize("target", [TREE, K3S], ids=["to a tree", "of K3s' agent"])
 def test_any_cut_in_a_rollback_with_other_targets(place: Path, target: Target) -> None:
@@ -137,7 +130,6 @@ def test_any_cut_in_a_rollback_with_other_targets(place: Path, target: Target) -
 
 
 @pytest.mark.exhaustive
-@pytest.mark.long
 @pytest.mark.timeout(600)  # thousands of hosts
 def test_repeated_cuts_end_in_a_rollback(place: Path) -> None:
     made = sweep(place, GOOD, NONE, again=3)
@@ -185,7 +177,6 @@ def test_no_cut_lets_a_version_pass_that_never_serves(place: Path) -> None:
     assert set(made.ends) == {OLD}
 
 
-@pytest.mark.long
 @pytest.mark.parametrize("field", ["revert", "from_backup"])
 def test_any_cut_in_a_rollback_that_the_cloud_requested_restores_the_backup(place: Path, field: str) -> None:
     plan = prepared(place / "host", MIGRATING, FILE, rollback=False, wanted="", data="any file", failed=False)
