@@ -7,6 +7,8 @@ means `beehive job`. kubectl runs `kubectl_complete-nuj` for tab completion.
 This package only parses arguments and sets exit codes. The logic is in `modules`.
 """
 
+import atexit
+import gc
 import sys
 from pathlib import Path
 
@@ -34,6 +36,9 @@ def main() -> None:
         sys.exit(kubectl(name, arguments))
     if name == "kubectl-nuj":
         arguments = ["job", *arguments]
+    atexit.register(gc.freeze)  # The collection at exit would only delay it.
+    if arguments and not arguments[0].startswith(("-", "keadm")):
+        gc.set_threshold(50_000)  # An operator's command spent a quarter of its time collecting during its imports.
     from beehive_cli.root import run  # noqa: PLC0415
 
     sys.exit(run(arguments))

@@ -5,15 +5,15 @@ library reads files only once and never reruns a kubeconfig's credential plugin.
 """
 
 import asyncio
+import importlib
 import os
 import ssl
 import time
 from collections.abc import Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
 
 import aiohttp
-from kubernetes_asyncio.client.configuration import Configuration
-from kubernetes_asyncio.config import ConfigException, load_kube_config_from_dict
 
 from beehive.documents import DocumentError, read_text
 from beehive.errors import UnavailableError
@@ -32,6 +32,20 @@ _TOKEN_CHECK_INTERVAL = 0.25
 """Seconds between checks of the token file. A rejected token is reread immediately."""
 
 
+@dataclass(frozen=True)
+class _Settings:
+    """Where the API server is, and how to connect to it."""
+
+    host: str
+    ssl_ca_cert: str | None
+    cert_file: str | None = None
+    key_file: str | None = None
+    verify_ssl: bool = True
+    tls_server_name: str | None = None
+    proxy: str | None = field(default=None, repr=False)
+    authorization: str | None = field(default=None, repr=False)
+
+
 class Connection:
     """An HTTP session with the API server that `config` specifies. Use `async with` to close it."""
 
@@ -41,8 +55,10 @@ class Connection:
         self._in_cluster = "" if config.kubeconfig else _in_cluster_server(environment)
         if not (config.server or self._files or self._in_cluster):
             raise kubeconfig.not_found(environment)
+        if self._files:  # Only a kubeconfig needs this slow import, which must not use up the first call's timeout.
+            importlib.import_module("kubernetes_asyncio")
         self._impersonation: list[tuple[str, str]] = []
-        self._settings: Configuration | None = None
+        self._settings: _Settings | None = None
         self._client: aiohttp.ClientSession | None = None
         self._environment = environment
         self._proxy: Proxy | None = None
@@ -95,7 +111,7 @@ class Connection:
         """Return the Authorization header, if there is a token."""
         if self._token:
             return {"Authorization": f"Bearer {self._token.read()}"}
-        key = self._settings.api_key.get("BearerToken") if self._settings else None
+        key = self._settings.authorization if self._settings else None
         return {"Authorization": key} if key else {}
 
     @property
@@ -115,26 +131,39 @@ class Connection:
                 self._token.forget()
             self._outdated = True
 
-    async def _read(self) -> Configuration:
-        settings = Configuration()
+    async def _read(self) -> _Settings:
         if self._config.server:
-            settings.host, settings.ssl_ca_cert = self._config.server.rstrip("/"), self._config.ca_file or None
-            return settings
+            return _Settings(self._config.server.rstrip("/"), self._config.ca_file or None)
         selection = kubeconfig.select(self._files, self._config.context)
         if selection is None and self._in_cluster:
-            settings.host, settings.ssl_ca_cert = self._in_cluster, str(_POD / "ca.crt")
             self._token = _TokenFile(str(_POD / "token"))
-            return settings
+            return _Settings(self._in_cluster, str(_POD / "ca.crt"))
         if selection is None:
             raise kubeconfig.invalid(f"{self.url} cannot be used: it has no current context; choose one with --context")
+        return await self._load(selection)
+
+    async def _load(self, selection: kubeconfig.Selection) -> _Settings:
+        from kubernetes_asyncio.client.configuration import Configuration  # noqa: PLC0415
+        from kubernetes_asyncio.config import ConfigException, load_kube_config_from_dict  # noqa: PLC0415
+
+        loaded = Configuration()
         try:
-            await load_kube_config_from_dict(selection.document(), client_configuration=settings)
+            await load_kube_config_from_dict(selection.document(), client_configuration=loaded)
             self._impersonation = selection.impersonation()
         except (ConfigException, TypeError, KeyError, AttributeError, AssertionError, ValueError) as error:
             raise kubeconfig.invalid(f"{self.url} cannot be used: {_error_text(error)}") from None
         token_file = selection.user.get("tokenFile")
         self._token = _TokenFile(token_file) if token_file else None
-        return settings
+        return _Settings(
+            host=loaded.host or "",
+            ssl_ca_cert=loaded.ssl_ca_cert,
+            cert_file=loaded.cert_file,
+            key_file=loaded.key_file,
+            verify_ssl=loaded.verify_ssl,
+            tls_server_name=loaded.tls_server_name,
+            proxy=loaded.proxy,
+            authorization=loaded.api_key.get("BearerToken"),
+        )
 
 
 class _TokenFile:
@@ -171,7 +200,7 @@ def _in_cluster_server(environment: Mapping[str, str]) -> str:
     return f"https://{f'[{host}]' if ':' in host else host}:{port}" if host else ""
 
 
-def _settings_fingerprint(settings: Configuration) -> tuple[object, ...]:
+def _settings_fingerprint(settings: _Settings) -> tuple[object, ...]:
     files = (settings.ssl_ca_cert, settings.cert_file, settings.key_file)
     return (settings.host, settings.verify_ssl, settings.tls_server_name, settings.proxy, *(map(_state, files)))
 
@@ -185,7 +214,7 @@ def _state(path: str | None) -> tuple[str, int, int] | None:
     return (path, found.st_mtime_ns, found.st_ino) if path and found else None
 
 
-def _client(settings: Configuration, headers: list[tuple[str, str]]) -> aiohttp.ClientSession:
+def _client(settings: _Settings, headers: list[tuple[str, str]]) -> aiohttp.ClientSession:
     """Create a session that ignores the environment, unlike the client library's, which reads netrc on each request."""
     try:
         context = trust.client_context(filter(None, [settings.ssl_ca_cert]), system=not settings.ssl_ca_cert)
@@ -210,10 +239,10 @@ class _FencedRequest(aiohttp.ClientRequest):
         return await super().send(conn)
 
 
-def _proxy_for(settings: Configuration, environment: Mapping[str, str]) -> Proxy | None:
+def _proxy_for(settings: _Settings, environment: Mapping[str, str]) -> Proxy | None:
     """Return the kubeconfig's proxy, which has no exceptions, or else the environment's."""
     try:
-        return parse(settings.proxy) if settings.proxy else choose(settings.host or "", "", environment)
+        return parse(settings.proxy) if settings.proxy else choose(settings.host, "", environment)
     except ValueError as error:
         raise UnavailableError(f"the kubeconfig's proxy-url: {error}") from None
 
