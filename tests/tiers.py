@@ -25,7 +25,7 @@ from typing import IO
 from xml.etree import ElementTree
 
 from tests.support import progress, shards, stopping
-from tests.support.servers import build
+from tests.support.servers import build, shipped
 from tests.support.servers.go import BuildError, install_go
 
 BIN = Path(sys.executable).parent
@@ -60,6 +60,8 @@ class Tier:
     """Whether the tier needs the real servers."""
     go: bool = False
     """Whether the tier needs Go, because its tests build programs."""
+    artifacts: bool = False
+    """Whether no test of the tier can begin without the tarball and the single file."""
     root: bool = False
     """Whether the tier must run as root, to mount disks and boot hosts."""
     background: bool = False
@@ -98,6 +100,7 @@ TIERS = {
     ),
     "integration": Tier(
         ("tests/integration",),
+        workers=4,
         by_file=True,
         programs={
             "docker-registry": "docker-registry",
@@ -132,6 +135,7 @@ TIERS = {
         programs=_HOST_PROGRAMS,
         servers=True,
         root=True,
+        artifacts=True,
         background=True,
         ordered=True,
     ),
@@ -182,6 +186,11 @@ def prepare(name: str, tier: Tier) -> None:
             install_go()
         except BuildError as problem:
             raise CannotRunError(f"the {name} tier builds programs with Go: {problem}") from problem
+    if tier.artifacts:
+        with ThreadPoolExecutor() as pool:
+            builds = [pool.submit(make) for make in (shipped.tarball, shipped.edge_file)]
+        for failure in filter(None, (one.exception() for one in builds)):
+            raise CannotRunError(f"the {name} tier needs the release artifacts: {failure}")
 
 
 def _install(name: str, packages: list[str]) -> None:

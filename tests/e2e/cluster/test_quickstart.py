@@ -162,7 +162,10 @@ def faulty_rollout(cluster, workstation, containers, record_property, name, **sp
 
 
 def test_host_rolls_back_a_kubelet_that_never_serves(cluster, workstation, containers, record_property):
-    with faulty_rollout(cluster, workstation, containers, record_property, "idle"):
+    with (
+        with_settings(cluster.nodes["edge-7"], ["probing: {timeout: 30s}", "targets: {kubelet: {soak: 3s}}"]),
+        faulty_rollout(cluster, workstation, containers, record_property, "idle"),
+    ):
         pass
     assert "did not pass probe healthz" in cluster.entries("idle")["edge-7"]["reason"]
 

@@ -248,7 +248,7 @@ def test_dashboard_has_valid_grafana_layout() -> None:
             assert one["datasource"] == {"type": "prometheus", "uid": "${datasource}"}, panel["title"]
 
 
-def test_every_alert_is_tested_by_promtool(tmp_path: Path) -> None:
+def test_every_alert_is_tested_by_promtool() -> None:
     checked = subprocess.run(["promtool", "check", "rules", ALERTS], capture_output=True, text=True, check=False)
     assert checked.returncode == 0, checked.stderr
     played = subprocess.run(
@@ -263,6 +263,11 @@ def test_every_alert_is_tested_by_promtool(tmp_path: Path) -> None:
     names_ = [rule["alert"] for group in yaml.safe_load(ALERTS.read_text())["groups"] for rule in group["rules"]]
     prefixed = text.replace("Beehive(NobodyLeads|TwoLead)", "BeehiveNobodyLeads BeehiveTwoLead")
     assert [name for name in names_ if name not in prefixed] == []
+
+
+@pytest.mark.exhaustive
+def test_the_alerts_tests_notice_a_changed_threshold(tmp_path: Path) -> None:
+    text = (ALERTS.parent / "alerts_test.yaml").read_text()
     for threshold, deviations in (
         ("> 30\n", "> 3000\n"),
         ("< 14 * 86400", "< 1"),
