@@ -39,10 +39,10 @@ from modules.upgrader import metrics
 from modules.upgrader.agent import status
 from modules.upgrader.agent.inventory import Describer
 from modules.upgrader.agent.prefetch import Prefetcher
-from modules.upgrader.agent.steps import STOPPABLE, StepRunner, step_done
+from modules.upgrader.agent.steps import STOPPABLE, StepRunner
 from modules.upgrader.attempt import confirmation
 from modules.upgrader.attempt.hosts import Hosts
-from modules.upgrader.attempt.kind import Outcome, Step, Task
+from modules.upgrader.attempt.kind import Outcome, Step, Task, step_done
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
 from modules.upgrader.kinds.table import row_for

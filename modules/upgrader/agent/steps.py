@@ -1,31 +1,21 @@
 """Runs one step of any kind that keadm executes, and turns its outcome or its error into a `StepDone`."""
 
 import contextlib
-import logging
 import pkgutil
 
 import anyio
-import anyio.from_thread
-import anyio.to_thread
-from msgspec.structs import asdict, replace
+from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, WAITING_CONFIRMATION
 from beehive.api.reasons import ReasonCode
 from beehive.api.work import PULL
-from beehive.environment import Environment
-from beehive.error_boundary import ErrorBoundary
-from beehive.errors import RejectedError, UnavailableError
+from beehive.errors import RejectedError
 from beehive.messages.host import ConfirmationGiven, StepDone, Waiting
-from beehive.observe import describe
 from modules.upgrader.attempt import confirmation
-from modules.upgrader.attempt.deferral import RETRY_SECONDS, DeferredError
-from modules.upgrader.attempt.kind import Kind, Outcome, Step, Task
+from modules.upgrader.attempt.kind import ABORTED, Kind, Outcome, Step, Task, run_guarded, step_done
 from modules.upgrader.attempt.request import load_request
 from modules.upgrader.host import reboots
-from modules.upgrader.host.checks import ExplainedError
-from modules.upgrader.host.lock import Busy
 from modules.upgrader.kinds.table import row_for
-from modules.upgrader.redaction import describe_error, log_excerpt, sanitised
 
 STOPPABLE = (CHECK, WAITING_CONFIRMATION, BACK_UP, PULL)
 """The steps that do not affect the running service. The others are run by keadm and cannot be cancelled."""
@@ -41,33 +31,19 @@ class StepRunner:
 
     async def run(self) -> StepDone:
         """Run the step, or detect that it has already completed, and return its result."""
-        task, boundary = self._task, ErrorBoundary("a step", Environment(), logging.getLogger(__name__))
-        with boundary.guarding(job=task.job, step=task.step) as guard:
-            outcome = await self._outcome(task)
-        if guard.error:
-            outcome = _failure_outcome(f"internal error {guard.incident}: {describe(guard.error)}", task)
-        return step_done(task, replace(outcome, reason=sanitised(outcome.reason)))
+        return step_done(self._task, await run_guarded(self._task, self._outcome, self._step.now))
 
-    async def _outcome(self, task: Task) -> Outcome:
-        try:
-            _, version = self._step.key, self._step.version  # Both are validated before they become part of a path.
-            kind: Kind = pkgutil.resolve_name(row_for(self._host.layout, task.spec.work).place)
-            if task.step == WAITING_CONFIRMATION:
-                return await self._wait(task, version or kind.subject)
-            handler = kind.steps.get(task.step)
-            outcome = (
-                await handler(self._step) if handler else _failure_outcome(f"{task.step[:32]!r} is not a step", task)
-            )
-            if outcome.ok and task.step == CHECK:
-                outcome = replace(outcome, wait_seconds=outcome.wait_seconds + self._silence(kind))
-        except DeferredError as deferral:
-            outcome = Outcome(ok=False, code=ReasonCode.BUSY, reason=deferral.line, wait_seconds=RETRY_SECONDS)
-        except Busy as error:
-            outcome = Outcome(ok=False, code=ReasonCode.BUSY, reason=error.holder.describe(self._step.now()))
-        except ExplainedError as error:
-            outcome = replace(_failure_outcome(error.reason, task), log=log_excerpt(error.lines))
-        except (RejectedError, UnavailableError, OSError) as error:
-            outcome = _failure_outcome(describe_error(error), task)
+    async def _outcome(self) -> Outcome:
+        task = self._task
+        _, version = self._step.key, self._step.version  # Both are validated before they become part of a path.
+        kind: Kind = pkgutil.resolve_name(row_for(self._host.layout, task.spec.work).place)
+        if task.step == WAITING_CONFIRMATION:
+            return await self._wait(task, version or kind.subject)
+        if task.step not in kind.steps:
+            raise RejectedError(f"{task.step[:32]!r} is not a step")
+        outcome = await kind.steps[task.step](self._step)
+        if outcome.ok and task.step == CHECK:
+            return replace(outcome, wait_seconds=outcome.wait_seconds + self._silence(kind))
         return outcome
 
     def _silence(self, kind: Kind) -> float:
@@ -117,14 +93,4 @@ class StepRunner:
         if waiting and (waiting.uid, waiting.attempt) == (task.uid, task.attempt):
             with contextlib.suppress(OSError):
                 confirmation.stop_waiting(self._host.files, layout)
-        return step_done(task, Outcome(False, code=ReasonCode.ABORTED, reason="stopped because the job was cancelled"))
-
-
-def step_done(task: Task, outcome: Outcome) -> StepDone:
-    """Return the message that reports the outcome of a step."""
-    return StepDone(uid=task.uid, attempt=task.attempt, step=task.step, **asdict(outcome))
-
-
-def _failure_outcome(text: str, task: Task) -> Outcome:
-    code = ReasonCode.CHECK_FAILED if task.step == CHECK else f"{task.step[:32]}Failed"
-    return Outcome(ok=False, code=code, reason=text, to_version=task.spec.version)
+        return step_done(task, ABORTED)

@@ -1,5 +1,6 @@
 """What a kind of change provides to the agent and to keadm, and what its steps in the agent are given."""
 
+import logging
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
@@ -7,20 +8,27 @@ from typing import TypeAlias
 
 import anyio.to_thread
 from msgspec import Struct
+from msgspec.structs import asdict, replace
 
-from beehive.api.nodeupgradejob import Build
-from beehive.messages.host import ConfirmationGiven, RunStep, StepProgress, WatchStep
+from beehive.api.nodeupgradejob import CHECK, Build
+from beehive.api.reasons import ReasonCode
+from beehive.environment import Environment
+from beehive.error_boundary import ErrorBoundary
+from beehive.errors import RejectedError, UnavailableError
+from beehive.messages.host import ConfirmationGiven, RunStep, StepDone, StepProgress, WatchStep
+from beehive.observe import describe
 from modules.upgrader.attempt import inspection
+from modules.upgrader.attempt.deferral import RETRY_SECONDS, DeferredError
 from modules.upgrader.attempt.executor import Attempt, Workflow
 from modules.upgrader.attempt.hosts import launch_keadm
 from modules.upgrader.attempt.record import Plan, Record, open_records
 from modules.upgrader.attempt.request import Request, plan_of
 from modules.upgrader.host import checks
-from modules.upgrader.host.checks import CheckFailure
+from modules.upgrader.host.checks import CheckFailure, ExplainedError
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Busy, Holder, current_holder
 from modules.upgrader.host.names import attempt_key, checked_version
-from modules.upgrader.redaction import sanitised
+from modules.upgrader.redaction import describe_error, log_excerpt, sanitised
 
 Task: TypeAlias = RunStep | WatchStep
 PREFETCH = "Prefetch"
@@ -43,6 +51,9 @@ class Outcome(Struct, frozen=True):
     changes: tuple[str, ...] = ()
     wait_seconds: float = 0.0
     """After a check, how long the attempt may be silent beyond the job's timeout. With Busy, when to ask again."""
+
+
+ABORTED = Outcome(False, code=ReasonCode.ABORTED, reason="stopped because the job was cancelled")
 
 
 class Step(Struct, frozen=True):
@@ -123,3 +134,34 @@ class Kind(Struct, frozen=True, kw_only=True):
     """What the host's administrator is asked to confirm, if it is not a version."""
     success: str = ""
     """What keadm prints after a success that installs no version. `{service}` is substituted."""
+
+
+async def run_guarded(
+    task: Task, action: Callable[[], Awaitable[Outcome]], now: Callable[[], float] = time.time
+) -> Outcome:
+    """Run a step. Any exception becomes its failure, and only cancellation propagates."""
+    boundary = ErrorBoundary("a step", Environment(), logging.getLogger(__name__))
+    with boundary.guarding(job=task.job, step=task.step) as guard:
+        try:
+            outcome = await action()
+        except DeferredError as deferral:
+            outcome = Outcome(ok=False, code=ReasonCode.BUSY, reason=deferral.line, wait_seconds=RETRY_SECONDS)
+        except Busy as error:
+            outcome = Outcome(ok=False, code=ReasonCode.BUSY, reason=error.holder.describe(now()))
+        except ExplainedError as error:
+            outcome = replace(_failure_outcome(error.reason, task), log=log_excerpt(error.lines))
+        except (RejectedError, UnavailableError, OSError) as error:
+            outcome = _failure_outcome(describe_error(error), task)
+    if guard.error:
+        outcome = _failure_outcome(f"internal error {guard.incident}: {describe(guard.error)}", task)
+    return replace(outcome, reason=sanitised(outcome.reason))
+
+
+def step_done(task: Task, outcome: Outcome) -> StepDone:
+    """Return the message that reports the outcome of a step."""
+    return StepDone(uid=task.uid, attempt=task.attempt, step=task.step, **asdict(outcome))
+
+
+def _failure_outcome(text: str, task: Task) -> Outcome:
+    code = ReasonCode.CHECK_FAILED if task.step == CHECK else f"{task.step[:32]}Failed"
+    return Outcome(ok=False, code=code, reason=text, to_version=task.spec.version)

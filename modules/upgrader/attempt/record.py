@@ -21,31 +21,16 @@ from modules.upgrader.host.sequence import next_number
 _Section = TypeVar("_Section", bound=Struct)
 
 
-class Plan(Struct, frozen=True, kw_only=True):
-    """The plan of an attempt, with everything that another process needs to finish it or roll it back."""
+class Goal(Struct, frozen=True, kw_only=True):
+    """What an attempt is to do. Its request and its plan both say that."""
 
-    job: str = ""
-    """The job's name, or empty if keadm was called directly."""
     uid: str
-    attempt: int = 0
-    event: str = "Upgrade"
-    """`Upgrade` or `Rollback`, as in KubeEdge's report file."""
     from_version: str
     to_version: str
-    old_digest: str
-    """The digest of the binary, or of the configuration file, that the rollback phases restore."""
-    new_digest: str
-    """The digest of the new binary. Empty until a provider that obtains the binary itself has run."""
     tool: str = "keadm"
     """The provider, as named by the job's `upgradeTool`."""
     image: str = ""
     """The job's image, for providers that fetch it themselves."""
-    backup: str
-    """The version whose backup a rollback restores."""
-    reverting: bool = msgspec.field(default=False, name="turned")
-    """Whether a requested rollback failed and is reverting to the version that it replaced."""
-    as_upgrade: bool = False
-    """Whether this requested rollback is a job's Upgrade step, and its success is reported as that of an upgrade."""
     timeout: float = 0.0
     """The job's timeout in seconds, which bounds the unit's start and stop timeouts. It is 0 for a manual attempt."""
     origin: Installation | None = None
@@ -56,6 +41,26 @@ class Plan(Struct, frozen=True, kw_only=True):
     """The tag of the job's `work`, such as `ConfigUpdate`. It is empty for an upgrade or its rollback."""
     details: Any = None
     """What only the kind of that work needs to know. The kind converts it to its own type."""
+
+
+class Plan(Goal, frozen=True, kw_only=True):
+    """The plan of an attempt, with everything that another process needs to finish it or roll it back."""
+
+    job: str = ""
+    """The job's name, or empty if keadm was called directly."""
+    attempt: int = 0
+    event: str = "Upgrade"
+    """`Upgrade` or `Rollback`, as in KubeEdge's report file."""
+    old_digest: str
+    """The digest of the binary, or of the configuration file, that the rollback phases restore."""
+    new_digest: str
+    """The digest of the new binary. Empty until a provider that obtains the binary itself has run."""
+    backup: str
+    """The version whose backup a rollback restores."""
+    reverting: bool = msgspec.field(default=False, name="turned")
+    """Whether a requested rollback failed and is reverting to the version that it replaced."""
+    as_upgrade: bool = False
+    """Whether this requested rollback is a job's Upgrade step, and its success is reported as that of an upgrade."""
 
     @property
     def action(self) -> str:

@@ -2,14 +2,11 @@
 
 import contextlib
 from pathlib import Path
-from typing import Any
 
 import msgspec
-from msgspec import Struct
 
-from beehive.api.installation import Installation
 from beehive.errors import ConfigError, Problem, RejectedError
-from modules.upgrader.attempt.record import Plan, Record
+from modules.upgrader.attempt.record import Goal, Plan, Record
 from modules.upgrader.attempt.stored import decode_stored, encode_stored
 from modules.upgrader.config import Config, from_json, to_json
 from modules.upgrader.host.files import Files
@@ -17,36 +14,19 @@ from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import attempt_key, checked_version, unit_key
 
 
-class Request(Struct, frozen=True, kw_only=True):
+class Request(Goal, frozen=True, kw_only=True):
     """A request to run one attempt."""
 
     job: str
-    uid: str
     attempt: int
     undo: bool = False
     """Whether to roll back, however far the attempt has progressed."""
-    from_version: str
-    to_version: str
     digest: str
     """The digest of the binary to install, as verified by the Check step."""
-    tool: str = "keadm"
-    """The provider, as named by the job's `upgradeTool`."""
-    image: str = ""
-    """The job's image, for providers that fetch it themselves."""
     revert: bool = False
     """Whether to roll back even if the attempt has succeeded."""
     from_backup: bool = False
     """Whether `to_version` is restored from its backup instead of being installed from the staged image."""
-    timeout: float = 0.0
-    """The job's timeout in seconds."""
-    origin: Installation | None = None
-    """The rollout and release that the attempt belongs to."""
-    packages: tuple[str, ...] = ()
-    """The packages that install the program, or none if it is replaced as a file."""
-    work: str = ""
-    """The tag of the job's `work`, such as `ConfigUpdate`. It is empty for an upgrade or its rollback."""
-    details: Any = None
-    """What only the kind of that work needs to know. The kind converts it to its own type."""
     settings: msgspec.Raw
     """The encoded `upgrader` settings."""
 

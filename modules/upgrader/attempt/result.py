@@ -10,10 +10,6 @@ from modules.upgrader.host.names import keadm_command
 from modules.upgrader.redaction import MAX_REASON, sanitised
 
 REVERT_REASON = "the cloud found the Node unhealthy"
-ROLLED_BACK = ReasonCode.ROLLED_BACK
-ROLLBACK_FAILED = ReasonCode.ROLLBACK_FAILED
-CONTROL_PLANE_HALTED = ReasonCode.CONTROL_PLANE_HALTED
-HOOK_FAILED, REBOOT_FAILED = ReasonCode.HOOK_FAILED, ReasonCode.REBOOT_FAILED
 
 
 def result_of(record: Record, installed: str, running: str = "", repair: str = "") -> AttemptResult:
@@ -26,13 +22,15 @@ def result_of(record: Record, installed: str, running: str = "", repair: str = "
     plan = record.plan
     before, step = plan.from_version, "RollBack"
     if record.phase is Phase.ROLLED_BACK and record.fallback:
-        return AttemptResult(step, True, ROLLED_BACK, _explain_fallback(record, record.fallback), before, plan.backup)
+        return AttemptResult(
+            step, True, ReasonCode.ROLLED_BACK, _explain_fallback(record, record.fallback), before, plan.backup
+        )
     if record.phase is Phase.DONE or (record.phase is Phase.ROLLED_BACK and plan.as_upgrade and not plan.reverting):
         return AttemptResult("Upgrade", True, "", "", before, plan.to_version)
     if record.phase is Phase.ROLLED_BACK:
-        return AttemptResult(step, True, ROLLED_BACK, sanitised(record.reason), before, plan.backup)
+        return AttemptResult(step, True, ReasonCode.ROLLED_BACK, sanitised(record.reason), before, plan.backup)
     return AttemptResult(
-        step, False, ROLLBACK_FAILED, _explain_failure(record, installed, running, repair), before, installed
+        step, False, ReasonCode.ROLLBACK_FAILED, _explain_failure(record, installed, running, repair), before, installed
     )
 
 

@@ -9,6 +9,7 @@ import anyio.to_thread
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import ROLL_BACK
+from beehive.api.reasons import ReasonCode
 from beehive.api.version import same
 from beehive.errors import EXIT_BUSY, UnavailableError
 from beehive.messages.host import AttemptResult
@@ -19,9 +20,6 @@ from modules.upgrader.attempt.kind import Outcome, Step
 from modules.upgrader.attempt.record import Record, load_record
 from modules.upgrader.attempt.request import Request, load_request, settings_of, write_request
 from modules.upgrader.attempt.result import (
-    CONTROL_PLANE_HALTED,
-    ROLLBACK_FAILED,
-    ROLLED_BACK,
     describe_ignored_probes,
     restart_command,
     rollback_command,
@@ -83,7 +81,7 @@ class KeadmRunner:
         if result is None and self.record():
             await anyio.to_thread.run_sync(self._request_undo)
             result, status = await self._watch()
-        return self._outcome_of(result or await self._explain_failure(status))
+        return self._outcome_of(await anyio.to_thread.run_sync(self._failure, status) if result is None else result)
 
     async def roll_back(self, request: Ask, request_revert: Ask) -> Outcome:
         """Roll back, unless the attempt has a result. With the task's `revert`, a success is rolled back as well."""
@@ -95,7 +93,7 @@ class KeadmRunner:
         if result:
             return self._outcome_of(result)
         result, status = await self._watch(changed=True)
-        return self._outcome_of(result or await self._explain_failure(status))
+        return self._outcome_of(await anyio.to_thread.run_sync(self._failure, status) if result is None else result)
 
     def _outcome_of(self, result: AttemptResult) -> Outcome:
         """Convert keadm's result, and append the ignored probes, the kind's notes and the downtime to its reason."""
@@ -104,7 +102,9 @@ class KeadmRunner:
         outcome = Outcome(ok, result.code, result.reason, result.from_version, result.to_version, result.log)
         record = self.record()
         # A service that is still down has no final downtime.
-        if outcome.code in (ROLLBACK_FAILED, CONTROL_PLANE_HALTED) or not (record and record.down):
+        if outcome.code in (ReasonCode.ROLLBACK_FAILED, ReasonCode.CONTROL_PLANE_HALTED) or not (
+            record and record.down
+        ):
             return outcome
         down = f"{self.host.service.name} was down for {record.down:.1f} s"
         if record.reboot_from or record.rollback_reboot_from:
@@ -200,16 +200,10 @@ class KeadmRunner:
         if self._result() is None:
             self._resume(self, True)
 
-    async def _explain_failure(self, status: Status) -> AttemptResult:
-        return await anyio.to_thread.run_sync(self._failure, status)
-
     def _failure(self, status: Status) -> AttemptResult:
         """Build the result for an attempt whose keadm repeatedly exited without writing one."""
         record = self.record()
-        try:
-            log = self.host.services.log_tail(self._unit, 20)
-        except UnavailableError:
-            log = []
+        log = self.host.log_tail(self._unit, 20)
         installed = self.host.installed_or_none()
         how = (
             f"could not be started: {self._start_error}"
@@ -218,18 +212,20 @@ class KeadmRunner:
         )
         reason = with_last_log_line(f"keadm {how}", log)
         if self._is_untouched(self, installed):
-            return AttemptResult("RollBack", True, ROLLED_BACK, reason, installed, installed, log_excerpt(log))
+            return AttemptResult(
+                "RollBack", True, ReasonCode.ROLLED_BACK, reason, installed, installed, log_excerpt(log)
+            )
         if record:  # Any other manual command would also have to finish the started attempt first.
             repair = f"{KEADM_COMMAND} recover edge"
-        elif installed and not same(
-            installed, self.step.version
-        ):  # Nothing was changed, so no backup should be restored.
-            repair = restart_command(self.host)
+        elif installed and not same(installed, self.step.version):
+            repair = restart_command(self.host)  # Nothing was changed, so no backup should be restored.
         else:
             repair = rollback_command("", self.host.layout.target)
         explained = with_repair_advice(reason, installed, self.host.running_or_none(), repair)
         origin = record.plan.from_version if record else ""
-        return AttemptResult("RollBack", False, ROLLBACK_FAILED, explained, origin, installed, log_excerpt(log))
+        return AttemptResult(
+            "RollBack", False, ReasonCode.ROLLBACK_FAILED, explained, origin, installed, log_excerpt(log)
+        )
 
     def _result(self) -> AttemptResult | None:
         return inspection.result_of(self.host, self.task.uid, self.task.attempt)

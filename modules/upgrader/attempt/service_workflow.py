@@ -10,6 +10,7 @@ from functools import partial
 from msgspec.structs import replace
 
 from beehive.api.limits import MAX_LOG_LINES
+from beehive.api.reasons import ReasonCode
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.change import MANUAL_LIMIT, Change, Point, Verifier
@@ -36,13 +37,13 @@ from modules.upgrader.attempt.phases import (
     phase_to_resume,
 )
 from modules.upgrader.attempt.record import Record, delete_record
-from modules.upgrader.attempt.result import HOOK_FAILED, restart_command, result_of, rollback_reason
+from modules.upgrader.attempt.result import restart_command, result_of, rollback_reason
 from modules.upgrader.attempt.verify import baseline
 from modules.upgrader.host import reboots
-from modules.upgrader.host.boot_order import order_recovery
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.process import boot_id, uptime
 from modules.upgrader.host.service import Service
+from modules.upgrader.host.units import order_recovery
 from modules.upgrader.redaction import describe_error, log_excerpt, sanitised
 
 _ON_DISK = frozenset({Phase.STOP, Phase.SAVE, Phase.SWAP, Phase.UNDO_STOP, Phase.UNDO_KEEP, Phase.UNDO_RESTORE})
@@ -127,10 +128,8 @@ class ServiceWorkflow(Part):
         if self.record.phase is Phase.SWAP and phase in (Phase.START, Phase.VERIFY) and self.hooks.has(AFTER_INSTALL):
             self._is_applied = True
             return Phase.SWAP
-        if (
-            phase is Phase.STOP and self.hooks.has(BEFORE_STOP) and self.host.status().active
-        ):  # It may have been started again.
-            self.record = replace(self.record, stopped_at=0.0)
+        if phase is Phase.STOP and self.hooks.has(BEFORE_STOP) and self.host.status().active:
+            self.record = replace(self.record, stopped_at=0.0)  # It may have been started again.
             return Phase.PREPARE
         return phase
 
@@ -220,7 +219,7 @@ class ServiceWorkflow(Part):
         result = result_of(self.record, self.host.installed_or_none(), self.host.running_or_none(), repair)
         if self._is_refused and result.ok:
             # KubeEdge's report to the cloud would call it a rollback, so only the agent reports it.
-            result, self.record = replace(result, code=HOOK_FAILED), replace(self.record, acknowledged=True)
+            result, self.record = replace(result, code=ReasonCode.HOOK_FAILED), replace(self.record, acknowledged=True)
         result = self._amend_result(replace(result, log=self._log_of(result)))
         with contextlib.suppress(OSError):
             self._run_steps(Point.BEFORE_END)
@@ -236,7 +235,7 @@ class ServiceWorkflow(Part):
     def _service_log(self, result: AttemptResult) -> tuple[str, ...]:
         if result.ok:
             return self.record.log
-        half, latest = MAX_LOG_LINES // 2, log_excerpt(self._log_tail())
+        half, latest = MAX_LOG_LINES // 2, log_excerpt(self.host.log_tail(self.host.service, MAX_LOG_LINES))
         if latest == self.record.log or not self.record.log:
             return latest
         return (*self.record.log[1 - half :], "--- after the rollback ---", *latest[-half:])
@@ -371,6 +370,7 @@ class ServiceWorkflow(Part):
         if not self.record.down:
             self._note_downtime()
         self.verifier.verify_new(self._start_dependents)
+        self._run_steps(Point.VERIFIED)
         if self.hooks.has(AFTER_START):
             self.record = replace(self.record, prepared_by_hooks=False)
             self.hooks.run(AFTER_START)
@@ -385,7 +385,7 @@ class ServiceWorkflow(Part):
     def _stop_failed(self) -> None:
         """Stop the version that is being rolled back, after reading its log while it is still the latest."""
         if not self.record.log:
-            self.record = replace(self.record, log=log_excerpt(self._log_tail()))
+            self.record = replace(self.record, log=log_excerpt(self.host.log_tail(self.host.service, MAX_LOG_LINES)))
         if self.hooks.has(BEFORE_STOP) and not self.record.prepared_by_hooks and self.host.status().active:
             self._before_repair()
         self._stop()
@@ -396,11 +396,6 @@ class ServiceWorkflow(Part):
             self.hooks.run(BEFORE_STOP)
         except HookError as error:
             keadm_log.warning("%s; the rollback continues", error.reason)
-
-    def _log_tail(self) -> list[str]:
-        with contextlib.suppress(BeehiveError, OSError):
-            return self.host.services.log_tail(self.host.service, MAX_LOG_LINES)
-        return []
 
     def _verify_old(self) -> None:
         self._note_downtime()

@@ -170,9 +170,6 @@ def _check(host: Host, version: str, first: Status) -> None:
 
 
 def _exit_error(host: Host, version: str, status: Status) -> RejectedError:
-    try:
-        log = host.services.log_tail(host.service, _LINES)
-    except UnavailableError:
-        log = []
+    log = host.log_tail(host.service, _LINES)
     what = f"was restarted {status.restarts} times" if status.restarts else describe_exit(status)
     return RejectedError(with_last_log_line(f"{version} {what}", log))

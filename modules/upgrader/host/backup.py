@@ -119,12 +119,10 @@ def make_backup(
         files.sync(temporary)
         if not backup.is_rollback_point:
             _keep_if_good(files, layout, path)
-        files.remove_tree(path)
-        files.rename(temporary, path)
+        files.replace_tree(temporary, path)
     except (OSError, BeehiveError):
         files.remove_tree(temporary)
         raise
-    files.sync(layout.backups)
     return backup
 
 

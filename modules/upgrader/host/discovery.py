@@ -19,7 +19,6 @@ from modules.upgrader.host.probes import CONNECTED, HTTP, LEASE, ProbeSpec, spec
 from modules.upgrader.host.rancher import Options, flag
 from modules.upgrader.host.service import Service, ServiceManager, Unit
 
-_EDGECORE, _KUBELET = "edgecore", "kubelet"
 _EDGECORE_PORT, _KUBELET_PORT, _LEASE_DURATION = 10350, 10248, 40
 _AGENT_TIMEOUT = 15.0
 _LEASE_AGE = 0.625
@@ -30,16 +29,16 @@ def resolve_paths(config: Config, services: ServiceManager) -> Config:
     """Replace the default paths of the target with those that it really uses. Other values are kept."""
     if config.target.preset == presets.BEEHIVE:
         return replace(config, target=_agent(config))
-    if config.target.preset not in ("", _EDGECORE):
+    if config.target.preset not in ("", presets.EDGECORE):
         return replace(config, target=_of_preset(config, services))
     target, default = config.target, Target()
     unit = Unit()
-    if not target.executable or (_is(target, _EDGECORE) and target.config == default.config):
+    if not target.executable or (_is(target, presets.EDGECORE) and target.config == default.config):
         with contextlib.suppress(UnavailableError):
             unit = services.unit(Service(target.service))
     if not target.executable:
-        target = replace(target, executable=_program(config, unit, _EDGECORE))
-    if not _is(target, _EDGECORE):
+        target = replace(target, executable=_program(config, unit, presets.EDGECORE))
+    if not _is(target, presets.EDGECORE):
         return replace(config, target=target)
     if target.config == default.config and (path := flag(unit.argv, "--config")).startswith("/"):
         target = replace(target, config=path)
@@ -176,9 +175,9 @@ def _defaults(config: Config, argv: Sequence[str]) -> tuple[ProbeSpec, ...]:
         return (ProbeSpec("cloud", CONNECTED, (str(layout.control),), _AGENT_TIMEOUT),)
     if layout.root != Path("/"):  # A directory that simulates a host does not own this machine's ports.
         return ()
-    if _is(config.target, _KUBELET):
+    if _is(config.target, presets.KUBELET):
         return kubelet_probes(layout, argv)
-    if _is(config.target, _EDGECORE):
+    if _is(config.target, presets.EDGECORE):
         return edgecore_probes(layout)
     preset = presets.PRESETS.get(config.target.preset)
     if preset is None:

@@ -10,7 +10,7 @@ from msgspec import Struct
 
 import modules
 from beehive.api.version import same
-from beehive.errors import RejectedError, UnavailableError
+from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from modules.upgrader.config import Config
 from modules.upgrader.host import discovery, script
 from modules.upgrader.host.agent_probe import agent_version
@@ -239,6 +239,12 @@ class Host:
     def runs_program(self, status: Status) -> bool:
         """Return whether the service's process runs the installed file, or one that matches `runsFrom`."""
         return runs_from(status.pid, self.config.target, self.layout.executable, self.layout.runs_from)
+
+    def log_tail(self, service: Service, lines: int) -> list[str]:
+        """Return the last lines of a service's log to explain a failure, or none if they cannot be read."""
+        with contextlib.suppress(BeehiveError, OSError):
+            return self.services.log_tail(service, lines)
+        return []
 
     def status(self) -> Status:
         """Return the service's status. It counts as stopped if its manager cannot be asked."""

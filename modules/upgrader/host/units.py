@@ -1,11 +1,15 @@
-"""Restores a service's unit file, drop-ins and enablement from a backup."""
+"""Restores a service's unit from a backup, and orders the recovery at boot before that unit."""
 
+import contextlib
+import re
 from pathlib import Path, PurePosixPath
 
-from beehive.errors import RejectedError
-from modules.upgrader.host.backup import Backup, SavedFile, further_files
+from beehive.errors import RejectedError, UnavailableError
+from modules.upgrader.host.backup import Backup, further_files
 from modules.upgrader.host.files import Files, digest_of
+from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
+from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.service import Service, ServiceManager
 
 _DIRECTORIES = (
@@ -14,6 +18,8 @@ _DIRECTORIES = (
     "/usr/lib/systemd/system",
     "/lib/systemd/system",
 )
+_RECOVER = Service("beehive-recover")
+_DROP_INS = "/etc/systemd/system/beehive-recover.service.d"
 _AT_BOOT = ("enabled", "enabled-runtime")
 _NOT_AT_BOOT = ("disabled", "masked", "masked-runtime")
 
@@ -82,9 +88,34 @@ def is_current(layout: Layout, backup: Backup, unit_files: tuple[str, ...]) -> b
     further = {layout.below(file.origin): file.sha256 for file in backup.further}
     if further != {path: digest_of(path) for path in further_files(layout)}:
         return False
-    saved = {file.origin: file.sha256 for file in _units(backup)}
+    saved = {file.origin: file.sha256 for file in backup.files if file.role == "unit"}
     return saved == {origin: digest_of(layout.below(origin)) for origin in unit_files}
 
 
-def _units(backup: Backup) -> list[SavedFile]:
-    return [file for file in backup.files if file.role == "unit"]
+def order_recovery(host: Host) -> None:
+    """Add a drop-in to `beehive-recover.service`, unless that unit is not installed or already names the service.
+
+    The service then never starts from a half-replaced program. A failure is only logged: recovery also copes
+    with a service that is already running.
+    """
+    unit = f"{host.service.name}.service"
+    try:
+        files = host.services.unit(_RECOVER).files
+        if not files or unit in _ordered_before(host, files):
+            return
+        directory = host.layout.below(_DROP_INS)
+        host.files.directory(directory)
+        directory.chmod(0o755)
+        host.files.replace(directory / f"before-{host.service.name}.conf", f"[Unit]\nBefore={unit}\n".encode(), 0o644)
+        host.services.reload()
+    except (UnavailableError, OSError) as error:
+        keadm_log.warning("beehive-recover.service cannot be ordered before %s: %s", unit, error)
+
+
+def _ordered_before(host: Host, files: tuple[str, ...]) -> set[str]:
+    units: set[str] = set()
+    for file in files:
+        with contextlib.suppress(OSError):
+            text = host.layout.below(file).read_text(encoding="utf-8", errors="replace")
+            units.update(" ".join(re.findall(r"^Before=(.*)$", text, re.MULTILINE)).split())
+    return units

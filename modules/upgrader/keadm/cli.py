@@ -37,8 +37,10 @@ def run(argv: Sequence[str]) -> int:
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)-5s %(name)s  %(message)s")
     logging.getLogger("httpx").setLevel(logging.WARNING)  # It logs URLs, and a redirect can have a key in its query.
     try:
-        command: Callable[[argparse.Namespace, Config | None], int] = arguments.command
-        return command(arguments, None if getattr(arguments, "request", None) else _settings_or_default(arguments))
+        if request := getattr(arguments, "request", None):
+            return commands.upgrade_by_request(request)
+        command: Callable[[argparse.Namespace, Config], int] = arguments.command
+        return command(arguments, _settings_or_default(arguments))
     except ConfigError as error:
         return _fail(error, EXIT_CONFIG)
     except Busy as error:

@@ -11,6 +11,7 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import DEFAULT_IMAGE
+from beehive.api.reasons import ReasonCode
 from beehive.api.version import is_newer
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE, BeehiveError, RejectedError, RuntimeFailedError
 from beehive.messages.host import AttemptResult, GiveConfirmation
@@ -19,8 +20,8 @@ from modules.upgrader.attempt.deferral import DeferredError, note_deferral
 from modules.upgrader.attempt.inspection import is_healthy, lock_host
 from modules.upgrader.attempt.manual_rollback import replaced_backup
 from modules.upgrader.attempt.record import Plan, load_record, save_record
-from modules.upgrader.attempt.request import Request, is_revert_pending, read_request
-from modules.upgrader.attempt.result import HOOK_FAILED, describe_ignored_probes, rollback_command
+from modules.upgrader.attempt.request import is_revert_pending, read_request
+from modules.upgrader.attempt.result import describe_ignored_probes, rollback_command
 from modules.upgrader.config import Config
 from modules.upgrader.host import checks, preflight
 from modules.upgrader.host.host import Host
@@ -41,11 +42,8 @@ from modules.upgrader.versions.section import VersionSection
 _HOOK_TIMEOUT = 600.0
 
 
-def upgrade(arguments: argparse.Namespace, config: Config | None) -> int:
-    """Run `keadm upgrade edge`, from a request file or from command-line flags."""
-    if config is None:
-        request, config = read_request(arguments.request)
-        return _upgrade_by_request(Host(config), request)
+def upgrade(arguments: argparse.Namespace, config: Config) -> int:
+    """Run `keadm upgrade edge` from command-line flags."""
     if not arguments.to_version:
         print(f"Specify the version: {KEADM_COMMAND} upgrade edge --toVersion v1.23.0", file=sys.stderr)
         return EXIT_USAGE
@@ -61,9 +59,8 @@ def upgrade(arguments: argparse.Namespace, config: Config | None) -> int:
         return _upgrade_manually(host, arguments, version, lock)
 
 
-def rollback(arguments: argparse.Namespace, config: Config | None) -> int:
+def rollback(arguments: argparse.Namespace, config: Config) -> int:
     """Run `keadm rollback edge`."""
-    assert config is not None
     host = Host(config)
     if arguments.dry_run:
         to = arguments.historical_version or planning.last_backup(host, host.installed_or_none() or "unknown")
@@ -94,9 +91,8 @@ def rollback(arguments: argparse.Namespace, config: Config | None) -> int:
         return _finish(host, arguments, run_in_unit(host, plan, lock), plan)
 
 
-def backup(arguments: argparse.Namespace, config: Config | None) -> int:
+def backup(arguments: argparse.Namespace, config: Config) -> int:
     """Run `keadm backup edge`."""
-    assert config is not None
     host, installed = Host(config), "unknown"
     if arguments.dry_run:
         return _print_dry_run(dry_run.backup(host))
@@ -116,9 +112,8 @@ def backup(arguments: argparse.Namespace, config: Config | None) -> int:
     return _post_run(arguments)
 
 
-def control(arguments: argparse.Namespace, config: Config | None) -> int:
+def control(arguments: argparse.Namespace, config: Config) -> int:
     """Run `keadm ctl confirm|reject`, which records the administrator's decision on the waiting upgrade."""
-    assert config is not None
     confirmed = arguments.word == "confirm"
     decided = decide(Host(config), GiveConfirmation(confirmed=confirmed, reason=arguments.reason))
     if decided.problem:
@@ -144,8 +139,10 @@ def _print_dry_run(steps: list[str]) -> int:
     return EXIT_OK
 
 
-def _upgrade_by_request(host: Host, request: Request) -> int:
-    key = attempt_key(request.uid, request.attempt)
+def upgrade_by_request(path: Path) -> int:
+    """Run `keadm upgrade edge --request`, with the settings in the request."""
+    request, config = read_request(path)
+    host, key = Host(config), attempt_key(request.uid, request.attempt)
     record = load_record(host.layout, key)
     if record is None or record.result is None or not record.reported or is_revert_pending(request, record):
         try:
@@ -259,7 +256,7 @@ def _print_result(result: AttemptResult, host: Host, more: str = "") -> int:
     if result.ok and not result.reason:
         print(f"{name} is rolled back: {result.from_version} → {result.to_version}.{more}")
         return EXIT_OK
-    if result.ok and result.code != HOOK_FAILED:
+    if result.ok and result.code != ReasonCode.HOOK_FAILED:
         print(f"Rolled back; {name} {result.to_version} is running again. {result.reason}", file=sys.stderr)
     else:
         print(result.reason, file=sys.stderr)

@@ -129,8 +129,7 @@ def _describe_reboot(host: Host) -> list[str]:
 
 
 def _check_free(host: Host) -> None:
-    holder = current_holder(host.layout.lock)
-    if holder:
+    if holder := current_holder(host.layout.lock):
         raise Busy(holder, time.time())
 
 

@@ -26,9 +26,8 @@ _HEAD = f"""\
 """
 
 
-def command(arguments: argparse.Namespace, config: Config | None) -> int:
+def command(arguments: argparse.Namespace, config: Config) -> int:
     """Run `keadm targets`."""
-    assert config is not None
     if arguments.detect or arguments.allow:
         before = load_enabled(config)
         entries = before

@@ -49,9 +49,8 @@ def trigger(environment: Mapping[str, str]) -> Trigger:
     return Trigger.TOOL_FAILED if again else Trigger.BOOT
 
 
-def command(arguments: argparse.Namespace, config: Config | None) -> int:
+def command(arguments: argparse.Namespace, config: Config) -> int:
     """Run `keadm recover edge`. Raises Busy while another keadm holds the host lock."""
-    assert config is not None
     host, why = Host(config), trigger(os.environ)
     if why is Trigger.BOOT:
         _marker(os.environ["RUNTIME_DIRECTORY"]).touch()

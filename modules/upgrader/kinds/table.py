@@ -8,8 +8,7 @@ from beehive.api.work import Work
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.executor import Attempt, Workflow
 from modules.upgrader.attempt.kind import Kind
-from modules.upgrader.attempt.record import Plan
-from modules.upgrader.attempt.request import Request
+from modules.upgrader.attempt.record import Goal
 from modules.upgrader.host.layout import Layout
 
 if TYPE_CHECKING:
@@ -47,9 +46,9 @@ def row_for(layout: Layout, work: Work | None) -> Row:
     return _find(layout, str(work.__struct_config__.tag) if work else "", layout.packages)
 
 
-def kind_of(layout: Layout, stored: Plan | Request) -> Kind:
+def kind_of(layout: Layout, goal: Goal) -> Kind:
     """Return the kind of an attempt that keadm runs. Raises RejectedError."""
-    return cast(Kind, pkgutil.resolve_name(_find(layout, stored.work, stored.packages).place))
+    return cast(Kind, pkgutil.resolve_name(_find(layout, goal.work, goal.packages).place))
 
 
 def workflow_of(attempt: Attempt) -> Workflow:

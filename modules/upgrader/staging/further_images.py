@@ -16,8 +16,8 @@ from msgspec import Struct
 
 from beehive.errors import RejectedError, UnavailableError
 from modules.oci.reference import DEFAULT_HOST, Tagged, parse_tagged, tag_of
-from modules.upgrader.host import checks, resources
-from modules.upgrader.host.checks import CheckFailure, DiskSpace
+from modules.upgrader.host import resources
+from modules.upgrader.host.checks import CheckFailure, DiskSpace, check_disk_space
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.service import COMMAND_ENVIRONMENT
@@ -60,7 +60,7 @@ async def stage(host: Host, version: str, access: Access) -> CheckFailure | None
         try:
             found = await stager.resolve_image(host, request, access)
             spaces = await anyio.to_thread.run_sync(_disk_space, host, version, found.size)
-            if failure := checks.check_disk_space(spaces):
+            if failure := check_disk_space(spaces):
                 return failure
             await _download(host, image, request, access)
         except RejectedError as error:

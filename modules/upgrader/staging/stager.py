@@ -14,9 +14,9 @@ from beehive.api.nodeupgradejob import DEFAULT_IMAGE, Build
 from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.config import Config, Images
-from modules.upgrader.host import checks, kubeadm, preflight, resources
+from modules.upgrader.host import kubeadm, preflight, resources
 from modules.upgrader.host.backup import size_of_data, size_of_installed
-from modules.upgrader.host.checks import CheckFailure, DiskSpace
+from modules.upgrader.host.checks import CheckFailure, DiskSpace, check_disk_space
 from modules.upgrader.host.files import Files, digest_of, read_json
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.keadm import is_upstream_keadm
@@ -359,7 +359,7 @@ async def ensure_staged(
     access = access or access_of(host.config)
     request, found = await _find_bound(host, request, access, builds)
     size = 0 if isinstance(found, Extracted) else found.size
-    if failure := checks.check_disk_space(await anyio.to_thread.run_sync(disk_space, host, request.version, size)):
+    if failure := check_disk_space(await anyio.to_thread.run_sync(disk_space, host, request.version, size)):
         return failure
     if not isinstance(found, Extracted):
         found = await stage(host, request, access)

@@ -24,10 +24,16 @@ from modules.upgrader.host.rollback_points import note_health
 from modules.upgrader.host.units import is_current
 from modules.upgrader.staging import further_images
 from modules.upgrader.staging.stager import load_extracted
-from modules.upgrader.versions.fallback import backup_to_restore, fall_back, is_pointless
 from modules.upgrader.versions.planning import repair_command
 from modules.upgrader.versions.report_file import write_expected_report
-from modules.upgrader.versions.restore import adopt_database_copy, prune_database_copies, restore
+from modules.upgrader.versions.restore import (
+    adopt_database_copy,
+    backup_to_restore,
+    fall_back,
+    is_pointless,
+    prune_database_copies,
+    restore,
+)
 from modules.upgrader.versions.section import VersionSection
 from modules.upgrader.versions.snapshot import take_snapshot
 

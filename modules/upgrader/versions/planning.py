@@ -19,7 +19,7 @@ from modules.upgrader.host.layout import MANIFEST
 from modules.upgrader.host.names import attempt_key, keadm_command
 from modules.upgrader.host.rollback_points import rollback_points
 from modules.upgrader.host.sequence import sort_key
-from modules.upgrader.versions.fallback import fall_back, first_backup
+from modules.upgrader.versions.restore import fall_back, first_backup
 from modules.upgrader.versions.section import VersionSection
 
 _LOST = "keadm's record of the attempt was lost, so the new version is unverified"

@@ -98,7 +98,14 @@ def _run_provider(host: Host, plan: Plan) -> None:
     provider = _provider(host, plan.tool)
     argv = argv_of(provider, placeholders(host.layout, plan.to_version, plan.image))
     with lend_lock(host.layout.lock):  # KubeEdge's keadm does not run while the lock file exists.
-        _run(host, plan, argv, provider.timeout)
+        try:
+            _, how, output = run_external(argv, mark(_key(host, plan)), provider.timeout)
+        except OSError as error:
+            raise RejectedError(f"{plan.tool}: {argv[0]} cannot be run: {error.strerror}") from error
+        if how:
+            if remaining := kill_provider(host, plan):
+                how = f"{how}; {remaining}"
+            raise RejectedError(with_last_log_line(f"{plan.tool} {how}", output))
 
 
 def argv_of(provider: Provider, values: Mapping[str, str]) -> tuple[str, ...]:
@@ -143,15 +150,3 @@ def kill_provider(host: Host, plan: Plan) -> str:
 
 def _key(host: Host, plan: Plan) -> str:
     return host.marker(attempt_key(plan.uid, plan.attempt))
-
-
-def _run(host: Host, plan: Plan, argv: tuple[str, ...], timeout: float) -> None:
-    name = plan.tool
-    try:
-        _, how, output = run_external(argv, mark(_key(host, plan)), timeout)
-    except OSError as error:
-        raise RejectedError(f"{name}: {argv[0]} cannot be run: {error.strerror}") from error
-    if how:
-        if remaining := kill_provider(host, plan):
-            how = f"{how}; {remaining}"
-        raise RejectedError(with_last_log_line(f"{name} {how}", output))

@@ -92,8 +92,5 @@ def _programs_newest_first(layout: Layout) -> list[str]:
 
 def list_versions(location: Path) -> list[str]:
     """Return the versions that are backed up or staged in this directory, newest first."""
-    return [path.parent.name for path in sorted(_manifests(location), key=sort_key, reverse=True)]
-
-
-def _manifests(location: Path) -> Iterable[Path]:
-    return (path for path in location.glob(f"[!.]*/{MANIFEST}") if not path.parent.is_symlink())
+    manifests = sorted(location.glob(f"[!.]*/{MANIFEST}"), key=sort_key, reverse=True)
+    return [path.parent.name for path in manifests if not path.parent.is_symlink()]

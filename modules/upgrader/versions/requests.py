@@ -3,6 +3,7 @@
 import contextlib
 
 from beehive.api.nodeupgradejob import UPGRADE
+from beehive.api.reasons import ReasonCode
 from beehive.api.version import same
 from beehive.errors import RejectedError
 from beehive.messages.host import AttemptResult
@@ -10,7 +11,6 @@ from beehive.messages.tasks import TaskSpec
 from modules.upgrader.attempt import inspection
 from modules.upgrader.attempt.kind import Outcome, Step
 from modules.upgrader.attempt.record import Record, open_records
-from modules.upgrader.attempt.result import ROLLBACK_FAILED, ROLLED_BACK
 from modules.upgrader.attempt.runner import KeadmRunner, needs_revert
 from modules.upgrader.host import preflight
 from modules.upgrader.host.backup import load_backup
@@ -48,7 +48,7 @@ def _request_upgrade(keadm: KeadmRunner) -> AttemptResult | None:
         _write(keadm, *_origin_and_digest(keadm, current.version), undo=False)
     except (RejectedError, OSError) as error:
         reason = f"{describe_error(error)}; nothing was changed"
-        return AttemptResult("RollBack", True, ROLLED_BACK, reason, current.version, current.version)
+        return AttemptResult("RollBack", True, ReasonCode.ROLLED_BACK, reason, current.version, current.version)
     keadm.start()
     return None
 
@@ -74,7 +74,7 @@ def _request_rollback(keadm: KeadmRunner) -> AttemptResult | None:
     installed = keadm.host.installed_or_none()
     untouched = installed and _is_untouched(keadm, installed)
     if untouched or keadm.task.spec.rollback:
-        return AttemptResult("RollBack", True, ROLLED_BACK, "nothing was changed", installed, installed)
+        return AttemptResult("RollBack", True, ReasonCode.ROLLED_BACK, "nothing was changed", installed, installed)
     _write(keadm, last_backup(keadm.host, keadm.step.version), "", undo=True)
     keadm.start()
     return None
@@ -89,7 +89,7 @@ def _request_revert(keadm: KeadmRunner) -> AttemptResult | None:
     installed = keadm.host.installed_or_none()
     if not origin and installed and not same(installed, keadm.step.version):
         reason = f"the host is at {installed} and has no record of this attempt; nothing was changed"
-        return AttemptResult("RollBack", False, ROLLBACK_FAILED, reason, "", installed)
+        return AttemptResult("RollBack", False, ReasonCode.ROLLBACK_FAILED, reason, "", installed)
     _write(keadm, origin or last_backup(keadm.host, keadm.step.version), "", undo=True)
     keadm.stop_if_reported(record)
     return None

@@ -10,9 +10,16 @@ from msgspec import Struct
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
 from modules.upgrader.attempt.executor import Attempt, Workflow
 from modules.upgrader.attempt.kind import PREFETCH, Kind, Outcome, Step
-from modules.upgrader.host import checks, kubeadm, preflight
+from modules.upgrader.host import kubeadm, preflight
 from modules.upgrader.host.backup import load_backup
-from modules.upgrader.host.checks import CheckFailure
+from modules.upgrader.host.checks import (
+    SKIP_CODES,
+    CheckFailure,
+    check_disk_space,
+    check_items,
+    check_tool,
+    check_version,
+)
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Busy, take_lock
 from modules.upgrader.staging import stager
@@ -71,7 +78,7 @@ async def _check(installer: Installer, step: Step) -> Outcome:
         return begun
     await step.require_free()
     current, failure = await anyio.to_thread.run_sync(_check_version, step)
-    failure = failure or checks.check_items(spec.check_items)
+    failure = failure or check_items(spec.check_items)
     if failure is None:
         await anyio.to_thread.run_sync(_clean_up, step, current or version)
         failure = await anyio.to_thread.run_sync(step.check_usage)
@@ -100,7 +107,7 @@ async def _prefetch(installer: Installer, step: Step) -> Outcome:
         failure = await _stage(step, version)
     if failure is None:
         await installer.fetch(step, current)
-    is_done = failure is None or failure.code in checks.SKIP_CODES
+    is_done = failure is None or failure.code in SKIP_CODES
     return Outcome(ok=is_done, reason=failure.reason if failure else "")
 
 
@@ -122,12 +129,12 @@ def _check_version(step: Step) -> tuple[str, CheckFailure | None]:
         current, failure = host.current_or_none(), None
     else:
         preflight.check_service(host)
-        current, failure = host.current(), checks.check_tool(spec.upgrade_tool, host.config.providers)
+        current, failure = host.current(), check_tool(spec.upgrade_tool, host.config.providers)
     if failure or not current.version:
         return current.version, failure
     downgrade = spec.allow_downgrade or spec.rollback
     running = current.running and not kubeadm.lagging_version(host.layout, spec.version)
-    skip = checks.check_version(current.version, spec.version, allow_downgrade=downgrade, running=running)
+    skip = check_version(current.version, spec.version, allow_downgrade=downgrade, running=running)
     if skip:
         step.require_decided()
     return current.version, skip
@@ -136,7 +143,7 @@ def _check_version(step: Step) -> tuple[str, CheckFailure | None]:
 def _check_backup(step: Step, version: str) -> CheckFailure | None:
     """Check that the host can return to this version, and save the one that it replaces."""
     preflight.check_rollback(step.host, load_backup(step.host.layout, version).executable.sha256)
-    return checks.check_disk_space(stager.disk_space(step.host, version, 0))
+    return check_disk_space(stager.disk_space(step.host, version, 0))
 
 
 def _clean_up(step: Step, installed: str) -> None:

@@ -13,7 +13,6 @@ from beehive.messages.tasks import TaskSpec
 from modules.upgrader import presets
 from modules.upgrader.attempt.executor import Attempt
 from modules.upgrader.attempt.kind import Kind, Outcome, Step
-from modules.upgrader.attempt.result import ROLLBACK_FAILED, ROLLED_BACK
 from modules.upgrader.attempt.runner import KeadmRunner, needs_revert
 from modules.upgrader.attempt.service_workflow import ServiceWorkflow
 from modules.upgrader.host.host import Host
@@ -77,19 +76,23 @@ def _request_upgrade(keadm: KeadmRunner) -> AttemptResult | None:
     try:
         _write(keadm, undo=False)
     except (RejectedError, UnavailableError, OSError) as error:
-        return AttemptResult("RollBack", True, ROLLED_BACK, f"{describe_error(error)}; nothing was changed")
+        return AttemptResult("RollBack", True, ReasonCode.ROLLED_BACK, f"{describe_error(error)}; nothing was changed")
     keadm.start()
     return None
 
 
 def _request_rollback(keadm: KeadmRunner) -> AttemptResult | None:
-    return None if _resume(keadm, undo=True) else AttemptResult("RollBack", True, ROLLED_BACK, "nothing was changed")
+    return (
+        None
+        if _resume(keadm, undo=True)
+        else AttemptResult("RollBack", True, ReasonCode.ROLLED_BACK, "nothing was changed")
+    )
 
 
 def _request_revert(keadm: KeadmRunner) -> AttemptResult | None:
     if not has_begun(keadm.host.layout, keadm.step.key):
         reason = "the host has no record of this attempt; nothing was changed"
-        return AttemptResult("RollBack", False, ROLLBACK_FAILED, reason)
+        return AttemptResult("RollBack", False, ReasonCode.ROLLBACK_FAILED, reason)
     record, request = keadm.record(), keadm.request()
     if not needs_revert(request, record):
         return None

@@ -11,6 +11,7 @@ import msgspec
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import ROLL_BACK
+from beehive.api.reasons import ReasonCode
 from beehive.api.version import same
 from beehive.errors import RejectedError
 from beehive.messages.host import AttemptResult
@@ -18,7 +19,6 @@ from beehive.text import shortened
 from modules.upgrader.attempt.change import Change, ExtraSteps, Point
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.phases import Observed, Phase
-from modules.upgrader.attempt.result import CONTROL_PLANE_HALTED
 from modules.upgrader.host import kubeadm
 from modules.upgrader.host.checks import ExplainedError
 from modules.upgrader.host.kill import kill_leftovers, mark
@@ -29,7 +29,6 @@ from modules.upgrader.kinds.kubeadm.commands import Kubeadm
 from modules.upgrader.kinds.kubeadm.copies import Copies
 from modules.upgrader.kinds.kubeadm.programs import PackagedPrograms, StagedPrograms
 from modules.upgrader.redaction import MAX_REASON, log_excerpt, sanitised
-from modules.upgrader.versions.backups import VersionVerifier
 from modules.upgrader.versions.section import VersionSection
 
 
@@ -43,12 +42,13 @@ class KubeadmChange(Part):
         super().__init__(attempt)
         self._copies = Copies(self.files, self.layout, attempt.key)
         self._mark = attempt.host.marker(attempt.key)
-        self._installer, self._programs, self._verifier = installer, programs, VersionVerifier(attempt)
+        self._installer, self._programs = installer, programs
         self.extra_steps: ExtraSteps = [
             *installer.extra_steps,
             (Point.INTERRUPTED, self._repair),
             (Point.BEFORE_STOP, self._back_up_control_plane),
             (Point.BEFORE_APPLY, programs.provide),
+            (Point.VERIFIED, self._check_manifests),
             (Point.ENDED, self._clean_up),
             (Point.ENDED, programs.clean_up),
         ]
@@ -116,8 +116,7 @@ class KubeadmChange(Part):
             self.record = replace(self.record, log=log_excerpt(error.lines))
             raise
 
-    def verify_new(self, on_active: Callable[[], None]) -> None:
-        self._verifier.verify_new(on_active)
+    def _check_manifests(self) -> None:
         if kubeadm.is_control_plane(self.layout):
             for component in kubeadm.COMPONENTS:
                 if not same(found := kubeadm.version_in_manifest(self.layout, component), self.plan.to_version):
@@ -127,12 +126,6 @@ class KubeadmChange(Part):
 
     def restore(self) -> None:
         self._installer.restore()
-
-    def verify_old(self, on_active: Callable[[], None]) -> None:
-        self._verifier.verify_old(on_active)
-
-    def repair_command(self) -> str:
-        return self._verifier.repair_command()
 
     def amend_result(self, result: AttemptResult) -> AttemptResult:
         """Report a failure after kubeadm has begun on a control plane as a halt, since it was not rolled back."""
@@ -154,7 +147,7 @@ class KubeadmChange(Part):
         log = log_excerpt((*result.log, *state))
         self.record = replace(self.record, acknowledged=True)  # KubeEdge's report to the cloud cannot say this.
         return AttemptResult(
-            ROLL_BACK, False, CONTROL_PLANE_HALTED, reason, result.from_version, result.to_version, log
+            ROLL_BACK, False, ReasonCode.CONTROL_PLANE_HALTED, reason, result.from_version, result.to_version, log
         )
 
     def _clean_up(self) -> None:

@@ -10,8 +10,8 @@ import yaml
 from beehive.api.kubeadm import NO_WAY_BACK
 from beehive.api.version import is_newer, numbers
 from beehive.errors import RejectedError
-from modules.upgrader.host import checks, kubeadm, preflight, resources
-from modules.upgrader.host.checks import DiskSpace
+from modules.upgrader.host import kubeadm, preflight, resources
+from modules.upgrader.host.checks import KEADM, DiskSpace, require_disk_space
 from modules.upgrader.host.cri import Cri
 from modules.upgrader.host.host import Host
 from modules.upgrader.kinds.kubeadm import etcd
@@ -26,7 +26,7 @@ def check_host(host: Host, upgrade_tool: str) -> None:
     """Require a node of kubeadm whose programs can be replaced. Raises RejectedError."""
     if not kubeadm.is_managed(host.layout):
         raise RejectedError(f"kubeadm has not set up this node, as {kubeadm.FLAGS} is missing; use the target kubelet")
-    if upgrade_tool != checks.KEADM:
+    if upgrade_tool != KEADM:
         raise RejectedError("this target runs kubeadm itself; remove upgradeTool from the job")
     if "kubeadm" not in (programs := kubeadm.companions(host.layout)):
         raise RejectedError(f"kubeadm is neither in {host.layout.executable.parent} nor on the PATH; install it")
@@ -47,7 +47,7 @@ def check_upgrade(tool: Kubeadm, report: Callable[[str], None] = lambda _: None)
     check_edits(tool)
     if not tool.is_control_plane:
         return
-    checks.require_disk_space(_disk_space(tool))
+    require_disk_space(_disk_space(tool))
     if tool.applies and not tool.begun:
         report("running kubeadm upgrade plan")
         tool.plan()

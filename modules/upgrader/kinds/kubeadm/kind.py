@@ -19,6 +19,7 @@ from modules.upgrader.kinds.packages.change import PackageChange
 from modules.upgrader.kinds.packages.kind import KIND as PACKAGES
 from modules.upgrader.kinds.program.change import ProgramChange
 from modules.upgrader.kinds.program.kind import KIND as PROGRAM
+from modules.upgrader.versions.backups import VersionVerifier
 from modules.upgrader.versions.steps import VersionKind, version_kind
 
 
@@ -51,7 +52,7 @@ def _with_kubeadm(
     def workflow(attempt: Attempt) -> ServiceWorkflow:
         """It does not fall back to an older backup, whose kubelet may be too old for the cluster."""
         change = KubeadmChange(attempt, installer(attempt), programs(attempt))
-        return ServiceWorkflow(attempt, change, change, amend_result=change.amend_result)
+        return ServiceWorkflow(attempt, change, VersionVerifier(attempt), amend_result=change.amend_result)
 
     # keadm prints the log, because the reason has room for only one of kubeadm's findings.
     return version_kind(

@@ -8,7 +8,6 @@ from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.upgrader.kinds.packages import locks
 from modules.upgrader.kinds.packages.archive import control_file
 from modules.upgrader.kinds.packages.commands import Commands, Output
 from modules.upgrader.kinds.packages.model import Installed, Package, choose
@@ -150,8 +149,8 @@ class Apt:
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
-        with locks.take_lock(_DATABASE / "lock-frontend", self._commands):
-            locks.wait_until_free(_DATABASE / "lock", self._commands)
+        with self._commands.take_lock(_DATABASE / "lock-frontend"):
+            self._commands.wait_until_free(_DATABASE / "lock")
             yield
 
     def install(self, files: Sequence[Path]) -> None:

@@ -1,11 +1,12 @@
 """Runs the package managers' commands, without a terminal and with a time limit."""
 
 import contextlib
+import fcntl
 import os
 import signal
 import subprocess
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from msgspec import Struct
@@ -134,5 +135,28 @@ class Commands:
             self._checkpoint()
             time.sleep(_POLL)
 
+    @contextlib.contextmanager
+    def take_lock(self, path: Path) -> Iterator[None]:
+        """Wait for a POSIX lock of dpkg or rpm, and keep it. Raises UnavailableError at the time limit."""
+        descriptor = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o640)
+        try:
+            self.wait(lambda: _take(descriptor), f"another package manager holds {path}")
+            yield
+        finally:
+            os.close(descriptor)
+
+    def wait_until_free(self, path: Path) -> None:
+        """Wait for a lock that the next command takes itself."""
+        with self.take_lock(path):
+            return
+
     def _timed_out(self, argv: Sequence[str | Path]) -> UnavailableError:
         return UnavailableError(f"{argv[0]} did not end within {self.timeout:g} s; raise the job's timeoutSeconds")
+
+
+def _take(descriptor: int) -> bool:
+    try:
+        fcntl.lockf(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except (BlockingIOError, PermissionError):
+        return False
+    return True

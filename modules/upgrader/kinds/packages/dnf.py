@@ -5,11 +5,12 @@ import functools
 import platform
 import re
 import tempfile
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.upgrader.kinds.packages import edited, locks
+from modules.upgrader.host.files import Files, digest_of
+from modules.upgrader.host.tree import walk
 from modules.upgrader.kinds.packages.commands import Commands, Output
 from modules.upgrader.kinds.packages.model import Installed, Package, choose
 
@@ -134,7 +135,7 @@ class Dnf:
 
     @contextlib.contextmanager
     def locked(self) -> Iterator[None]:
-        locks.wait_until_free(self._lock, self._commands)
+        self._commands.wait_until_free(self._lock)
         yield
 
     @functools.cached_property
@@ -142,7 +143,7 @@ class Dnf:
         return Path(_require_success(self._commands.run("rpm", "--eval", "%{_rpmlock_path}")).strip())
 
     def install(self, files: Sequence[Path]) -> None:
-        with edited.preserve_files(self._cache.with_name("edited"), lambda: self._edited(files)):
+        with preserve_files(self._cache.with_name("edited"), lambda: self._edited(files)):
             self._change(*_UPGRADE, *files)  # dnf or the image's policy has checked the signatures.
 
     def _edited(self, files: Sequence[Path]) -> list[Path]:
@@ -197,3 +198,31 @@ def _require_success(output: Output) -> str:
     lines = [line.strip() for line in output.lines if line.strip() and not line.startswith("(try to add")]
     first = next((number for number, line in enumerate(lines) if line.lower().startswith("error")), -1)
     raise RejectedError(" ".join(lines[first:][:4]) or f"rpm or dnf exited with code {output.code}")
+
+
+@contextlib.contextmanager
+def preserve_files(directory: Path, find: Callable[[], Iterable[Path]]) -> Iterator[None]:
+    """Copy the files into `directory`, and put them back at the end. After a power cut, the earlier copies count.
+
+    rpm replaces the edited configuration files that lack `noreplace`.
+    """
+    files, temporary = Files(), directory.with_name(f".{directory.name}.new")
+    if not directory.exists():
+        files.remove_tree(temporary)
+        files.directory(temporary)
+        for path in find():
+            copy = temporary / path.relative_to("/")
+            files.directory(copy.parent)
+            files.install(path, copy)
+        files.rename(temporary, directory)
+        files.sync(directory.parent)
+    try:
+        yield
+    finally:
+        for copy in (one for one in walk(directory) if one.is_file()):
+            path = "/" / copy.relative_to(directory)
+            if path.is_file() and digest_of(path) != digest_of(copy):
+                files.install(path, Path(f"{path}.rpmnew"))
+                files.install(copy, path)
+        files.sync_all()
+        files.discard_tree(directory)

@@ -1,29 +1,25 @@
 """The steps of an ImagePrePullJob on a host: `Check` and `Pull`. Both are idempotent, and neither needs a target."""
 
-import logging
 from collections import Counter
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-import anyio
 import anyio.to_thread
+from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import CHECK, ImageResult
-from beehive.api.reasons import ReasonCode
 from beehive.api.work import PULL, Pull
-from beehive.environment import Environment
-from beehive.error_boundary import ErrorBoundary
-from beehive.errors import RejectedError, UnavailableError
+from beehive.errors import RejectedError
 from beehive.messages.host import RunStep, StepDone, StepProgress, WatchStep
 from beehive.messages.logins import RegistryLogin
-from beehive.observe import describe
+from modules.upgrader.attempt.kind import ABORTED, Outcome, run_guarded, step_done
 from modules.upgrader.config import Config
-from modules.upgrader.host import checks, resources
-from modules.upgrader.host.checks import CheckFailure, DiskSpace
+from modules.upgrader.host import resources
+from modules.upgrader.host.checks import CheckFailure, DiskSpace, check_disk_space, check_usage
 from modules.upgrader.host.cri import Cri
 from modules.upgrader.kinds.pull import through_hub
 from modules.upgrader.kinds.pull.puller import FAILED, PULLING, Puller
-from modules.upgrader.redaction import describe_error, sanitised
+from modules.upgrader.redaction import sanitised
 from modules.upgrader.staging import endpoint
 from modules.upgrader.staging.logins import LoginStore
 
@@ -46,50 +42,38 @@ class PullStep:
 
     async def run(self) -> StepDone:
         """Run the step and return its result."""
-        task = self._task
-        boundary = ErrorBoundary("a step", Environment(), logging.getLogger(__name__))
-        with boundary.guarding(job=task.job, step=task.step) as guard:
-            try:
-                problem = await (self._check() if task.step == CHECK else self._pull())
-            except (RejectedError, UnavailableError, OSError) as error:
-                problem = describe_error(error)
-        if guard.error:
-            problem = f"internal error {guard.incident}: {describe(guard.error)}"
-        return await self._done(
-            "" if not problem else ReasonCode.CHECK_FAILED if task.step == CHECK else ReasonCode.PULL_FAILED, problem
-        )
+        return await self._done(await run_guarded(self._task, self._check if self._task.step == CHECK else self._pull))
 
     async def stopped(self) -> StepDone:
         """Return the result of a step that the job has cancelled. After a mere restart, a download resumes instead."""
-        return await self._done(ReasonCode.ABORTED, "stopped because the job was cancelled")
+        return await self._done(ABORTED)
 
-    async def _done(self, code: str, reason: str) -> StepDone:
+    async def _done(self, outcome: Outcome) -> StepDone:
         task = self._task
-        if code or task.step == PULL:
+        if not outcome.ok or task.step == PULL:
             self._logins.forget(task.uid, task.attempt)
             await anyio.to_thread.run_sync(through_hub.clean_up, self._config)
-        reason = sanitised(reason)
         images = tuple(
-            ImageResult(image=one.image, status=FAILED, reason=reason) if one.status == PULLING else one
+            ImageResult(image=one.image, status=FAILED, reason=outcome.reason) if one.status == PULLING else one
             for one in self._results()
         )
-        return StepDone(
-            uid=task.uid, attempt=task.attempt, step=task.step, ok=not code, code=code, reason=reason, images=images
-        )
+        return replace(step_done(task, outcome), images=images)
 
-    async def _check(self) -> str:
+    async def _check(self) -> Outcome:
         found = await anyio.to_thread.run_sync(endpoint.find, self._config)
         places = await Cri(found.socket, found.origin).file_systems()
         failure = await anyio.to_thread.run_sync(_check_resources, self._config, self._task.spec.check_items, places)
-        return failure.reason if failure else ""
+        return Outcome(False, failure.code, failure.reason) if failure else Outcome()
 
-    async def _pull(self) -> str:
+    async def _pull(self) -> Outcome:
         found, timeout = await anyio.to_thread.run_sync(endpoint.find, self._config), self._task.spec.timeout_seconds
         self._puller = Puller(self._config, found, self._work, timeout, self._wait, self._report, self._downloaded)
         await self._puller.run()
         results = self._results()
         failed = [one for one in results if one.status == FAILED]
-        return f"{len(failed)} of {len(results)} images failed; {failed[0].image}: {failed[0].reason}" if failed else ""
+        if failed:
+            raise RejectedError(f"{len(failed)} of {len(results)} images failed; {failed[0].image}: {failed[0].reason}")
+        return Outcome()
 
     async def _wait(self) -> Sequence[RegistryLogin]:
         """Return the job's logins. A restarted agent has none until the cloud has sent them again."""
@@ -112,7 +96,7 @@ class PullStep:
 
 def _check_resources(config: Config, items: Sequence[str], places: Sequence[Path]) -> CheckFailure | None:
     """Check the load, and the space on the runtime's image file systems."""
-    failure = checks.check_usage(items, {str(place): place for place in places}, config.limits)
+    failure = check_usage(items, {str(place): place for place in places}, config.limits)
     needs = {"reserve": config.limits.reserve_bytes}
     spaces = [DiskSpace(str(place), resources.disk_free(place), needs) for place in places]
-    return failure or checks.check_disk_space(spaces)
+    return failure or check_disk_space(spaces)

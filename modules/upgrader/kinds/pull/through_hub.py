@@ -13,8 +13,8 @@ from msgspec.structs import replace
 from beehive.errors import RejectedError
 from modules.oci.reference import PodImage
 from modules.upgrader.config import Config
-from modules.upgrader.host import checks, resources
-from modules.upgrader.host.checks import DiskSpace
+from modules.upgrader.host import resources
+from modules.upgrader.host.checks import DiskSpace, require_disk_space
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.service import COMMAND_ENVIRONMENT
 from modules.upgrader.redaction import with_last_log_line
@@ -80,4 +80,4 @@ def _prepare(config: Config, unpacked_in: Path, size: int) -> None:
         DiskSpace(str(work), resources.disk_free(work), own),
         DiskSpace(str(unpacked_in), resources.disk_free(unpacked_in), {"image": 3 * size, "reserve": reserve}),
     ]
-    checks.require_disk_space(spaces)
+    require_disk_space(spaces)

@@ -9,7 +9,6 @@ from beehive.api.work import Reboot
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt import inspection
 from modules.upgrader.attempt.kind import Kind, Outcome, Step
-from modules.upgrader.attempt.result import HOOK_FAILED, REBOOT_FAILED
 from modules.upgrader.attempt.runner import KeadmRunner
 from modules.upgrader.host import reboots
 from modules.upgrader.host.checks import CheckFailure
@@ -45,7 +44,11 @@ async def _check(step: Step) -> Outcome:
 
 async def _reboot(step: Step) -> Outcome:
     outcome = await KeadmRunner(step, _resume, is_untouched=lambda *_: True).upgrade(_request_reboot)
-    return outcome if outcome.ok or outcome.code == HOOK_FAILED else replace(outcome, code=REBOOT_FAILED)
+    return (
+        outcome
+        if outcome.ok or outcome.code == ReasonCode.HOOK_FAILED
+        else replace(outcome, code=ReasonCode.REBOOT_FAILED)
+    )
 
 
 def _request_reboot(keadm: KeadmRunner) -> AttemptResult | None:

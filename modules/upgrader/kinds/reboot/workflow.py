@@ -1,6 +1,5 @@
 """keadm's side of a NodeRebootJob: the hooks of all targets, the reboot, and the check that the targets are back."""
 
-import contextlib
 import functools
 import time
 from collections.abc import Callable
@@ -9,13 +8,13 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.api.limits import MAX_LOG_LINES
-from beehive.errors import RejectedError, UnavailableError
+from beehive.api.reasons import ReasonCode
+from beehive.errors import RejectedError
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.deferral import DeferredError
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.hooks import AFTER_ROLLBACK, AFTER_START, BEFORE_STOP, HookError, HookRunner
 from modules.upgrader.attempt.phases import MAX_INTERRUPTIONS, Phase
-from modules.upgrader.attempt.result import HOOK_FAILED, REBOOT_FAILED
 from modules.upgrader.host import reboots
 from modules.upgrader.host.host import Host
 from modules.upgrader.redaction import describe_error, log_excerpt, sanitised
@@ -52,7 +51,7 @@ class RebootWorkflow(Part):
         if error is None:
             self.record = replace(self.record, phase=Phase.START if self.record.phase is Phase.PREPARE else Phase.DONE)
             return
-        self._code, self._reason = REBOOT_FAILED, describe_error(error)
+        self._code, self._reason = ReasonCode.REBOOT_FAILED, describe_error(error)
         try:
             if self.record.reboot_from in ("", self.host.boot()):
                 self._stay_up(error)
@@ -104,7 +103,7 @@ class RebootWorkflow(Part):
             if error.deferral:
                 self.files.remove(self.layout.record(self.attempt.key))
                 raise DeferredError(error.deferral) from error
-            self._code, self._reason = HOOK_FAILED, f"{error.reason}; the host was not rebooted"
+            self._code, self._reason = ReasonCode.HOOK_FAILED, f"{error.reason}; the host was not rebooted"
 
     @functools.cached_property
     def _targets(self) -> dict[str, Host]:
@@ -123,9 +122,8 @@ class RebootWorkflow(Part):
             deadline = time.monotonic() + config.start_timeout + config.probing.timeout + config.soak
             while not host.is_healthy():
                 if time.monotonic() > deadline:
-                    with contextlib.suppress(UnavailableError):
-                        log = log_excerpt(host.services.log_tail(host.service, MAX_LOG_LINES))
-                        self.record = replace(self.record, log=log)
+                    log = log_excerpt(host.log_tail(host.service, MAX_LOG_LINES))
+                    self.record = replace(self.record, log=log)
                     raise RejectedError(f"{name} was healthy before the reboot and is not now")
                 time.sleep(_POLL)
         for host in self._targets.values():

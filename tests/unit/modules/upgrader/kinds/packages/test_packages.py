@@ -13,7 +13,7 @@ from modules.upgrader.config import Config, NamedTarget, Target, from_json, to_j
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.ownership import owner_of
-from modules.upgrader.kinds.packages import edited, target
+from modules.upgrader.kinds.packages import dnf, target
 from modules.upgrader.kinds.packages.model import Package, choose, is_of_version
 from modules.upgrader.kinds.packages.store import Store, Transaction
 
@@ -103,7 +103,7 @@ def test_edited_file_is_put_back_after_a_failed_run(tmp_path):
     path.write_text("edited")
 
     def run():
-        with edited.preserve_files(tmp_path / "edited", lambda: [path]):
+        with dnf.preserve_files(tmp_path / "edited", lambda: [path]):
             path.write_text("default")
             raise RejectedError("rpm failed")
 
