@@ -139,6 +139,7 @@ def test_repeated_cuts_end_in_a_rollback(place: Path) -> None:
 def test_recorder_covers_every_file_operation() -> None:
     """No cut would be tried for an operation that the recorder does not override."""
     composed = {"directory", "replace", "replace_with", "discard", "beside", "install", "build"}
+    composed |= {"replace_tree", "discard_tree"}
     steps = {name for kind in Files.__mro__[:-1] for name in vars(kind) if not name.startswith("_")} - composed
     assert steps == {name for name in vars(RecordingFiles) if not name.startswith("_")} & steps
 
