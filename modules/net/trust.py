@@ -48,15 +48,24 @@ def ignore_validity_period(context: ssl.SSLContext) -> None:
 def load_system_cas(context: ssl.SSLContext, environment: Mapping[str, str] = os.environ) -> None:
     """Trust the first of `BUNDLES` that exists, and `DIRECTORIES`. `SSL_CERT_FILE` and `SSL_CERT_DIR` replace them."""
     bundle, directories = environment.get("SSL_CERT_FILE"), environment.get("SSL_CERT_DIR")
+    loaded: set[bytes] = set()
+
+    def load(path: Path) -> None:
+        """Parse a file, which is slow, unless it has nothing new. A directory often repeats the bundle three times."""
+        certificates = {one.strip() for one in path.read_bytes().split(b"-----END CERTIFICATE-----")}
+        if not certificates <= loaded:
+            context.load_verify_locations(path)
+            loaded.update(certificates)
+
     for file in (bundle,) if bundle else BUNDLES:
         with contextlib.suppress(OSError):
-            context.load_verify_locations(file)
+            load(Path(file))
             break
     for directory in directories.split(":") if directories else DIRECTORIES:
         # The distribution's tools link the bundle's certificates here. Regular files are the administrator's additions.
         for path in Path(directory).glob("*"):
             if directories or not (path.is_symlink() or str(path) in BUNDLES):
                 with contextlib.suppress(OSError):
-                    context.load_verify_locations(path)
+                    load(path)
         if Path(directory).is_dir():
             context.load_verify_locations(capath=directory)
