@@ -3871,7 +3871,7 @@ spec:
                     default: false
                   check:
                     description: The name of the check that failed, with the reason
-                      CheckFailed. Releases before 0.4.0 do not set it.
+                      CheckFailed. Older releases do not set it.
                     type: string
                 required:
                 - stage

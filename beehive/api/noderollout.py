@@ -176,7 +176,7 @@ class Failure(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=T
     undone: bool = False
     """Whether an undo asked for that. It also returns the nodes of the abandoned revisions."""
     check: str = ""
-    """The name of the check that failed, with the reason CheckFailed. Releases before 0.4.0 do not set it."""
+    """The name of the check that failed, with the reason CheckFailed. Older releases do not set it."""
 
 
 class Revision(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
