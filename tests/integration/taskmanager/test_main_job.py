@@ -44,7 +44,8 @@ def test_nothing_runs_twice_when_cloud_and_agent_are_killed(fleet: Fleet) -> Non
     first = fleet.add_host("edge-1", schema=8)
     second = fleet.add_host("edge-2", schema=8)
     fleet.apply_job("south", nodeNames=["edge-1", "edge-2"], concurrency=1)
-    fleet.wait_for_action("south", "edge-1", "Check")
+    journal = first.directory / "var/lib/beehive/journal/taskmanager/attempt.json"
+    wait_until(lambda: '"builds"' in journal.read_text(), 60, "edge-1 gets the job's build, which it waits for")
     assert fleet.cloud.process is not None
     fleet.cloud.process.kill()
     assert first.agent is not None
