@@ -16,7 +16,6 @@ from beehive.errors import ConfigError, Problem
 from beehive.messages.host import ConfirmationResult
 from beehive.module import Endpoint
 
-NOTHING_TO_CONFIRM = "there are no valid upgrade tasks to execute"
 _PATH = re.compile(r"/api/v1/[A-Za-z0-9-]{1,64}/confirm-upgrade")
 _MAX_HEADER_BYTES = 8 * 1024
 _REQUEST_TIMEOUT = 10.0
