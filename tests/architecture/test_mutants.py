@@ -89,6 +89,7 @@ ONCE = "import os, time\ndef test_busy():\n    if not os.path.exists('ran'):\n  
     ],
     ids=["slow once", "fails once", "hangs", "always fails"],
 )
+@pytest.mark.exhaustive
 def test_failure_counts_only_if_the_mutation_causes_it(project, monkeypatch, tests, mutant, result):
     monkeypatch.setattr(mutants, "HANG", 2.0)
     (project / "test_one.py").write_text(tests)

@@ -21,6 +21,7 @@ def is_told(field: RolloutEnvironment) -> bool:
     return b"beehive crd | kubectl apply" in field.server.request("GET", EVENTS).body
 
 
+@pytest.mark.exhaustive
 def test_job_reports_kubeedge_crd_and_continues_with_beehive_crd(own_apiserver: ApiServer, tmp_path: Path) -> None:
     """The API server would silently drop the fields that KubeEdge's CRD lacks, and respond with 200."""
     field = RolloutEnvironment(own_apiserver, tmp_path, NODES)

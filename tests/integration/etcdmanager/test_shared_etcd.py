@@ -71,6 +71,7 @@ def assert_job_starts_nothing(servers, why):
     assert [servers.hosts[one].starts() for one in NAMES] == starts
 
 
+@pytest.mark.exhaustive
 def test_etcd_nodes_wait_if_nothing_probes(servers):
     with_third_server_dead(servers, "nothing-probes")
     assert_job_starts_nothing(servers, "it is not known whether etcd needs it for its quorum (no process probes")

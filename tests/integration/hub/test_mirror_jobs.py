@@ -5,6 +5,8 @@ import os
 import re
 import shutil
 
+import pytest
+
 from modules.demo.children import http_get, wait_until
 from modules.demo.cloud import reserved_port
 from tests.support.fleet import NEW, OLD, REPOSITORY, assert_runs
@@ -26,6 +28,7 @@ def downloaded(host):
     return sum(path.stat().st_size for path in host.directory.glob("var/lib/beehive/upgrader/downloads/*/*"))
 
 
+@pytest.mark.exhaustive
 def test_download_resumes_at_a_new_leader_and_a_refused_image_comes_from_the_registry(fleet, standin, tmp_path):
     """The first image's registry does not exist: the hub has it in a layout, and looks up its digest there."""
     registry, layout, padding = fleet.registry, tmp_path / "layout", 8 << 20

@@ -57,6 +57,7 @@ def node(server: ApiServer, name: str, version: str) -> None:
     server.kubectl("patch", "node", name, "--subresource=status", "--type=merge", "-p", json.dumps({"status": status}))
 
 
+@pytest.mark.exhaustive
 def test_job_commands_from_plan_to_completion(person: Person) -> None:
     server = person.server
     node(server, "west-1", "v1.22.0")

@@ -186,6 +186,7 @@ def test_reinstall_changes_nothing_and_keeps_settings(host: Root) -> None:
     }
 
 
+@pytest.mark.exhaustive
 def test_new_version_replaces_old_and_keeps_it(host: Root) -> None:
     installed(host)
     for version in ("9.9.8", "9.9.9"):
@@ -307,6 +308,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
         yield cluster
 
 
+@pytest.mark.exhaustive
 def test_token_can_be_passed_on_command_line(host: Root, cluster: Cluster) -> None:
     token, url = cluster.cloud.join_token(), f"https://127.0.0.1:{cluster.cloud.https_port}"
     done = host.run("/root/beehive/install.sh", "--cloud", url, "--token", token, "--node", "edge-8")
@@ -332,6 +334,7 @@ def test_install_joins_only_once(host: Root, cluster: Cluster) -> None:
     assert token not in "".join(settings)
 
 
+@pytest.mark.exhaustive
 def test_failed_cloud_address_is_not_saved_and_hub_mismatch_is_reported(host: Root, cluster: Cluster) -> None:
     settings, port = host.written / "etc/beehive/edge.yaml", cluster.cloud.https_port
     words = ("--token", cluster.cloud.join_token(), "--node", "edge-7")
@@ -349,6 +352,7 @@ def test_failed_cloud_address_is_not_saved_and_hub_mismatch_is_reported(host: Ro
     assert settings.read_text() == before
 
 
+@pytest.mark.exhaustive
 def test_frozen_demo_runs_without_python(host: Root) -> None:
     """One executable runs the API server, the cloud, five agents, their supervisors and keadm, through a power cut."""
     installed(host)

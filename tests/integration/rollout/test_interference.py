@@ -142,6 +142,7 @@ def test_canary_that_is_rolled_back_in_its_soak_does_not_pass(site):
     assert "0 (1 rolled back)" in site.beehive("job", "list")
 
 
+@pytest.mark.exhaustive
 def test_undo_outlasts_edits_the_job_clean_up_and_a_restore(site):
     site.create(APPROVED)
     site.wait(phase="AwaitingApproval")
@@ -215,6 +216,7 @@ def test_nodes_that_are_rolled_back_or_held_stay_back(site):
     assert "2 of 3 updated, 1 changed by hand" in site.run("describe", site.name)
 
 
+@pytest.mark.exhaustive
 def test_failed_job_of_a_rollout_is_not_retried(site):
     site.fleet.push(NEW, Variant.CRASHING)
     site.create(CANARY)
@@ -233,6 +235,7 @@ def test_failed_job_of_a_rollout_is_not_retried(site):
     site.wait(phase="Completed", done="3/3")
 
 
+@pytest.mark.exhaustive
 def test_cordoned_node_keeps_its_neighbour_up_and_a_moved_tag_changes_no_build(site, standin, tmp_path):
     site.server.kubectl("cordon", NAMES[1])
     site.create(APPROVED, template={"disruptionBudget": {"groupBy": ["site"]}})

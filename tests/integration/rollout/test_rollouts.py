@@ -96,6 +96,7 @@ async def test_only_a_complete_empty_answer_of_a_real_prometheus_passes(tmp_path
                 await prometheus_client.query(PrometheusSettings(url=url, timeout=60), query)
 
 
+@pytest.mark.exhaustive
 def test_version_edit_in_mid_rollout_a_crash_and_a_late_joiner(own_apiserver, tmp_path):
     """The hosts are scripted. The test plays their kubelets, so a node stays in flight until it shows its version."""
     server, operator, (canary, *others, late) = own_apiserver, Operator(own_apiserver), names(5)

@@ -5,12 +5,15 @@ import json
 import shutil
 import subprocess
 
+import pytest
+
 from modules.demo.children import http_get, wait_until
 from tests.support.fleet import NEW, OLD, REPOSITORY, assert_runs
 from tests.support.servers.images import installation_package
 from tests.support.servers.standins import Variant
 
 
+@pytest.mark.exhaustive
 def test_journal_lost_during_the_soak_does_not_hide_the_rollback(fleet, standin):
     fleet.registry.push(REPOSITORY, NEW, installation_package(standin(NEW, Variant.DYING, lives="8s")))
     host = fleet.add_host("edge-1", schema=8, online=False)

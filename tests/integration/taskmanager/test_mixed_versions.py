@@ -95,6 +95,7 @@ def assert_cannot_roll_back(fleet, new):
 
 
 @with_releases(*RELEASES)
+@pytest.mark.exhaustive
 def test_the_released_agent_joins_a_separate_hub_and_is_upgraded_after_the_controller_restarts(fleet, released):
     fleet.offer(NEW)
     fleet.update_crd(TODAY)
@@ -108,6 +109,7 @@ def test_the_released_agent_joins_a_separate_hub_and_is_upgraded_after_the_contr
 
 
 @with_releases(*LATER)
+@pytest.mark.exhaustive
 def test_a_rollout_continues_when_its_cloud_is_upgraded_and_rolled_back(fleet, released):
     def awaits(stage):
         return fleet.wait_for_rollout("north", lambda now: (now["phase"], now["stage"]) == ("AwaitingApproval", stage))

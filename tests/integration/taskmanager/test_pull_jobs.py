@@ -14,6 +14,7 @@ from tests.support.upgrader.pulls import hosts_file, runtime
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="containerd's CRI needs root")
 
 
+@pytest.mark.exhaustive
 def test_secret_is_refused_until_it_is_labelled_and_a_restarted_agent_gets_it_again(
     fleet, secure_registry, tmp_path_factory
 ):

@@ -25,6 +25,7 @@ def lease_lookups(fleet):
     return fleet.server.requests_total(verb="GET", resource="leases", code="404")
 
 
+@pytest.mark.exhaustive
 def test_unhealthy_node_is_rolled_back_and_stops_the_job(fleet):
     """The release starts but never serves. Afterwards the same host shows a healthy upgrade and a deleted job."""
     fleet.push(NEW)
