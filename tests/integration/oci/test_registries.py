@@ -9,6 +9,7 @@ import subprocess
 import pytest
 
 from beehive.errors import RejectedError
+from modules.digests.config import Config as DigestsConfig
 from modules.digests.registry import fetch_manifest
 from modules.upgrader.config import Config, Images
 from modules.upgrader.staging import stager
@@ -88,7 +89,8 @@ async def test_login_succeeds_where_skopeo_does(private, tmp_path, style, auths,
         return
     assert (await ours).manifest_digest == digest
     if not auths:
-        in_the_cloud = await fetch_manifest(registry.address, REPOSITORY, VERSION, "", str(registry.ca_file), 30)
+        lookups = DigestsConfig(ca_file=str(registry.ca_file), timeout=30)
+        in_the_cloud = await fetch_manifest(registry.address, REPOSITORY, VERSION, "", lookups)
         assert in_the_cloud.body == theirs.stdout
 
 
