@@ -1,7 +1,8 @@
 """The measured time of each test function, by which `make check` chooses its tests and `make test-all` its shards.
 
 `make durations` runs this module, which updates `tests/durations.json` from the logs of the last runs. As a pytest
-plugin, it marks the slow tests `long`. A test that has not been measured counts as quick.
+plugin, it marks the slow tests `long`, except for the quickest test of each directory.
+A test that has not been measured counts as quick.
 """
 
 import json
@@ -52,9 +53,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Iterator[None]:
     slow = load()
-    for item in items:
-        if function_of(item.nodeid) in slow:
+    packages = set()
+    for item in sorted(items, key=lambda item: slow.get(function_of(item.nodeid), 0)):
+        if function_of(item.nodeid) in slow and item.path.parent in packages:
             item.add_marker(pytest.mark.long)
+        elif not item.get_closest_marker("exhaustive"):
+            packages.add(item.path.parent)
     yield  # pytest deselects by the markers here.
     if config.getoption("--longest-first"):
         files = defaultdict(float)
