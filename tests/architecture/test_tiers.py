@@ -263,3 +263,8 @@ def test_durations_follow_the_last_passes():
     known = {quick: 9.0, failed: 4.0, "tests/gone.py::test_it": 9.0}
     logged = [(f"{slow}[a]", "passed", 1), (f"{slow}[b]", "passed", 3), (quick, "passed", 0), (failed, "failed", 300)]
     assert durations.merge(known, (progress.Entry(*one) for one in logged)) == {slow: 2.0, failed: 4.0}
+
+
+def test_this_projects_files_can_be_timed_for_shards(monkeypatch):
+    monkeypatch.chdir(TOP)
+    assert shards.seconds_by_file(["tests/scenarios"])["tests/scenarios/test_scenarios.py"] > 0

@@ -23,7 +23,13 @@ from tests.support import durations, progress
 
 LIMIT = 40 * 60
 """The seconds that a shard should take at most."""
-_UNMEASURED = {"tests/e2e/kubeadm/": 700, "tests/e2e/": 150, "tests/integration/": 20, "": 5}
+_UNMEASURED = {
+    "tests/e2e/kubeadm/test_three": 1050,
+    "tests/e2e/kubeadm/": 240,
+    "tests/e2e/": 150,
+    "tests/integration/": 20,
+    "": 5,
+}
 """The seconds that are assumed for an exhaustive test until it has been measured, by the start of its path."""
 _OUTPUT = "TESTS_SECONDS_FILE"
 
@@ -46,7 +52,8 @@ def parse(text: str) -> Shard:
 def seconds_by_file(directories: Sequence[str]) -> dict[str, float]:
     """Collect the tests in these directories, and return how long each file is expected to take in one process."""
     with tempfile.NamedTemporaryFile("r") as output:
-        command = [sys.executable, "-m", "pytest", "--collect-only", "-qq", "-p", __name__, *directories]
+        plugins = ("-p", durations.__name__, "-p", __name__)  # pytest must be the first to import a plugin.
+        command = [sys.executable, "-m", "pytest", "--collect-only", "-qq", *plugins, *directories]
         environment = os.environ | {_OUTPUT: output.name}
         done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
         if done.returncode:
