@@ -69,7 +69,7 @@ def _opened(command: Sequence[str], package: Path, limit: int, timeout: float) -
     with child:
         assert child.stdout
         timer.start()
-        stream = Measured(unpacked(child.stdout.read), limit, str(package), lambda: None)
+        stream = Measured(unpacked(child.stdout.read, padded=True), limit, str(package), lambda: None)
         try:
             yield TarReader(stream.read)
             stream.drain()

@@ -51,14 +51,14 @@ CHECKPOINT_INTERVAL: Final = 4096
 """Reads of up to this many bytes skip the cancellation check."""
 
 
-def unpacked(read: Read) -> Read:
-    """Return a reader of the decompressed stream."""
+def unpacked(read: Read, *, padded: bool = False) -> Read:
+    """Return a reader of the decompressed stream. With `padded`, zeros may follow gzip data, as from rpm2archive."""
     head = read(CHUNK)
     while 0 < len(head) < len(_ZSTD) and (more := read(CHUNK)):
         head += more
     rest = _Pushback(head, read)
     if head.startswith(_GZIP):
-        return _Gzip(rest).read
+        return _Gzip(rest, padded).read
     if head.startswith(_ZSTD) or (head[1:4] == _ZSTD_SKIPPABLE and head[0] & 0xF0 == 0x50):
         return _zstd(rest)
     return rest.read
@@ -81,8 +81,8 @@ class _Pushback:
 class _Gzip:
     """A reader of one or more concatenated gzip members, as parallel compressors and eStargz write them."""
 
-    def __init__(self, source: _Pushback) -> None:
-        self._source = source
+    def __init__(self, source: _Pushback, padded: bool) -> None:
+        self._source, self._padded = source, padded
         self._member = zlib.decompressobj(wbits=31)
         self._pending = b""
 
@@ -90,7 +90,7 @@ class _Gzip:
         while True:
             data = self._pending or self._source.read()
             if self._member.eof:
-                if not data:
+                if not data or (self._padded and not any(data)):
                     return b""
                 self._member = zlib.decompressobj(wbits=31)
             elif not data:

@@ -53,3 +53,11 @@ def test_programs_are_extracted_up_to_a_limit(tmp_path, monkeypatch):
     monkeypatch.setattr(archive, "_MAX_CONTENT", 100_000)
     with pytest.raises(RejectedError, match="more than the 100,000 bytes"):
         archive.extract_programs(file, ("kubelet",), out)
+
+
+def test_zeros_after_the_compressed_archive_are_no_damage(tmp_path, monkeypatch):
+    """rpm2archive fills its last block so. tests/e2e/hosts/test_kubeadm_packages.py runs the real one."""
+    padding = "dpkg-deb --fsys-tarfile /dev/stdin | gzip; head -c 10000 /dev/zero"
+    monkeypatch.setitem(archive._TO_TAR, ".deb", ("sh", "-c", padding))
+    archive.extract_programs(deb(tmp_path, {"usr/bin/kubelet": b"x"}), ("kubelet",), tmp_path)
+    assert (tmp_path / "kubelet").read_bytes() == b"x"
