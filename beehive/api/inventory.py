@@ -77,6 +77,8 @@ class Inventory(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults
     """Whether the host's package manager says that a reboot is required."""
     allows_reboot: bool = False
     """Whether the host's settings let a NodeRebootJob reboot it."""
+    reboot_unknown: bool = False
+    """Whether the host has failed to find out if a reboot is pending."""
 
     def target(self, name: str | None) -> TargetInfo | None:
         """Return the target with this name, or the default target if `name` is None or empty."""

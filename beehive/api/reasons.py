@@ -104,7 +104,8 @@ class ReasonCode(StrEnum):
     DEFERRED = (
         "Deferred",
         PENDING,
-        "A beforeStop hook on the host exited with 75, which means not now. The message is its last line.",
+        "A beforeStop hook on the host exited with 75, which means not now, or an inhibitor or a package manager is in "
+        "the way of a reboot. The message is the hook's last line, or names the program.",
         "No action is needed. The node has no slot and no cordon, and is asked again.",
     )
     PULL_FAILED = (

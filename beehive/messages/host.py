@@ -81,7 +81,7 @@ class StepDone(Event, frozen=True, kw_only=True, gc=False, tag="host.step-done")
     """The settings that a ConfigUpdateJob changes on this host, with their secrets masked."""
     wait_seconds: float = 0.0
     """After a successful `Check`, for how long the change may keep the host silent beyond the job's timeout, such as
-    for a reboot. With the code `Busy`, a hook has deferred the task, and the cloud starts it again after this time.
+    for a reboot. With the code `Busy`, the host has deferred the task, and the cloud starts it again after this time.
     """
 
 
@@ -165,6 +165,7 @@ class HostDescribed(Event, frozen=True, kw_only=True, gc=False, tag="host.host-d
     kernel: str = ""
     reboot_pending: bool = False
     allows_reboot: bool = False
+    reboot_unknown: bool = False
 
 
 class Waiting(Struct, frozen=True, kw_only=True, gc=False):

@@ -20,7 +20,15 @@ TARGETS_FEATURE = "targets"
 """The feature of an agent that understands `TaskSpec.target` and reports an inventory."""
 PREFETCH_FEATURE = "prefetch"
 """The feature of an agent that understands `PrefetchTask`."""
-FEATURES = (ROLLBACK_FEATURE, TARGETS_FEATURE, PREFETCH_FEATURE, *(one.feature for one in OPTIONAL_KINDS))
+REBOOT_QUERY_FEATURE = "reboot-query"
+"""The feature of an agent that answers the `PrefetchTask` of a reboot with whether it needs one."""
+FEATURES = (
+    ROLLBACK_FEATURE,
+    TARGETS_FEATURE,
+    PREFETCH_FEATURE,
+    *(one.feature for one in OPTIONAL_KINDS),
+    REBOOT_QUERY_FEATURE,
+)
 """The features that this release's agent and hub announce to each other when they connect."""
 MIRROR_FEATURE = "mirror"
 """The feature that a hub also announces while it serves images on its HTTPS port."""
@@ -177,7 +185,7 @@ class TaskReport(Command, frozen=True, kw_only=True, gc=False, tag="tasks.task-r
     """The version that is running now, as far as it is known."""
     wait_seconds: float = 0.0
     """With `WaitingConfirmation`, how long the node will wait for the host administrator. With `Busy`, for how long
-    a hook has deferred the task. Otherwise for how long it may stay silent beyond the timeout, such as for a reboot.
+    the host has deferred the task. Otherwise for how long it may stay silent beyond the timeout, such as for a reboot.
     """
     log: tuple[str, ...] | UnsetType = UNSET
     """In the final report of a failed upgrade, the program's last log lines. Other reports omit the field."""
@@ -228,6 +236,8 @@ class PrefetchReport(Command, frozen=True, kw_only=True, gc=False, tag="tasks.pr
     """Why the prefetch failed."""
     attempt: int = 0
     """Always 0, as in `PrefetchTask`."""
+    code: str | UnsetType = UNSET
+    """For a reboot, the reason code with which its check has ended."""
 
 
 Upstream: TypeAlias = TaskReport | LeaseRequest | PrefetchReport

@@ -32,6 +32,7 @@ def inventory_of(host: HostDescribed, config: Config) -> Inventory:
         default_target=host.default_target,
         kernel=host.kernel,
         reboot_pending=host.reboot_pending,
+        reboot_unknown=host.reboot_unknown,
         allows_reboot=host.allows_reboot,
         trusted_cas=tuple(dict.fromkeys(digest for path in trusted for digest in _digests(path)))[:16],
         certificate_ends=rfc3339(ends) if ends else "",

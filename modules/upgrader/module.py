@@ -225,7 +225,7 @@ class Upgrader:
             host = known
         else:
             host = await anyio.to_thread.run_sync(hosts.of_attempt, spec.target, task.uid, task.attempt)
-        return StepRunner(Step(host, task, endpoint.publish, self._environment.now, self._downloaded))
+        return StepRunner(Step(host, task, endpoint.publish, self._environment.now, self._downloaded), hosts.installed)
 
     def _stop(self, stop: StopStep) -> None:
         current = self._task

@@ -43,6 +43,7 @@ def inventory_in(message: Other) -> Inventory:
         certificate_ends=_text(found.certificate_ends),
         kernel=_text(found.kernel),
         reboot_pending=found.reboot_pending,
+        reboot_unknown=found.reboot_unknown,
         allows_reboot=found.allows_reboot,
     )
 

@@ -13,7 +13,7 @@ from beehive.api.inventory import AGENT_TARGET, target_of
 from beehive.api.kubeadm import NO_WAY_BACK, drain_of, upgrades_control_plane
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, SKIPPED, JobStatus, NodeUpgradeJob
-from beehive.api.work import work_of
+from beehive.api.work import Reboot, work_of
 from beehive.environment import rfc3339
 from beehive.text import some
 from modules.taskmanager.cloud.plan.disruption import within_disruption_budget
@@ -81,6 +81,8 @@ def rule_remarks(job: NodeUpgradeJob, status: JobStatus, nodes: Mapping[str, Nod
         result.append(f"At most {budget.max_unavailable:,} {group} may be unavailable, counting NotReady Nodes.")
     if spec.drain and spec.target != AGENT_TARGET:
         result.append("Each node is drained first.")
+    if work_of(spec) == Reboot(if_required=True):
+        result.append("Each host decides at its turn, and is skipped if no reboot is pending then.")
     started = [nodes[entry.node_name] for entry in entries_of(status) if entry.phase in (IN_PROGRESS, PENDING)]
     targets = [] if work_of(spec) else [target_of(node, spec.target) for node in started]
     if count := sum(1 for target in targets if target and target.reboots):

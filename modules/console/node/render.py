@@ -117,7 +117,8 @@ def _connection(one: NodeSummary, now: float) -> str:
 
 
 def _readiness(one: NodeSummary) -> str:
-    return ("yes" if one.ready else "no") + ", cordoned" * one.cordoned + ", reboot pending" * one.reboot_pending
+    reboot = ", reboot pending" * one.reboot_pending + ", reboot unknown" * one.reboot_unknown
+    return ("yes" if one.ready else "no") + ", cordoned" * one.cordoned + reboot
 
 
 def _expiry(one: NodeSummary, now: float) -> str:

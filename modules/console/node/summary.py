@@ -54,6 +54,7 @@ class NodeSummary(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
     """Why the node is held, which may be empty, or None if it is not."""
     kernel: str = ""
     reboot_pending: bool = False
+    reboot_unknown: bool = False
 
 
 def entries_by_node(jobs: Iterable[NodeUpgradeJob], names: Container[str] | None = None) -> dict[str, list[JobEntry]]:
@@ -100,5 +101,6 @@ def summary(node: Node, entries: Mapping[str, list[JobEntry]]) -> NodeSummary:
         last_result=max(finished, key=lambda one: one.since, default=None),
         kernel=one_line(inventory.kernel),
         reboot_pending=inventory.reboot_pending,
+        reboot_unknown=inventory.reboot_unknown,
         hold=None if (reason := hold_of(node)) is None else one_line(reason),
     )

@@ -76,7 +76,8 @@ export function agentBadge(node) {
 
 function row(node) {
   const entry = (one) => one ? [badge(one.phase), h("small", {}, entryLink(one.job, node.name))] : "–";
-  const notes = [node.cordoned && "cordoned", node.hold !== null && "held", node.rebootPending && "reboot pending"].filter(Boolean);
+  const notes = [node.cordoned && "cordoned", node.hold !== null && "held", node.rebootPending && "reboot pending",
+    node.rebootUnknown && "reboot unknown"].filter(Boolean);
   return [
     h("b", {}, link("nodes", node.name)),
     agentBadge(node),

@@ -40,7 +40,8 @@ function drawFacts(one, labels) {
       one.hold !== null && fact("Held", one.hold || "no reason was given"),
       one.cordoned && fact("Scheduling", "cordoned"),
       fact("Platform", [one.os, one.architecture].filter(Boolean).join(", ") || "–"),
-      one.kernel && fact("Kernel", one.kernel, " ", one.rebootPending && badge("Unknown", "Reboot pending")),
+      one.kernel && fact("Kernel", one.kernel, " ", one.rebootPending && badge("Unknown", "Reboot pending"),
+        one.rebootUnknown && badge("Unknown", "Reboot unknown")),
       fact("Certificate ends", time(one.certificateEnds)))),
     card("Labels", h("p", { class: "legend" }, labels.map(([key, value]) => filter(value ? `${key}=${value}` : key)))),
   ];

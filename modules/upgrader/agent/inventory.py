@@ -1,6 +1,7 @@
 """Describes this host and its targets for the cloud's inventory."""
 
 import contextlib
+import logging
 import math
 import platform
 import time
@@ -8,6 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from beehive.api.inventory import TargetInfo
+from beehive.errors import UnavailableError
 from beehive.messages.host import HostDescribed
 from modules.upgrader import presets
 from modules.upgrader.attempt.hosts import Hosts
@@ -21,8 +23,8 @@ from modules.upgrader.versions.provenance import find_installation, find_withdra
 from modules.upgrader.versions.prune import list_versions
 
 _RETRY_DELAY = 300.0
-"""Seconds after which a program that reported no version is asked again, although nothing has changed."""
-_PACKAGE_DATABASES = ("/var/lib/rpm/rpmdb.sqlite", "/var/lib/rpm/Packages")
+"""Seconds after which a program that gave no answer is asked again, although nothing has changed."""
+_REBOOT_CAUSES = (reboots.FLAG, *reboots.RPM_DATABASES)
 
 
 class _Known(NamedTuple):
@@ -41,11 +43,14 @@ class Describer:
         self._hosts = hosts
         self._known: dict[str, _Known] = {}
         self._owners: dict[str, tuple[object, str]] = {}
-        self._reboot: tuple[object, bool] = None, False
+        self._reboot_pending: bool | None = None
+        self._reboot_signature: object = None
+        self._reboot_retry_at = math.inf
 
     def describe(self) -> HostDescribed:
         """Return the current description. Blocks."""
         installed, default = self._hosts.installed(), self._hosts.targets.default
+        reboot_pending = self._is_reboot_pending()
         return HostDescribed(
             architecture=host_architecture(),
             os=_distribution(),
@@ -54,17 +59,23 @@ class Describer:
             ),
             default_target=default if default in installed else "",
             kernel=platform.release(),
-            reboot_pending=self._is_reboot_pending(),
+            reboot_pending=bool(reboot_pending),
+            reboot_unknown=reboot_pending is None,
             allows_reboot=self._hosts.config.allow_reboot,
         )
 
-    def _is_reboot_pending(self) -> bool:
-        """`needs-restarting` takes seconds, so the question is asked again only after the packages have changed."""
+    def _is_reboot_pending(self) -> bool | None:
+        """Return None if that is unknown. Asking takes seconds, so an answer lasts until the packages have changed."""
         layout = self._hosts.layout
-        signature = [_changed_at(layout.below(path)) for path in (reboots.FLAG, *_PACKAGE_DATABASES)]
-        if signature != self._reboot[0]:
-            self._reboot = signature, reboots.is_pending(layout)
-        return self._reboot[1]
+        signature = [_changed_at(layout.below(path)) for path in _REBOOT_CAUSES]
+        if signature != self._reboot_signature or time.monotonic() >= self._reboot_retry_at:
+            self._reboot_signature, self._reboot_retry_at = signature, math.inf
+            try:
+                self._reboot_pending = reboots.is_pending(self._hosts.any())
+            except UnavailableError as error:
+                logging.getLogger(__name__).warning("%s", error.reason)
+                self._reboot_pending, self._reboot_retry_at = None, time.monotonic() + _RETRY_DELAY
+        return self._reboot_pending
 
     def _owner(self, name: str, host: Host) -> str:
         """The package managers are asked again only after the program's file has changed."""

@@ -1,4 +1,7 @@
-"""Download and check a job's image before the node's turn. Any step of an upgrade takes precedence."""
+"""Download and check a job's image before the node's turn. Any step of an upgrade takes precedence.
+
+The prefetch of a reboot is its check, by which the cloud learns whether the node must be drained at all.
+"""
 
 import contextlib
 import logging
@@ -8,8 +11,10 @@ from collections.abc import Callable
 import anyio
 import anyio.abc
 import anyio.to_thread
+from msgspec import UNSET
 
 from beehive.api.nodeupgradejob import PREFETCH_DONE, PREFETCH_FAILED
+from beehive.api.reasons import ReasonCode
 from beehive.errors import InboxFullError, UndeliverableError
 from beehive.messages.host import RunStep
 from beehive.messages.tasks import PrefetchReport, PrefetchTask, TaskSpec
@@ -75,35 +80,37 @@ class Prefetcher:
     async def _run(self, task: PrefetchTask, spec: TaskSpec, scope: anyio.CancelScope) -> None:
         with scope:
             async with self._files:
-                problem = await self._prefetch(task, spec)
+                problem, code = await self._prefetch(task, spec)
             if scope.cancel_called:
                 return
             self._uid = ""
-            outcome = f"failed: {problem}" if problem else "done"
+            outcome = f"{'ended' if spec.work else 'failed'}: {problem}" if problem else "done"
             _log.info("prefetch %s", outcome, extra={"job": task.job, "version": spec.version})
-            await self._report(task, PREFETCH_FAILED if problem else PREFETCH_DONE, problem)
+            await self._report(task, PREFETCH_FAILED if problem else PREFETCH_DONE, problem, code if spec.work else "")
 
-    async def _prefetch(self, task: PrefetchTask, spec: TaskSpec) -> str:
-        """Stage the image. Return why that failed, or an empty string."""
+    async def _prefetch(self, task: PrefetchTask, spec: TaskSpec) -> tuple[str, str]:
+        """Stage the image. Return why that failed and its reason code, or empty strings."""
         try:
-            host = await anyio.to_thread.run_sync(self._hosts.get, spec.target)
+            host = await anyio.to_thread.run_sync(
+                self._hosts.whole if spec.work else lambda: self._hosts.get(spec.target)
+            )
         except NoSuchTargetError as error:
-            return error.reason
+            return error.reason, ReasonCode.NO_SUCH_TARGET
 
         def progressed(_: object) -> None:
             self._group.start_soon(self._report, task)
 
         request = RunStep(job=task.job, uid=task.uid, attempt=task.attempt, step=PREFETCH, spec=spec)
-        problem = "keadm is running on the host"
+        failure: tuple[str, str] = "keadm is running on the host", ReasonCode.BUSY
         async with anyio.create_task_group() as group:
             group.start_soon(_cancel_when_locked, host, group.cancel_scope)
             done = await StepRunner(Step(host, request, progressed, self._now, self._downloaded)).run()
-            problem = "" if done.ok else done.reason
+            failure = ("", "") if done.ok else (done.reason, done.code)
             group.cancel_scope.cancel()
-        return problem
+        return failure
 
-    async def _report(self, task: PrefetchTask, result: str = "", reason: str = "") -> None:
-        report = PrefetchReport(job=task.job, uid=task.uid, result=result, reason=reason)
+    async def _report(self, task: PrefetchTask, result: str = "", reason: str = "", code: str = "") -> None:
+        report = PrefetchReport(job=task.job, uid=task.uid, result=result, reason=reason, code=code or UNSET)
         with contextlib.suppress(InboxFullError, UndeliverableError):
             await self._endpoint.send(SendToCloud(body=report))
 

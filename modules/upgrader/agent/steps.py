@@ -2,8 +2,10 @@
 
 import contextlib
 import pkgutil
+from collections.abc import Callable, Mapping
 
 import anyio
+import anyio.to_thread
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, WAITING_CONFIRMATION
@@ -15,6 +17,7 @@ from modules.upgrader.attempt import confirmation
 from modules.upgrader.attempt.kind import ABORTED, Kind, Outcome, Step, Task, run_guarded, step_done
 from modules.upgrader.attempt.request import load_request
 from modules.upgrader.host import reboots
+from modules.upgrader.host.host import Host
 from modules.upgrader.kinds.table import row_for
 
 STOPPABLE = (CHECK, WAITING_CONFIRMATION, BACK_UP, PULL)
@@ -25,7 +28,9 @@ _CONFIRMATION_POLL = 2.0
 class StepRunner:
     """The runner of one step. An unexpected exception fails the step, and only cancellation propagates."""
 
-    def __init__(self, step: Step) -> None:
+    def __init__(self, step: Step, installed: Callable[[], Mapping[str, Host]] = dict) -> None:
+        self._installed = installed
+        """Returns the hosts of all targets, which a reboot affects."""
         self._step, self._host, self._task = step, step.host, step.task
         self._decided = anyio.Event()
 
@@ -43,17 +48,22 @@ class StepRunner:
             raise RejectedError(f"{task.step[:32]!r} is not a step")
         outcome = await kind.steps[task.step](self._step)
         if outcome.ok and task.step == CHECK:
-            return replace(outcome, wait_seconds=outcome.wait_seconds + self._silence(kind))
+            hooks = (hook for hooks in self._host.config.target.hooks.by_name().values() for hook in hooks)
+            silence = outcome.wait_seconds + sum(hook.timeout for hook in hooks)
+            if kind.may_reboot(self._host):
+                silence += await anyio.to_thread.run_sync(self._check_reboot)
+            return replace(outcome, wait_seconds=silence)
         return outcome
 
-    def _silence(self, kind: Kind) -> float:
-        """Return how long the target's hooks and a reboot may take. Raises RejectedError if a reboot is impossible."""
-        config = self._host.config
-        seconds = sum(hook.timeout for hooks in config.target.hooks.by_name().values() for hook in hooks)
-        if not kind.may_reboot(self._host):
-            return seconds
-        reboots.check_possible(config)
-        return seconds + config.reboot_timeout
+    def _check_reboot(self) -> float:
+        """Return how long a reboot may take. Raises RejectedError if it is impossible, or a target would not return."""
+        host, task = self._host, self._task
+        reboots.check_possible(host.config)
+        is_upgrade = task.spec.work is None  # keadm then starts the target itself, and cannot defer in mid-attempt.
+        if not (task.spec.rollback or load_request(host.layout, task.uid, task.attempt)):
+            hosts = self._installed().values()
+            reboots.check_return(one for one in hosts if not (is_upgrade and one.service.name == host.service.name))
+        return host.config.reboot_timeout + (reboots.max_wait(host.config) if is_upgrade else 0.0)
 
     async def _wait(self, task: Task, subject: str) -> Outcome:
         host, layout = self._host, self._host.layout

@@ -8,14 +8,14 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import unit_key
 
 RETRY_SECONDS = 60.0
-"""How long the cloud waits before it asks a node again whose hook has deferred an attempt."""
+"""How long the cloud waits before it asks a node again that has deferred an attempt."""
 
 
 class DeferredError(RejectedError):
-    """A `beforeStop` hook said "not now". Nothing was changed."""
+    """A `beforeStop` hook said "not now", or the host cannot be rebooted now. Nothing was changed."""
 
     def __init__(self, line: str) -> None:
-        super().__init__(f"A beforeStop hook deferred this, and nothing was changed: {line}")
+        super().__init__(f"The host deferred this, and nothing was changed: {line}")
         self.line = line
 
 

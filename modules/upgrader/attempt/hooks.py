@@ -10,10 +10,11 @@ from modules.upgrader.attempt.executor import Part
 from modules.upgrader.attempt.phases import TERMINAL, UNDO
 from modules.upgrader.attempt.record import Plan
 from modules.upgrader.config import Hook
-from modules.upgrader.host.external import Ended, fill_placeholders, placeholders, run_external
+from modules.upgrader.host.external import Ended, describe_end, fill_placeholders, placeholders
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kill import kill_leftovers, mark
 from modules.upgrader.host.names import keadm_log
+from modules.upgrader.host.root_shell import RootShell, login_environment
 from modules.upgrader.redaction import log_excerpt, sanitised, with_last_log_line
 from modules.upgrader.targets import name_of
 
@@ -52,18 +53,27 @@ class HookRunner(Part):
                 self.record = replace(self.record, hook="")
             if point == BEFORE_STOP:
                 self.record = replace(self.record, prepared_by_hooks=True)
+            else:  # After a power cut, the record must not say more than the disk has.
+                self.files.sync_all()
 
     def interrupt(self) -> None:
         """Kill a hook that has outlived the keadm that started it."""
         if point := self.record.hook:
+            with contextlib.suppress(OSError):
+                RootShell(self.host, "hook").interrupt()
             self._kill(point)
             self.record = replace(self.record, hook="")
 
     def _run(self, host: Host, point: str, hook: Hook, environment: dict[str, str]) -> None:
         plan = self.plan
         argv = command_of(host, hook, plan.backup if point == AFTER_ROLLBACK else plan.to_version, plan.image)
+        shell, good_codes = RootShell(host, "hook"), (0, _NOT_NOW) if point == BEFORE_STOP else (0,)
+        # A unit tells this hook's processes from those that earlier hooks have left running, which the marker does not.
+        variables = (
+            login_environment(host.layout) | environment | ({} if shell.has_units else mark(self._marker(point)))
+        )
         try:
-            ended = run_external(argv, environment | mark(self._marker(point)), hook.timeout)
+            ended = describe_end(shell.run(argv, variables, hook.timeout, good_codes=good_codes), argv, hook.timeout)
         except OSError as error:
             ended = Ended(None, f"cannot be run: {error.strerror}", [])
         output = log_excerpt(ended.output)
@@ -71,8 +81,9 @@ class HookRunner(Part):
             keadm_log.info("%s: %s", point, line)
         lines = (*self.record.hook_log, *(f"{point}: {line}" for line in output))
         self.record = replace(self.record, hook_log=log_excerpt(lines))
-        if ended.failure:
+        if ended.code not in good_codes:
             self._kill(point)
+        if ended.failure:
             failure = HookError(with_last_log_line(f"{point} hook {argv[0]} {ended.failure}", output))
             arguments = f" with its arguments in {host.layout.setting}.hooks.{point}" if argv[1:] else ""
             failure.command = shlex.quote(argv[0]) + arguments

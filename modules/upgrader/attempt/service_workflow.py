@@ -6,6 +6,7 @@ What is changed, and how that is undone, is its `Change`. `phases.py` has the tr
 import contextlib
 from collections.abc import Callable
 from functools import partial
+from typing import NoReturn
 
 from msgspec.structs import replace
 
@@ -145,6 +146,8 @@ class ServiceWorkflow(Part):
         if phase is Phase.PREPARE and isinstance(error, HookError) and not self._is_repeating(phase):
             self._end_untouched(error)
             return
+        if phase is Phase.PREPARE and isinstance(error, reboots.BlockedError):
+            self._defer(error.reason)
         if phase is Phase.UNDO_RESTORE and problem:
             self.record = replace(self.record, rollback_error=problem)
         following = next_phase(phase, ok=not problem, undo_failed=bool(self.record.rollback_error))
@@ -192,12 +195,16 @@ class ServiceWorkflow(Part):
         reason = f"{error.reason}; nothing was changed"
         record = begin_revert(self.record, reason) if self.plan.event == "Rollback" else self.record
         if error.deferral and not self._after_rollback():
-            with contextlib.suppress(OSError):
-                self._run_steps(Point.BEFORE_END)
-            delete_record(self.files, self.layout, self.attempt.key)
-            raise DeferredError(error.deferral)
+            self._defer(error.deferral)
         self.record = replace(record, phase=Phase.ROLLED_BACK, reason=reason)
         self._is_refused = True
+
+    def _defer(self, why: str) -> NoReturn:
+        """Leave no record, so that the attempt can begin again."""
+        with contextlib.suppress(OSError):
+            self._run_steps(Point.BEFORE_END)
+        delete_record(self.files, self.layout, self.attempt.key)
+        raise DeferredError(why)
 
     def _after_rollback(self) -> HookError | None:
         """Run the hooks unless neither a hook nor keadm has touched the service, and return their failure."""
@@ -261,9 +268,18 @@ class ServiceWorkflow(Part):
         if requested and (not self.record.was_healthy or (plan.job and not plan.as_upgrade)):
             self._before_repair()
         else:
+            self._check_uninhibited()
             self.hooks.run(BEFORE_STOP)
         self._run_steps(Point.BEFORE_STOP)
         self.record = replace(self.record, probes=probes, ignored_probes=ignored)
+
+    def _check_uninhibited(self) -> None:
+        """Raise BlockedError if an inhibitor would block this attempt's reboot, and nothing has been touched yet."""
+        if not self.plan.changes_program or self.host.config.target.reboot == "Never":
+            return
+        is_untouched = self.record.starts <= 1 and not self.record.boots
+        if is_untouched and (found := reboots.inhibitor(self.host)) and reboots.is_wanted(self.host):
+            raise reboots.BlockedError(found)
 
     def _stop(self) -> None:
         self._note_dependents()
@@ -359,12 +375,16 @@ class ServiceWorkflow(Part):
             return
         installs = record.plan.changes_program and (forward or record.plan.event == "Rollback")
         has_booted_new = not forward and record.reboot_from not in ("", boot)
-        if has_booted_new or (installs and reboots.is_wanted(self.host.config)):
-            record = replace(record, reboot_from=boot) if forward else replace(record, rollback_reboot_from=boot)
-            # This reboot is no interruption, so the boot and the start that follow it must not be counted.
-            self.record = replace(record, boots=record.boots - 1, starts=record.starts - 1)
-            self.attempt.save()
-            reboots.reboot(self.host)
+        if has_booted_new or (installs and reboots.is_wanted(self.host)):
+            reboots.reboot(self.host, reboots.max_wait(self.host.config), self._record_reboot)
+
+    def _record_reboot(self) -> None:
+        record, boot = self.record, self.host.boot()
+        forward = record.phase is Phase.START
+        record = replace(record, reboot_from=boot) if forward else replace(record, rollback_reboot_from=boot)
+        # This reboot is no interruption, so the boot and the start that follow it must not be counted.
+        self.record = replace(record, boots=record.boots - 1, starts=record.starts - 1)
+        self.attempt.save()
 
     def _verify_new(self) -> None:
         if not self.record.down:

@@ -169,7 +169,7 @@ def _connect(probe: ProbeSpec) -> None:
 
 
 def _execute(probe: ProbeSpec) -> None:
-    ended = run_external(probe.arguments, {}, probe.timeout, in_memory=True)
+    ended = run_external(probe.arguments, probe.timeout)
     if ended.code is None:
         raise TimeoutError
     if ended.failure:

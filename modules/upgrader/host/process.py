@@ -138,6 +138,12 @@ class ProcessServices:
     def enable(self, service: Service, *, at_boot: bool) -> None:
         """Do nothing, as this manager starts nothing at boot."""
 
+    def starts_at_boot(self, service: Service) -> bool:
+        return False
+
+    def reboot_blockers(self) -> list[str]:
+        return []
+
     def reboot(self) -> None:
         raise UnavailableError("a host without systemd cannot be rebooted")
 

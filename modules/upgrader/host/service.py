@@ -12,7 +12,7 @@ COMMAND_ENVIRONMENT = {
     "LANG": "C.UTF-8",
     "HOME": "/root",
 }
-"""The environment of the commands that the host's administrator configures: providers and probes."""
+"""The variables that every command gets, whatever the environment of the agent or keadm is."""
 
 
 class Service(Struct, frozen=True):
@@ -111,11 +111,17 @@ class ServiceManager(Protocol):
     def enable(self, service: Service, *, at_boot: bool) -> None:
         """Enable or disable starting the service at boot."""
 
+    def starts_at_boot(self, service: Service) -> bool:
+        """Return whether the service is enabled, or is pulled in by a unit that starts at boot."""
+
+    def reboot_blockers(self) -> list[str]:
+        """Describe each program that has asked that the host be not shut down now."""
+
     def reboot(self) -> None:
         """Begin an orderly reboot of the host, and return."""
 
     def is_shutting_down(self) -> bool:
-        """Return whether the host is going down, so that no service can be started."""
+        """Return whether the host is going down, or is about to once its programs have prepared for that."""
 
 
 def describe_exit(status: Status) -> str:

@@ -1,4 +1,4 @@
-"""Manages services through `systemctl` and `journalctl`, which are run without a shell."""
+"""Manages services through `systemctl`, `journalctl` and `busctl`, which are run without a shell."""
 
 import contextlib
 import math
@@ -9,6 +9,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from beehive.errors import UnavailableError
+from modules.upgrader.host.logind import read_blockers
 from modules.upgrader.host.names import checked_name
 from modules.upgrader.host.service import Service, Status, Unit
 from modules.upgrader.host.service_log import without_given_values
@@ -29,6 +30,10 @@ _STATUS_PROPERTIES = (
 _UNIT_PROPERTIES = "FragmentPath,DropInPaths,UnitFileState,ExecStart,LoadState,RefuseManualStart,RefuseManualStop"
 _STOPPED_WITH = ("RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo")
 """The properties that list the units to which systemd propagates a stop."""
+_STARTED_BY = ("WantedBy", "RequiredBy", "BoundBy", "UpheldBy", "TriggeredBy")
+_GONE_AT_BOOT = ("enabled-runtime", "linked-runtime", "transient", "masked")
+_LOGIND = Service("systemd-logind")
+_LOGIND_MANAGER = ("org.freedesktop.login1", "/org/freedesktop/login1", "org.freedesktop.login1.Manager")
 _DEFAULT_STOP_TIMEOUT = 90.0
 _SECONDS = {"us": 1e-6, "ms": 1e-3, "s": 1, "min": 60, "h": 3600}
 _EXITED = "1"  # CLD_EXITED. For CLD_KILLED and CLD_DUMPED, ExecMainStatus is a signal number.
@@ -139,14 +144,53 @@ class SystemdServices:
             _run(("systemctl", "unmask", "--quiet", _unit(service)), _RELOAD_TIMEOUT)
         _run(("systemctl", "enable" if at_boot else "disable", "--quiet", _unit(service)), _RELOAD_TIMEOUT)
 
+    def starts_at_boot(self, service: Service) -> bool:
+        default = _properties(_query(("systemctl", "show", "--property=Id", "default.target"))).get("Id")
+        seen, names = {_unit(service)}, [_unit(service)]
+        while names:
+            command = ("systemctl", "show", f"--property=Id,UnitFileState,{','.join(_STARTED_BY)}", "--", *names)
+            found: set[str] = set()
+            for unit in map(_properties, _query(command).split("\n\n")):
+                name, state = unit.get("Id", ""), unit.get("UnitFileState")
+                if state == "enabled" or name == default or name.endswith(".device"):
+                    return True
+                if state not in _GONE_AT_BOOT:
+                    found |= {_unquoted(other) for key in _STARTED_BY for other in unit.get(key, "").split()}
+            names = sorted(found - seen)
+            seen |= found
+        return False
+
+    def reboot_blockers(self) -> list[str]:
+        reply = self._ask_logind("call", "ListInhibitors")
+        return [] if reply is None else read_blockers(reply)
+
     def reboot(self) -> None:
-        # The unit is what `systemctl reboot` starts, without asking logind, which may not run or may refuse.
-        _run(("systemctl", "start", "--no-block", "--job-mode=replace-irreversibly", "reboot.target"), _COMMAND_TIMEOUT)
+        # `systemctl reboot` would go around a logind that fails or refuses.
+        try:
+            if self._ask_logind("call", "Reboot", "b", "false") is None:
+                command = ("systemctl", "start", "--no-block", "--job-mode=replace-irreversibly", "reboot.target")
+                _run(command, _COMMAND_TIMEOUT)
+        except UnavailableError:
+            if not self.is_shutting_down():  # The shutdown may have ended the command before its reply.
+                raise
 
     def is_shutting_down(self) -> bool:
         with contextlib.suppress(UnavailableError):
+            if self._ask_logind("get-property", "PreparingForShutdown") == "b true\n":
+                return True
+        with contextlib.suppress(UnavailableError):
             return _run(("systemctl", "show", "--property=SystemState"), _COMMAND_TIMEOUT).endswith("=stopping\n")
         return False
+
+    def _ask_logind(self, verb: str, *arguments: str) -> str | None:
+        """Return logind's reply, or None if this host runs no logind. Raises UnavailableError if it fails."""
+        try:
+            return _run(("busctl", verb, *_LOGIND_MANAGER, *arguments), _COMMAND_TIMEOUT)
+        except UnavailableError as error:
+            if self._shown(_LOGIND, "ActiveState") != "active":
+                return None
+            cause = error.reason.rpartition(_LOGIND_MANAGER[-1])[2].strip()
+            raise UnavailableError(f"logind: {cause}; see systemctl status {_LOGIND.name}") from error
 
     def _run_with_retry(self, service: Service, command: Sequence[str], timeout: float) -> None:
         """Run a systemctl command, and retry once if it failed without the service exiting: systemd may have lost
@@ -224,6 +268,34 @@ class SystemdServices:
                     f"{_unit(service)} did not start", self.log_tail(service, _LOG_LINES) or [output]
                 )
         return output
+
+
+def is_booted() -> bool:
+    """Return whether this host was booted with systemd."""
+    return _BOOTED.is_dir()
+
+
+def launch_transient(service: Service, properties: Sequence[str], argv: Sequence[str]) -> None:
+    """Queue the start of a new unit, which systemd forgets when it has ended. Raises UnavailableError."""
+    options = ("--quiet", "--no-block", "--collect", f"--unit={_unit(service)}")
+    _show("Id", service)  # Waits until systemd responds.
+    try:
+        _run(("systemd-run", *options, *(f"--property={one}" for one in properties), "--", *argv), _COMMAND_TIMEOUT)
+    except UnavailableError as error:
+        raise UnavailableError(f"systemd-run {error.reason.rpartition(argv[-1])[2].strip()}") from error
+
+
+def activating_units(pattern: str) -> list[Service]:
+    """Return the matching services whose start has not ended. Raises UnavailableError."""
+    listed = _query(("systemctl", "list-units", "--plain", "--full", "--no-legend", "--state=activating", pattern))
+    return [Service(line.split()[0].removesuffix(".service")) for line in listed.splitlines() if line.strip()]
+
+
+def kill_unit(service: Service) -> None:
+    """Kill all processes of a unit, if it still exists, and wait until they are gone."""
+    for command in (("kill", "--signal=SIGKILL"), ("stop",)):
+        with contextlib.suppress(UnavailableError):
+            _run(("systemctl", *command, _unit(service)), _COMMAND_TIMEOUT)
 
 
 def has_unit(name: str) -> bool:

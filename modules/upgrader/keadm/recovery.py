@@ -140,6 +140,8 @@ class _StoppedServices:
         self.unit = services.unit
         self.reload = services.reload
         self.enable = services.enable
+        self.starts_at_boot = services.starts_at_boot
+        self.reboot_blockers = services.reboot_blockers
         self.reboot = services.reboot
         self.is_shutting_down = services.is_shutting_down
 

@@ -1,6 +1,6 @@
 """Replaces the binary through the job's `upgradeTool`: Beehive's keadm, the image's keadm, or a configured command.
 
-An external provider runs in keadm's unit, between Beehive's backup and verification, and is rolled back in the same way
+An external provider runs as a hook does, between Beehive's backup and verification, and is rolled back in the same way
 as the built-in one.
 """
 
@@ -14,7 +14,7 @@ from beehive.errors import RejectedError
 from modules.upgrader.attempt.record import Plan
 from modules.upgrader.config import Provider
 from modules.upgrader.host.checks import IMAGE_KEADM, KEADM
-from modules.upgrader.host.external import fill_placeholders, placeholders, run_external
+from modules.upgrader.host.external import describe_end, fill_placeholders, placeholders
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kill import kill_leftovers, mark
@@ -22,7 +22,7 @@ from modules.upgrader.host.layout import KEADM as KEADM_NAME
 from modules.upgrader.host.lock import lend_lock
 from modules.upgrader.host.names import attempt_key
 from modules.upgrader.host.preflight import host_view
-from modules.upgrader.host.service import COMMAND_ENVIRONMENT
+from modules.upgrader.host.root_shell import RootShell, login_environment
 from modules.upgrader.redaction import with_last_log_line
 from modules.upgrader.staging.signing import requires_signature
 from modules.upgrader.staging.stager import KEADM_IN_IMAGE, load_extracted
@@ -68,7 +68,7 @@ def check_provider(host: Host, tool: str, version: str) -> None:
             f"upgradeTool {tool} uses {{{missing[0]}}}, so upgrader.providers.{tool}.image must be true"
         )
     command = next(iter(argv_of(provider, values)), "")
-    directories = ["/"] if "/" in command else COMMAND_ENVIRONMENT["PATH"].split(":")
+    directories = ["/"] if "/" in command else login_environment(host.layout)["PATH"].split(":")
     candidates = [host_view(host, Path(directory, command).resolve()) for directory in directories]
     if not any(path.is_file() and os.access(path, os.X_OK) for path in candidates):
         raise RejectedError(f"{tool}: {command or 'its command'} cannot be run: no such executable file")
@@ -97,11 +97,13 @@ def _run_provider(host: Host, plan: Plan) -> None:
     check_provider(host, plan.tool, plan.to_version)
     provider = _provider(host, plan.tool)
     argv = argv_of(provider, placeholders(host.layout, plan.to_version, plan.image))
+    environment = login_environment(host.layout) | mark(_key(host, plan))
     with lend_lock(host.layout.lock):  # KubeEdge's keadm does not run while the lock file exists.
         try:
-            _, how, output = run_external(argv, mark(_key(host, plan)), provider.timeout)
+            finished = RootShell(host, "provider").run(argv, environment, provider.timeout)
         except OSError as error:
             raise RejectedError(f"{plan.tool}: {argv[0]} cannot be run: {error.strerror}") from error
+        _, how, output = describe_end(finished, argv, provider.timeout)
         if how:
             if remaining := kill_provider(host, plan):
                 how = f"{how}; {remaining}"
@@ -138,6 +140,7 @@ def kill_provider(host: Host, plan: Plan) -> str:
     if is_builtin(plan):
         return ""
     try:
+        RootShell(host, "provider").interrupt()
         kill_leftovers(_key(host, plan))
     except RejectedError as rejection:
         return rejection.reason

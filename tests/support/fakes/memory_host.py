@@ -200,6 +200,14 @@ class MemoryServices:
         self._files._step(f"{'enable' if at_boot else 'disable'} {service.name}")
         self.enablement = "enabled" if at_boot else "disabled"
 
+    def starts_at_boot(self, service: Service) -> bool:
+        return self.enablement == "enabled"
+
+    def reboot_blockers(self) -> list[str]:
+        """Return the lines of the file `inhibitors`, which a hook can write."""
+        path = self.root / "inhibitors"
+        return path.read_text().splitlines() if path.exists() else []
+
     def reboot(self) -> None:
         """End keadm and the service. The test then boots the host."""
         self._files._step("reboot")

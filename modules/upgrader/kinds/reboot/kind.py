@@ -8,11 +8,13 @@ from beehive.api.reasons import ReasonCode
 from beehive.api.work import Reboot
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt import inspection
-from modules.upgrader.attempt.kind import Kind, Outcome, Step
+from modules.upgrader.attempt.deferral import DeferredError
+from modules.upgrader.attempt.kind import PREFETCH, Kind, Outcome, Step
 from modules.upgrader.attempt.runner import KeadmRunner
 from modules.upgrader.host import reboots
 from modules.upgrader.host.checks import CheckFailure
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.package_locks import busy_manager
 from modules.upgrader.kinds.reboot.workflow import RebootWorkflow
 
 _NO_VERSION = "v0.0.0"
@@ -20,13 +22,15 @@ _NO_VERSION = "v0.0.0"
 
 
 def _check_host(host: Host, *, if_required: bool) -> CheckFailure | None:
-    """Return the reason not to reboot this host, if there is one. Raises RejectedError."""
+    """Return the reason not to reboot this host, if there is one. Raises RejectedError or UnavailableError."""
     if not host.config.allow_reboot:
         return CheckFailure(
             ReasonCode.REBOOT_NOT_ALLOWED, "this host does not allow reboots; set upgrader.allowReboot on it"
         )
     reboots.check_possible(host.config)
-    if if_required and not reboots.is_pending(host.layout):
+    if if_required and (busy := busy_manager(host.layout)):  # What it installs may change the answer.
+        raise DeferredError(busy)
+    if if_required and not reboots.is_pending(host):
         return CheckFailure(ReasonCode.REBOOT_NOT_REQUIRED, "no reboot is pending")
     return None
 
@@ -64,7 +68,7 @@ def _resume(keadm: KeadmRunner, undo: bool) -> None:
 
 
 KIND = Kind(
-    steps={CHECK: _check, UPGRADE: _reboot},
+    steps={PREFETCH: _check, CHECK: _check, UPGRADE: _reboot},
     workflow=RebootWorkflow,
     may_reboot=lambda _: True,
     subject="a reboot",

@@ -73,6 +73,8 @@ class RebootWorkflow(Part):
     def _prepare(self) -> None:
         if self._gives_up:
             raise RejectedError("keadm was interrupted repeatedly, and the host was not rebooted")
+        if found := reboots.obstacle(self.host):
+            raise reboots.BlockedError(found)
         healthy = tuple(name for name, host in self._targets.items() if host.is_healthy())
         for name, host in self._targets.items():
             self.record = replace(self.record, prepared_by_hooks=False)
@@ -99,10 +101,11 @@ class RebootWorkflow(Part):
         for name, host in self._targets.items():
             if name in self.record.section(RebootSection).prepared_targets:
                 self._hooks.run(AFTER_ROLLBACK, host)
+        deferral = error.deferral if isinstance(error, HookError) else ""
+        if deferral or isinstance(error, reboots.BlockedError):
+            self.files.remove(self.layout.record(self.attempt.key))
+            raise DeferredError(deferral or describe_error(error)) from error
         if isinstance(error, HookError):
-            if error.deferral:
-                self.files.remove(self.layout.record(self.attempt.key))
-                raise DeferredError(error.deferral) from error
             self._code, self._reason = ReasonCode.HOOK_FAILED, f"{error.reason}; the host was not rebooted"
 
     @functools.cached_property

@@ -9,12 +9,12 @@ from msgspec.structs import replace
 from beehive import config as configuration
 from beehive.config import Duration
 from beehive.errors import ConfigError
+from modules.upgrader.agent.inventory import Describer
 from modules.upgrader.attempt.deferral import DeferredError
+from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.attempt.record import Record, all_records, load_record
 from modules.upgrader.attempt.request import Request, settings_of
 from modules.upgrader.config import Config, Hook, Hooks, NamedTarget, from_json, to_json
-from modules.upgrader.host import reboots
-from modules.upgrader.host.layout import Layout
 from modules.upgrader.keadm.attempts import executor_of, finish
 from modules.upgrader.keadm.recovery import at_boot
 from modules.upgrader.kinds.table import kind_of
@@ -205,16 +205,20 @@ def test_reboot_that_does_not_happen_is_no_success(tmp_path):
     assert "did not go down" in result.reason
 
 
+@pytest.mark.parametrize("name", ["needs-restarting", "dnf"])
 @pytest.mark.parametrize(
     ("script", "pending"),
-    [("echo Reboot is required to fully utilize these updates.; exit 1", True), ("exit 1", False), ("exit 0", False)],
+    [("echo Reboot is required to fully utilize these updates.; exit 1", True), ("exit 1", None), ("exit 0", False)],
 )
-def test_needs_restarting_is_asked(tmp_path, script, pending):
-    program = tmp_path / "usr/bin/needs-restarting"
-    program.parent.mkdir(parents=True)
-    program.write_text(f"#!/bin/sh\n{script}\n")
-    program.chmod(0o755)
-    assert reboots.is_pending(Layout(Config(root=str(tmp_path)))) is pending
+def test_needs_restarting_is_asked_and_its_failure_is_never_a_no(tmp_path, name, script, pending):
+    host = hooked(tmp_path, reboot="IfRequired")
+    for place in (f"usr/bin/{name}", "var/lib/rpm/Packages"):
+        (tmp_path / place).parent.mkdir(parents=True)
+        (tmp_path / place).touch(0o755)
+    (tmp_path / "usr/bin" / name).write_text(f"#!/bin/sh\n{script}\n")
+    described = Describer(Hosts(host.config, host)).describe()
+    assert (described.reboot_pending, described.reboot_unknown) == (pending is True, pending is None)
+    assert (run(host).ok, host.memory.reboots) == (True, int(pending is not False))
 
 
 def reboot_job(host):
@@ -260,9 +264,47 @@ def test_hook_defers_or_prevents_a_reboot_job(tmp_path):
     assert (reboot_job(host).code, host.memory.reboots) == ("HookFailed", 0)
 
 
+@pytest.mark.parametrize("attempt", [run, reboot_job])
+def test_inhibitor_defers_before_any_hook_runs(tmp_path, attempt):
+    host = hooked(tmp_path, reboot="Always")
+    (tmp_path / "inhibitors").write_text("a flash")
+    with pytest.raises(DeferredError, match="a flash"):
+        attempt(host)
+    assert (ran(host), load_record(host.layout, KEY), host.memory.starts) == ([], None, [OLD])
+    (tmp_path / "inhibitors").unlink()
+    assert (attempt(host).step, host.memory.reboots) == ("Upgrade", 1)
+
+
+def test_inhibitor_does_not_defer_an_upgrade_that_needs_no_reboot(tmp_path):
+    host = hooked(tmp_path, reboot="IfRequired")
+    (tmp_path / "inhibitors").write_text("a flash")
+    assert run(host).step == "Upgrade"
+
+
+def test_inhibitor_that_comes_during_the_hooks_defers_a_reboot_job_and_reverses_them(tmp_path):
+    host = hooked(tmp_path, before_stop="echo a flash > {root}/inhibitors")
+    with pytest.raises(DeferredError, match="a flash"):
+        reboot_job(host)
+    assert (ran(host), host.memory.reboots) == ([f"beforeStop {OLD}", f"afterRollback {OLD}"], 0)
+
+
+@pytest.mark.parametrize(
+    ("point", "hook_code", "code", "reboots_made"),
+    [("after_install", 0, "RolledBack", 0), ("after_start", 1, "RollbackFailed", 1)],
+)
+def test_inhibitor_that_outlasts_the_wait_is_never_overridden(tmp_path, point, hook_code, code, reboots_made):
+    host = hooked(tmp_path, reboot="Always", **{point: f"echo a flash > {{root}}/inhibitors; exit {hook_code}"})
+    host.config = replace(host.config, reboot_timeout=Duration(0.03))
+    result = run(host)
+    assert (result.code, host.memory.reboots, host.memory.running) == (code, reboots_made, OLD)
+    assert "not rebooted within 0 s: a flash" in result.reason
+
+
 def test_settings_reach_keadm():
     hooks = Hooks(before_stop=(Hook(run=("park",), timeout=Duration(120)),))
-    config = Config(targets={"kubelet": NamedTarget(hooks=hooks, reboot="IfRequired")})
+    config = Config(
+        targets={"kubelet": NamedTarget(hooks=hooks, reboot="IfRequired", ignore_preflight_errors=("Swap",))}
+    )
     assert from_json(to_json(config)) == config
 
 

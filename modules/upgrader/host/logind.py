@@ -1,0 +1,25 @@
+"""Reads logind's inhibitors from the output of `busctl`, which has no JSON before systemd 240. It does no I/O."""
+
+import re
+
+from beehive.errors import UnavailableError
+
+_TEXT = r'"((?:[^"\\]|\\.)*+)"'
+_INHIBITOR = re.compile(rf" {_TEXT} {_TEXT} {_TEXT} {_TEXT} \d++ (\d++)")
+
+
+def read_blockers(reply: str) -> list[str]:
+    """Describe the inhibitors that block a shutdown, from a reply to `ListInhibitors`. Raises UnavailableError."""
+    found = _INHIBITOR.findall(reply)
+    if reply.split()[:2] != ["a(ssssuu)", str(len(found))]:
+        raise UnavailableError("logind's list of inhibitors cannot be read; see systemd-inhibit --list")
+    return [
+        f"{_unescaped(who)} (pid {pid}) inhibits a reboot: {_unescaped(why)}"
+        for what, who, why, mode, pid in found
+        if "shutdown" in what.split(":") and mode.startswith("block")  # systemd 257 adds block-weak.
+    ]
+
+
+def _unescaped(text: str) -> str:
+    """Undo the escapes of C, in which each byte of a character beyond ASCII is an octal number."""
+    return text.encode().decode("unicode_escape").encode("latin-1").decode("utf-8", "replace")

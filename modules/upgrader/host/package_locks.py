@@ -1,0 +1,68 @@
+"""Tells from their own locks whether package managers are at work, and keeps them from beginning."""
+
+import contextlib
+import fcntl
+import os
+import struct
+from collections.abc import Iterator
+from pathlib import Path
+
+from modules.upgrader.host.layout import Layout
+
+_LOCKS = (
+    "/var/lib/dpkg/lock-frontend",
+    "/var/lib/dpkg/lock",
+    "/var/lib/rpm/.rpm.lock",
+    "/usr/lib/sysimage/rpm/.rpm.lock",
+)
+_UNATTENDED_UPGRADES = "/run/unattended-upgrades.lock"
+"""It is held between the runs of dpkg as well. We never take it, because the shutdown would wait for it."""
+_PID_FILES = ("/var/lib/dnf/rpmdb_lock.pid",)
+"""dnf still writes its history after rpm has released its lock."""
+_FLOCK = struct.Struct("hhqqi4x")
+"""The `struct flock` of a 64-bit Linux: the type, the origin, the start, the length and the PID."""
+
+
+def busy_manager(layout: Layout) -> str:
+    """Describe a package manager that is at work, or return an empty string. This needs only to read.
+
+    It ends the effect of `excluding_managers`, because closing a file releases the process's POSIX lock on it.
+    """
+    for place in (*_LOCKS, _UNATTENDED_UPGRADES):
+        with contextlib.suppress(OSError), layout.below(place).open("rb") as file:
+            question = _FLOCK.pack(fcntl.F_RDLCK, os.SEEK_SET, 0, 0, 0)
+            kind, *_, pid = _FLOCK.unpack(fcntl.fcntl(file, fcntl.F_GETLK, question))
+            if kind != fcntl.F_UNLCK:
+                return _describe(pid, place)
+    for place in _PID_FILES:
+        with contextlib.suppress(OSError, ValueError):
+            if _name_of(pid := int(layout.below(place).read_bytes())):
+                return _describe(pid, place)
+    return ""
+
+
+@contextlib.contextmanager
+def excluding_managers(layout: Layout) -> Iterator[str]:
+    """Hold the package managers' locks. Yield an empty string, or else describe the manager that is at work."""
+    with contextlib.ExitStack() as held:
+        busy = busy_manager(layout)
+        for place in () if busy else _LOCKS:
+            try:
+                fcntl.lockf(held.enter_context(layout.below(place).open("rb")), fcntl.LOCK_SH | fcntl.LOCK_NB)
+            except FileNotFoundError:
+                continue
+            except BlockingIOError:
+                busy = _describe(0, place)
+                break
+        yield busy
+
+
+def _describe(pid: int, place: str) -> str:
+    name = _name_of(pid)
+    return f"a package manager is at work: {f'{name} (pid {pid})' if name else 'it'} holds {place}"
+
+
+def _name_of(pid: int) -> str:
+    with contextlib.suppress(OSError):
+        return Path(f"/proc/{pid}/comm").read_text(encoding="utf-8", errors="replace").strip()
+    return ""
