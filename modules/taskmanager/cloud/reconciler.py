@@ -37,6 +37,7 @@ from modules.taskmanager.cloud.prefetcher import Prefetcher
 from modules.taskmanager.cloud.preparation import Preparations
 from modules.taskmanager.cloud.pull_logins import PullLogins
 from modules.taskmanager.cloud.quorum import QuorumTracker
+from modules.taskmanager.cloud.reboot_queries import RebootQueries
 from modules.taskmanager.cloud.report_handler import ReportHandler
 from modules.taskmanager.cloud.requests import (
     AsyncRequests,
@@ -88,7 +89,9 @@ class Reconciler:
         self._pods = PodBaseline(self.cache, self.requests, self.timer, environment)
         self._cordons = CordonReconciler(self.cache, self.requests, self.timer, config, environment, self._pods)
         self._drainer = Drainer(self.cache, self.requests, self.timer, environment)
-        self._preparations = Preparations((self._pods, self._cordons, self._drainer), self.cache, environment)
+        self._reboot_queries = RebootQueries(self.cache, self.dispatcher, self.timer)
+        steps = (self._reboot_queries, self._pods, self._cordons, self._drainer)
+        self._preparations = Preparations(steps, self.cache, environment)
         self._prefetcher = Prefetcher(self.cache, self.dispatcher, self.timer, environment)
         self._server_version = ServerVersion(self.requests, self.timer)
         self.verifier = Verifier(self.cache, self.requests, self.timer, self._boundary, environment)
@@ -127,7 +130,9 @@ class Reconciler:
     async def handle_node_message(self, message: NodeMessage) -> None:
         """Handle a node's message, and schedule a reconcile for the earliest time at which it can have an effect."""
         if isinstance(message.body, PrefetchReport):
-            if await self._prefetcher.handle(message.node, message.body):
+            if self._reboot_queries.handle(message.node, message.body):
+                self.timer.soon()
+            elif await self._prefetcher.handle(message.node, message.body):
                 self.timer.soon(self.timer.now + _BATCH_WINDOW)
             return
         state = await self.handler.handle(message)
@@ -310,6 +315,7 @@ class Reconciler:
             pod_access=self._pods.check_access(),
             drain_access=self._drainer.check_access(),
             failed_drains=self._drainer.failures(),
+            unneeded_reboots=self._reboot_queries.unneeded(),
             prefetches=self._prefetcher.results(),
             api_server_version=self._server_version.current(),
             unavailable=cache.unavailable,
@@ -369,6 +375,7 @@ class Reconciler:
         self._preparations.assign()
         await self._yielder.pause()
         self._preparations.reconcile()
+        await self._reboot_queries.send()
         needed = self.quorum.needed(planned.start)
         self._startable = {one.node: (one.uid, one.attempt) for one in planned.start if one not in needed}
         self.dispatcher.keep(self._startable)

@@ -137,7 +137,10 @@ def test_nodes_reboot_one_at_a_time_and_one_that_does_not_return_stops_the_rest(
         wait_until(is_there, f"{name} is {phase} {code}", 240, lambda: str(cluster.job(job, REBOOTS).status))
         return entry(job, name)
 
-    beehive("node", "reboot", "--name", "parked", "--nodes", "edge-1", "--yes", *kubeconfig)
+    beehive("node", "reboot", "--name", "needless", "--nodes", "edge-1", "--if-required", "--yes", *kubeconfig)
+    assert not until("needless", "edge-1", "Skipped", "RebootNotRequired").action_flow, "it was asked, and not started"
+    first.machine.run("touch", "/run/reboot-required")
+    beehive("node", "reboot", "--name", "parked", "--nodes", "edge-1", "--if-required", "--yes", *kubeconfig)
     assert "the shift ends at six" in until("parked", "edge-1", "Pending", "Deferred").reason
     wait_until(lambda: not cluster.node("edge-1").get("spec", {}).get("unschedulable"), "it gives up its cordon", 40)
     first.machine.path("/root/idle").touch()

@@ -21,6 +21,7 @@ from modules.taskmanager.cloud.plan.entries import moved, since
 from modules.taskmanager.cloud.plan.etcd import endangers_quorum
 from modules.taskmanager.cloud.plan.gates import ended, offline, on_offline, supports_rollback
 from modules.taskmanager.cloud.plan.model import End, PlanContext
+from modules.taskmanager.cloud.plan.reboots import skip_if_unneeded
 from modules.taskmanager.cloud.plan.targets import outdated_agent
 from modules.taskmanager.cloud.plan.windows import window_of
 
@@ -52,7 +53,8 @@ def expire(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
         if not entry.revision and (skip := outdated_agent(job, entry.node_name, context)):
             entries[index] = ended(entry, skip, context.now)
             continue
-        entries[index] = _failed_drain(job, entry, context) or _expired(job, entry, context)
+        unstarted = skip_if_unneeded(job, entry, context) or _failed_drain(job, entry, context)
+        entries[index] = unstarted or _expired(job, entry, context)
 
 
 def _failed_drain(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> NodeEntry | None:

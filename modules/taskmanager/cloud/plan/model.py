@@ -97,6 +97,8 @@ class PendingUpdates(Struct, frozen=True):
     """By UID of a new job that drains, why Beehive may not evict Pods, or an empty string if it may."""
     failed_drains: Mapping[tuple[str, str, int], str] = {}
     """By job UID, node and attempt, what was in the way when the drain timed out."""
+    unneeded_reboots: frozenset[tuple[str, str, int]] = frozenset()
+    """The job UID, node and attempt of each assigned host that has answered that it needs no reboot."""
     prefetches: Mapping[str, Mapping[str, str]] = {}
     """By job UID and node, why its last prefetch failed, or an empty string if it succeeded."""
     api_server_version: str | None = None

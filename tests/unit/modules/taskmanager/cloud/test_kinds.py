@@ -175,7 +175,7 @@ def inventory(**fields):
     return {INVENTORY: encoded(Inventory(**fields))}
 
 
-def test_reboot_is_for_the_hosts_that_allow_and_need_it():
+def test_reboot_is_for_the_hosts_that_allow_it_and_the_inventory_does_not_decide_if_it_is_needed():
     hosts = {"a": (True, True), "done": (True, False), "closed": (False, True)}
     known = {
         name: a_node(name, edge=False, annotations=inventory(allows_reboot=allows, reboot_pending=pending))
@@ -185,7 +185,7 @@ def test_reboot_is_for_the_hosts_that_allow_and_need_it():
     assert phases(settled([job_with(spec, "north", START)], known)[0]) == {
         "a": "InProgress",
         "closed": "Skipped/RebootNotAllowed",
-        "done": "Skipped/RebootNotRequired",
+        "done": "InProgress",
     }
 
 

@@ -1,0 +1,72 @@
+"""A host whose inventory shows no pending reboot is asked at its turn, before it is cordoned and drained."""
+
+import pytest
+
+from beehive.api.inventory import INVENTORY, Inventory, encoded
+from beehive.api.kinds import REBOOTS, decode_spec
+from beehive.messages.drain import CheckDrainAccess, ListNodePods, NodePods
+from beehive.messages.kubernetes import OtherJobChanged
+from beehive.messages.tasks import FEATURES, REBOOT_QUERY_FEATURE, PrefetchReport, PrefetchTask
+from modules.taskmanager.cloud.reboot_queries import TIMEOUT_SECONDS
+from tests.support.fakes.jobs import phases
+from tests.support.taskmanager.controller import Cluster
+
+pytestmark = pytest.mark.virtual_time
+
+
+class Rebooting(Cluster):
+    def __init__(self, environment, features=FEATURES):
+        super().__init__(environment, "a", "b")
+        self.connect("a", "b", features=features)
+        self.inventory = {INVENTORY: encoded(Inventory(allows_reboot=True, capabilities=features))}
+        self.drained = []
+
+    def serve(self):
+        self.peers.answer(CheckDrainAccess, lambda _: None)
+        self.peers.answer(ListNodePods, lambda request: self.drained.append(request.node) or NodePods(()))
+
+    async def begin(self):
+        self.serve()
+        for name in ("a", "b"):
+            self.change_node(name, annotations=self.inventory)
+        spec = decode_spec(REBOOTS, {"nodeNames": ["a", "b"], "ifRequired": True, "drain": {}, "timeoutSeconds": 20})
+        self.peers.publish(OtherJobChanged(job=self.store.add_job("north", spec)))
+        await self.rest(5)
+
+    def asked(self):
+        self.hear()
+        return [node for node, body in self.told if isinstance(body, PrefetchTask)]
+
+    async def answer(self, node, result, **more):
+        await self.say(node, PrefetchReport(job="north", uid="uid-of-north", result=result, **more))
+        await self.rest(5)
+
+
+async def test_only_the_host_that_needs_a_reboot_is_drained_also_after_a_leader_change(environment):
+    cluster = Rebooting(environment)
+    async with cluster.planner():
+        await cluster.begin()
+        assert (cluster.asked(), cluster.is_cordoned("a")) == (["a"], False)
+    async with cluster.planner():
+        cluster.serve()
+        await cluster.rest(5)
+        await cluster.answer("a", "Failed", code="RebootNotRequired")
+        await cluster.answer("b", "Done")
+        assert phases(cluster.status()) == {"a": "Skipped/RebootNotRequired", "b": "InProgress"}
+        assert (cluster.asked(), cluster.drained, cluster.started()) == (["a", "a", "b"], ["b"], ["b#1"])
+
+
+@pytest.mark.parametrize("is_silent", [False, True])
+async def test_host_that_cannot_tell_is_started(environment, is_silent):
+    cluster = Rebooting(environment)
+    async with cluster.planner():
+        await cluster.begin()
+        await (cluster.rest(TIMEOUT_SECONDS) if is_silent else cluster.answer("a", "Failed", code="CheckFailed"))
+        assert (cluster.drained, cluster.started()) == (["a"], ["a#1"])
+
+
+async def test_released_agent_is_neither_asked_nor_drained_for_nothing(environment):
+    cluster = Rebooting(environment, tuple(one for one in FEATURES if one != REBOOT_QUERY_FEATURE))
+    async with cluster.planner():
+        await cluster.begin()
+        assert (set(phases(cluster.status()).values()), cluster.asked()) == ({"Skipped/RebootNotRequired"}, [])
