@@ -16,12 +16,15 @@ from modules.oci.reference import parse_tagged
 PRESET_NAMES = ("edgecore", "kubelet", "kubernetes", "k3s", "k3s-agent", "rke2-server", "rke2-agent", "beehive")
 _TARGET_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 _REPOSITORIES = re.compile(r"(?:(?:[a-z0-9.*-]+|\[[0-9a-f:]+\])(?::[0-9*]+)?|[a-z0-9_-]+)(?:/[a-z0-9._*-]+)+")
-_ADDITIONS = "targetAdditions"
-_ADDED_TO_TARGETS = (
-    *("serverUrl", "images", "imagesDir", "configFields", "patches", "hooks", "reboot"),
-    *("install", "packages", "requireRollbackPackages"),
-)
-"""The keadm of release 0.2.0 refuses these keys in `targets`, so a request has them in a section that it ignores."""
+_ADDED_TO_TARGETS = {
+    "targetAdditions": (
+        *("serverUrl", "images", "imagesDir", "configFields", "patches", "hooks", "reboot"),
+        *("install", "packages", "requireRollbackPackages"),
+    ),
+    "targetAdditions0.4": ("ignorePreflightErrors",),
+}
+"""An earlier release's keadm refuses these keys in `targets`, so a request has them in sections that it ignores."""
+_CHECK_NAME = re.compile(r"[A-Za-z][\w.-]*")
 _PACKAGE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._+-]*(?<!-)")
 _MIN_RATE = 1000
 _NAME_RULE = "use at most 63 lower-case letters, digits and '-'"
@@ -166,6 +169,8 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     patches: str | None = None
     """The directory that the preset `kubernetes` gives to `kubeadm upgrade --patches`. If unset, it is
     `/etc/kubernetes/patches` if that exists. An empty string passes none."""
+    ignore_preflight_errors: tuple[str, ...] = ()
+    """The checks of kubeadm whose failures the preset `kubernetes` ignores, such as `[SystemVerification]`."""
     service: str = "edgecore"
     """The name of the service, without `.service`."""
     start: tuple[str, ...] = ("{executable}", "--config", "{config}")
@@ -223,6 +228,7 @@ class NamedTarget(Struct, frozen=True, kw_only=True, rename="camel", forbid_unkn
     images_dir: str | None = None
     snapshot: tuple[str, ...] | None = None
     patches: str | None = None
+    ignore_preflight_errors: tuple[str, ...] | None = None
     service: str | None = None
     start: tuple[str, ...] | None = None
     control: str | None = None
@@ -250,6 +256,14 @@ def _image_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
         yield "imagesDir", "must be an absolute path, such as /var/lib/rancher/rke2/agent/images"
 
 
+def _kubeadm_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
+    if target.patches and not target.patches.startswith("/"):
+        yield "patches", "must be an absolute path, such as /etc/kubernetes/patches"
+    for name in target.ignore_preflight_errors or ():
+        if not _CHECK_NAME.fullmatch(name):
+            yield "ignorePreflightErrors", f"{name[:100]!r} is not a check's name; write one like SystemVerification"
+
+
 def _hook_problems(configured: Hooks) -> Iterator[tuple[str, str]]:
     for point, hooks in configured.by_name().items():
         for number, hook in enumerate(hooks, 1):
@@ -267,8 +281,7 @@ def _common_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
         if not path.startswith("/") or path.endswith("/") or "**" in path:
             yield "files", f"{path!r} is not the absolute path of a file; write one like /etc/default/kubelet"
     yield from _image_problems(target)
-    if target.patches and not target.patches.startswith("/"):
-        yield "patches", "must be an absolute path, such as /etc/kubernetes/patches"
+    yield from _kubeadm_problems(target)
     if target.server_url and not target.server_url.startswith("https://"):
         yield "serverUrl", "must be a URL such as https://127.0.0.1:6443"
     for number, probe in enumerate(target.probes or (), 1):
@@ -474,10 +487,10 @@ def to_json(config: Config) -> bytes:
     """Encode the settings for the request file that keadm reads."""
     settings = msgspec.to_builtins(config, enc_hook=float)
     settings["cloud"]["patience"] = settings["cloud"].pop("timeout")  # A released keadm knows only the former name.
-    settings[_ADDITIONS] = {
-        name: {key: entry.pop(key) for key in _ADDED_TO_TARGETS if key in entry}
-        for name, entry in settings["targets"].items()
-    }
+    for section, keys in _ADDED_TO_TARGETS.items():
+        settings[section] = {
+            name: {key: entry.pop(key) for key in keys if key in entry} for name, entry in settings["targets"].items()
+        }
     return msgspec.json.encode(settings)
 
 
@@ -486,9 +499,10 @@ def from_json(data: bytes) -> Config:
     settings = msgspec.json.decode(data, type=dict[str, Any])
     if isinstance(cloud := settings.get("cloud"), dict) and "patience" in cloud:
         cloud["timeout"] = cloud.pop("patience")
-    for name, added in msgspec.convert(settings.get(_ADDITIONS, {}), dict[str, dict[str, Any]]).items():
-        with contextlib.suppress(KeyError, TypeError):  # The conversion reports what is wrong with `targets`.
-            settings["targets"][name] |= added
+    for section in _ADDED_TO_TARGETS:
+        for name, added in msgspec.convert(settings.get(section, {}), dict[str, dict[str, Any]]).items():
+            with contextlib.suppress(KeyError, TypeError):  # The conversion reports what is wrong with `targets`.
+                settings["targets"][name] |= added
     return msgspec.convert(settings, Config, dec_hook=_duration)
 
 

@@ -13,6 +13,7 @@ _SCRIPTS = {
     "kubelet": f"[ $version != {BROKEN} ] || exit 1\ntrap exit TERM\nwhile :; do sleep 60 & wait $!; done",
     "kubectl": f"echo '{_CONFIG_MAP}'",
     "kubeadm": 'if [ $1 = init ]; then exec cp /var/lib/kubelet/config.yaml "$KUBEADM_INIT_DRYRUN_DIR"; fi\n'
+    '[ "$3" != phase ] || exit 0\n'
     f'echo "$version $2 under $(kubelet --version), $(systemctl is-active kubelet)" > {FLAGS}',
 }
 _UNIT = "[Service]\nExecStart=/usr/bin/kubelet\n"

@@ -5,9 +5,14 @@ import hashlib
 
 import pytest
 
+from modules.upgrader.config import Config, NamedTarget
+from modules.upgrader.host.host import Host
+from modules.upgrader.kinds.kubeadm.commands import Kubeadm
+from modules.upgrader.kinds.kubeadm.edits import check_edits
+from modules.upgrader.targets import Targets
 from tests.e2e.hosts.conftest import forge
 from tests.support.cluster import kubeadm_guide as guides
-from tests.support.cluster.kubeadm import NEW, OLD
+from tests.support.cluster.kubeadm import COMPONENTS, NEW, OLD, PROXY
 from tests.support.cluster.kubeadm_guide import HOME, commands, component_versions, manifest, program_versions
 from tests.support.docs import blocks, output
 from tests.support.servers.processes import wait_until
@@ -73,6 +78,10 @@ def test_retry_upgrades_the_cluster_although_the_power_fails_during_apply(guide)
     assert program_versions(server) == program_versions(worker) == component_versions(server) == {NEW}
     assert f"v{NEW}" in guide.api.kubectl("get", "--raw=/version")
     assert manifest(server, "kube-apiserver")["metadata"]["annotations"]["example.com/patched"] == "yes"
+    for component in COMPONENTS:
+        assert {
+            one["name"]: one["value"] for one in manifest(server, component)["spec"]["containers"][0]["env"]
+        } == PROXY
     for name in (SERVER, WORKER):
         guide.cluster.wait_for_node(name, NEW)
     snapshot = server.machine.path(f"{HOME}/control-plane/etcd.db").read_bytes()
@@ -84,6 +93,14 @@ def test_retry_upgrades_the_cluster_although_the_power_fails_during_apply(guide)
     pods = guide.api.get("pods", "--selector=app=shop")["items"]
     assert {pod["spec"]["nodeName"] for pod in pods} == {SERVER}, "the worker was drained last"
     assert guide.workload_available_since() == available_since, "its drain kept a Pod Ready"
+
+
+@pytest.mark.parametrize("name", [SERVER, WORKER])
+def test_what_the_upgrade_wrote_is_no_edit_for_the_next_one(guide, monkeypatch, name):
+    root = guide.cluster.nodes[name].machine.root
+    config = Config(root=str(root), service_manager="process", targets={"kubernetes": NamedTarget()})
+    monkeypatch.setattr(Kubeadm, "_get", lambda _, path: guide.api.kubectl("get", f"--raw={path}"))
+    check_edits(Kubeadm(Host(Targets(config).settings("kubernetes")), f"v{NEW}", root / "usr/bin"))
 
 
 def test_undo_returns_only_the_worker_and_returns_it_whole(guide):

@@ -76,7 +76,8 @@ async def test_failed_apply_halts_and_a_retry_repeats_it_although_the_cluster_ha
     server.write("mishap", "")
     assert (ended := await upgrade(server, attempt=1)).ok, ended
     assert server.commands() == ["plan", "plan", "apply", "apply"]
-    assert server.read("commands").endswith(f"--patches={server.root}/etc/kubernetes/patches\n")
+    assert server.read("commands").splitlines()[-1].count(f" --patches={server.root}/etc/kubernetes/patches ") == 1
+    assert server.read("preflights").startswith(f"upgrade apply phase preflight {NEW} --yes")
     target = reported(server)
     assert (server.versions(), target.version, target.control_plane, target.unfinished) == ({NEW}, NEW, True, "")
     assert (server.root / BACKUP / "etcd.db").stat().st_mtime_ns == taken
@@ -84,11 +85,13 @@ async def test_failed_apply_halts_and_a_retry_repeats_it_although_the_cluster_ha
 
 
 async def test_later_control_plane_keeps_its_new_pods_when_its_kubelet_fails(server):
+    server.generate("control-plane all", https_proxy="http://proxy.example:3128")
     server.record_version(NEW)
     server.write(f"broken-{NEW}", "")
     ended = await upgrade(server)
     assert (ended.code, server.commands(), server.runs()) == ("ControlPlaneHalted", ["node"], OLD), ended
     assert f"API server {NEW}, kubelet {OLD}" in ended.reason
+    assert "https_proxy=http://proxy.example:3128" in server.read("environment").splitlines()
 
 
 async def test_killed_keadm_repairs_what_kubeadm_left_and_repeats_the_command(server):

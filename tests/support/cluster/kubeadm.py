@@ -19,6 +19,8 @@ OLD, NEW = "1.33.4", "1.34.3"
 PROGRAMS = ("kubeadm", "kubelet", "kubectl")
 COMPONENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 PATCHES = "/etc/kubernetes/patches"
+PROXY = {"HTTPS_PROXY": "http://proxy.example:3128", "NO_PROXY": "*"}
+"""The variables of the administrator who sets the cluster up."""
 _API = "kubeadm.k8s.io/v1beta4"
 _TOKEN = "abcdef.0123456789abcdef"
 _CERTIFICATE_KEY = "0123456789abcdef" * 4
@@ -102,4 +104,5 @@ class KubeadmCluster(Cluster):
     def _kubeadm(self, node: Node, command: str, own: dict[str, Any], *others: dict[str, Any]) -> None:
         own = {"apiVersion": _API, "nodeRegistration": _REGISTRATION, "patches": {"directory": PATCHES}, **own}
         node.write("/root/kubeadm.yaml", "\n---\n".join(map(json.dumps, (own, *others))))
-        node.type(f"kubeadm {command} --config kubeadm.yaml")
+        variables = " ".join(f"{name}='{value}'" for name, value in PROXY.items())
+        node.type(f"{variables} kubeadm {command} --config kubeadm.yaml")

@@ -1,6 +1,6 @@
 """A kubeadm node in a directory. The real kubeadm generates its files, and a script stands in for `kubeadm upgrade`.
 
-tests/e2e/kubeadm runs the real command.
+tests/e2e/hosts/test_kubeadm_checks.py and tests/e2e/kubeadm run the real command.
 """
 
 import json
@@ -32,7 +32,9 @@ _SCRIPTS = {
     "kubectl": 'name=${{2##*/}}\n[ ! -e "cluster/$name" ] || cat "cluster/$name"\n',
     "kubeadm": f"""[ "$1" != init ] || exec {{real}} "$@"
 [ "$1" = upgrade ] || exit 0
+[ "$3" != phase ] || exec echo "$@" >> preflights
 echo "$@" >> commands
+env > environment
 [ "$2" != plan ] || exit 0
 [ "$2" != apply ] || sed -i s/{OLD}/{NEW}/ cluster/kubeadm-config
 echo 'KUBELET_KUBEADM_ARGS=""' > {FLAGS}
@@ -95,15 +97,26 @@ class KubeadmHost(EdgeHost):
             "nodeRegistration": {"name": "cp-1", "criSocket": "unix:///run/none.sock"},
             "patches": {"directory": str(self.root / "etc/kubernetes/patches")},
         }
-        config = self.write("made/config", yaml.safe_dump_all((own, self._cluster, kubelet)))
-        for phase in ("kubelet-start", *(("control-plane all", "etcd local") if etcd else ())):
+        self._own, self._kubelet = own, kubelet
+        self.generate("kubelet-start", *(("control-plane all", "etcd local") if etcd else ()))
+
+    def generate(self, *phases: str, **variables: str) -> None:
+        """Have these phases of the old kubeadm write the host's files, with these environment variables."""
+        shutil.rmtree(self.root / "made", ignore_errors=True)
+        config = self.write("made/config", yaml.safe_dump_all((self._own, self._cluster, self._kubelet)))
+        environment = {"PATH": os.environ["PATH"], "KUBEADM_INIT_DRYRUN_DIR": str(config.parent), **variables}
+        for phase in phases:
             argv = [build(kubernetes("kubeadm", OLD[1:])), "init", "phase", *phase.split(), "--dry-run"]
-            environment = os.environ | {"KUBEADM_INIT_DRYRUN_DIR": str(config.parent)}
-            environment = {name: value for name, value in environment.items() if "proxy" not in name.lower()}
-            subprocess.run([*argv, f"--config={config}"], env=environment, capture_output=True, check=True)
+            done = subprocess.run([*argv, f"--config={config}"], env=environment, capture_output=True, check=False)
+            assert done.returncode == 0, done.stderr
         for made in config.parent.rglob("*.yaml"):
             is_pod = "kind: Pod" in made.read_text()
             self.write(f"{'etc/kubernetes/manifests' if is_pod else 'var/lib/kubelet'}/{made.name}", made.read_text())
+
+    def configure(self, **sections: object) -> None:
+        """Set sections of the ConfigMap kubeadm-config."""
+        self._cluster |= sections
+        self.record_version(OLD)
 
     def record_version(self, version: str) -> None:
         """Set the version in the ConfigMap kubeadm-config."""

@@ -24,6 +24,7 @@ from modules.upgrader.host.checks import ExplainedError
 from modules.upgrader.host.kill import kill_leftovers, mark
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.process import boot_id, uptime
+from modules.upgrader.host.root_shell import RootShell
 from modules.upgrader.kinds.kubeadm.check import check_host, check_upgrade
 from modules.upgrader.kinds.kubeadm.commands import Kubeadm
 from modules.upgrader.kinds.kubeadm.copies import Copies
@@ -61,6 +62,7 @@ class KubeadmChange(Part):
 
     def _repair(self) -> None:
         try:
+            RootShell(self.host, "kubeadm").interrupt()
             kill_leftovers(self._mark)
             self._copies.repair()
         except (RejectedError, OSError) as error:

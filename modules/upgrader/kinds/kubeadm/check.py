@@ -45,8 +45,13 @@ def check_upgrade(tool: Kubeadm, report: Callable[[str], None] = lambda _: None)
     if problem := version_problem(tool.version, tool.cluster_version, running):
         raise RejectedError(problem)
     check_edits(tool)
-    if not tool.is_control_plane:
-        return
+    if tool.is_control_plane:
+        _check_control_plane(tool, report)
+    report("running kubeadm's preflight checks")
+    tool.preflight()
+
+
+def _check_control_plane(tool: Kubeadm, report: Callable[[str], None]) -> None:
     require_disk_space(_disk_space(tool))
     if tool.applies and not tool.begun:
         report("running kubeadm upgrade plan")

@@ -2,6 +2,7 @@
 
 import functools
 import json
+import re
 import subprocess
 import tempfile
 import time
@@ -11,63 +12,58 @@ from typing import Any
 
 import yaml
 
-from beehive.api.version import canonical, same
+from beehive.api.version import canonical, numbers, same
 from beehive.errors import RejectedError
 from modules.upgrader.host import kubeadm
 from modules.upgrader.host.checks import ExplainedError
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.kill import kill_group
 from modules.upgrader.host.names import keadm_log
+from modules.upgrader.host.root_shell import RootShell, is_variable
 from modules.upgrader.host.service import COMMAND_ENVIRONMENT
-from modules.upgrader.redaction import with_last_log_line
+from modules.upgrader.redaction import with_last_log_line, without_secrets
 
 UPGRADE_TIMEOUT = 1500.0
 """Seconds for one `kubeadm upgrade`, which itself waits up to five minutes for each of four static Pods."""
 API_TIMEOUT = 300.0
 """Seconds that the API server may take to return, as after a power cut."""
 _TIMEOUT = 180.0
-_POLL = 0.1
+_APPLY_HAS_PHASES = (1, 32)
+_SECTIONS = ("apiServer", "controllerManager", "scheduler")
+"""The sections of the ClusterConfiguration for `kubeadm.COMPONENTS`."""
 _DEFAULT_PATCHES = "/etc/kubernetes/patches"
 _NO_CAUSE = ("To see the stack trace", "[preflight] If you know")
 
 
-def run(
-    argv: Sequence[str | Path],
-    timeout: float = _TIMEOUT,
-    environment: Mapping[str, str] | None = None,
-    meanwhile: Callable[[], None] = lambda: None,
-) -> str:
-    """Run a command and return its standard output. Raises ExplainedError or OSError."""
-    name = " ".join((Path(argv[0]).name, *(word for word in map(str, argv[1:3]) if not word.startswith("-"))))
-    with tempfile.TemporaryFile() as output, tempfile.TemporaryFile() as errors:
-        child = subprocess.Popen(
+def run(argv: Sequence[str | Path], environment: Mapping[str, str] | None = None) -> str:
+    """Run a command that changes nothing, and return its standard output. Raises ExplainedError or OSError."""
+    try:
+        done = subprocess.run(
             argv,
             stdin=subprocess.DEVNULL,
-            stdout=output,
-            stderr=errors,
+            capture_output=True,
             cwd="/",
-            umask=0o022,
-            process_group=0,
             env={**COMMAND_ENVIRONMENT, **(environment or {})},
+            encoding="utf-8",
+            errors="replace",
+            timeout=_TIMEOUT,
+            check=False,
         )
-        deadline, how = time.monotonic() + timeout, ""
-        try:
-            while child.poll() is None and time.monotonic() < deadline:
-                meanwhile()
-                time.sleep(_POLL)
-        finally:
-            if child.poll() is None:
-                kill_group(child.pid, None)
-                how = f"timed out after {timeout:g} s"
-            child.wait()
-        output.seek(0)
-        errors.seek(0)
-        printed, complaints = (file.read().decode("utf-8", "replace") for file in (output, errors))
-    if not child.returncode:
-        return printed
-    lines = [line for line in (printed + complaints).splitlines() if line.strip() and not line.startswith(_NO_CAUSE)]
+    except subprocess.TimeoutExpired as error:
+        complaints = (error.stderr or b"").decode("utf-8", "replace")
+        raise _explained(f"{_name(argv)} timed out after {_TIMEOUT:g} s", complaints) from None
+    if done.returncode:
+        raise _explained(f"{_name(argv)} failed", done.stdout + done.stderr)
+    return done.stdout
+
+
+def _name(argv: Sequence[str | Path]) -> str:
+    return " ".join((Path(argv[0]).name, *(word for word in map(str, argv[1:3]) if not word.startswith("-"))))
+
+
+def _explained(problem: str, output: str) -> ExplainedError:
+    lines = [line for line in output.splitlines() if line.strip() and not line.startswith(_NO_CAUSE)]
     causes = [line for line in lines if "[ERROR " in line] or [line for line in lines if line.startswith("error")]
-    raise ExplainedError(with_last_log_line(f"{name} {how or 'failed'}", causes[:1] or lines), lines)
+    return ExplainedError(with_last_log_line(problem, causes[:1] or lines), lines)
 
 
 class Kubeadm:
@@ -115,6 +111,26 @@ class Kubeadm:
             raise RejectedError(f"{path} is not a directory; correct upgrader.targets.{self.layout.target}.patches")
         return path if given != "" and path.is_dir() else None
 
+    def proxy_variables(self) -> dict[str, str]:
+        """Return the proxy variables of the kubeadm that wrote the manifests, which it keeps nowhere else.
+
+        It copies them into all three. A manifest says nothing about a variable that the component's `extraEnvs` or its
+        patches have set, or that its patches may have removed.
+        """
+        found = [_proxies(kubeadm.container(self.layout, one).get("env")) for one in kubeadm.COMPONENTS]
+        values: dict[str, list[str]] = {name: [] for own in found for name in own}
+        for component, section, own in zip(kubeadm.COMPONENTS, _SECTIONS, found, strict=True):
+            extra, patches = _proxies((self.cluster.get(section) or {}).get("extraEnvs")), self._patches_of(component)
+            for name in values.keys() - extra.keys():
+                if not (patches and own.get(name, "") in patches):
+                    values[name].append(own.get(name, ""))
+        return {name: max(seen, key=seen.count) for name, seen in values.items() if seen and all(seen)}
+
+    def _patches_of(self, component: str) -> str:
+        paths = self.patches.glob(f"{component}*") if self.patches else ()
+        used = (path for path in paths if path.suffix in (".json", ".yaml") and path.is_file())
+        return "".join(path.read_text(encoding="utf-8", errors="replace") for path in used)
+
     def config_map(self, name: str, key: str) -> dict[str, Any]:
         """Return the YAML document in one of kubeadm's ConfigMaps. Raises RejectedError."""
         text = self._get(f"/api/v1/namespaces/kube-system/configmaps/{name}")
@@ -144,24 +160,64 @@ class Kubeadm:
                 return
 
     def _ignored(self) -> str:
-        """Return the flag for the checks of kubeadm that fail in a healthy cluster.
+        """Return the flag for the checks that the settings waive, and for those that fail in a healthy cluster.
 
         One gives a Job 15 seconds on any node, even an offline one. Two look for a CoreDNS that is turned off.
         """
-        has_no_dns = (self.cluster.get("dns") or {}).get("disabled")
-        return "--ignore-preflight-errors=CreateJob" + (
-            ",CoreDNSUnsupportedPlugins,CoreDNSMigration" if has_no_dns else ""
-        )
+        names = ["CreateJob", *self.host.config.target.ignore_preflight_errors]
+        if (self.cluster.get("dns") or {}).get("disabled"):
+            names += ["CoreDNSUnsupportedPlugins", "CoreDNSMigration"]
+        is_all = "all" in map(str.lower, names)  # kubeadm accepts no other name beside it.
+        return f"--ignore-preflight-errors={'all' if is_all else ','.join(names)}"
 
     def plan(self) -> None:
         """Run kubeadm's own checks of the cluster. Raises RejectedError."""
-        run((self.program, "upgrade", "plan", self.version, self._kubeconfig, self._ignored()))
+        self._run_upgrade("kubeadm upgrade plan", ("plan", self.version, self._kubeconfig))
 
-    def upgrade(self, environment: Mapping[str, str], meanwhile: Callable[[], None]) -> None:
+    def preflight(self) -> None:
+        """Run the first phase of this host's command, which only checks and pulls images. Raises RejectedError."""
+        form: tuple[str, ...] = ("node", "phase", "preflight")
+        if self.applies and (numbers(self.version) or ())[:2] >= _APPLY_HAS_PHASES:
+            form = ("apply", "phase", "preflight", self.version, "--yes", self._kubeconfig)
+        self._run_upgrade("kubeadm's preflight", form)
+
+    def upgrade(self, marker: Mapping[str, str], meanwhile: Callable[[], None]) -> None:
         """Run `kubeadm upgrade`. Raises RejectedError."""
-        form = ("apply", self.version, "--yes", self._ignored()) if self.applies else ("node",)
+        form = ("apply", self.version, "--yes") if self.applies else ("node",)
         patches = (f"--patches={self.patches}",) if self.patches else ()
-        keadm_log.info("running kubeadm upgrade %s", " ".join((*form, *patches)))
-        argv = (self.program, "upgrade", *form, self._kubeconfig, *patches)
-        for line in run(argv, UPGRADE_TIMEOUT, environment, meanwhile).splitlines():
-            keadm_log.info("kubeadm: %s", line)
+        keadm_log.info("running kubeadm upgrade %s", " ".join((*form, self._ignored(), *patches)))
+        arguments = (*form, self._kubeconfig, *patches)
+        for line in self._run_upgrade(self.command, arguments, UPGRADE_TIMEOUT, marker, meanwhile).splitlines():
+            keadm_log.info("kubeadm: %s", without_secrets(line))
+
+    def _run_upgrade(
+        self,
+        name: str,
+        arguments: Sequence[str],
+        timeout: float = _TIMEOUT,
+        marker: Mapping[str, str] | None = None,
+        meanwhile: Callable[[], None] = lambda: None,
+    ) -> str:
+        """Run a form of `kubeadm upgrade`, and return its output. Raises ExplainedError or OSError.
+
+        Its checks need the kubelet on the PATH, and the kernel's modules, which our sandboxes hide.
+        """
+        path = f"{self.layout.executable.parent}:{COMMAND_ENVIRONMENT['PATH']}"
+        environment = {**COMMAND_ENVIRONMENT, "PATH": path, **self.proxy_variables(), **(marker or {})}
+        argv = (str(self.program), "upgrade", *arguments, self._ignored())
+        code, output = RootShell(self.host, "kubeadm").run(argv, environment, timeout, meanwhile=meanwhile)
+        if code is None:
+            raise _explained(f"{name} timed out after {timeout:g} s", output)
+        if code and (check := re.search(r"\[ERROR ([\w.-]++)\]", output)):
+            remedy = f"fix the cause, or add {check[1]} to the target's ignorePreflightErrors"
+            raise _explained(f"{name} failed; {remedy}", output)
+        if code:
+            raise _explained(f"{name} failed", output)
+        return output
+
+
+def _proxies(variables: object) -> dict[str, str]:
+    """Return those of a container's variables that kubeadm takes for settings of a proxy."""
+    items = [one for one in variables if isinstance(one, dict)] if isinstance(variables, list) else []
+    found = {str(one.get("name")): str(one.get("value") or "") for one in items}
+    return {name: value for name, value in found.items() if name.lower().endswith("_proxy") and is_variable(name)}

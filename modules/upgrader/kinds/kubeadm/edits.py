@@ -1,10 +1,10 @@
 """Finds the edits by hand that `kubeadm upgrade` would overwrite.
 
-kubeadm generates the files again in a temporary directory, from the cluster's ConfigMaps and the host's patches. What
-only the host's files have would be lost.
+kubeadm generates the files again in a temporary directory, from the cluster's ConfigMaps and the host's patches.
+Wherever the host's files differ from those, an edit would be lost.
 """
 
-import json
+import contextlib
 import tempfile
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -19,11 +19,16 @@ from modules.upgrader.host.checks import ExplainedError
 from modules.upgrader.host.rancher import flag
 from modules.upgrader.host.version_probe import version_of
 from modules.upgrader.kinds.kubeadm.commands import Kubeadm, run
+from modules.upgrader.kinds.kubeadm.differences import Difference, differences
 
-_KUBELET = "/var/lib/kubelet/config.yaml"
-_UNSET: tuple[object, ...] = (None, "", "0s", "0")
-_OF_THE_HOST = ("containerRuntimeEndpoint:", "command: --initial-cluster")
-"""What kubeadm itself derives from the host, or from the members that etcd had when the host joined."""
+_KUBELET, _INSTANCE = "/var/lib/kubelet/config.yaml", "/var/lib/kubelet/instance-config.yaml"
+_RUNTIME = "containerRuntimeEndpoint"
+_ZERO: tuple[object, ...] = (None, "", "0s", "0", 0)
+_BOOTSTRAP_FLAGS = ("--initial-cluster", "--initial-cluster-state")
+"""They describe the members that etcd had when the host joined, and etcd reads them only at its first start."""
+_TRUST_STORES = ("[etc-pki", "-ca-certificates]")
+"""Parts of the names of the volumes that kubeadm adds if their directories exist, as they may by now."""
+_ENDPOINT = "kubeadm.kubernetes.io/kube-apiserver.advertise-address.endpoint"
 _ANY_ADDRESS = "192.0.2.1"
 
 
@@ -36,35 +41,36 @@ def check_edits(tool: Kubeadm) -> None:
         raise ExplainedError(f"{advice}: {found[0]}{more}", found)
 
 
-def differences(actual: object, generated: object) -> list[str]:
-    """Describe the values that only `actual` has, and the arguments that were taken out of its commands."""
-    ours, theirs = list(_facts(actual)), list(_facts(generated))
-    changed = {fact.partition("=")[0] for fact in ours}
-    removed = [fact for fact in theirs if "command: " in fact and fact.partition("=")[0] not in changed]
-    found = [*(f"has {fact}" for fact in ours if fact not in theirs), *(f"lacks {fact}" for fact in removed)]
-    return [line for line in found if not any(own in line for own in _OF_THE_HOST)]
-
-
-def _facts(value: object, path: str = "") -> Iterator[str]:
-    """Yield a line for each value that is set. The order of a list does not count."""
-    if isinstance(value, dict):
-        for key, inner in value.items():
-            yield from _facts(inner, f"{path}.{key}" if path else str(key))
-    elif isinstance(value, list):
-        for inner in value:
-            yield from _facts(
-                inner, f"{path}[{inner['name']}]" if isinstance(inner, dict) and "name" in inner else path
-            )
-    elif value not in _UNSET:
-        yield f"{path}: {value if isinstance(value, str) else json.dumps(value, default=str)}"
-
-
 def _of_kubelet(tool: Kubeadm) -> Iterator[str]:
-    settings = tool.config_map("kubelet-config", "kubelet")
+    path, instance = tool.layout.below(_KUBELET), tool.layout.below(_INSTANCE)
+    actual, own = _load(path), _load(instance) if instance.exists() else {}
+    generated = _kubelet_file(tool, tool.config_map("kubelet-config", "kubelet"), tool.patches) | own
+    found = differences(actual, generated)
+    if not (own.get(_RUNTIME) and actual.get(_RUNTIME)):  # Before 1.34, a flag of the kubelet names the runtime.
+        found = [one for one in found if one.path != _RUNTIME]
+    # A cluster on cgroup v1 must put this into the ConfigMap for the upgrade to 1.35 to deliver.
+    found = [one for one in found if one != Difference("failCgroupV1", "", None, False)]
+    if any(map(_may_be_notation, found)):
+        with contextlib.suppress(ExplainedError):  # kubeadm rejects the host's file, so the differences are real.
+            real = {one.path for one in differences(_kubelet_file(tool, actual, None), generated)} | {_RUNTIME}
+            found = [one for one in found if one.path in real or not _may_be_notation(one)]
+    yield from (f"{path.name} {one.describe()}" for one in found)
+
+
+def _may_be_notation(one: Difference) -> bool:
+    """Return whether both values may mean the same, as `1m` and `1m0s` do, or zero and nothing in some fields.
+
+    They do if the difference disappears when kubeadm writes the host's own file anew.
+    """
+    values = (one.actual, one.generated)
+    return all(value in _ZERO for value in values) or all(value and isinstance(value, str) for value in values)
+
+
+def _kubelet_file(tool: Kubeadm, settings: dict[str, Any], patches: Path | None) -> dict[str, Any]:
     # kubeadm would take a worker's CA certificate, which has no key, for an incomplete external CA.
     cluster = tool.cluster | {"kubernetesVersion": tool.version, "certificatesDir": "/nonexistent"}
-    generated = _generate(tool, tool.program, [("kubelet-start",)], cluster, settings)
-    yield from _compare(tool.layout.below(_KUBELET), generated)
+    generated = _generate(tool, tool.program, [("kubelet-start",)], patches, cluster, settings)
+    return _generated_for(tool.layout.below(_KUBELET), generated)
 
 
 def _of_manifests(tool: Kubeadm) -> Iterator[str]:
@@ -75,11 +81,24 @@ def _of_manifests(tool: Kubeadm) -> Iterator[str]:
     version = kubeadm.version_in_manifest(layout, kubeadm.API_SERVER)
     has_etcd = kubeadm.manifest_path(layout, kubeadm.ETCD).exists() and "external" not in tool.cluster.get("etcd", {})
     phases = [("control-plane", "all"), *([("etcd", "local")] if has_etcd else [])]
-    generated = _generate(tool, _kubeadm_of(tool, version), phases, tool.cluster | {"kubernetesVersion": version})
+    cluster = tool.cluster | {"kubernetesVersion": version}
+    generated = _generate(tool, _kubeadm_of(tool, version), phases, tool.patches, cluster)
     for component in (*kubeadm.COMPONENTS, *([kubeadm.ETCD] if has_etcd else [])):
-        lines = _compare(kubeadm.manifest_path(layout, component), generated)
+        path = kubeadm.manifest_path(layout, component)
+        found = differences(_load(path), _generated_for(path, generated))
+        yield from (f"{path.name} {one.describe()}" for one in found if not _is_by_kubeadm(one, found))
+
+
+def _is_by_kubeadm(one: Difference, found: Sequence[Difference]) -> bool:
+    """Return whether kubeadm itself may have written another value then than it does now."""
+    if one.path == "spec.containers[etcd].image":
         # Each patch release of kubeadm may choose another etcd, and an upgrade never goes back to an older one.
-        yield from (line for line in lines if "[etcd].image: " not in line)
+        return str(one.actual).rpartition(":")[0] == str(one.generated).rpartition(":")[0]
+    if any(part in one.path for part in _TRUST_STORES):
+        name = one.path.rpartition("[")[2].partition("]")[0]
+        missing = [other for other in found if other.path.endswith(f"[{name}].name") and other.actual is None]
+        return len(missing) == 2  # Both the volume and its mount are new.
+    return one.flag in _BOOTSTRAP_FLAGS
 
 
 def _kubeadm_of(tool: Kubeadm, version: str) -> Path:
@@ -92,20 +111,15 @@ def _kubeadm_of(tool: Kubeadm, version: str) -> Path:
 
 
 def _generate(
-    tool: Kubeadm, program: Path, phases: Sequence[Sequence[str]], *documents: dict[str, Any]
+    tool: Kubeadm, program: Path, phases: Sequence[Sequence[str]], patches: Path | None, *documents: dict[str, Any]
 ) -> dict[str, bytes]:
     """Return, by name, the files that these phases of `kubeadm init` write in a dry run."""
-    server, etcd = (kubeadm.container(tool.layout, one).get("command", ()) for one in (kubeadm.API_SERVER, "etcd"))
-    port, name = flag(server, "--secure-port"), flag(etcd, "--name")
     own = {
         "apiVersion": tool.cluster.get("apiVersion"),
         "kind": "InitConfiguration",
-        "localAPIEndpoint": {
-            "advertiseAddress": flag(server, "--advertise-address") or _ANY_ADDRESS,
-            "bindPort": int(port) if port.isdecimal() else 6443,
-        },
-        "nodeRegistration": {"criSocket": "unix:///run/unused.sock", "name": name or "unused"},
-        **({"patches": {"directory": str(tool.patches)}} if tool.patches else {}),
+        "localAPIEndpoint": _endpoint(tool),
+        "nodeRegistration": {"criSocket": "unix:///run/unused.sock", "name": _node_name(tool)},
+        **({"patches": {"directory": str(patches)}} if patches else {}),
     }
     with tempfile.TemporaryDirectory() as directory:
         config, output = Path(directory, "kubeadm.yaml"), Path(directory, "output")
@@ -113,15 +127,35 @@ def _generate(
         output.mkdir()
         for phase in phases:
             argv = (str(program), "init", "phase", *phase, "--dry-run", f"--config={config}")
-            run(argv, environment={"KUBEADM_INIT_DRYRUN_DIR": str(output)})
+            run(argv, tool.proxy_variables() | {"KUBEADM_INIT_DRYRUN_DIR": str(output)})
         return {path.name: path.read_bytes() for path in output.rglob("*.yaml")}
 
 
-def _compare(path: Path, generated: dict[str, bytes]) -> list[str]:
+def _endpoint(tool: Kubeadm) -> dict[str, Any]:
+    """Return the API server's address from the annotation that `kubeadm upgrade` reads. Its flags may be overridden."""
+    with contextlib.suppress(OSError, RejectedError, LookupError, TypeError, ValueError):
+        annotations = _load(kubeadm.manifest_path(tool.layout, kubeadm.API_SERVER))["metadata"]["annotations"]
+        address, _, port = str(annotations[_ENDPOINT]).rpartition(":")
+        return {"advertiseAddress": address.strip("[]"), "bindPort": int(port)}
+    return {"advertiseAddress": _ANY_ADDRESS}
+
+
+def _node_name(tool: Kubeadm) -> str:
+    """Return the name under which this host has joined etcd. No other manifest depends on it."""
+    command = kubeadm.container(tool.layout, kubeadm.ETCD).get("command") or ()
+    members = (member.partition("=") for member in flag(command, "--initial-cluster").split(","))
+    names = {url: name for name, _, url in members}
+    return names.get(flag(command, "--initial-advertise-peer-urls")) or flag(command, "--name") or "unused"
+
+
+def _generated_for(path: Path, generated: dict[str, bytes]) -> dict[str, Any]:
     if path.name not in generated:
         raise RejectedError(f"{path} cannot be checked for edits, because kubeadm's dry run did not write it")
+    return dict(yaml.safe_load(generated[path.name]))
+
+
+def _load(path: Path) -> dict[str, Any]:
     try:
-        actual = yaml.safe_load(path.read_bytes())
-    except (yaml.YAMLError, ValueError):
+        return dict(yaml.safe_load(path.read_bytes()) or {})
+    except (yaml.YAMLError, ValueError, TypeError):
         raise RejectedError(f"{path} is not valid YAML; repair it") from None
-    return [f"{path.name} {line}" for line in differences(actual, yaml.safe_load(generated[path.name]))]

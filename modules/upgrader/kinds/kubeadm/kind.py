@@ -35,7 +35,7 @@ def _check(step: Step, current: str) -> float:
 
 
 def _describe(host: Host) -> list[str]:
-    check = "check the cluster's version, and that kubeadm would overwrite no edit"
+    check = "check the cluster's version, that kubeadm would overwrite no edit, and that its preflight checks pass"
     if not kubeadm.is_control_plane(host.layout):
         return [check, "run kubeadm upgrade node, and replace kubeadm and kubectl"]
     return [

@@ -1,0 +1,56 @@
+"""Compares two manifests, or two configurations of a kubelet, value by value. It does no I/O."""
+
+import json
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+
+class Difference(NamedTuple):
+    """A value in which the host's file differs from the generated one. None stands for a value that is missing."""
+
+    path: str
+    flag: str
+    """The name of the flag, if the path is that of a command."""
+    actual: Any
+    generated: Any
+
+    def describe(self) -> str:
+        """Describe the host's file, to follow its name. A variable's value is left out, as it may be a secret."""
+        verb, value = ("lacks", self.generated) if self.actual is None else ("has", self.actual)
+        if ".env[" in self.path:
+            return f"{verb} {self.path}"
+        return f"{verb} {self.path}: {value if value and isinstance(value, str) else json.dumps(value, default=str)}"
+
+
+def differences(actual: object, generated: object) -> list[Difference]:
+    """Return what was added or changed, and then what was removed."""
+    ours, theirs = dict(_values(actual)), dict(_values(generated))
+    found = (Difference(*key, ours.get(key), theirs.get(key)) for key in ours | theirs)
+    return [one for one in found if one.actual != one.generated]
+
+
+def _values(value: object, path: str = "") -> Iterator[tuple[tuple[str, str], object]]:
+    """Yield each value by its path and flag. A list's order counts, except among different flags or named items."""
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            yield from _values(inner, f"{path}.{key}" if path else str(key))
+    elif isinstance(value, list) and path.endswith("].command"):
+        yield from (((path, flag), " ".join(words)) for flag, words in _by_flag(value).items())
+    elif isinstance(value, list) and all(isinstance(item, dict) and "name" in item for item in value):
+        seen: Counter[str] = Counter()
+        for item in value:
+            name = str(item["name"])
+            seen[name] += 1  # One volume may be mounted twice.
+            yield from _values(item, f"{path}[{name}]" if seen[name] == 1 else f"{path}[{name} #{seen[name]}]")
+    else:
+        yield (path, ""), value
+
+
+def _by_flag(command: list[object]) -> dict[str, list[str]]:
+    """Group a command's words. One that is no flag belongs to the flag before it, or else to the program."""
+    groups, flag = defaultdict(list), ""
+    for word in map(str, command):
+        flag = word.partition("=")[0] if word.startswith("-") else flag
+        groups[flag].append(word)
+    return groups
