@@ -20,7 +20,8 @@ from modules.oci.credentials import Credentials
 from modules.oci.reference import Repository, parse_repository
 
 LABEL = "beehive/pull-secret"
-_TYPE, _KEY = "kubernetes.io/dockerconfigjson", ".dockerconfigjson"
+_TYPE, _LEGACY_TYPE = "kubernetes.io/dockerconfigjson", "kubernetes.io/dockercfg"
+_KEYS = {_TYPE: ".dockerconfigjson", _LEGACY_TYPE: ".dockercfg"}
 _REFERENCE = re.compile(r"([a-z0-9][-a-z0-9]{0,62})/([a-z0-9][-.a-z0-9]{0,252})")
 _NAMESPACES = "the chart's pullSecrets.namespaces"
 
@@ -43,12 +44,9 @@ async def read_logins(client: Client, namespaces: Sequence[str], request: ReadLo
 
 
 def logins_for(repository: Repository, secret: Mapping[str, Credentials]) -> Iterator[RegistryLogin]:
-    """Yield a Secret's logins for a repository, longest key first. `*` matches within one label of a host's name."""
-    address = credentials.canonical(repository.address)
+    """Yield a Secret's logins for a repository, longest key first."""
     for key in sorted(secret, key=len, reverse=True):
-        host, _, path = key.partition("/")
-        has_path = not path or f"{repository.path}/".startswith(f"{path}/")
-        if has_path and re.fullmatch("[^.:]*".join(map(re.escape, host.split("*"))), address):
+        if credentials.applies_to(key, repository.host, repository.path):
             yield RegistryLogin(repository=repository.name, **msgspec.structs.asdict(secret[key]))
 
 
@@ -77,9 +75,9 @@ async def _read(client: Client, namespaces: Sequence[str], reference: str) -> di
             f"the Secret {reference} is missing or not labelled; "
             f"run: kubectl -n {namespace} label secret {name} {LABEL}=true"
         )
-    if secret.type != _TYPE:
+    if secret.type not in _KEYS:
         raise RejectedError(f"the Secret {reference} is not a {_TYPE}; use kubectl create secret docker-registry")
     try:
-        return credentials.parse(secret.data.get(_KEY, b""))
+        return credentials.entries(secret.data.get(_KEYS[secret.type], b""), is_legacy=secret.type == _LEGACY_TYPE)
     except ValueError as error:
         raise RejectedError(f"the Secret {reference} cannot be used: {error}") from None

@@ -1,9 +1,12 @@
 """Read registry logins from a file in the format of Docker's `config.json`. Errors never quote the file's content."""
 
 import base64
-import binascii
+import re
 from collections.abc import Mapping
+from fnmatch import fnmatchcase
 from pathlib import Path
+from typing import Any
+from urllib.parse import unquote
 
 import msgspec
 
@@ -19,6 +22,11 @@ class Credentials(msgspec.Struct, frozen=True, kw_only=True):
     password: str = ""
     identity_token: str = ""
     """An OAuth 2 refresh token, which the registry's token server exchanges for an access token."""
+
+    @property
+    def is_complete(self) -> bool:
+        """Return whether it has a token, or both a name and a password."""
+        return bool(self.identity_token or (self.username and self.password))
 
     def __repr__(self) -> str:
         return f"Credentials(username={self.username!r}, password=…)"
@@ -38,17 +46,15 @@ class Login(msgspec.Struct, frozen=True):
         """Return the credentials, or None if the entry has none. Raise ValueError if `auth` is malformed."""
         username, password, token = self.username, self.password, self.identitytoken or self.identity_token
         if self.auth:
+            unpadded = "".join(self.auth.split()).rstrip("=")
+            padded = unpadded + "=" * (-len(unpadded) % 4)
             try:
-                username, _, password = base64.b64decode(self.auth, validate=True).decode().partition(":")
-            except (binascii.Error, UnicodeDecodeError):
+                username, _, password = base64.b64decode(padded, validate=True).decode().partition(":")
+            except ValueError:
                 raise ValueError("an 'auth' in it is not a name and a password in base64") from None
-        if not token and not (username and password):
+        if not (token or username or password):
             return None
         return Credentials(username=username, password=password, identity_token=token)
-
-
-class _File(msgspec.Struct):
-    auths: dict[str, Login] = {}
 
 
 def canonical(host: str) -> str:
@@ -57,20 +63,58 @@ def canonical(host: str) -> str:
     return _DOCKER_HUB[-1] if host in _DOCKER_HUB else host
 
 
-def parse(data: bytes) -> dict[str, Credentials]:
-    """Return the credentials by `host[:port][/path]`. Raise ValueError, which never quotes the content."""
+def entries(data: bytes, *, is_legacy: bool = False) -> dict[str, Credentials]:
+    """Return the credentials by their keys as written. Raise ValueError, which never quotes the content.
+
+    The legacy format, `.dockercfg`, has only the content of `auths`.
+    """
     try:
-        logins = msgspec.json.decode(data.removeprefix(b"\xef\xbb\xbf"), type=_File).auths
-    except (msgspec.MsgspecError, RecursionError):
+        document = msgspec.json.decode(data.removeprefix(b"\xef\xbb\xbf"))
+        auths = msgspec.convert(document if is_legacy else _fields(document).get("auths", {}), dict[str, Any])
+        logins = {key: msgspec.convert(_fields(entry), Login) for key, entry in auths.items()}
+    except (msgspec.MsgspecError, RecursionError, UnicodeDecodeError):
         raise ValueError("it is not in the format of Docker's config.json") from None
-    found = {}
-    for key, login in logins.items():
-        scheme, _, rest = key.rpartition("://")
-        host, _, path = rest.strip("/").partition("/")
-        whole = scheme or path in ("", "v1", "v2")  # The path of a URL is the API's, not a repository's.
-        if credentials := login.credentials():
-            found[canonical(host) if whole else f"{canonical(host)}/{path}"] = credentials
-    return found
+    return {key: credentials for key, login in logins.items() if (credentials := login.credentials())}
+
+
+def _fields(value: object) -> dict[str, Any]:
+    """Read an object as programs in Go do: the case of a field's name does not matter, and null means absent."""
+    fields = {} if value is None else msgspec.convert(value, dict[str, Any])
+    return {name.lower(): item for name, item in fields.items() if item is not None}
+
+
+def _split(key: str) -> tuple[str, str]:
+    """Return a key's host, and its path without the API's version."""
+    authority, _, path = re.split("[?#]", key.rpartition("://")[2])[0].partition("/")
+    return canonical(authority.rpartition("@")[2]), re.sub(r"\Av[12](/|\Z)", "", unquote(path))
+
+
+def applies_to(key: str, host: str, repository: str) -> bool:
+    """Return whether a pull Secret's key covers a repository.
+
+    As in the kubelet, a wildcard stays within one label of the host's name, and the path is a prefix of the text.
+    """
+    pattern, path = _split(key)
+    names = (host.removesuffix(":443"), canonical(host))
+    return f"{repository}/".startswith(path) and any(_is_host(name, pattern) for name in names)
+
+
+def _is_host(host: str, pattern: str) -> bool:
+    (name, _, port), (wanted, _, wanted_port) = host.partition(":"), pattern.partition(":")
+    is_alike = port == wanted_port and name.count(".") == wanted.count(".")
+    return is_alike and all(map(fnmatchcase, name.split("."), wanted.split(".")))
+
+
+def parse(data: bytes) -> dict[str, Credentials]:
+    """Return the complete credentials by `host[:port][/path]`. Raise ValueError, which never quotes the content."""
+    found, of_hosts = {}, {}
+    for key, credentials in entries(data).items():
+        if credentials.is_complete:
+            host, path = _split(key)
+            found[f"{host}/{path}".rstrip("/")] = credentials
+            if "://" in key:  # The kubelet takes the path of a URL for a repository's, and Docker ignores it.
+                of_hosts[host] = credentials
+    return of_hosts | found
 
 
 def best_match(logins: Mapping[str, Credentials], address: str, repository: str) -> Credentials | None:

@@ -17,7 +17,7 @@ AUTHS = {
     "c.example:5000": "c", "unused.example": "unused",
 }  # fmt: skip
 EXPECTED = {
-    "nginx": ["hub", "second"], "a.example/team/app:1": ["team", "a"], "a.example/teammate": ["a"],
+    "nginx": ["hub", "second"], "a.example/team/app:1": ["team", "a"], "a.example/teammate": ["team", "a"],
     "x.b.example/app": ["any-b"], "c.example:5000/app": ["c"], "c.example/app": [], "y.x.b.example/app": [],
     "x.b.example:444/app": [], "a.example.other.example/app": [], "other.example/a.example": [],
 }  # fmt: skip

@@ -59,3 +59,9 @@ def test_error_names_the_file_without_its_content(tmp_path: Path, content: bytes
     assert str(file) in caught.value.reason
     assert "upgrader.images.authFile" in caught.value.reason
     assert "hunter2" not in caught.value.reason
+
+
+def test_each_project_of_a_registry_has_the_login_of_its_url(tmp_path):
+    auths = {f"https://a.example/{name}": {"username": name, "password": "x"} for name in ("shop", "team")}
+    (file := tmp_path / "config.json").write_text(json.dumps({"auths": auths}))
+    assert [credentials_for("a.example", file, f"{name}/app").username for name in ("shop", "team")] == ["shop", "team"]

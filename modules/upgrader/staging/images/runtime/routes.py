@@ -55,7 +55,8 @@ class HostConfig(Struct):
 
     def login(self) -> Credentials | None:
         """Return the credentials, if it has any. Raises ValueError if they are malformed."""
-        return self.auth.credentials() if self.auth else None
+        found = self.auth.credentials() if self.auth else None
+        return found if found and found.is_complete else None
 
 
 class Registries(Struct):

@@ -1,0 +1,11 @@
+"""The seeds of generated tests whose cases run real programs, and are too slow for Hypothesis to shrink."""
+
+import os
+import random
+
+
+def seeds(count):
+    """Return one seed for each case. `BEEHIVE_SEED` sets the first, and `BEEHIVE_CASES` their number."""
+    usual = random.randrange(10**9) if os.environ.get("TESTS_RANDOM_EXAMPLES") == "1" else 1
+    first = int(os.environ.get("BEEHIVE_SEED", usual))
+    return range(first, first + int(os.environ.get("BEEHIVE_CASES", count)))
