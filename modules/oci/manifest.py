@@ -14,12 +14,14 @@ from modules.oci.model import (
     Descriptor,
     Index,
     Manifest,
+    PartialPlatform,
 )
 from modules.oci.reference import check_digest
 
 _KERNEL_NAMES: Final = {
     "x86_64": "amd64",
     "aarch64": "arm64",
+    "armv8l": "arm/v7",
     "armv7l": "arm/v7",
     "armv6l": "arm/v6",
     "i686": "386",
@@ -112,6 +114,19 @@ def acceptable(architecture: str) -> tuple[tuple[str, str], ...]:
     if name == "amd64" and variant in ("v1", "v2", "v3", "v4"):
         return tuple((name, f"v{number}") for number in range(int(variant[1:]), 0, -1))
     return ((name, variant),)
+
+
+def can_run(built: PartialPlatform, architecture: str) -> bool:
+    """Return whether a kernel of this architecture runs a container, which may also be of its 32-bit predecessor."""
+    if built.os not in ("", "linux"):
+        return False
+    name, own = (
+        _KERNEL_NAMES.get(built.architecture, built.architecture).partition("/")[0],
+        architecture.partition("/")[0],
+    )
+    if name == own == "arm" and built.variant:
+        return (name, built.variant) in acceptable(architecture)
+    return name in (own, {"amd64": "386", "arm64": "arm"}.get(own))
 
 
 def _key(entry: Descriptor) -> tuple[str, str] | None:

@@ -3,11 +3,13 @@
 The classes declare only the fields that Beehive uses, with the numbers of Kubernetes' and containerd's `.proto` files.
 """
 
+import contextlib
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Annotated, Any, TypeVar
 
 import anyio
+import msgspec
 from grpclib.client import Channel, UnaryUnaryMethod
 from grpclib.const import Status
 from grpclib.encoding.base import CodecBase
@@ -17,10 +19,12 @@ from pure_protobuf.message import BaseMessage
 
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.logins import RegistryLogin
+from modules.oci.model import PartialPlatform
 from modules.oci.reference import parse_repository
 
 PIN_LABEL = "io.cri-containerd.pinned"
 _IMAGES = "/runtime.v1.ImageService"
+_RECORDS = "/containerd.services.images.v1.Images"
 _TIMEOUT = 120.0
 """Seconds for any call but a pull. It is the kubelet's default."""
 _M = TypeVar("_M", bound=BaseMessage)
@@ -91,6 +95,26 @@ class _UpdateRecord(BaseMessage):
 
 
 @dataclass
+class _Names(BaseMessage):
+    images: Annotated[list[_Text], Field(1)] = field(default_factory=list)
+
+
+@dataclass
+class _DetailsRequest(BaseMessage):
+    image: Annotated[_Text | None, Field(1)] = None
+    verbose: Annotated[bool, Field(2)] = False
+
+
+@dataclass
+class _Details(BaseMessage):
+    info: Annotated[list[_Label], Field(2)] = field(default_factory=list)
+
+
+class _Info(msgspec.Struct, rename="camel"):
+    image_spec: PartialPlatform
+
+
+@dataclass
 class _Empty(BaseMessage):
     pass
 
@@ -123,6 +147,14 @@ class Cri:
         """Return the image with this full name, or None if the runtime does not have it."""
         return (await self._query(f"{_IMAGES}/ImageStatus", _ImageRequest(_Text(name)), _ImageStatus)).image
 
+    async def platform(self, name: str) -> PartialPlatform:
+        """Return what an image was built for. It is empty if the runtime does not tell, which the CRI allows."""
+        details = await self._query(f"{_IMAGES}/ImageStatus", _DetailsRequest(_Text(name), verbose=True), _Details)
+        for entry in details.info:
+            with contextlib.suppress(msgspec.MsgspecError):
+                return msgspec.json.decode(entry.value, type=_Info).image_spec
+        return PartialPlatform()
+
     async def pull(self, name: str, login: RegistryLogin | None) -> None:
         """Pull an image, however long that takes. The login's address keeps containerd from showing it to a mirror."""
         address = f"https://{parse_repository(name).address}"
@@ -134,10 +166,18 @@ class Cri:
         found = await self._query(f"{_IMAGES}/ImageFsInfo", _Empty(), _FileSystems)
         return [Path(one.mount_point.text) for one in found.of_images if one.mount_point]
 
+    async def labelled_as_pinned(self) -> set[str]:
+        """Return the names that have containerd's label. Another runtime has none."""
+        try:
+            found = await self._query(f"{_RECORDS}/List", _Text(f'labels."{PIN_LABEL}"==pinned'), _Names)
+        except UnsupportedError:
+            return set()
+        return {one.text for one in found.images}
+
     async def label_as_pinned(self, name: str) -> None:
         """Set containerd's label, because the CRI has no call that pins. Another runtime raises UnsupportedError."""
         request = _UpdateRecord(_Record(name, _Label(PIN_LABEL, "pinned")), _Text(f"labels.{PIN_LABEL}"))
-        await self._query("/containerd.services.images.v1.Images/Update", request, _Empty)
+        await self._query(f"{_RECORDS}/Update", request, _Empty)
 
     async def _query(self, method: str, request: BaseMessage, reply: type[_M]) -> _M:
         with anyio.move_on_after(_TIMEOUT):

@@ -72,6 +72,34 @@ async def test_pinned_image_has_the_label_and_an_old_containerd_is_named(root, r
     assert (result.status, result.reason.partition(":")[0]) == ("True", "not pinned" if is_old else "")
 
 
+async def test_pins_of_a_tag_and_of_a_digest_outlast_the_pull_of_another_job(root, real, registry):
+    digest = registry.push("pull/kept", "v1", [{"/a": b"kept"}])
+    names = (f"{registry.address}/pull/kept:v1", f"{registry.address}/pull/kept@{digest}")
+    async with upgrader(root) as peers:
+        assert (await done(peers, "Pull", *names, pin=True)).ok
+        for content in (b"kept", b"moved"):
+            registry.push("pull/kept", "v1", [{"/a": content}])
+            assert (await done(peers, "Pull", names[0], pull_policy="Always")).ok
+            assert all(f"{PIN_LABEL}=pinned" in listed(real, name) for name in names)
+        real.ctr("images", "label", names[0], f"{PIN_LABEL}=")
+        assert (await done(peers, "Pull", names[0], pull_policy="Always")).ok
+    assert f"{PIN_LABEL}=pinned" not in listed(real, names[0])
+
+
+async def test_image_of_another_architecture_fails_until_its_tag_is_corrected(root, real, registry, tmp_path):
+    image, layout = f"{registry.address}/pull/foreign:v1", OciLayout(tmp_path)
+    layout.add("v1", [{"/a": b"foreign"}], "s390x")
+    registry.push_layout(layout, "pull/foreign", "v1")
+    async with upgrader(root) as peers:
+        for _ in ("absent", "present"):
+            ended = await done(peers, "Pull", image, pin=True)
+            assert (ended.code, ended.images[0].status) == ("PullFailed", "False")
+            assert "built for linux/s390x, and this node is linux/amd64" in ended.reason
+        assert PIN_LABEL not in listed(real, image)
+        registry.push("pull/foreign", "v1", [{"/a": b"native"}])
+        assert [(one.status, one.reason) for one in (await done(peers, "Pull", image)).images] == [("True", "")]
+
+
 async def test_private_image_waits_for_its_logins_and_no_mirror_sees_them(root, real, secure_registry, tmp_path):
     repository = f"{secure_registry.address}/pull/private"
     secure_registry.push("pull/private", "v1", [{"/a": b"private"}])

@@ -1,10 +1,12 @@
 """Pulls the images of one attempt, one after the other, and keeps the result for each."""
 
+import contextlib
 import itertools
 import math
+import platform
 import re
 from collections import Counter
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
 from typing import TypeAlias
 
@@ -17,6 +19,7 @@ from beehive.backoff import doubling
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.logins import RegistryLogin
 from beehive.text import shortened
+from modules.oci.manifest import architecture_of, can_run
 from modules.oci.reference import PodImage, parse_pod_image
 from modules.upgrader.config import Config
 from modules.upgrader.host.cri import Cri, UnsupportedError
@@ -31,6 +34,7 @@ _ERRORS = (RejectedError, UnavailableError, OSError)
 _INITIAL_BACKOFF, _MAX_BACKOFF = 1.0, 30.0
 _REPORT_SHARE = 0.4
 _POLL, _PIN_TIMEOUT = 0.05, 3.0
+_REPIN_TIMEOUT = 20.0
 _REPEATED_NAME = re.compile(r'(?:failed to (?:pull and unpack image|resolve reference|resolve image)(?: "[^"]*")?: )+')
 """The start of containerd's errors, which would leave no room for the cause."""
 _Way: TypeAlias = Callable[[PodImage, str, anyio.CancelScope], Awaitable[None]]
@@ -75,11 +79,39 @@ class Puller:
         self.results[written] = ImageResult(image=written, status=PULLING)
         try:
             image = parse_pod_image(written)
-            if self._work.pull_policy == ALWAYS or await self._cri.image(image.name) is None:
-                await self._pull(image, label)
-            return ImageResult(image=written, status=PULLED, reason=await self._pin(image) if self._work.pin else "")
+            is_missing = self._work.pull_policy == ALWAYS or await self._cri.image(image.name) is None
+            if is_missing or await self._platform_problem(image):  # The tag may have been corrected since.
+                async with self._keeping_pins(image):
+                    await self._pull(image, label)
+            if problem := await self._platform_problem(image):
+                return ImageResult(image=written, status=FAILED, reason=sanitised(problem))
+            notes = [await self._pin(image)] if self._work.pin else []
+            if not (await self._cri.platform(image.name)).architecture:
+                notes.append("not verified: the runtime does not name the image's architecture")
+            return ImageResult(image=written, status=PULLED, reason=sanitised("; ".join(filter(None, notes))))
         except _ERRORS as error:
             return ImageResult(image=written, status=FAILED, reason=sanitised(describe_error(error)))
+
+    async def _platform_problem(self, image: PodImage) -> str:
+        """A runtime chooses by platform from an index, but takes a single manifest whatever it is built for."""
+        built, own = await self._cri.platform(image.name), architecture_of(platform.machine())
+        if not built.architecture or can_run(built, own):
+            return ""
+        name = "/".join(filter(None, (built.os, built.architecture, built.variant)))
+        return f"it is built for {name}, and this node is linux/{own}; publish it for this node's platform too"
+
+    @contextlib.asynccontextmanager
+    async def _keeping_pins(self, image: PodImage) -> AsyncIterator[None]:
+        """containerd replaces the labels of each name that a pull or an import writes, including the digest's."""
+        prefixes = (image.name, f"{image.repository.name}@", "sha256:")
+        pinned = {name for name in await self._cri.labelled_as_pinned() if name.startswith(prefixes)}
+        try:
+            yield
+        finally:
+            with anyio.move_on_after(_REPIN_TIMEOUT, shield=True):
+                for name in pinned and pinned - await self._cri.labelled_as_pinned():
+                    if await self._cri.image(name):
+                        await self._cri.label_as_pinned(name)
 
     async def _pull(self, image: PodImage, label: str) -> None:
         logins = [login for login in await self._logins() if login.repository == image.repository.name]

@@ -6,8 +6,8 @@ from hypothesis import strategies as st
 
 from beehive.errors import RejectedError
 from modules.oci import INDEX_TYPES, MANIFEST_TYPES
-from modules.oci.manifest import acceptable, architecture_of, choose, read_document
-from modules.oci.model import Descriptor, Index, Platform
+from modules.oci.manifest import acceptable, architecture_of, can_run, choose, read_document
+from modules.oci.model import Descriptor, Index, PartialPlatform, Platform
 from modules.upgrader.staging.images.request import Limits
 
 
@@ -108,3 +108,14 @@ def test_arbitrary_bytes_are_parsed_or_rejected(body: bytes) -> None:
 
 def test_default_limits_are_ordered() -> None:
     assert Limits().unpacked > Limits().download > Limits().file > Limits().document
+
+
+@pytest.mark.parametrize(
+    ("node", "runs"),
+    [("amd64", {"amd64", "386", "x86_64"}), ("arm64", {"arm64/v8", "arm", "arm/v7"}), ("arm/v6", {"arm"})],
+)
+def test_containers_that_a_node_can_run(node, runs):
+    for built in ("amd64", "386", "x86_64", "arm64/v8", "arm", "arm/v7"):
+        architecture, _, variant = built.partition("/")
+        assert can_run(PartialPlatform(architecture, "linux", variant), node) == (built in runs), built
+        assert not can_run(PartialPlatform(architecture, "windows", variant), node)
