@@ -26,7 +26,8 @@ def result_of(record: Record, installed: str, running: str = "", repair: str = "
             step, True, ReasonCode.ROLLED_BACK, _explain_fallback(record, record.fallback), before, plan.backup
         )
     if record.phase is Phase.DONE or (record.phase is Phase.ROLLED_BACK and plan.as_upgrade and not plan.reverting):
-        return AttemptResult("Upgrade", True, "", "", before, plan.to_version)
+        note = "" if record.phase is Phase.DONE else sanitised(record.reason)  # What the rollback has not restored.
+        return AttemptResult("Upgrade", True, "", note, before, plan.to_version)
     if record.phase is Phase.ROLLED_BACK:
         return AttemptResult(step, True, ReasonCode.ROLLED_BACK, sanitised(record.reason), before, plan.backup)
     return AttemptResult(

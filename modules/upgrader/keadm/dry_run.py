@@ -1,4 +1,4 @@
-"""Describes what a command would do, for `--dry-run`. Nothing is written, not even the lock file."""
+"""Describes what a command would do, for `--dry-run`. Nothing on the host changes, not even the lock file."""
 
 import asyncio
 import shlex
@@ -29,7 +29,7 @@ def backup(host: Host) -> list[str]:
 
 
 def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
-    """Return the steps of an upgrade, or raise its precondition errors. The image is resolved but not fetched."""
+    """Return the steps of an upgrade, or raise its precondition errors. The image is resolved but not staged."""
 
     _check_free(host)
     preflight.check_service(host)
@@ -41,9 +41,9 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
     staged, image_size = _describe_staging(host, version, image, pin)
     checks.require_disk_space(stager.disk_space(host, version, image_size))
     installer = installer_of(host.layout)
-    installer.check_dry_run(host)
+    request = stager.pinned_request(image, version, pin) if stager.uses_image(host, image) else None
     stop, change, start = _describe_restart(
-        host, installer.describe_installation(host, version) or f"replace {_place(host)} with {version}"
+        host, installer.describe_upgrade(host, version, request) or f"replace {_place(host)} with {version}"
     )
     return [
         *(f"warning: {advice}" for advice in (preflight.kubeadm_advice(host), ownership_note(host)) if advice),
@@ -101,7 +101,7 @@ def rollback(host: Host, to: str) -> list[str]:
     installed = host.installed_or_none()
     before = [*_describe_interrupted(host), *_describe_hooks(host, BEFORE_STOP, to), stop]
     after = [
-        *filter(None, (installer_of(host.layout).describe_installation(host, to), change)),
+        *filter(None, (installer_of(host.layout).describe_rollback(host, to), change)),
         *_describe_reboot(host),
         start,
         *_describe_hooks(host, AFTER_ROLLBACK, to),

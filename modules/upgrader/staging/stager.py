@@ -186,6 +186,23 @@ async def stage(host: Host, request: ImageRequest, access: Access | None = None)
     return extracted
 
 
+async def unstaged_packages(host: Host, request: ImageRequest, scratch: Path) -> list[Path]:
+    """Return an image's packages for a dry run. Unless the image is staged already, they are fetched into `scratch`."""
+    directory = host.layout.artefact(request.version)
+    if not isinstance(await find(host, request), Extracted):
+        directory = scratch / "packages"
+        await fetch(
+            request,
+            _wanted_files(host, directory),
+            await anyio.to_thread.run_sync(sources_of, host.config, request),
+            scratch / "layers",
+            access=access_of(host.config),
+            limits=Limits(reserve=host.config.limits.reserve_bytes),
+            signers=await anyio.to_thread.run_sync(signing.signers_of, host.config.images, request.image),
+        )
+    return [path for path in walk(directory) if path.is_file()]
+
+
 def _companions(layout: Layout) -> tuple[str, ...]:
     return kubeadm.COMPANIONS if layout.runs_kubeadm and not layout.packages else ()
 

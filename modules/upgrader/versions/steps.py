@@ -24,6 +24,7 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Busy, take_lock
 from modules.upgrader.staging import stager
 from modules.upgrader.staging.download import Download
+from modules.upgrader.staging.images import ImageRequest
 from modules.upgrader.versions import planning, requests
 from modules.upgrader.versions.providers import check_provider, check_signable
 from modules.upgrader.versions.prune import prune_staged, sweep
@@ -38,11 +39,12 @@ class Installer(Struct, frozen=True, kw_only=True):
     """The same for `keadm upgrade`. Given both versions and the staged digest, it returns the digest to install."""
     check: Callable[[Step, str], float] = lambda _step, _current: 0.0
     """Ends `Check` in a worker thread, and returns for how long the upgrade may keep the host silent."""
-    check_dry_run: Callable[[Host], object] = lambda _: None
     describe_preparation: Callable[[Host], list[str]] = lambda _: []
     """Returns the lines of a dry run that precede the stop."""
-    describe_installation: Callable[[Host, str], str] = lambda _host, _version: ""
+    describe_upgrade: Callable[[Host, str, ImageRequest | None], str] = lambda _host, _version, _image: ""
     """Returns the line of a dry run that installs a version, if that does more than replace the program."""
+    describe_rollback: Callable[[Host, str], str] = lambda _host, _version: ""
+    """The same for a return to the version of a backup."""
     prints_log: bool = False
     """Whether keadm prints the log of a failure after its reason."""
 

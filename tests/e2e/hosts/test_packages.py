@@ -19,6 +19,8 @@ from tests.support.hosts.packages import (
     CONFIG,
     FAIL,
     IMAGES,
+    LIBRARY,
+    MOVED,
     PAUSE,
     PAUSED,
     PROGRAM,
@@ -33,6 +35,7 @@ from tests.support.servers.standins import Variant, standin
 BAD, AGENT, IMAGE = "v1.24.0", "beehive-edge.service", "registry.example/broker"
 EDITED = "edited by the administrator\n"
 BOTH = pytest.mark.parametrize("host", [DebHost, RpmHost], indirect=True)
+DEB = pytest.mark.parametrize("host", [DebHost], indirect=True)
 pytestmark = pytest.mark.timeout(1200)
 
 
@@ -117,6 +120,7 @@ def test_packages_come_from_the_image_and_a_rollback_removes_what_they_added(hos
     OciLayout(host.machine.path(IMAGES)).add(NEW, [files])
     host.shell("rm -r /srv/repository/*")
 
+    assert "extra none -> 1.23.0-1" in host.upgrade(NEW, "--image", IMAGE, "--dry-run")[1]
     give_job(host, NEW, image="registry.example/other")
     assert "does not allow images" in results(host)["Check"].reason
     give_job(host, NEW, image=IMAGE)
@@ -127,6 +131,7 @@ def test_packages_come_from_the_image_and_a_rollback_removes_what_they_added(hos
     assert not host.machine.path("/usr/share/unrelated").exists()
 
     assert f"install {OLD} of the packages broker" in host.keadm("rollback", "edge", "--dry-run")[1]
+    assert "extra 1.23.0-1 -> none" in host.keadm("rollback", "edge", "--dry-run")[1]
     code, said = host.keadm("rollback", "edge")
     assert code == 0, said
     assert host.state() == {OLD}
@@ -239,7 +244,7 @@ def test_failed_script_and_failed_hook_are_rolled_back(host):
     assert_at(host, OLD)
 
 
-@pytest.mark.parametrize("host", [DebHost], indirect=True)
+@DEB
 @pytest.mark.exhaustive
 def test_package_that_is_changed_by_hand_after_the_check_stops_the_attempt(host):
     give_job(host, NEW, require_confirmation=True)
@@ -250,3 +255,112 @@ def test_package_that_is_changed_by_hand_after_the_check_stops_the_attempt(host)
     assert host.keadm("ctl", "confirm")[0] == 0
     assert "libbroker was changed after the check" in results(host)["Upgrade"].reason
     assert (host.machine.show("broker.service", "MainPID"), host.versions()) == (pid, ["1.22.0-1", "1.22.5-1"])
+
+
+@DEB
+def test_rollback_returns_a_file_that_the_new_version_took_from_another_package(host):
+    host.build("broker-cli", "1.22.0", {MOVED: "of broker-cli", "/usr/share/broker/cli": ""})
+    host.publish(BAD, Variant.CRASHING, takes_from="broker-cli")
+    host.index()
+    host.install("broker-cli", OLD)
+    before = host.shell("cat /var/lib/dpkg/status; apt-mark showauto; ls /etc/broker*")
+    code, said = host.upgrade(BAD)
+    assert (code, "Rolled back" in said, "not as before" in said) == (1, True, False), said
+    assert host.shell(f"dpkg --verify broker-cli; dpkg --search {MOVED}") == f"broker-cli: {MOVED}\n"
+    assert host.machine.path(MOVED).read_text() == "of broker-cli"
+    assert host.shell("cat /var/lib/dpkg/status; apt-mark showauto; ls /etc/broker*") == before
+    assert_at(host, OLD)
+
+
+@DEB
+@pytest.mark.exhaustive
+def test_release_is_installed_and_not_its_candidate(host):
+    host.withdraw(NEW)
+    for version in ("1.23.0", "1.23.0-rc1"):
+        host.publish(NEW, full_version=version)
+    host.index()
+    code, said = host.upgrade(NEW)
+    assert (code, host.versions()[0]) == (0, "1.23.0"), said
+
+
+@DEB
+@pytest.mark.exhaustive
+def test_renamed_repository_is_used_once_the_administrator_has_accepted_that(host):
+    host.withdraw(NEW)
+    host.name_repository("before")
+    host.shell("apt-get update")
+    assert "No package broker" in host.upgrade(NEW)[1]
+    host.publish(NEW)
+    host.index()
+    host.name_repository("after")
+    assert "changed its 'Origin'" in host.upgrade(NEW)[1]
+    host.shell("apt-get update --allow-releaseinfo-change")
+    give_job(host, NEW)
+    done = results(host)
+    assert [one.status for one in done.values()] == ["True"] * 3, done
+    assert_at(host, NEW)
+
+
+@BOTH
+@pytest.mark.exhaustive
+def test_service_starts_once_and_after_the_migration(host):
+    directory = host.machine.path("/etc/systemd/system/broker.service.d")
+    directory.mkdir()
+    (directory / "log.conf").write_text("[Service]\nExecStartPre=/bin/sh -c 'echo start >> /srv/events'\n")
+    host.shell("systemctl daemon-reload")
+    host.configure(hooks={"afterInstall": [{"run": ["sh", "-c", "echo migration >> /srv/events"]}]})
+    code, said = host.upgrade(NEW)
+    assert (code, host.shell("cat /srv/events").split()) == (0, ["migration", "start"]), said
+    code, said = host.keadm("rollback", "edge")
+    assert (code, host.shell("cat /srv/events").split()) == (0, ["migration", "start", "start"]), said
+    assert "/run/" not in host.shell("systemctl cat broker")
+
+
+@BOTH
+@pytest.mark.exhaustive
+def test_hold_on_a_package_that_the_target_does_not_list_is_respected(host):
+    host.build("extra", "1.23.0", {"/usr/share/extra": ""})
+    host.publish(NEW, needs="extra")
+    host.index()
+    changes = "broker 1.22.0-1 -> 1.23.0-1, extra none -> 1.23.0-1, libbroker 1.22.0-1 -> 1.23.0-1"
+    assert changes in host.upgrade(NEW, "--dry-run")[1]
+    assert not host.machine.path("/var/lib/beehive/upgrader/packages").exists()
+
+    if isinstance(host, RpmHost):
+        host.shell("echo exclude=libbroker >> /etc/dnf/dnf.conf")
+    host.configure(packages=["broker"])
+    files = {f"/packages/{file.name}": file.read_bytes() for file in host.files(NEW)}
+    OciLayout(host.machine.path(IMAGES)).add(NEW, [files])
+    for source in ((), ("--image", IMAGE)):
+        assert "must change libbroker, which is held" in host.upgrade(NEW, *source, "--dry-run")[1]
+    give_job(host, NEW)
+    done = results(host)
+    assert (list(done), "must change libbroker, which is held" in done["Check"].reason) == (["Check"], True), done
+    assert_at(host, OLD)
+
+
+@DEB
+@pytest.mark.exhaustive
+def test_status_names_what_a_rollback_could_not_restore(host):
+    host.publish(BAD, Variant.CRASHING)
+    host.index()
+    hook = f'DPkg::Post-Invoke {{ "echo >> {LIBRARY}"; }};\n'
+    host.machine.path("/etc/apt/apt.conf.d/50hook").write_text(hook)
+    give_job(host, BAD)
+    done = results(host)
+    assert done["RollBack"].status == "True"
+    assert any(f"not as before: {LIBRARY};" in one.reason for one in done.values()), done
+
+
+@DEB
+@pytest.mark.exhaustive
+def test_broken_bystander_is_tolerated_and_a_requested_rollback_keeps_later_changes(host):
+    host.build("bystander", "1.0.0", {"/usr/share/bystander": ""})
+    host.shell(f"dpkg --unpack {REPOSITORY}/bystander*; cp /bin/false /var/lib/dpkg/info/bystander.postinst")
+    code, said = host.upgrade(NEW)
+    assert code == 0, said
+    host.shell(f"echo later > {CONFIG}; apt-mark unhold libbroker")
+    give_job(host, OLD, rollback=True)
+    done = results(host)["Upgrade"]
+    assert (done.status, "not as before: libbroker (1.22.0-1 installed install" in done.reason) == ("True", True), done
+    assert host.shell(f"cat {CONFIG}; apt-mark showhold").split() == ["later", "broker"]

@@ -13,7 +13,7 @@ from typing import Any
 from tests.support.hosts.edge import OLD, PYTHON, Edge
 from tests.support.hosts.forge import HostFactory
 from tests.support.hosts.machine import copy_image, wait_until
-from tests.support.hosts.root import PACKAGES, base_image
+from tests.support.hosts.root import PACKAGES, SUITE, base_image
 from tests.support.servers.standins import Variant, standin
 
 PROGRAM, CONFIG, LIBRARY = "/usr/bin/broker", "/etc/broker.conf", "/usr/share/libbroker/version"
@@ -22,7 +22,14 @@ PAUSE, PAUSED = "/srv/pause", "/run/paused"
 """If the first file exists, a package's script removes it, creates the second, and waits until that is gone."""
 FAIL = "/srv/fail"
 """If this file exists, a package's script removes it and fails."""
+MOVED = "/usr/share/broker/moved"
 SCRIPTS_LOG = "/srv/scripts.log"
+_TOOLS = {
+    SUITE: (*PACKAGES, "rpm", "dnf", "dnf-plugins-core", "createrepo-c"),
+    "trixie": ("systemd", "libffi8"),
+    "sid": ("systemd", "rpm", "dnf5", "createrepo-c", "libffi8"),
+}
+"""The packages of a host with tools, by Debian's suite. Only the unstable one has dnf 5."""
 _UNIT = f"[Service]\nExecStart={PROGRAM} --state=/var/lib/broker\n[Install]\nWantedBy=multi-user.target\n"
 _WAIT = (
     f"if [ -e {PAUSE} ]; then rm {PAUSE}; sync -f /srv; touch {PAUSED}; fi\nwhile [ -e {PAUSED} ]; do sleep 0.2; done\n"
@@ -40,11 +47,11 @@ class PackageHost(abc.ABC):
 
     suffix: str
 
-    def __init__(self, forge: HostFactory, *, with_tools: bool = False) -> None:
+    def __init__(self, forge: HostFactory, *, with_tools: bool = False, suite: str = SUITE) -> None:
         """Create the host without booting it. `with_tools` adds rpm, dnf and GnuPG."""
         image = forge.directory / "tools.img" if with_tools else None
         if image:
-            copy_image(base_image((*PACKAGES, "rpm", "dnf", "createrepo-c"), "1280M"), image)
+            copy_image(base_image(_TOOLS[suite], "1280M", suite), image)
         self.edge = Edge(forge.machine(image))
         self.machine = self.edge.machine
         self.edge.install(standin(OLD))
@@ -64,6 +71,7 @@ class PackageHost(abc.ABC):
     def configure(self, **target: Any) -> None:
         """Write the host's settings, with these values for the target."""
         broker = {"executable": PROGRAM, "install": "package", "allow": ["registry.example/broker"], **target}
+        broker.setdefault("packages", ["broker", "libbroker"])
         images = {"registry": False, "layout": IMAGES}
         upgrader = {"soak": "1s", "images": images, "defaultTarget": "broker", "targets": {"broker": broker}}
         settings = {"upgrader": upgrader, "runtime": {"admin": {"enable": False}}}
@@ -83,9 +91,14 @@ class PackageHost(abc.ABC):
         return self.keadm("upgrade", "edge", "--force", "--toVersion", version, *more)
 
     def publish(self, version: str, variant: Variant = Variant.GOOD, **relations: str) -> None:
-        """Add both packages of a version to the repository. `relations` are `replaces` and `needs` of `broker`."""
+        """Add both packages of a version to the repository.
+
+        `relations` are those of `broker`: it `replaces` or `needs` a package, or `takes_from` one the file `MOVED`.
+        A deb can have another `full_version`.
+        """
         number = version.removeprefix("v")
         files: dict[str, str | Path] = {PROGRAM: standin(version, variant), CONFIG: f"default of {number}\n"}
+        files |= {MOVED: "of broker"} if "takes_from" in relations else {}
         self.build("libbroker", number, {LIBRARY: number})
         self.build("broker", number, {**files, "/usr/lib/systemd/system/broker.service": _UNIT}, **relations)
 
@@ -185,7 +198,8 @@ class DebHost(PackageHost):
     def _pack(self, name: str, number: str, files: list[str], relations: Mapping[str, str]) -> None:
         control = self.machine.path("/srv/tree/DEBIAN")
         control.mkdir()
-        fields = f"Package: {name}\nVersion: {number}-1\nArchitecture: all\nMaintainer: nobody\nDescription: a test\n"
+        version = relations.get("full_version", f"{number}-1")
+        fields = f"Package: {name}\nVersion: {version}\nArchitecture: all\nMaintainer: nobody\nDescription: a test\n"
         if CONFIG in files:
             fields += f"Depends: libbroker (= {number}-1)\n"
             fields += f"Pre-Depends: {relations['needs']}\n" if "needs" in relations else ""
@@ -196,6 +210,8 @@ class DebHost(PackageHost):
                 (control / script).chmod(0o755)
         if other := relations.get("replaces"):
             fields += f"Conflicts: {other}\nReplaces: {other}\n"
+        if other := relations.get("takes_from"):
+            fields += f"Replaces: {other}\n"
         (control / "control").write_text(fields)
         self.shell(f"chmod 755 /srv/tree/DEBIAN; dpkg-deb -Znone --build /srv/tree {REPOSITORY}")
 
@@ -206,14 +222,19 @@ class DebHost(PackageHost):
             'echo "SHA256: $(sha256sum < $f | cut -c-64)"; echo; done > Packages'
         )
 
+    def name_repository(self, origin: str) -> None:
+        """Write a Release file with this Origin and Label."""
+        self.shell(
+            f'cd {REPOSITORY}; printf "Origin: {origin}\\nLabel: {origin}\\nDate: %s\\nSHA256:\\n %s %s Packages\\n" '
+            '"$(date -Ru)" $(sha256sum < Packages | cut -c-64) $(stat -c %s Packages) > Release'
+        )
+
     def _require_signatures(self) -> None:
         self.shell(f"echo 'deb [signed-by={_KEY}] {_URL} ./' > /etc/apt/sources.list")
 
     def sign(self) -> None:
-        self.shell(
-            f'cd {REPOSITORY}; printf "Date: %s\\nSHA256:\\n %s %s Packages\\n" "$(date -Ru)" '
-            "$(sha256sum < Packages | cut -c-64) $(stat -c %s Packages) | gpg --clearsign > InRelease"
-        )
+        self.name_repository("signed")
+        self.shell(f"cd {REPOSITORY}; gpg --clearsign < Release > InRelease")
 
     def install(self, name: str, version: str) -> None:
         self.shell(f"apt-get update; apt-get install -y {name}={version.removeprefix('v')}-1")
@@ -237,10 +258,11 @@ class RpmHost(PackageHost):
 
     suffix, lock = ".rpm", "/var/lib/rpm/.rpm.lock"
 
-    def __init__(self, forge: HostFactory) -> None:
-        super().__init__(forge, with_tools=True)
+    def __init__(self, forge: HostFactory, suite: str = SUITE) -> None:
+        super().__init__(forge, with_tools=True, suite=suite)
         settings = {
             "/etc/rpm/macros": "%_dbpath /var/lib/rpm\n",  # Debian's default is in the home directory.
+            "/etc/dnf/plugins/local.conf": "[main]\nenabled=0\n",  # Debian enables it, with no repository.
             "/etc/dnf/vars/releasever": "12\n",
             "/etc/yum.repos.d/local.repo": f"[local]\nname=local\nbaseurl=file://{REPOSITORY}\ngpgcheck=0\n",
         }

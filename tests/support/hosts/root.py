@@ -35,20 +35,20 @@ def cache_directory() -> Path:
     return Path(base) / "beehive" / "hosts"
 
 
-def base_image(packages: Sequence[str] = PACKAGES, size: str = SIZE) -> Path:
+def base_image(packages: Sequence[str] = PACKAGES, size: str = SIZE, suite: str = SUITE) -> Path:
     """Return the base image, building it if needed (about a minute). Concurrent callers wait for one build."""
-    key = hashlib.sha256(repr((SUITE, tuple(packages), size, _UNWANTED)).encode()).hexdigest()[:12]
-    image = cache_directory() / f"{SUITE}-{key}.img"
+    key = hashlib.sha256(repr((suite, tuple(packages), size, _UNWANTED)).encode()).hexdigest()[:12]
+    image = cache_directory() / f"{suite}-{key}.img"
     with _locked(cache_directory() / f".{key}.lock"):
         if not image.exists():
-            _make(image, packages, size)
+            _make(image, packages, size, suite)
     return image
 
 
-def _make(image: Path, packages: Sequence[str], size: str) -> None:
+def _make(image: Path, packages: Sequence[str], size: str, suite: str) -> None:
     with tempfile.TemporaryDirectory(prefix=".making-", dir=image.parent) as directory:
         root, disk = Path(directory, "root"), Path(directory, "disk")
-        _do(["debootstrap", "--variant=minbase", f"--include={','.join(packages)}", SUITE, str(root)])
+        _do(["debootstrap", "--variant=minbase", f"--include={','.join(packages)}", suite, str(root)])
         shutil.rmtree(root / "var/cache/apt/archives")
         shutil.rmtree(root / "usr/share/doc")
         shutil.rmtree(root / "usr/share/locale")

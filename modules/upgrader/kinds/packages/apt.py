@@ -1,201 +1,208 @@
-"""Resolves and downloads debs with apt, and installs them with dpkg."""
+"""Resolves, downloads and installs debs with apt, under the host's pins, holds and configuration."""
 
-import contextlib
-import functools
 import re
+import shlex
+import shutil
 import tempfile
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-from beehive.errors import RejectedError, UnavailableError
-from modules.upgrader.kinds.packages.archive import control_file
-from modules.upgrader.kinds.packages.commands import Commands, Output
-from modules.upgrader.kinds.packages.model import Installed, Package, choose
+from msgspec import Struct
 
-_DATABASE = Path("/var/lib/dpkg")
-_UNATTENDED = {
-    "DEBIAN_FRONTEND": "noninteractive",
-    "UCF_FORCE_CONFFOLD": "1",
-    "DPKG_FRONTEND_LOCKED": "1",
-}
-_DPKG = ("dpkg", "--force-confdef", "--force-confold", "--force-hold")
+from beehive.errors import RejectedError, UnavailableError
+from modules.upgrader.kinds.packages.commands import Commands, Output
+from modules.upgrader.kinds.packages.dpkg import (
+    APT_COMPLAINT,
+    KEEP_EDITS,
+    UNATTENDED,
+    WITHOUT_SOURCES,
+    Dpkg,
+    apt_cause,
+    require_change,
+    require_success,
+)
+from modules.upgrader.kinds.packages.model import Package, builds_of, refuse_held, refuse_removals
+
 _SETTINGS = """#clear APT::Update::Pre-Invoke;
 #clear APT::Update::Post-Invoke;
 #clear APT::Update::Post-Invoke-Success;
-APT::Sandbox::User "root";
-APT::Get::AutomaticRemove "false";
+#clear APT::Install::Pre-Invoke;
+#clear APT::Install::Post-Invoke-Success;
+#clear AptCli::Hooks;
 APT::Cmd::Pattern-Only "true";
 Acquire::Languages "none";
 Acquire::GzipIndexes "true";
 Acquire::Retries "3";
 """
-"""The agent's sandbox allows neither the hooks' writes nor handing a directory to apt's own user."""
-_SIMULATE = (
-    *("install", "--simulate", "--yes", "--no-install-recommends"),
-    *("--allow-downgrades", "--ignore-hold", "--allow-change-held-packages"),
+"""The settings for resolving. The agent's sandbox does not allow the hooks' writes."""
+_INSTALL = (
+    *("install", "--yes", "--no-install-recommends", "--no-install-suggests", "--no-auto-remove"),
+    *("--allow-downgrades", "--allow-change-held-packages"),
 )
 _INSTALLS = re.compile(r"^Inst (\S+) (?:\[\S+\] )?\((\S+) ", re.MULTILINE)
 _NEEDS_EXACTLY = re.compile(r"Depends: (\S+) \(= (\S+)\) but ")
 _REMOVES = re.compile(r"^(?:Remv|Purg) (\S+)", re.MULTILINE)
-_CAUSE = re.compile(r"^ \S+ : .*|^E: .*|^W: Failed to fetch .*")
-_STATUS = "${Package}\t${Architecture}\t${Version}\t${Status}\n"
+_OFFER = re.compile(r"^ [ *]{3} (\S++) (-?\d++).*+\n((?: {6}.*+\n)*+)", re.MULTILINE)
+_CHANGED_REPOSITORY = re.compile(r" changed its | no longer ")
 
 
-class Apt:
+class _Offer(Struct, frozen=True):
+    """A version's row in `apt-cache policy`."""
+
+    priority: int
+    is_pinned: bool
+    """Whether the priority comes from a pin that names the package, and not from the repository."""
+
+
+class Apt(Dpkg):
     """The `Manager` of Debian and its derivatives. It has its own package lists, in `cache`."""
 
-    suffix = ".deb"
-
     def __init__(self, commands: Commands, cache: Path, work: Path) -> None:
-        self._commands = commands
-        self._cache = cache
+        super().__init__(commands)
+        self._cache, self._lists = cache, cache / "lists"
         self._work = work
-
-    # ---- Queries ----------------------------------------------------------------------------------------------------
-
-    def installed(self) -> dict[str, Installed]:
-        found = {}
-        for line in _require_success(
-            self._commands.run("dpkg-query", "--show", f"--showformat={_STATUS}")
-        ).splitlines():
-            name, architecture, version, status = line.split("\t")
-            wanted, flag, state = status.split()
-            if state not in ("not-installed", "config-files"):
-                complete = flag == "ok" and state in ("installed", "triggers-awaited", "triggers-pending")
-                found[self._name(name, architecture)] = Installed(version, complete, wanted == "hold")
-        return found
-
-    def describe(self, file: Path) -> Package | None:
-        control = control_file(file, self._commands.timeout)
-        fields = dict(re.findall(r"^(Package|Architecture|Version): *(\S+)", control, re.MULTILINE))
-        try:
-            name, architecture, version = fields["Package"], fields["Architecture"], fields["Version"]
-        except KeyError:
-            raise RejectedError(f"{file} is not a Debian package, or is damaged") from None
-        is_usable = architecture in ("all", *self._architectures)
-        return Package(self._name(name, architecture), version) if is_usable else None
+        self._problem: str | None = None
 
     def cached(self, package: Package) -> list[Path]:
         name, version = package.name.partition(":")[0], package.version.replace(":", "%3a")
-        return list(Path("/var/cache/apt/archives").glob(f"{name}_{version}_*.deb"))
+        return list(self._host_directory("Dir::Cache::Archives").glob(f"{name}_{version}_*.deb"))
 
-    @functools.cached_property
-    def _architectures(self) -> list[str]:
-        """The host's own architecture, followed by the foreign ones."""
-        options = ("--print-architecture", "--print-foreign-architectures")
-        return [name for option in options for name in _require_success(self._commands.run("dpkg", option)).split()]
-
-    def _name(self, name: str, architecture: str) -> str:
-        return name if architecture in ("all", "", self._architectures[0]) else f"{name}:{architecture}"
+    def _host_directory(self, name: str) -> Path:
+        text = require_success(self._commands.run("apt-config", "shell", "PLACE", f"{name}/d"))
+        return Path("".join(shlex.split(text)).removeprefix("PLACE="))
 
     # ---- Resolving and downloading ----------------------------------------------------------------------------------
 
     def resolve(self, names: Sequence[str], version: str, offered: Mapping[Package, Path] | None) -> list[Package]:
         if offered is None:
-            options, source, hint = self._options(online=True), "this host's repositories", self._update_problem
+            options, source, hint = self._options(online=True), "this host's repositories", self._update_once()
         else:
             options = [*self._options(online=False), *(f"--with-source={file}" for file in offered.values())]
             source, hint = "the image's /packages", ""
-        wanted = [choose(name, version, self._versions(name, options), source, hint) for name in names]
-        while True:  # apt considers only the newest version of a dependency, unless it is given another.
-            specs = (f"{one.name}={one.version}" for one in wanted)
-            output = self._commands.run("apt-get", *options, *_SIMULATE, *specs)
-            named = {one.name for one in wanted}
-            exact = {name: needed for name, needed in _NEEDS_EXACTLY.findall(output.text) if name not in named}
-            if not (output.code and exact):
-                break
-            wanted += [Package(*one) for one in exact.items()]
-        return list(
-            dict.fromkeys((*(Package(*found) for found in _INSTALLS.findall(_require_success(output))), *wanted))
+        wanted = [self._choose(name, version, options, source, hint) for name in names]
+        output = self._simulate(wanted, options)
+        if output.code or _REMOVES.search(output.text):  # apt does not say if a hold is the cause.
+            self._check_holds(self._simulate(wanted, [*options, "--ignore-hold"]), names)
+        self._check_holds(output, names)
+        refuse_removals(wanted, _REMOVES.findall(require_success(output)))
+        return list(dict.fromkeys((*(Package(*found) for found in _INSTALLS.findall(output.text)), *wanted)))
+
+    def _choose(self, name: str, version: str, options: Sequence[str], source: str, hint: str) -> Package:
+        """Choose among the builds of the version as apt does among all: by priority, and then the newest."""
+        offers = self._offers(name, options)
+        best = max(builds_of(name, version, list(offers), source, hint), key=lambda one: offers[one.version].priority)
+        if offers[best.version].priority < 0:
+            raise _forbidden(best)
+        return best
+
+    def _offers(self, name: str, options: Sequence[str]) -> dict[str, _Offer]:
+        """Return the versions of a package, the newest first."""
+        offers: dict[str, _Offer] = {}
+        text = require_success(self._commands.run("apt-cache", *options, "policy", name))
+        for version, priority, sources in _OFFER.findall(text):
+            inherited = [line.split()[0] for line in sources.splitlines()]
+            offers.setdefault(version, _Offer(int(priority), priority not in inherited))
+        return offers
+
+    def _simulate(self, wanted: Sequence[Package], options: Sequence[str]) -> Output:
+        """apt considers only the candidate of a dependency, so name each other version that a package needs exactly."""
+        named = {one.name: one.version for one in wanted}
+        while True:
+            specs = (f"{name}={version}" for name, version in named.items())
+            output = self._commands.run("apt-get", *options, "--simulate", *_INSTALL, *specs)
+            needed = [Package(*found) for found in _NEEDS_EXACTLY.findall(output.text) if found[0] not in named]
+            exact = {one.name: one.version for one in needed if output.code and self._may_name(one, options)}
+            if not exact:
+                return output
+            named |= exact
+
+    def _may_name(self, dependency: Package, options: Sequence[str]) -> bool:
+        """Return whether the version exists. Raises RejectedError if naming it would override a pin."""
+        offers = self._offers(dependency.name, options)
+        if (own := offers.get(dependency.version)) is None:
+            return False
+        preferred = [one for one in offers.values() if one.priority > own.priority]
+        if own.priority < 0 or any(one.is_pinned or own.is_pinned for one in preferred):
+            raise _forbidden(dependency)
+        return True
+
+    def _check_holds(self, plan: Output, names: Sequence[str]) -> None:
+        refuse_held(
+            self._held_among(name for name, _ in _INSTALLS.findall(plan.text) if name not in names), self.suffix
         )
 
     def download(self, package: Package) -> Path:
-        directory, problem = Path(tempfile.mkdtemp(dir=self._work)), self._update_problem
+        directory, problem = Path(tempfile.mkdtemp(dir=self._work)), self._update_once()
         wanted = f"{package.name}={package.version}"
         output = self._commands.run("apt-get", *self._options(online=True), "download", wanted, cwd=directory)
         if output.code or not (file := next(directory.glob("*.deb"), None)):
-            raise UnavailableError(f"{package} cannot be downloaded: {problem or _cause(output)}")
+            raise UnavailableError(f"{package} cannot be downloaded: {problem or apt_cause(output)}")
         return file
 
     def removals(self, files: Sequence[Path], remove: Sequence[str]) -> list[str]:
         options = self._options(online=False)
-        output = self._commands.run("apt-get", *options, *_SIMULATE, *files, *(f"{name}-" for name in remove))
-        return _REMOVES.findall(_require_success(output))
-
-    def _versions(self, name: str, options: Sequence[str]) -> list[str]:
-        return re.findall(
-            r"^Version: (\S+)", self._commands.run("apt-cache", *options, "show", name).text, re.MULTILINE
+        output = self._commands.run(
+            "apt-get", *options, "--simulate", "--ignore-hold", *_INSTALL, *files, *(f"{name}-" for name in remove)
         )
+        return _REMOVES.findall(require_success(output))
 
-    @functools.cached_property
-    def _update_problem(self) -> str:
-        """Update the lists once. A repository that is down matters only if a package is then missing."""
-        output = self._commands.run("apt-get", *self._options(online=True), "update")
-        return _cause(output) if any(map(_CAUSE.match, output.lines)) else ""
+    def _update_once(self) -> str:
+        """Update the lists, and return the problem. A repository that is down matters only if a package is missing."""
+        if self._problem is None:
+            output = self._update()
+            if _CHANGED_REPOSITORY.search(output.errors):  # The administrator may have accepted that in apt's lists.
+                shutil.rmtree(self._lists)
+                output = self._update()
+            self._problem = apt_cause(output) if any(map(APT_COMPLAINT.match, output.lines)) else ""
+        return self._problem
+
+    def _update(self) -> Output:
+        """A new list starts from the host's Release file, so that apt refuses the same changes of a repository."""
+        options = self._options(online=True)
+        known = {file.name.rpartition("_")[0] for file in self._lists.glob("*Release")}
+        for file in self._host_directory("Dir::State::Lists").glob("*Release*"):
+            if file.is_file() and file.name.rpartition("_")[0] not in known:
+                shutil.copy2(file, self._lists)
+        return self._commands.run("apt-get", *options, "update")
 
     def _options(self, *, online: bool) -> list[str]:
         """Return the options with which apt writes only to our directories, and reads the host's sources or none."""
-        lists, empty, settings = self._cache / "lists", self._work / "empty", self._work / "apt.conf"
-        for directory in (lists / "partial", self._cache / "archives/partial", empty):
-            directory.mkdir(parents=True, exist_ok=True)
+        settings = self._work / "apt.conf"
         settings.write_text(_SETTINGS, encoding="ascii")
-        values: dict[str, object] = {"Dir::Cache": self._cache, "Dir::Log": self._work, "Dir::State::Lists": lists}
-        if not online:
-            values |= {"Dir::Etc::SourceList": "/dev/null", "Dir::Etc::SourceParts": empty, "Dir::State::Lists": empty}
-            values |= {"Dir::Cache::pkgcache": "", "Dir::Cache::srcpkgcache": ""}
-        return ["-q", "-c", str(settings), *(f"-o{name}={value}" for name, value in values.items())]
+        caches = [f"-oDir::Cache::{name}={self._cache / name}.bin" for name in ("pkgcache", "srcpkgcache")]
+        logs = (f"-oDir::Log={self._work}", "-oDir::Log::Planner=", "-oDir::Log::Solver=")
+        return ["-c", str(settings), *self._common_options(), *logs, *(caches if online else WITHOUT_SOURCES)]
+
+    def _common_options(self) -> list[str]:
+        """apt's own user can neither read the store nor be given a directory in the agent's sandbox."""
+        archives = self._cache / "archives"
+        for directory in (self._lists, archives):
+            (directory / "partial").mkdir(parents=True, exist_ok=True)
+        places = (f"-oDir::State::Lists={self._lists}", f"-oDir::Cache::Archives={archives}")
+        return ["-q=1", "-oAPT::Sandbox::User=root", *places]
 
     # ---- Changes ----------------------------------------------------------------------------------------------------
 
-    @contextlib.contextmanager
-    def locked(self) -> Iterator[None]:
-        with self._commands.take_lock(_DATABASE / "lock-frontend"):
-            self._commands.wait_until_free(_DATABASE / "lock")
-            yield
-
-    def install(self, files: Sequence[Path]) -> None:
-        before = self.installed()
-        command: tuple[str | Path, ...] = (*_DPKG, "--auto-deconfigure", "--install", *files)
-        output = self._commands.change(command, _UNATTENDED)
-        for _ in files[1:]:  # Each run configures at least one more of the packages that others pre-depend on.
-            if output.code and any("pre-dependency problem" in line for line in output.lines):
-                output = self._commands.change(command, _UNATTENDED)
-        if output.code:
-            raise RejectedError(f"dpkg failed: {_dpkg_cause(output)}")
-        if added := sorted(self.installed().keys() - before.keys()):
-            self._commands.run("apt-mark", "auto", *added, environment=_UNATTENDED)
-
-    def remove(self, names: Sequence[str]) -> None:
-        command = (*_DPKG, "--force-depends", "--force-remove-reinstreq", "--remove", *names)
-        if (output := self._commands.change(command, _UNATTENDED)).code:
-            raise RejectedError(f"dpkg failed: {_dpkg_cause(output)}")
-
-    def lock_versions(self, names: Sequence[str]) -> None:
-        selections = "".join(f"{name} hold\n" for name in names)
-        _require_success(self._commands.run("dpkg", "--set-selections", stdin=selections, environment=_UNATTENDED))
-
-    def repair(self) -> None:
-        self._commands.change((*_DPKG, "--configure", "--pending"), _UNATTENDED)
+    def install(self, files: Mapping[Package, Path]) -> None:
+        self._select({})  # apt does not read dpkg's journal.
+        had_broken_packages = not all(found.complete for found in self.installed().values())
+        options = (
+            *self._common_options(),
+            *WITHOUT_SOURCES,
+            *(f"-oDPkg::Options::={option}" for option in KEEP_EDITS),
+            "-oDPkg::Use-Pty=false",
+            "-oDebug::NoLocking=true",  # keadm has the lock.
+        )
+        command = ("apt-get", *options, *_INSTALL, "--reinstall", "--no-remove", *map(str, files.values()))
+        output = self._commands.change(command, UNATTENDED)
+        missing = files.keys() - {Package(name, one.version) for name, one in self.installed().items() if one.complete}
+        if missing or not had_broken_packages:  # apt also tries to configure those, and they may fail again.
+            require_change(output)
+        if missing:
+            raise RejectedError(f"apt did not install {missing.pop()}; see `apt-config dump APT::Get`")
 
 
-def _require_success(output: Output) -> str:
-    if output.code:
-        raise RejectedError(_cause(output))
-    return output.text
-
-
-def _cause(output: Output) -> str:
-    """Return apt's first complaint, which for an unmet dependency is the line that names it."""
-    lines = [line for line in output.lines if _CAUSE.match(line)] or output.lines[-1:]
-    return f"apt: {lines[0].strip().removeprefix('E: ')}" if lines else f"apt exited with code {output.code}"
-
-
-def _dpkg_cause(output: Output) -> str:
-    """Return dpkg's first error, which continues on its next line, after the line that a script printed last."""
-    lines = [line.strip() for line in output.lines]
-    first = next(
-        (number for number, line in enumerate(lines) if line.startswith("dpkg: ") and "warning" not in line), 0
+def _forbidden(package: Package) -> RejectedError:
+    return RejectedError(
+        f"The job needs {package}, which a pin in apt's preferences keeps out; see `apt-cache policy {package.name}`"
     )
-    said = f" ({lines[first - 1]})" if first and not lines[first - 1].endswith("...") else ""
-    cause = re.sub(r"^dpkg: (error processing \w+ \S+ \S+: )?", "", " ".join(lines[first : first + 2]))
-    return f"{cause}{said}" or f"exit code {output.code}"

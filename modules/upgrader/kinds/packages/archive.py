@@ -4,6 +4,7 @@ import contextlib
 import os
 import signal
 import subprocess
+import sys
 import threading
 from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path, PurePosixPath
@@ -15,25 +16,39 @@ from modules.upgrader.staging.images.tar import TarReader
 
 _MAX_CONTROL_FILE = 1024**2
 _MAX_CONTROL_ARCHIVE = 32 * 1024**2
+_MAX_NAMES = 32 * 1024**2
 _MAX_CONTENT = 2 * 1024**3
 _CONTENT_TIMEOUT = 1800.0
 _TO_TAR = {".deb": ("dpkg-deb", "--fsys-tarfile", "/dev/stdin"), ".rpm": ("rpm2archive", "-")}
 
 
-def control_file(deb: Path, timeout: float) -> str:
-    """Return a deb's control file, or nothing if it has none. Raises RejectedError or OSError.
+def control_file(deb: Path, timeout: float, name: str = "control") -> str:
+    """Return one of a deb's control files, or nothing if it has none. Raises RejectedError or OSError.
 
     `dpkg-deb --show` is not used, because it changes owners, which the agent's sandbox forbids.
     """
     content, size = b"", 0
     with _opened(("dpkg-deb", "--ctrl-tarfile", "/dev/stdin"), deb, _MAX_CONTROL_ARCHIVE, timeout) as archive:
         for member in archive:
-            if member.name in ("control", "./control") and member.kind == "file":
+            if member.name in (name, f"./{name}") and member.kind == "file":
                 size = member.size
                 content = b"".join(iter(archive.read, b"")) if size <= _MAX_CONTROL_FILE else b""
     if size > _MAX_CONTROL_FILE:
         raise RejectedError(f"{deb} has a control file of more than the {_MAX_CONTROL_FILE:,} bytes that are allowed")
     return content.decode(errors="replace")
+
+
+def paths_in(deb: Path, timeout: float) -> set[str]:
+    """Return the absolute paths of all but the directories in a deb. Raises RejectedError or OSError."""
+    paths, size = set(), 0
+    with _opened(_TO_TAR[".deb"], deb, sys.maxsize, timeout) as archive:
+        for member in archive:
+            size += len(member.name)
+            if member.kind != "directory" and size <= _MAX_NAMES:
+                paths.add(str(PurePosixPath("/", member.name)))
+    if size > _MAX_NAMES:
+        raise RejectedError(f"The file names in {deb} have more than the {_MAX_NAMES:,} bytes that are allowed")
+    return paths
 
 
 def extract_programs(package: Path, names: Collection[str], directory: Path) -> None:

@@ -2,6 +2,8 @@
 
 import contextlib
 import functools
+from collections.abc import Iterator
+from pathlib import Path
 
 from msgspec.structs import replace
 
@@ -9,8 +11,10 @@ from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.attempt.change import MANUAL_LIMIT, ExtraSteps, Point
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.manual_rollback import is_reverted
-from modules.upgrader.attempt.phases import Observed
+from modules.upgrader.attempt.phases import UNDO, Observed
+from modules.upgrader.host.names import keadm_log
 from modules.upgrader.kinds.packages import target
+from modules.upgrader.kinds.packages.commands import WHILE_CHANGING
 from modules.upgrader.kinds.packages.model import join_names
 from modules.upgrader.kinds.packages.store import Store, Transaction
 from modules.upgrader.kinds.packages.transactions import Packages
@@ -63,15 +67,41 @@ class PackageChange(Part):
             self._backups.prepare_upgrade()
 
     def apply(self) -> None:
-        self._packages.install(self._transaction)
+        with self._starts_skipped():
+            self._packages.install(self._transaction)
         self._settle()
         digest = self.host.program.digest()
         if not digest:
             raise RejectedError(f"The packages of {self.plan.to_version} do not contain {self.layout.executable}")
         self.record = replace(self.record, plan=replace(self.plan, new_digest=digest))
 
+    @contextlib.contextmanager
+    def _starts_skipped(self) -> Iterator[None]:
+        """Have systemd skip the starts of the service that packages' scripts request.
+
+        `policy-rc.d` would stop neither rpm's scripts nor a plain systemctl. The condition fails only while the package
+        manager runs, so a drop-in that a killed keadm leaves behind does no harm.
+        """
+        if self.host.config.service_manager != "systemd":
+            yield
+            return
+        drop_in = Path(f"/run/systemd/system/{self.host.service.name}.service.d/zz-beehive-packages.conf")
+        try:
+            drop_in.parent.mkdir(exist_ok=True)
+            drop_in.parent.chmod(0o755)
+            self.files.replace(drop_in, f"[Unit]\nConditionPathExists=!{WHILE_CHANGING}\n".encode(), 0o644)
+            self.host.services.reload()
+        except (BeehiveError, OSError) as error:
+            if self.record.phase not in UNDO:
+                raise
+            keadm_log.warning("scripts may start the service during the rollback: %s", error)
+        try:
+            yield
+        finally:
+            self.files.remove(drop_in)
+
     def _settle(self) -> None:
-        """Read the packages' unit files, and stop the service if one of their scripts has started it."""
+        """Read the packages' unit files, and stop the service if something has started it all the same."""
         services, service = self.host.services, self.host.service
         services.reload()
         self.record = replace(self.record, last_run=services.stop(service).run)
@@ -81,7 +111,8 @@ class PackageChange(Part):
     def restore(self) -> None:
         """If the package manager fails, the backup is still restored, so that the service can run."""
         try:
-            has_program = self._restore_packages()
+            with self._starts_skipped():
+                has_program = self._restore_packages()
         except (BeehiveError, OSError):
             with contextlib.suppress(BeehiveError, OSError):
                 self._settle()
@@ -94,15 +125,23 @@ class PackageChange(Part):
         """Return whether the packages' program must stay, even if the backup has another build of its version."""
         plan, transaction = self.plan, self._transaction
         if plan.event == "Rollback" and not is_reverted(plan):
-            self._packages.install(transaction)
+            self._note_differences(self._packages.install(transaction))
             if transaction.install:
                 self.record = replace(self.record, plan=replace(plan, old_digest=self.host.program.digest()))
             return bool(transaction.install)
-        self.attempt.write_making_space(lambda: self._packages.roll_back(transaction))
-        note = f"only the program was put back, not the package {join_names(transaction.missing)}"
-        if transaction.missing and note not in self.record.reason:
-            self.record = replace(self.record, reason=f"{note}; {self.record.reason}")
+        self.attempt.write_making_space(lambda: self._note_differences(self._packages.roll_back(transaction)))
+        if transaction.missing:
+            self._note(f"only the program was put back, not the package {join_names(transaction.missing)}")
         return False
+
+    def _note_differences(self, differences: list[str]) -> None:
+        if differences:
+            keadm_log.warning("not as before: %s", ", ".join(differences))
+            self._note(f"not as before: {join_names(differences)}")
+
+    def _note(self, note: str) -> None:
+        if note not in self.record.reason:
+            self.record = replace(self.record, reason="; ".join(filter(None, (note, self.record.reason))))
 
     # ---- End --------------------------------------------------------------------------------------------------------
 

@@ -18,6 +18,8 @@ from modules.upgrader.host.service import COMMAND_ENVIRONMENT, Service
 from modules.upgrader.redaction import log_excerpt
 
 _UNIT = Service("beehive-packages")
+WHILE_CHANGING = Path("/run", _UNIT.name)
+"""Under systemd, this directory exists while a command runs packages' scripts."""
 _ENVIRONMENT = COMMAND_ENVIRONMENT | {"LC_ALL": "C.UTF-8"}
 _POLL = 0.2
 _STOP_MARGIN = 120.0
@@ -102,6 +104,7 @@ class Commands:
             f"--unit={_UNIT.name}",
             "--description=Beehive installs packages",
             "--property=Type=oneshot",
+            f"--property=RuntimeDirectory={WHILE_CHANGING.name}",
             f"--property=TimeoutStartSec={self.timeout:.0f}",
             *(f"--setenv={name}={value}" for name, value in variables.items()),
             f"--property=StandardOutput=file:{log}",

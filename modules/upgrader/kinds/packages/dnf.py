@@ -1,228 +1,252 @@
-"""Resolves and downloads rpms with dnf, and installs them with rpm."""
+"""Resolves and downloads rpms with dnf 4 or dnf 5, under the host's excludes, version locks and priorities."""
 
+import configparser
 import contextlib
-import functools
-import platform
 import re
+import shutil
 import tempfile
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.upgrader.host.files import Files, digest_of
-from modules.upgrader.host.tree import walk
+from modules.upgrader.host.service import COMMAND_ENVIRONMENT
 from modules.upgrader.kinds.packages.commands import Commands, Output
-from modules.upgrader.kinds.packages.model import Installed, Package, choose
+from modules.upgrader.kinds.packages.model import Entry, Package, builds_of, refuse_held, refuse_removals
+from modules.upgrader.kinds.packages.rpm import Rpm, parse_packages, require_success, spec_of
 
-_DNF = "dnf-3"
-"""The name of dnf 4, which checks the signatures of packages that it only downloads."""
-_FORMAT = "%{NAME} %{ARCH} %{EVR}\n"
-_UPGRADE = ("rpm", "--upgrade", "--oldpackage", "--replacepkgs")
-_VERSION = re.compile(r"[\w.:+~^-]+")
-_NEEDED = re.compile(r"^[ \t]+(\S++).* is needed by ", re.MULTILINE)
-_REPLACED = re.compile(r"^[ \t]+replacing\s+(\S+)\.\w+\s", re.MULTILINE)
-_EDITED = re.compile(r"^..5\S*\s+c (/.*)", re.MULTILINE)
-_SIDE_BY_SIDE = re.compile(r"^(installonlypkg\(|kernel(\s|$))", re.MULTILINE)
+_SECTION = re.compile(r"^(Installing|Upgrading|Downgrading|Removing).*:\n((?: .*+\n)++)", re.MULTILINE)
+_ROW = re.compile(r"^ (\S++)\s++(\S++)\s++(\S++)", re.MULTILINE)
+_REPLACED = re.compile(r"^ ++replacing\s++(\S++)", re.MULTILINE)
+_EXCLUDED_ARGUMENT = re.compile(r"exclude filtering for argument: (\S+)|Argument '(\S+)' matches only .{0,30}excluded")
+_EXCLUDED_PACKAGE = re.compile(r"package (\S++) (?:from \S++ )?is filtered out by (?:exclude|versionlock)")
+_RPM_OPTIONS = {
+    "nodocs": "--excludedocs",
+    "noscripts": "--noscripts",
+    "notriggers": "--notriggers",
+    "nocontexts": "--nocontexts",
+    "nocaps": "--nocaps",
+}
+"""The options of rpm for the values of dnf's `tsflags`."""
 
 
-class Dnf:
-    """The `Manager` of Red Hat's systems and their derivatives. It has its own metadata, in `cache`."""
+class Dnf(Rpm):
+    """The `Manager` of Red Hat's systems and their derivatives, with dnf 4. It has its own metadata, in `cache`."""
 
-    suffix = ".rpm"
+    program = "dnf-3"
+    _host_cache = Path("/var/cache/dnf")
+    _without_holds: tuple[str, ...] = ("--disableexcludes=all", "--disableplugin=versionlock")
+    _without_excludes_of = "--disableexcludes="
+    _marks = ("install", "remove")
+    """The words with which `dnf mark` makes a package the user's, and a dependency."""
 
     def __init__(self, commands: Commands, cache: Path, work: Path) -> None:
-        self._commands = commands
-        self._cache = cache
+        super().__init__(commands, cache)
         self._work = work
+        self._planned: list[Package] = []
         self._downloaded: dict[Package, Path] = {}
 
-    # ---- Queries ----------------------------------------------------------------------------------------------------
-
-    def installed(self) -> dict[str, Installed]:
-        found: dict[str, Installed] = {}
-        for package in _packages(self._query("--all", f"--queryformat={_FORMAT}")):
-            # An interrupted upgrade leaves both versions in the database.
-            found[package.name] = Installed(package.version, complete=package.name not in found)
-        return found
-
-    def describe(self, file: Path) -> Package | None:
-        text = self._query(f"--queryformat={_FORMAT}", "--package", file)
-        return _packages(text)[0] if text.split()[1] in self._architectures else None
-
     def cached(self, package: Package) -> list[Path]:
-        return list(Path("/var/cache/dnf").glob(f"*/packages/{package.name}-{package.version.split(':')[-1]}.*.rpm"))
+        return list(self._host_cache.glob(f"*/packages/{package.name}-{package.version.split(':')[-1]}.*.rpm"))
 
-    def _query(self, *arguments: str | Path) -> str:
-        return _require_success(self._commands.run("rpm", "--query", "--nosignature", *arguments))
-
-    @functools.cached_property
-    def _architectures(self) -> list[str]:
-        found = re.search(r"^compatible archs\s*:(.*)", self._commands.run("rpm", "--showrc").text, re.MULTILINE)
-        return found[1].split() if found else ["noarch", platform.machine()]
-
-    def _newest_first(self, packages: Iterable[Package]) -> list[Package]:
-        def compare(one: Package, other: Package) -> int:
-            script = f'%{{lua:print(rpm.vercmp("{other.version}", "{one.version}"))}}'
-            return int(_require_success(self._commands.run("rpm", "--eval", script)))
-
-        return sorted((one for one in packages if _VERSION.fullmatch(one.version)), key=functools.cmp_to_key(compare))
-
-    # ---- Resolving and downloading ----------------------------------------------------------------------------------
+    # ---- Resolving --------------------------------------------------------------------------------------------------
 
     def resolve(self, names: Sequence[str], version: str, offered: Mapping[Package, Path] | None) -> list[Package]:
         if offered is not None:
-            return self._resolve_among(names, version, offered)
-        query = ("repoquery", "--refresh", "--quiet", "--queryformat=%{name} %{arch} %{evr}", *names)
-        wanted = self._choose(
-            names, version, _packages(_require_success(self._dnf(*query))), "this host's repositories"
-        )
-        return list(dict.fromkeys((*self._download("install", wanted), *wanted)))
+            wanted = [builds[0] for builds in self._builds(names, version, offered, "the image's /packages")]
+            return self._with_dependencies(wanted, offered)
+        available = self._available(names, "--refresh", *self._without_holds)
+        builds = self._builds(names, version, (one for one, _ in available), "this host's repositories")
+        wanted = [self._choose(of_one, {repository for _, repository in available}) for of_one in builds]
+        plan = self._plan(wanted)
+        if _excluded(plan, wanted):
+            # The administrator would pass --disableexcludes for each repository that excludes the target's packages.
+            hidden = available - self._available(names, f"{self._without_excludes_of}main")
+            repositories = ",".join({repository for package, repository in hidden if package in wanted})
+            plan = self._plan_despite_holds(wanted, [self._without_excludes_of + repositories] if repositories else [])
+        if not _SECTION.search(plan.text):
+            refuse_held(
+                {one.rsplit("-", 2)[0] for one in _EXCLUDED_PACKAGE.findall(plan.errors)} - {*names}, self.suffix
+            )
+        self._planned = _installs(plan)
+        refuse_removals(wanted, self._removed(plan))
+        return list(dict.fromkeys((*self._planned, *wanted)))
 
-    def _choose(self, names: Sequence[str], version: str, among: Iterable[Package], source: str) -> list[Package]:
+    def _available(self, names: Iterable[str], *options: str) -> set[tuple[Package, str]]:
+        """Return each version of the packages with each repository that has it."""
+        query = ("repoquery", "--quiet", "--queryformat=%{repoid} %{name} %{arch} %{evr}\n", *names)
+        rows = (
+            line.partition(" ") for line in require_success(self._dnf("--assumeyes", *options, *query)).splitlines()
+        )
+        return {(package, repository) for repository, _, rest in rows for package in parse_packages(rest)}
+
+    def _builds(self, names: Sequence[str], version: str, among: Iterable[Package], source: str) -> list[list[Package]]:
         installed = [Package(name, found.version) for name, found in self.installed().items() if name in names]
         known = self._newest_first({*(one for one in among if one.name in names), *installed})
-        return [choose(name, version, [one.version for one in known if one.name == name], source) for name in names]
+        return [builds_of(name, version, [one.version for one in known if one.name == name], source) for name in names]
 
-    def _resolve_among(self, names: Sequence[str], version: str, offered: Mapping[Package, Path]) -> list[Package]:
-        """Add offered packages until rpm misses none. dnf would need a repository's metadata to choose among them."""
-        chosen = self._choose(names, version, offered, "the image's /packages")
-        others = self._newest_first(one for one in offered if one.name not in names)
-        while files := [offered[one] for one in chosen if one in offered]:
-            needed = set(_NEEDED.findall(self._commands.run(*_UPGRADE, "--test", "--nosignature", *files).errors))
-            helpful = next((one for one in others if needed & self._provided(offered[one])), None)
-            if helpful is None:
-                break
-            chosen.append(helpful)
-            others = [one for one in others if one.name != helpful.name]
-        return chosen
+    def _choose(self, builds: Sequence[Package], repositories: Collection[str]) -> Package:
+        """Prefer the releases of a version that the host allows, and let dnf choose by the repositories' priorities."""
+        name = builds[0].name
+        if len(builds) > 1:
+            visible = {one for one, _ in self._available([name], self._without_excludes_of + ",".join(repositories))}
+            builds = self._allowed(builds) or [one for one in builds if one in visible] or builds
+        if len(builds) == 1:
+            return builds[0]
+        plan = self._plan([Package(name, _pattern([one.version for one in builds]))], *self._without_holds)
+        return next((one for one in _rows(plan, removing=False) if one in builds), builds[0])
 
-    def _provided(self, file: Path) -> set[str]:
-        return set(self._query("--queryformat=[%{PROVIDENAME}\n][%{FILENAMES}\n]", "--package", file).splitlines())
+    def _allowed(self, packages: Sequence[Package], *options: str) -> list[Package]:
+        """Only an attempt to install shows version locks; `repoquery` ignores them."""
+        excluded = _excluded(self._plan(packages, *options), packages) if packages else []
+        return [one for one in packages if one not in excluded]
+
+    def _plan_despite_holds(self, wanted: Sequence[Package], options: Sequence[str]) -> Output:
+        """dnf cannot lift one package's hold. So lift all, and name an allowed version of each held dependency."""
+        if options and not _excluded(plan := self._plan(wanted, *options), wanted):
+            return plan
+        named, plan = list(wanted), self._plan(wanted, *self._without_holds)
+        while True:
+            others = [one for one in _installs(plan) if one not in named]
+            held = {one.name for one in {*others} - {*self._allowed(others, *options)}}
+            if not held:
+                return plan
+            versions = self._newest_first({one for one, _ in self._available(held, *self._without_holds)})
+            newest = {one.name: one for one in reversed(self._allowed(versions, *options))}
+            refuse_held(held - (newest.keys() - {one.name for one in named}), self.suffix)
+            named += newest.values()
+            plan = self._plan(named, *self._without_holds)
+            if not _SECTION.search(plan.text):
+                refuse_held(held, self.suffix)
+
+    def _plan(self, packages: Iterable[Package], *options: str) -> Output:
+        return self._dnf("--assumeno", *options, "install", *map(spec_of, packages))
+
+    def _removed(self, plan: Output) -> set[str]:
+        """dnf 4 prints a replaced package with its architecture, and dnf 5 also lists the earlier versions."""
+        installed = self.installed()
+        replaced = {name if name in installed else name.rpartition(".")[0] for name in _REPLACED.findall(plan.text)}
+        return (replaced | {one.name for one in _rows(plan, removing=True)}) - {one.name for one in _installs(plan)}
+
+    def removals(self, files: Sequence[Path], remove: Sequence[str]) -> list[str]:
+        self._refuse_kernels(files)
+        options = ("--assumeno", "--disablerepo=*", "--setopt=clean_requirements_on_remove=False", *self._without_holds)
+        return [*self._removed(self._dnf(*options, "install", "--allowerasing", *files)), *remove]
+
+    def held(self, files: Mapping[Package, Path]) -> list[str]:
+        plan = self._dnf("--assumeno", "--disablerepo=*", "install", *files.values())
+        return [one.name for one in _excluded(plan, files)]
+
+    def _dnf(self, *arguments: str | Path) -> Output:
+        if not shutil.which(self.program, path=COMMAND_ENVIRONMENT["PATH"]):
+            raise RejectedError("install: package needs dnf 4 or dnf 5 on a host with rpm; install the package dnf")
+        options = (f"--setopt={name}={value}" for name, value in self._settings().items())
+        return self._commands.run(self.program, *options, *arguments)
+
+    def _settings(self) -> dict[str, object]:
+        places = {"cachedir": self._cache, "persistdir": self._work, "logdir": self._work}
+        return {**places, "install_weak_deps": False, "color": "never", "strict": True, "debuglevel": 2}
+
+    # ---- Downloading ------------------------------------------------------------------------------------------------
 
     def download(self, package: Package) -> Path:
         if package not in self._downloaded:
+            directory = Path(tempfile.mkdtemp(dir=self._work))
             try:
-                self._download("reinstall", [package])
+                self._download(package, directory)
             except RejectedError as error:
                 raise UnavailableError(f"{package} cannot be downloaded: {error.reason}") from None
+            self._downloaded |= {found: file for file in directory.glob("*.rpm") if (found := self.describe(file))}
         if package not in self._downloaded:
             raise UnavailableError(f"{package} is not in this host's repositories")
         return self._downloaded[package]
 
-    def _download(self, action: str, packages: Sequence[Package]) -> list[Package]:
-        directory = Path(tempfile.mkdtemp(dir=self._work))
-        _require_success(self._dnf(action, "--downloadonly", f"--destdir={directory}", *map(_spec, packages)))
-        found = {package: file for file in sorted(directory.glob("*.rpm")) if (package := self.describe(file))}
-        self._downloaded |= found
-        return list(found)
-
-    def removals(self, files: Sequence[Path], remove: Sequence[str]) -> list[str]:
-        if _SIDE_BY_SIDE.search(self._query("--provides", "--package", *files)):
-            raise RejectedError("The packages include a kernel, whose versions rpm must keep side by side; use dnf")
-        erasing = ("--allowerasing", "--setopt=clean_requirements_on_remove=False", "--setopt=localpkg_gpgcheck=False")
-        text = _require_success(self._dnf("install", "--downloadonly", "--disablerepo=*", *erasing, *files))
-        sections = re.findall(r"^Removing.*:\n((?: .*\n)+)", text, re.MULTILINE)
-        erased = [name for section in sections for name in re.findall(r"^ (\S+)", section, re.MULTILINE)]
-        return [*erased, *_REPLACED.findall(text), *remove]
-
-    def _dnf(self, *arguments: str | Path) -> Output:
-        settings = {"cachedir": self._cache, "persistdir": self._work, "logdir": self._work, "install_weak_deps": False}
-        options = (f"--setopt={name}={value}" for name, value in settings.items())
-        lifted = ("--disableexcludes=all", "--disableplugin=versionlock")
-        return self._commands.run(_DNF, "--assumeyes", "--color=never", *lifted, *options, *arguments)
+    def _download(self, package: Package, directory: Path) -> None:
+        """dnf 4 checks signatures only if it downloads a whole transaction."""
+        action, packages = ("install", self._planned) if package in self._planned else ("reinstall", [package])
+        options = ("--assumeyes", *self._without_holds, "--downloadonly", f"--destdir={directory}")
+        require_success(self._dnf(*options, action, *map(spec_of, packages)))
 
     # ---- Changes ----------------------------------------------------------------------------------------------------
 
-    @contextlib.contextmanager
-    def locked(self) -> Iterator[None]:
-        self._commands.wait_until_free(self._lock)
-        yield
+    def install(self, files: Mapping[Package, Path]) -> None:
+        """rpm installs the files, because dnf refuses a module's package without the metadata of its repository."""
+        flags = re.findall(r"\w+", self._transaction_flags())
+        self._upgrade(list(files.values()), [_RPM_OPTIONS[flag] for flag in flags if flag in _RPM_OPTIONS])
 
-    @functools.cached_property
-    def _lock(self) -> Path:
-        return Path(_require_success(self._commands.run("rpm", "--eval", "%{_rpmlock_path}")).strip())
+    def force(self, files: Mapping[Package, Path]) -> None:
+        self.install(files)
 
-    def install(self, files: Sequence[Path]) -> None:
-        with preserve_files(self._cache.with_name("edited"), lambda: self._edited(files)):
-            self._change(*_UPGRADE, *files)  # dnf or the image's policy has checked the signatures.
+    def _transaction_flags(self) -> str:
+        settings = configparser.ConfigParser(strict=False, interpolation=None)
+        with contextlib.suppress(configparser.Error, UnicodeDecodeError):
+            settings.read("/etc/dnf/dnf.conf", encoding="utf-8")
+        return settings.get("main", "tsflags", fallback="")
 
-    def _edited(self, files: Sequence[Path]) -> list[Path]:
-        """Return the edited configuration files of the packages that the files replace."""
-        names = self._query("--queryformat=%{NAME}\n", "--package", *files).split()
-        output = self._commands.run("rpm", "--verify", "--nodeps", "--noscripts", *names)
-        return [Path(path) for path in _EDITED.findall(output.text)]
-
-    def remove(self, names: Sequence[str]) -> None:
-        self._change("rpm", "--erase", "--nodeps", "--allmatches", *names)
-
-    def _change(self, *argv: str | Path) -> None:
-        outputs: list[Output] = []
-
-        def has_run() -> bool:  # Without a terminal, rpm does not wait for its lock.
-            outputs.append(self._commands.change(argv, {}))
-            return not (outputs[-1].code and "can't create transaction lock" in "".join(outputs[-1].lines))
-
-        self._commands.wait(has_run, f"another package manager holds {self._lock}")
-        _require_success(outputs[-1])
-
-    def lock_versions(self, names: Sequence[str]) -> None:
-        """Do nothing, as excludes and version locks are settings of dnf, which are never changed."""
-
-    def repair(self) -> None:
-        """Do nothing, as rpm leaves no work pending."""
+    def mark(self, wanted: Mapping[str, Entry], added: Collection[str]) -> None:
+        """dnf remembers by its name why a package was installed, so only the new ones need a mark."""
+        for word, automatic in zip(self._marks, (False, True), strict=True):
+            if names := [name for name in added if wanted[name].automatic == automatic]:
+                options = ("--assumeyes", "--disablerepo=*", *self._without_holds)
+                require_success(self._commands.change((self.program, *options, "mark", word, *names), {}))
 
 
-def _packages(text: str) -> list[Package]:
-    rows = (row for line in text.splitlines() if len(row := line.split()) == _FORMAT.count("%"))
-    return [
-        Package(f"{name}.{architecture}" if _is_foreign(architecture) else name, version)
-        for name, architecture, version in rows
-        if architecture != "src"
-    ]
+class Dnf5(Dnf):
+    """The `Manager` of the systems with dnf 5, such as Fedora 41 and later."""
+
+    program = "dnf5"
+    _host_cache = Path("/var/cache/libdnf5")
+    _without_holds = ("--setopt=disable_excludes=*",)
+    _without_excludes_of = "--setopt=disable_excludes="
+    _marks = ("user", "dependency")
+
+    def _settings(self) -> dict[str, object]:
+        return super()._settings() | {"system_cachedir": self._cache, "skip_unavailable": False, "skip_broken": False}
+
+    def _download(self, package: Package, directory: Path) -> None:
+        """dnf 5 checks signatures only when it installs, so rpm checks them if the repository requires that."""
+        spec = spec_of(package)
+        require_success(self._dnf("--assumeyes", *self._without_holds, "download", f"--destdir={directory}", spec))
+        repositories = ",".join(repository for _, repository in self._available([spec], *self._without_holds))
+        settings = require_success(self._dnf(f"--dump-repo-config={repositories}"))
+        if set(re.findall(r"^(?:pkg_)?gpgcheck = (\S+)", settings, re.MULTILINE)) != {"0"}:
+            check = ("rpmkeys", "--checksig", "--define=_pkgverify_level all")
+            if self._commands.run(*check, *directory.glob("*.rpm")).code:
+                raise RejectedError(f"GPG check FAILED; import the key of {repositories} with `rpm --import`")
+
+    def _transaction_flags(self) -> str:
+        settings = self._commands.run(self.program, "--dump-main-config").text
+        return "".join(re.findall(r"^tsflags = (.*)", settings, re.MULTILINE))
 
 
-def _is_foreign(architecture: str) -> bool:
-    return architecture in ("i386", "i586", "i686") and platform.machine() == "x86_64"
+def host_dnf(commands: Commands, cache: Path, work: Path) -> Dnf:
+    """Return the manager for what `dnf` is on this host. The two versions have separate version locks and marks."""
+    found = (shutil.which(name, path=COMMAND_ENVIRONMENT["PATH"]) for name in ("dnf", Dnf5.program))
+    program = Path(next(filter(None, found), "/")).resolve().name
+    return (Dnf5 if program == Dnf5.program else Dnf)(commands, cache, work)
 
 
-def _spec(package: Package) -> str:
-    name, _, architecture = package.name.rpartition(".")
-    return (
-        f"{name}-{package.version}.{architecture}" if _is_foreign(architecture) else f"{package.name}-{package.version}"
-    )
+def _pattern(versions: Sequence[str]) -> str:
+    """Return a narrow glob that matches all of the versions, because dnf has no syntax for a choice."""
+    columns = ("".join(sorted(set(characters))) for characters in zip(*versions, strict=False))
+    return "".join(column if len(column) == 1 else f"[{column}]" for column in columns) + "*"
 
 
-def _require_success(output: Output) -> str:
-    if not output.code:
-        return output.text
-    lines = [line.strip() for line in output.lines if line.strip() and not line.startswith("(try to add")]
-    first = next((number for number, line in enumerate(lines) if line.lower().startswith("error")), -1)
-    raise RejectedError(" ".join(lines[first:][:4]) or f"rpm or dnf exited with code {output.code}")
+def _installs(plan: Output) -> list[Package]:
+    """Return what a plan installs. dnf also fails if it has only been told not to go on. Raises RejectedError."""
+    if not _SECTION.search(plan.text):
+        require_success(plan)
+    return _rows(plan, removing=False)
 
 
-@contextlib.contextmanager
-def preserve_files(directory: Path, find: Callable[[], Iterable[Path]]) -> Iterator[None]:
-    """Copy the files into `directory`, and put them back at the end. After a power cut, the earlier copies count.
+def _rows(plan: Output, *, removing: bool) -> list[Package]:
+    sections = (rows for title, rows in _SECTION.findall(plan.text) if (title == "Removing") == removing)
+    return parse_packages("\n".join(" ".join(row) for rows in sections for row in _ROW.findall(rows)))
 
-    rpm replaces the edited configuration files that lack `noreplace`.
-    """
-    files, temporary = Files(), directory.with_name(f".{directory.name}.new")
-    if not directory.exists():
-        files.remove_tree(temporary)
-        files.directory(temporary)
-        for path in find():
-            copy = temporary / path.relative_to("/")
-            files.directory(copy.parent)
-            files.install(path, copy)
-        files.rename(temporary, directory)
-        files.sync(directory.parent)
-    try:
-        yield
-    finally:
-        for copy in (one for one in walk(directory) if one.is_file()):
-            path = "/" / copy.relative_to(directory)
-            if path.is_file() and digest_of(path) != digest_of(copy):
-                files.install(path, Path(f"{path}.rpmnew"))
-                files.install(copy, path)
-        files.sync_all()
-        files.discard_tree(directory)
+
+def _excluded(plan: Output, packages: Iterable[Package]) -> list[Package]:
+    """Return those of the packages that dnf reports as excluded."""
+    text = "\n".join(plan.lines)
+    specs = {"".join(groups) for groups in _EXCLUDED_ARGUMENT.findall(text)}
+    for found in _EXCLUDED_PACKAGE.findall(text):
+        specs |= {found, found.rpartition(".")[0]}
+    return [one for one in packages if spec_of(one) in specs]

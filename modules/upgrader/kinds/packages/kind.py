@@ -1,6 +1,11 @@
 """The kind that installs the target's packages: their download, and the text of a dry run."""
 
+import asyncio
+import contextlib
 import sys
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
 
 import anyio.from_thread
 import anyio.to_thread
@@ -13,7 +18,9 @@ from modules.upgrader.host.checks import KEADM
 from modules.upgrader.host.host import Host
 from modules.upgrader.kinds.packages import target
 from modules.upgrader.kinds.packages.change import PackageChange
-from modules.upgrader.staging.stager import uses_image
+from modules.upgrader.kinds.packages.transactions import Packages
+from modules.upgrader.staging import stager
+from modules.upgrader.staging.images import ImageRequest
 from modules.upgrader.versions.backups import VersionVerifier
 from modules.upgrader.versions.steps import Installer, version_kind
 
@@ -22,7 +29,7 @@ async def _fetch(step: Step, current: str) -> str:
     """Download what the job needs, and return a warning, if any. Its image must have been staged."""
     host, spec = step.host, step.task.spec
     step.report("downloading packages")
-    from_image = uses_image(host, spec.image)
+    from_image = stager.uses_image(host, spec.image)
     if spec.upgrade_tool != KEADM and not spec.rollback:
         raise RejectedError(f"upgradeTool {spec.upgrade_tool} cannot be used for a target with install: package")
     if spec.digests and not from_image:
@@ -48,16 +55,34 @@ def _fetch_by_hand(host: Host, installed: str, version: str, digest: str) -> str
     return ""  # The program's digest is known only after the installation.
 
 
-def _describe(host: Host, version: str) -> str:
-    return f"install {version} of the packages {', '.join(host.layout.packages)}, with the dependencies that they need"
+def _describe_upgrade(host: Host, version: str, image: ImageRequest | None) -> str:
+    with _previewing(host) as (packages, scratch):
+        files = asyncio.run(stager.unstaged_packages(host, image, scratch)) if image else None
+        return _describe(host, version, packages.preview(version, files))
+
+
+def _describe_rollback(host: Host, version: str) -> str:
+    with _previewing(host) as (packages, _):
+        return _describe(host, version, packages.preview_earlier(version))
+
+
+@contextlib.contextmanager
+def _previewing(host: Host) -> Iterator[tuple[Packages, Path]]:
+    """A dry run leaves nothing behind. Its files are not in /tmp, which is often in memory."""
+    with tempfile.TemporaryDirectory(prefix="beehive-", dir="/var/tmp") as scratch:
+        yield target.check_target(host, MANUAL_LIMIT, scratch=Path(scratch)), Path(scratch)
+
+
+def _describe(host: Host, version: str, changes: list[str]) -> str:
+    return f"install {version} of the packages {', '.join(host.layout.packages)}: {', '.join(changes)}"
 
 
 KIND = version_kind(
     Installer(
         fetch=_fetch,
         fetch_by_hand=_fetch_by_hand,
-        check_dry_run=lambda host: target.check_target(host, MANUAL_LIMIT),
-        describe_installation=_describe,
+        describe_upgrade=_describe_upgrade,
+        describe_rollback=_describe_rollback,
     ),
     lambda attempt: ServiceWorkflow(attempt, PackageChange(attempt), VersionVerifier(attempt)),
 )

@@ -1,7 +1,7 @@
 """The types that the package managers share, and the mapping from a job's version to a package's. It does no I/O."""
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from pathlib import Path
 from typing import Protocol
@@ -12,6 +12,7 @@ from beehive.errors import RejectedError
 from beehive.text import some
 
 _REPACKED = re.compile(r"[+~.](dfsg|ds)[0-9.]*\Z")
+_PRERELEASE = re.compile(r"(?<![a-z])(alpha|beta|dev|nightly|pre|preview|rc|snapshot)(?![a-z])", re.IGNORECASE)
 _SHOWN = 5
 
 
@@ -35,10 +36,34 @@ class Installed(Struct, frozen=True):
     """Whether the administrator has excluded it from upgrades, as `apt-mark hold` does."""
 
 
+class Entry(Struct, frozen=True, kw_only=True):
+    """All that the package manager remembers about a package, even about one that is not installed."""
+
+    version: str = ""
+    state: str = "installed"
+    selection: str = ""
+    """What the administrator wants of it, such as `hold`."""
+    automatic: bool = False
+    """Whether it was installed only as a dependency."""
+    configuration: tuple[str, ...] = ()
+    """The records of its configuration files."""
+
+
+class Overlap(Struct, frozen=True):
+    """What an installation overwrites, apart from the files of the packages that it replaces."""
+
+    packages: tuple[str, ...] = ()
+    """The installed packages that lose files."""
+    paths: tuple[str, ...] = ()
+    """The files that belong to no package."""
+
+
 class Manager(Protocol):
     """A package manager. The methods before `locked` work in the agent's sandbox."""
 
     suffix: str
+    copy_suffixes: tuple[str, ...]
+    """The suffixes of the copies that it leaves beside a configuration file."""
 
     def installed(self) -> dict[str, Installed]:
         """Return the packages that have files on the host, by name."""
@@ -50,7 +75,10 @@ class Manager(Protocol):
         """Return the files in the package manager's own cache that may hold the package."""
 
     def resolve(self, names: Sequence[str], version: str, offered: Mapping[Package, Path] | None) -> list[Package]:
-        """Return what must be installed to have `names` at the job's version, from `offered` or the repositories."""
+        """Return what must be installed to have `names` at the job's version, from `offered` or the repositories.
+
+        Raises RejectedError if that would remove a package, or if the host's policy forbids it.
+        """
 
     def download(self, package: Package) -> Path:
         """Download a package from the repositories into the work directory, and return its file."""
@@ -58,14 +86,38 @@ class Manager(Protocol):
     def removals(self, files: Sequence[Path], remove: Sequence[str]) -> list[str]:
         """Return the packages that installing the files would remove. Raises RejectedError if a dependency is unmet."""
 
+    def held(self, files: Mapping[Package, Path]) -> list[str]:
+        """Return the names of those packages that the host's policy keeps out."""
+
+    def overlap(self, files: Mapping[Package, Path]) -> Overlap:
+        """Return what else installing the files would overwrite."""
+
     def locked(self) -> AbstractContextManager[None]:
         """Wait until no other program uses the package database, and keep others out where that is possible."""
 
-    def install(self, files: Sequence[Path]) -> None:
+    def entries(self, names: Collection[str]) -> dict[str, Entry]:
+        """Return the entries of those packages that have one."""
+
+    def configuration_files(self, names: Collection[str], files: Sequence[Path]) -> set[str]:
+        """Return the paths of the configuration files of the host's packages, and of the packages in the files."""
+
+    def altered_files(self, names: Collection[str]) -> set[str]:
+        """Return the files of the packages that are missing or differ from what was installed."""
+
+    def install(self, files: Mapping[Package, Path]) -> None:
+        """Install the files on a host whose packages are intact."""
+
+    def force(self, files: Mapping[Package, Path]) -> None:
         """Install the files, whichever versions are installed and however incompletely."""
 
-    def remove(self, names: Sequence[str]) -> None:
-        """Remove packages that the next `install` makes unnecessary."""
+    def remove(self, names: Sequence[str], forget: Collection[str]) -> None:
+        """Remove packages that the next `force` makes unnecessary. Of those in `forget`, no entry remains."""
+
+    def hooks(self) -> AbstractContextManager[None]:
+        """Run the host's hooks around `remove`, `force` and `repair`. Their failure must not prevent a rollback."""
+
+    def mark(self, wanted: Mapping[str, Entry], added: Collection[str]) -> None:
+        """Give the packages the selections and the marks of these entries. Those in `added` are new on the host."""
 
     def lock_versions(self, names: Sequence[str]) -> None:
         """Lock the packages' versions again, after `install` has unlocked them."""
@@ -85,13 +137,34 @@ def _spelling(version: str) -> str:
     return re.sub(r"[~+_]", "-", version.removeprefix("v"))
 
 
-def choose(name: str, version: str, newest_first: Sequence[str], source: str, hint: str = "") -> Package:
-    """Return the newest build of the job's version. Raises RejectedError with the versions that there are."""
-    for candidate in newest_first:
-        if is_of_version(candidate, version):
-            return Package(name, candidate)
-    found = f"found: {join_names(dict.fromkeys(newest_first))}" if newest_first else "found no version of it"
+def builds_of(name: str, version: str, versions: Sequence[str], source: str, hint: str = "") -> list[Package]:
+    """Return the builds of the job's version, in the given order. Raises RejectedError with the versions there are."""
+    builds = [one for one in dict.fromkeys(versions) if is_of_version(one, version)]
+    # To a package manager, `2.1.0-rc1` is a revision of 2.1.0, and so it is newer than the release.
+    builds = [one for one in builds if _PRERELEASE.search(version) or not _PRERELEASE.search(one)]
+    if builds:
+        return [Package(name, one) for one in builds]
+    found = f"found: {join_names(dict.fromkeys(versions))}" if versions else "found no version of it"
     raise RejectedError(f"No package {name} of {version} is in {source}; {found}" + (f"; {hint}" if hint else ""))
+
+
+def refuse_removals(install: Iterable[Package], removed: Collection[str]) -> None:
+    """Raise RejectedError if the installation removes any package."""
+    if removed:
+        raise RejectedError(
+            f"Installing {join_names(install)} would remove {join_names(sorted(removed))}; "
+            "remove or upgrade that by hand first"
+        )
+
+
+def refuse_held(held: Collection[str], suffix: str) -> None:
+    """Raise RejectedError if any package that must change is held."""
+    if held:
+        how = "apt-mark hold" if suffix == ".deb" else "an exclude or a version lock of dnf"
+        raise RejectedError(
+            f"The job must change {join_names(sorted(held))}, which is held by {how}; release it, or list it in the "
+            "target's `packages` if it has the target's version"
+        )
 
 
 def join_names(items: Iterable[object]) -> str:

@@ -10,6 +10,7 @@ import msgspec
 from msgspec import Struct
 
 from modules.upgrader.host.files import Files, digest_of, read_json
+from modules.upgrader.kinds.packages.baseline import Baseline
 from modules.upgrader.kinds.packages.model import Package
 
 
@@ -29,9 +30,18 @@ class Transaction(Struct, frozen=True, kw_only=True):
     remove: tuple[str, ...] = ()
     """The packages to remove. Only the reversal of a transaction that added them has any."""
     previous: tuple[Stored, ...] = ()
-    """The installed versions of the packages that it replaces or removes."""
+    """The installed versions of the packages that it replaces, removes or takes files from."""
     missing: tuple[Package, ...] = ()
     """The installed versions that could not be had. If there is one, the packages cannot be rolled back."""
+    overwrites: tuple[str, ...] = ()
+    """The files that it overwrites although no package owns them."""
+    reverses: str = ""
+    """The name of the transaction that it reverses, if any."""
+
+    @property
+    def names(self) -> set[str]:
+        """Return every package that it changes."""
+        return {*self.before, *self.added}
 
     @property
     def before(self) -> dict[str, str]:
@@ -60,6 +70,7 @@ class Store:
         self._directory = directory
         self._pool = directory / "files"
         self._transactions = directory / "transactions"
+        self._baselines = directory / "baselines"
         self._unfinished = directory / "unfinished.json"
         self.cache = directory / "cache"
         self.work = directory / "work"
@@ -101,12 +112,18 @@ class Store:
         return next((stored for stored in known if stored.package == package and self.is_intact(stored)), None)
 
     def save(self, transaction: Transaction) -> None:
-        """Store a transaction under its name, durably."""
+        """Store a transaction under its name, durably. The baseline of an earlier one of that name is outdated."""
+        if (self._baselines / transaction.name).exists():
+            self._files.discard_tree(self._baselines / transaction.name)
         self._files.replace(self._transactions / f"{transaction.name}.json", msgspec.json.encode(transaction))
 
     def load(self, name: str) -> Transaction | None:
         """Return a transaction, or None if it is missing or damaged."""
         return read_json(self._transactions / f"{name}.json", Transaction)
+
+    def baseline(self, name: str) -> Baseline:
+        """Return the state of the host before a transaction."""
+        return Baseline(self._files, self._baselines / name)
 
     def transactions(self) -> list[Transaction]:
         """Return the readable transactions, the most recently saved first."""
@@ -119,6 +136,9 @@ class Store:
             for path in self._transactions.glob("*.json"):
                 if not is_needed(path.stem):
                     self._files.remove(path)
+            for path in self._baselines.glob("*"):
+                if not self.load(path.name):
+                    self._files.remove_tree(path)
             used = {stored.file for one in self.transactions() for stored in (*one.install, *one.previous)}
             for path in self._pool.iterdir():
                 if path.name not in used:

@@ -29,10 +29,12 @@ def image_files(host: Host, version: str) -> list[Path]:
     return [path for path in walk(host.layout.artefact(version)) if path.is_file()]
 
 
-def check_target(host: Host, timeout: float, checkpoint: Callable[[], None] = lambda: None) -> Packages:
+def check_target(
+    host: Host, timeout: float, checkpoint: Callable[[], None] = lambda: None, scratch: Path | None = None
+) -> Packages:
     """Return the target's packages. Raises RejectedError unless one of them owns its program."""
     names = host.layout.packages
-    packages, owner = Packages(host, names, timeout, checkpoint), owner_of(host)
+    packages, owner = Packages(host, names, timeout, checkpoint, scratch), owner_of(host)
     if owner not in names and host.layout.executable.exists():
         whose = f"the package {owner}" if owner else "no package"
         raise RejectedError(

@@ -2,27 +2,45 @@
 
 import contextlib
 import shutil
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
+
+from msgspec.structs import replace
 
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.service import COMMAND_ENVIRONMENT
 from modules.upgrader.kinds.packages.apt import Apt
+from modules.upgrader.kinds.packages.baseline import Baseline
 from modules.upgrader.kinds.packages.commands import Commands
-from modules.upgrader.kinds.packages.dnf import Dnf
-from modules.upgrader.kinds.packages.model import Installed, Manager, Package, is_of_version, join_names
+from modules.upgrader.kinds.packages.dnf import host_dnf
+from modules.upgrader.kinds.packages.model import (
+    Entry,
+    Installed,
+    Manager,
+    Package,
+    is_of_version,
+    join_names,
+    refuse_held,
+    refuse_removals,
+)
 from modules.upgrader.kinds.packages.store import Store, Stored, Transaction, Unfinished
 
 
 class Packages:
     """The named packages of a host, under the package manager that has one of them installed.
 
-    `timeout` bounds each command and each wait for a lock. The methods raise BeehiveError or OSError.
+    `timeout` bounds each command and each wait for a lock. A dry run gives the package manager a `scratch` directory
+    in place of the store. The methods raise BeehiveError or OSError.
     """
 
     def __init__(
-        self, host: Host, names: Sequence[str], timeout: float, checkpoint: Callable[[], None] = lambda: None
+        self,
+        host: Host,
+        names: Sequence[str],
+        timeout: float,
+        checkpoint: Callable[[], None] = lambda: None,
+        scratch: Path | None = None,
     ) -> None:
         if host.layout.is_simulated:
             raise RejectedError(
@@ -31,9 +49,10 @@ class Packages:
         self._host, self._names = host, tuple(names)
         self._commands = Commands(host, timeout, checkpoint)
         self._store = Store(host.files, host.layout.package_store)
+        cache, work = (scratch / "cache", scratch) if scratch else (self._store.cache, self._store.work)
         managers: list[Manager] = [
-            kind(self._commands, self._store.cache, self._store.work)
-            for program, kind in (("dpkg-query", Apt), ("rpm", Dnf))
+            kind(self._commands, cache, work)
+            for program, kind in (("dpkg-query", Apt), ("rpm", host_dnf))
             if shutil.which(program, path=COMMAND_ENVIRONMENT["PATH"])
         ]
         manager = next((one for one in managers if one.installed().keys() & set(names)), None)
@@ -44,6 +63,26 @@ class Packages:
         self._manager = manager
 
     # ---- Before the service is stopped ------------------------------------------------------------------------------
+
+    def preview(self, version: str, files: Sequence[Path] | None = None) -> list[str]:
+        """Describe each change of a package that `fetch` would plan, without using the store."""
+        offered = None if files is None else self._describe(files)
+        packages = self._manager.resolve(self._names, version, offered)
+        if offered:
+            self._check_plan({one: offered[one] for one in packages if one in offered}, ())
+        return self._describe_changes(packages, ())
+
+    def preview_earlier(self, version: str) -> list[str]:
+        """Like `preview`, for `fetch_earlier`."""
+        if (reversal := self._reversal("", version)) is None:
+            return self.preview(version)
+        self._check_plan(self._files(reversal.install), reversal.remove)
+        return self._describe_changes([one.package for one in reversal.install], reversal.remove)
+
+    def _describe_changes(self, install: Sequence[Package], remove: Sequence[str]) -> list[str]:
+        before = {name: found.version for name, found in self._manager.installed().items()}
+        after = {one.name: one.version for one in install} | dict.fromkeys(remove, "none")
+        return [f"{name} {before.get(name, 'none')} -> {version}" for name, version in sorted(after.items())]
 
     def fetch(
         self, name: str, version: str, files: Sequence[Path] | None = None, *, require_previous: bool = True
@@ -57,18 +96,36 @@ class Packages:
                 is_there = installed.get(package.name, Installed("")).version == package.version
                 with contextlib.suppress(*((UnavailableError,) if is_there else ())):
                     install.append(self._obtain(package, offered or {}, is_installed=is_there))
-            return self._complete(name, install, (), offered or {}, require_previous=require_previous)
+            return self._complete(
+                Transaction(name=name, install=tuple(install)), offered or {}, require_previous=require_previous
+            )
 
     def fetch_earlier(self, name: str, version: str, *, require_previous: bool = True) -> Transaction:
         """Like `fetch`, but reverse the transaction that left this version, if its files are still here."""
-        for earlier in self._store.transactions():
-            versions = [found for package, found in earlier.before.items() if package in self._names]
-            is_usable = versions and not earlier.missing and all(is_of_version(found, version) for found in versions)
-            if is_usable and all(map(self._store.is_intact, earlier.previous)):
-                with self._store.using():
-                    remove = [added for added in earlier.added if added in self._manager.installed()]
-                    return self._complete(name, earlier.previous, remove, {}, require_previous=require_previous)
-        return self.fetch(name, version, require_previous=require_previous)
+        if (reversal := self._reversal(name, version)) is None:
+            return self.fetch(name, version, require_previous=require_previous)
+        with self._store.using():
+            return self._complete(reversal, {}, require_previous=require_previous)
+
+    def _reversal(self, name: str, version: str) -> Transaction | None:
+        earlier = next((one for one in self._store.transactions() if self._leads_back(one, version)), None)
+        if earlier is None:
+            return None
+        installed = self._manager.installed()
+        replaced = {*(one.package.name for one in earlier.install), *earlier.remove}
+        # A package that only lost files is left alone if the administrator has upgraded it since.
+        upgraded = {one for one in earlier.before.keys() & installed if installed[one].version != earlier.before[one]}
+        install = tuple(one for one in earlier.previous if one.package.name not in upgraded - replaced)
+        remove = tuple(added for added in earlier.added if added in installed)
+        return Transaction(name=name, install=install, remove=remove, reverses=earlier.name)
+
+    def _leads_back(self, earlier: Transaction, version: str) -> bool:
+        versions = [found for package, found in earlier.before.items() if package in self._names]
+        is_usable = bool(versions) and not earlier.missing and all(is_of_version(found, version) for found in versions)
+        return is_usable and all(map(self._store.is_intact, earlier.previous))
+
+    def _files(self, packages: Sequence[Stored]) -> dict[Package, Path]:
+        return {one.package: self._store.path(one) for one in packages}
 
     def _describe(self, files: Sequence[Path]) -> dict[Package, Path]:
         own = (file for file in files if file.suffix == self._manager.suffix)
@@ -85,19 +142,13 @@ class Packages:
                 return self._store.add(package, cached)
         return self._store.add(package, self._manager.download(package))
 
-    def _complete(
-        self,
-        name: str,
-        install: Sequence[Stored],
-        remove: Sequence[str],
-        offered: Mapping[Package, Path],
-        *,
-        require_previous: bool,
-    ) -> Transaction:
+    def _complete(self, plan: Transaction, offered: Mapping[Package, Path], *, require_previous: bool) -> Transaction:
         """Check the plan, add the files that undo it, and store it."""
-        self._check_removals(install, remove)
+        files = self._files(plan.install)
+        self._check_plan(files, plan.remove)
+        overlap = self._manager.overlap(files)
         installed, previous, missing = self._manager.installed(), [], []
-        names = (*(one.package.name for one in install), *remove)
+        names = dict.fromkeys((*(one.name for one in files), *plan.remove, *overlap.packages))
         for package in (Package(one, installed[one].version) for one in names if one in installed):
             try:
                 previous.append(self._obtain(package, offered, is_installed=True))
@@ -108,23 +159,26 @@ class Packages:
                         f"set the target's requireRollbackPackages to false. {error.reason}"
                     ) from None
                 missing.append(package)
-        transaction = Transaction(
-            name=name, install=tuple(install), remove=tuple(remove), previous=tuple(previous), missing=tuple(missing)
-        )
+        transaction = replace(plan, previous=tuple(previous), missing=tuple(missing), overwrites=overlap.paths)
         self._store.save(transaction)
         return transaction
 
-    def _check_removals(self, install: Sequence[Stored], remove: Sequence[str]) -> None:
-        installed, own = self._manager.installed(), {*(one.package.name for one in install), *remove}
+    def _check_plan(self, files: Mapping[Package, Path], remove: Sequence[str]) -> None:
+        """Require that the plan removes no other package, and changes no held one that the target does not list."""
+        installed, own = self._manager.installed(), {*(one.name for one in files), *remove}
         is_broken = any(not installed[name].complete for name in own & installed.keys())
-        if not install or (is_broken and self._store.unfinished()):  # Nothing can be resolved before the repair.
+        if not files or (is_broken and self._store.unfinished()):  # Nothing can be resolved before the repair.
             return
-        removed = self._manager.removals([self._store.path(one) for one in install], remove)
-        if others := sorted(set(removed) - own):
-            raise RejectedError(
-                f"Installing {join_names(one.package for one in install)} would remove {join_names(others)}; "
-                "remove or upgrade that by hand first"
-            )
+        refuse_removals(files, set(self._manager.removals(list(files.values()), remove)) - own)
+        self._check_holds(files, remove, installed)
+
+    def _check_holds(
+        self, files: Mapping[Package, Path], remove: Sequence[str], installed: Mapping[str, Installed]
+    ) -> None:
+        present = {Package(name, found.version) for name, found in installed.items()}
+        others = {one: file for one, file in files.items() if one.name not in self._names and one not in present}
+        held = {name for name in installed.keys() & remove if installed[name].version_locked} - {*self._names}
+        refuse_held(held.union(self._manager.held(others) if others else ()), self._manager.suffix)
 
     def load(self, name: str) -> Transaction:
         """Return the transaction that was fetched under this name."""
@@ -137,14 +191,15 @@ class Packages:
         self._check_files((*transaction.install, *transaction.previous))
         with self._manager.locked(), self._store.using():
             self._check_unchanged(transaction)
-            self._check_removals(transaction.install, transaction.remove)
+            self._check_plan(self._files(transaction.install), transaction.remove)
 
     def _check_unchanged(self, transaction: Transaction) -> None:
         installed = self._manager.installed()
-        for package in (one.package for one in transaction.install):
-            found = installed[package.name].version if package.name in installed else None
-            if found not in (transaction.before.get(package.name), package.version):
-                raise RejectedError(f"The package {package.name} was changed after the check; start again")
+        after = transaction.before | {one.package.name: one.package.version for one in transaction.install}
+        for name in sorted(after.keys() - transaction.remove):
+            found = installed[name].version if name in installed else None
+            if found not in (transaction.before.get(name), after[name]):
+                raise RejectedError(f"The package {name} was changed after the check; start again")
 
     def _check_files(self, files: Sequence[Stored]) -> None:
         for stored in files:
@@ -153,44 +208,118 @@ class Packages:
 
     # ---- While it is stopped ----------------------------------------------------------------------------------------
 
-    def install(self, transaction: Transaction) -> None:
-        """Carry out the transaction, or repair an interrupted run of it."""
+    def install(self, transaction: Transaction) -> list[str]:
+        """Carry out the transaction, or repair an interrupted run. Return what a reversal has not brought back."""
         self._commands.wait_for_unit()
         with self._manager.locked():
             if not self._store.is_interrupted(transaction.name):
                 self._check_unchanged(transaction)
-            self._change(transaction, transaction.install, transaction.remove)
+            baseline, is_repair = self._take_baseline(transaction), self._store.unfinished() is not None
+            with self._changing(transaction, transaction.install):
+                if transaction.reverses:
+                    earlier = self._store.baseline(transaction.reverses)
+                    self._force(
+                        transaction.install,
+                        transaction.remove,
+                        earlier,
+                        earlier.unedited_until(baseline),
+                        repair=is_repair,
+                    )
+                elif is_repair:
+                    self._force(transaction.install, transaction.remove, baseline, set(), repair=True)
+                elif transaction.install:
+                    self._manager.install(self._files(transaction.install))
+                self._mark(transaction, baseline)
+                baseline.complete()
+        if not transaction.reverses:
+            return []
+        earlier = self._store.baseline(transaction.reverses)
+        return earlier.changed_entries(self._manager.entries({*transaction.names, *earlier.entries}))
 
-    def roll_back(self, transaction: Transaction) -> None:
-        """Undo as much of the transaction as was done. If it has `missing` packages, only repair an interrupted run."""
-        if not self._store.is_interrupted(transaction.name) and (transaction.missing or self._is_undone(transaction)):
-            return
+    def _take_baseline(self, transaction: Transaction) -> Baseline:
+        """Return the baseline, which only the first run takes."""
+        baseline, manager, names = self._store.baseline(transaction.name), self._manager, transaction.names
+        if not baseline.entries:
+            self._check_files(transaction.install)
+            configuration = manager.configuration_files(names, list(self._files(transaction.install).values()))
+            paths = {path + suffix for path in configuration for suffix in ("", *manager.copy_suffixes)}
+            if transaction.reverses:
+                paths |= self._store.baseline(transaction.reverses).paths
+            baseline.take(manager.entries(names), {*paths, *transaction.overwrites, *manager.altered_files(names)})
+        return baseline
+
+    def _mark(self, transaction: Transaction, baseline: Baseline) -> None:
+        """Leave the marks as if the administrator had named only the target's packages, and had held them again."""
+        earlier = self._store.baseline(transaction.reverses).entries if transaction.reverses else {}
+        added, wanted = [name for name in transaction.added if name not in earlier], {}
+        for name in (one.package.name for one in transaction.install):
+            original = earlier.get(name, Entry())
+            latest = baseline.entries.get(name, original)
+            automatic = original.automatic if name in self._names else name in added or latest.automatic
+            # A reversal keeps the holds as they are now, and brings any other selection back.
+            selection = latest.selection if "hold" in (latest.selection, original.selection) else original.selection
+            wanted[name] = Entry(selection=selection, automatic=automatic)
+        self._manager.mark(wanted, added)
+
+    def roll_back(self, transaction: Transaction) -> list[str]:
+        """Undo as much of the transaction as was done, and return what still differs from before.
+
+        If it has `missing` packages, only repair an interrupted run.
+        """
+        is_interrupted = self._store.is_interrupted(transaction.name)
         if transaction.missing:
-            self.install(transaction)
-            return
-        self._commands.wait_for_unit()
-        with self._manager.locked():
-            self._change(transaction, transaction.previous, transaction.added)
+            if is_interrupted:
+                self.install(transaction)
+            return []
+        baseline, manager, names = self._store.baseline(transaction.name), self._manager, transaction.names
+        if is_interrupted or not self._is_undone(transaction):
+            self._commands.wait_for_unit()
+            with manager.locked(), self._changing(transaction, transaction.previous):
+                self._force(transaction.previous, transaction.added, baseline, baseline.paths, repair=is_interrupted)
+                manager.mark(baseline.entries, ())
+        return [
+            *baseline.changed_entries(manager.entries(names)),
+            *baseline.changed_files(manager.altered_files(names)),
+        ]
 
     def _is_undone(self, transaction: Transaction) -> bool:
         installed = self._manager.installed()
         versions = {name: found.version for name, found in installed.items() if found.complete}
         return transaction.before.items() <= versions.items() and installed.keys().isdisjoint(transaction.added)
 
-    def _change(self, transaction: Transaction, install: Sequence[Stored], remove: Sequence[str]) -> None:
-        """Run the package manager. After an interruption its database may be ahead of the files, so all are written."""
+    def _force(
+        self, install: Sequence[Stored], remove: Sequence[str], baseline: Baseline, paths: set[str], *, repair: bool
+    ) -> None:
+        """Install packages whatever state the host is in, and restore these paths of the baseline.
+
+        After an interruption the database may be ahead of the files, so all packages are written.
+        """
+        manager = self._manager
+        edited = baseline.paths - paths
+        new = [name for name in remove if baseline.entries and name not in baseline.entries]
+        forget = [name for name in new if not edited & manager.configuration_files([name], ())]
+        with manager.hooks():
+            if remove:
+                manager.remove(remove, forget)
+            baseline.restore(
+                paths
+            )  # The scripts need the earlier files, and dpkg forgets a conffile only if it is gone.
+            if install:
+                manager.force(self._files(install))
+            if repair:
+                manager.repair()
+            baseline.restore(paths)
+
+    @contextlib.contextmanager
+    def _changing(self, transaction: Transaction, install: Sequence[Stored]) -> Iterator[None]:
+        """Keep a note on disk until the package manager has succeeded and all of its changes are durable."""
         self._check_files(install)
         earlier, installed = self._store.unfinished(), self._manager.installed()
         locked = (one.package.name for one in install if installed.get(one.package.name, Installed("")).version_locked)
         version_locks = tuple(sorted({*locked, *(earlier.version_locks if earlier else ())}))
         self._store.note(Unfinished(transaction.name, version_locks))
         try:
-            if present := [name for name in remove if name in installed]:
-                self._manager.remove(present)
-            if install:
-                self._manager.install([self._store.path(one) for one in install])
-            if earlier:
-                self._manager.repair()
+            yield
         except (BeehiveError, OSError):
             with contextlib.suppress(BeehiveError, OSError):  # The note keeps the locks for the next run.
                 self._manager.lock_versions(version_locks)

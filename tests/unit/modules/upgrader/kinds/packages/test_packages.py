@@ -13,8 +13,8 @@ from modules.upgrader.config import Config, NamedTarget, Target, from_json, to_j
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.ownership import owner_of
-from modules.upgrader.kinds.packages import dnf, target
-from modules.upgrader.kinds.packages.model import Package, choose, is_of_version
+from modules.upgrader.kinds.packages import rpm, target
+from modules.upgrader.kinds.packages.model import Package, builds_of, is_of_version
 from modules.upgrader.kinds.packages.store import Store, Transaction
 
 
@@ -46,7 +46,21 @@ def test_package_version_matches_the_jobs(package, version, matches):
 
 
 def test_newest_revision_is_chosen():
-    assert choose("a", "v1.0.0", ["1.1.0-1", "1.0.0-2", "1.0.0-1"], "here") == Package("a", "1.0.0-2")
+    assert builds_of("a", "v1.0.0", ["1.1.0-1", "1.0.0-2", "1.0.0-1"], "here")[0] == Package("a", "1.0.0-2")
+
+
+@pytest.mark.parametrize(
+    "candidate", ["2.1.0-rc1", "2.1.0-RC.1", "2.1.0-0.1.beta2.el9", "1:2.1.0-1~alpha", "2.1.0-dev"]
+)
+def test_prerelease_in_the_revision_is_not_the_release(candidate):
+    releases = ["2.1.0-r1", "2.1.0-1devuan1", "2.1.0-1~bpo12+1", "2.1.0"]
+    assert [one.version for one in builds_of("a", "v2.1.0", [candidate, *releases], "here")] == releases
+    with pytest.raises(RejectedError, match="No package a of"):
+        builds_of("a", "v2.1.0", [candidate], "here")
+
+
+def test_prerelease_can_be_asked_for():
+    assert builds_of("a", "v2.1.0-rc1", ["2.1.0-rc1", "2.1.0"], "here") == [Package("a", "2.1.0-rc1")]
 
 
 def test_simulated_host_never_runs_a_package_manager(host):
@@ -87,10 +101,12 @@ def test_files_are_kept_while_a_backup_or_another_target_needs_them(host, tmp_pa
         for name in names:
             (tmp_path / "a.deb").write_text(name)
             store.save(Transaction(name=name, install=(store.add(Package(name, "1"), tmp_path / "a.deb"),)))
+            store.baseline(name).take({}, set())
     host.layout.backup("v2.0.0").mkdir(parents=True)
     (host.layout.backup("v2.0.0") / "manifest.json").write_text("{}")
     target.prune(host, "v3.0.0", "broker@v3.0.0@v5.0.0")
     assert {file.read_text() for file in host.layout.package_store.glob("files/*")} == needed
+    assert {path.name for path in host.layout.package_store.glob("baselines/*")} == needed
 
     damaged = Package("other@v1.0.0@v2.0.0", "1")
     store.path(store.find(damaged)).write_text("damaged")
@@ -103,7 +119,7 @@ def test_edited_file_is_put_back_after_a_failed_run(tmp_path):
     path.write_text("edited")
 
     def run():
-        with dnf.preserve_files(tmp_path / "edited", lambda: [path]):
+        with rpm.preserve_files(tmp_path / "edited", lambda: [path]):
             path.write_text("default")
             raise RejectedError("rpm failed")
 

@@ -1,0 +1,121 @@
+"""Saves what installing the earlier packages again would not bring back: marks, and files that differ from theirs."""
+
+import os
+import stat
+from collections.abc import Iterable, Mapping
+from functools import partial
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from modules.upgrader.host.files import Files, digest_of, read_json
+from modules.upgrader.kinds.packages.model import Entry
+
+_MANIFEST = "baseline.json"
+_OTHER = "other"
+"""The fingerprint of a directory or a special file, which is left alone."""
+
+
+class _Saved(Struct, frozen=True):
+    entries: dict[str, Entry]
+    before: dict[str, str]
+    """The fingerprints of the files before the transaction, by path."""
+    after: dict[str, str] = {}
+    """The same after the transaction, if it was completed."""
+
+
+class Baseline:
+    """The state before one transaction. It is empty until it is taken, and 0.3.0 took none."""
+
+    def __init__(self, files: Files, directory: Path) -> None:
+        self._files, self._directory = files, directory
+        self._saved = read_json(directory / _MANIFEST, _Saved) or _Saved({}, {})
+
+    @property
+    def entries(self) -> Mapping[str, Entry]:
+        """Return the entries that the transaction's packages had."""
+        return self._saved.entries
+
+    @property
+    def paths(self) -> set[str]:
+        """Return the paths that were saved, or noted as absent."""
+        return set(self._saved.before)
+
+    def take(self, entries: dict[str, Entry], paths: set[str]) -> None:
+        """Save the entries and the files, durably. dpkg writes through a configuration file that is a symlink."""
+        paths = paths | {os.path.realpath(path) for path in paths if Path(path).is_symlink()}
+        before = {path: _fingerprint(path) for path in sorted(paths)}
+        self._files.remove_tree(self._directory)
+        self._files.directory(self._directory)
+        for number, (path, found) in enumerate(before.items()):
+            if found not in ("", _OTHER):
+                self._copy(Path(path), self._directory / str(number))
+        self._files.sync(self._directory)
+        self._save(_Saved(entries, before))
+
+    def complete(self) -> None:
+        """Note how the transaction has left the files."""
+        self._save(replace(self._saved, after={path: _fingerprint(path) for path in self._saved.before}))
+
+    def unedited_until(self, later: "Baseline") -> set[str]:
+        """Return the paths that nobody changed between the end of this transaction and the start of a later one."""
+        return {path for path, _ in self._saved.after.items() & later._saved.before.items()}
+
+    def restore(self, paths: Iterable[str]) -> None:
+        """Put the saved files back, and delete those that did not exist."""
+        wanted = set(paths)
+        for number, (name, before) in enumerate(self._saved.before.items()):
+            if name not in wanted or before == _OTHER or _fingerprint(name) in (before, _OTHER):
+                continue
+            path = Path(name)
+            if not before:
+                self._files.remove(path)
+                continue
+            for parent in reversed([one for one in path.parents if not one.exists()]):
+                parent.mkdir()
+                parent.chmod(0o755)
+            self._files.replace_with(path, partial(self._copy, self._directory / str(number)))
+
+    def changed_entries(self, entries: Mapping[str, Entry]) -> list[str]:
+        """Describe how the packages' present entries differ from the saved ones."""
+        names = sorted(name for name in {*entries, *self.entries} if entries.get(name) != self.entries.get(name))
+        return [_describe(name, self.entries.get(name), entries.get(name)) for name in names] if self.entries else []
+
+    def changed_files(self, altered: set[str]) -> list[str]:
+        """Return the files that are not as before, given those that now differ from their packages'."""
+        changed = {path for path, before in self._saved.before.items() if _fingerprint(path) != before}
+        return sorted(changed | (altered - self.paths)) if self.entries else []
+
+    def _copy(self, source: Path, target: Path) -> None:
+        if source.is_symlink():
+            self._files.link(target, str(source.readlink()))
+        else:
+            self._files.copy(source, target)
+
+    def _save(self, saved: _Saved) -> None:
+        self._files.replace(self._directory / _MANIFEST, msgspec.json.encode(saved))
+        self._saved = saved
+
+
+def _fingerprint(name: str) -> str:
+    """Return a text that changes with the file's content, mode or owner. It is empty if there is no such file."""
+    path = Path(name)
+    if path.is_symlink():
+        return f"link {path.readlink()}"
+    if not path.is_file():
+        return _OTHER if path.exists() else ""
+    found = path.stat()
+    return f"{digest_of(path)} {stat.S_IMODE(found.st_mode):o} {found.st_uid}:{found.st_gid}"
+
+
+def _describe(name: str, before: Entry | None, now: Entry | None) -> str:
+    def summary(entry: Entry | None) -> str:
+        if entry is None:
+            return "absent"
+        return " ".join(filter(None, (entry.version, entry.state, entry.selection, "auto" if entry.automatic else "")))
+
+    if summary(before) == summary(now):
+        return f"the list of conffiles of {name}"
+    return f"{name} ({summary(now)}; was {summary(before)})"

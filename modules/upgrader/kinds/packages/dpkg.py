@@ -1,0 +1,252 @@
+"""Reads dpkg's database and apt's marks, and changes them directly, which also works when they are inconsistent."""
+
+import contextlib
+import functools
+import os
+import re
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from pathlib import Path
+from urllib.parse import unquote
+
+from beehive.errors import RejectedError, UnavailableError
+from modules.upgrader.kinds.packages.archive import control_file, paths_in
+from modules.upgrader.kinds.packages.commands import Commands, Output
+from modules.upgrader.kinds.packages.model import Entry, Installed, Overlap, Package
+
+UNATTENDED = {
+    "DEBIAN_FRONTEND": "noninteractive",
+    "UCF_FORCE_CONFFOLD": "1",
+    "DPKG_FRONTEND_LOCKED": "1",
+    "NEEDRESTART_MODE": "l",  # needrestart only lists services, as it would otherwise restart keadm.
+}
+KEEP_EDITS = ("--force-confdef", "--force-confold")
+WITHOUT_SOURCES = (
+    *("-oDir::Etc::SourceList=/dev/null", "-oDir::Etc::SourceParts=/dev/null", "-oAPT::Default-Release="),
+    *("-oDir::Cache::pkgcache=", "-oDir::Cache::srcpkgcache="),
+)
+APT_COMPLAINT = re.compile(r"^ \S+ : .*|^E: .*|^W: Failed to fetch .*")
+_DATABASE = Path("/var/lib/dpkg")
+_STATUS = "${Package}\t${Architecture}\t${Version}\t${Status}\n"
+_ENTRY = "${Package}\t${Architecture}\t${Version}\t${Status}\t${Conffiles}\f"
+_PATHS_PER_COMMAND = 200
+
+
+class Dpkg:
+    """The part of Debian's `Manager` that needs no repository."""
+
+    suffix = ".deb"
+    copy_suffixes: tuple[str, ...] = tuple(f".dpkg-{one}" for one in ("dist", "old", "new", "bak", "backup", "remove"))
+
+    def __init__(self, commands: Commands) -> None:
+        self._commands = commands
+
+    # ---- Queries ----------------------------------------------------------------------------------------------------
+
+    def installed(self) -> dict[str, Installed]:
+        found = {}
+        for line in require_success(self._commands.run("dpkg-query", "--show", f"--showformat={_STATUS}")).splitlines():
+            name, architecture, version, status = line.split("\t")
+            wanted, flag, state = status.split()
+            if state not in ("not-installed", "config-files"):
+                complete = flag == "ok" and state in ("installed", "triggers-awaited", "triggers-pending")
+                found[self._name(name, architecture)] = Installed(version, complete, wanted == "hold")
+        return found
+
+    def describe(self, file: Path) -> Package | None:
+        control = control_file(file, self._commands.timeout)
+        fields = dict(re.findall(r"^(Package|Architecture|Version): *(\S+)", control, re.MULTILINE))
+        try:
+            name, architecture, version = fields["Package"], fields["Architecture"], fields["Version"]
+        except KeyError:
+            raise RejectedError(f"{file} is not a Debian package, or is damaged") from None
+        is_usable = architecture in ("all", *self._architectures)
+        return Package(self._name(name, architecture), version) if is_usable else None
+
+    def held(self, files: Mapping[Package, Path]) -> list[str]:
+        return self._held_among(one.name for one in files)
+
+    def _held_among(self, names: Iterable[str]) -> list[str]:
+        return [name for name, entry in self.entries(list(names)).items() if entry.selection == "hold"]
+
+    def entries(self, names: Collection[str]) -> dict[str, Entry]:
+        if not names:
+            return {}
+        automatic, found = self._apt_mark("showauto").split(), {}
+        for record in self._commands.run("dpkg-query", "--show", f"--showformat={_ENTRY}", *names).text.split("\f")[
+            :-1
+        ]:
+            package, architecture, version, status, files = record.split("\t", 4)
+            name, (selection, _, state) = self._name(package, architecture), status.split()
+            if name in names and (state != "not-installed" or selection == "hold"):
+                found[name] = Entry(
+                    version=version,
+                    state=state,
+                    selection=selection,
+                    automatic=name in automatic,
+                    configuration=tuple(sorted(line.strip() for line in files.splitlines())),
+                )
+        return found
+
+    def configuration_files(self, names: Collection[str], files: Sequence[Path]) -> set[str]:
+        records = (line for entry in self.entries(names).values() for line in entry.configuration)
+        paths = {
+            line.removesuffix(" remove-on-upgrade").removesuffix(" obsolete").rpartition(" ")[0] for line in records
+        }
+        for file in files:
+            paths.update(_paths(control_file(file, self._commands.timeout, "conffiles")))
+        return paths
+
+    def altered_files(self, names: Collection[str]) -> set[str]:
+        present = self._qualified(names)
+        return _paths(self._commands.run("dpkg", "--verify", *present).text) if present else set()
+
+    def overlap(self, files: Mapping[Package, Path]) -> Overlap:
+        paths = {path for path in self._unlisted(files) if os.path.lexists(path) and not Path(path).is_dir()}
+        owners = self._owners(paths)
+        losing = {name for names in owners.values() for name in names} & self.installed().keys()
+        return Overlap(tuple(sorted(losing - {one.name for one in files})), tuple(sorted(paths - owners.keys())))
+
+    def _unlisted(self, files: Mapping[Package, Path]) -> set[str]:
+        """Return the paths in the files that the installed versions of these packages do not have."""
+        names = self._qualified([one.name for one in files])
+        listed = set(self._commands.run("dpkg-query", "--listfiles", *names).text.splitlines())
+        return {path for file in files.values() for path in paths_in(file, self._commands.timeout)} - listed
+
+    def _owners(self, paths: Collection[str]) -> dict[str, list[str]]:
+        patterns, owners = [re.sub(r"[][*?\\]", r"\\\g<0>", path) for path in paths], {}
+        for start in range(0, len(patterns), _PATHS_PER_COMMAND):
+            found = self._commands.run("dpkg-query", "--search", *patterns[start : start + _PATHS_PER_COMMAND])
+            for line in found.text.splitlines():
+                if not line.startswith(("diversion by ", "local diversion ")):
+                    names, _, path = line.partition(": ")
+                    owners[path] = [self._name(*name.partition(":")[::2]) for name in names.split(", ")]
+        return owners
+
+    def _qualified(self, names: Collection[str]) -> list[str]:
+        """Return the host's packages among these, as dpkg needs them named if it has them for two architectures."""
+        listed = self._commands.run("dpkg-query", "--show", "--showformat=${Package}:${Architecture}\n").text.split()
+        return [one for one in listed if self._name(*one.split(":")) in names]
+
+    def _setting(self, name: str) -> list[str]:
+        """Return the items of a list in apt's configuration."""
+        output = self._commands.run("apt-config", "dump", "--no-empty", "--format=%f %V%n", name)
+        items = (line.partition(" ") for line in output.text.splitlines())
+        return [unquote(value) for key, _, value in items if key.lower() != name.lower()]
+
+    def _apt_mark(self, *arguments: str) -> str:
+        return require_success(self._commands.run("apt-mark", *WITHOUT_SOURCES, *arguments, environment=UNATTENDED))
+
+    @functools.cached_property
+    def _architectures(self) -> list[str]:
+        """The host's own architecture, followed by the foreign ones."""
+        options = ("--print-architecture", "--print-foreign-architectures")
+        return [name for option in options for name in require_success(self._commands.run("dpkg", option)).split()]
+
+    def _name(self, name: str, architecture: str) -> str:
+        return name if architecture in ("all", "", self._architectures[0]) else f"{name}:{architecture}"
+
+    # ---- Changes ----------------------------------------------------------------------------------------------------
+
+    @contextlib.contextmanager
+    def locked(self) -> Iterator[None]:
+        with self._commands.take_lock(_DATABASE / "lock-frontend"):
+            self._commands.wait_until_free(_DATABASE / "lock")
+            yield
+
+    @contextlib.contextmanager
+    def hooks(self) -> Iterator[None]:
+        self._run_hooks("DPkg::Pre-Invoke")  # They may be what makes /usr writable.
+        try:
+            yield
+        finally:
+            self._run_hooks("DPkg::Post-Invoke")
+
+    def _run_hooks(self, name: str) -> None:
+        for script in self._setting(name):
+            with contextlib.suppress(UnavailableError):
+                self._commands.change(("sh", "-c", script), UNATTENDED)
+
+    def force(self, files: Mapping[Package, Path]) -> None:
+        """dpkg does not order the files. It rejects a package that comes before one that it pre-depends on, and omits
+        the files that a version which is still installed has taken over. Each run therefore completes some more.
+        """
+        pending, output = dict(files), Output(0, "")
+        for _ in files:
+            output = self._dpkg("--auto-deconfigure", "--force-overwrite", "--install", *pending.values())
+            if output.code:
+                continue
+            pending = self._lacking_files(files) if len(files) > 1 else {}
+            if not pending:
+                return
+        require_change(output)
+
+    def _lacking_files(self, files: Mapping[Package, Path]) -> dict[Package, Path]:
+        unlisted = {package: self._unlisted({package: file}) for package, file in files.items()}
+        return {package: files[package] for package, paths in unlisted.items() if paths - self._owners(paths).keys()}
+
+    def remove(self, names: Sequence[str], forget: Collection[str]) -> None:
+        if present := self._qualified(names):
+            require_change(self._dpkg("--force-depends", "--force-remove-reinstreq", "--remove", *present))
+        for name in self._qualified(forget):
+            # The script must not see the purge, at which it may delete data that the earlier packages use.
+            if script := self._commands.run("dpkg-query", "--control-path", name, "postrm").text.strip():
+                Path(script).unlink()
+            require_change(self._dpkg("--force-depends", "--purge", name))
+
+    def mark(self, wanted: Mapping[str, Entry], added: Collection[str]) -> None:
+        now = self.entries(wanted)
+        for word, automatic in (("auto", True), ("manual", False)):
+            if names := [name for name in now if now[name].automatic != wanted[name].automatic == automatic]:
+                self._apt_mark(word, *names)
+        self._select({name: wanted[name].selection for name in now if wanted[name].selection})
+
+    def lock_versions(self, names: Sequence[str]) -> None:
+        self._select(dict.fromkeys(names, "hold"))
+
+    def _select(self, selections: Mapping[str, str]) -> None:
+        """Set selections. Like any write, this also merges the journal that an interrupted dpkg has left."""
+        lines = "".join(f"{one} {selections[self._name(*one.split(':'))]}\n" for one in self._qualified(selections))
+        require_success(self._commands.run("dpkg", "--set-selections", stdin=lines, environment=UNATTENDED))
+
+    def repair(self) -> None:
+        self._dpkg("--configure", "--pending")
+
+    def _dpkg(self, *arguments: str | Path) -> Output:
+        options = (*self._setting("DPkg::Options"), *KEEP_EDITS, "--force-hold", "--force-downgrade")
+        return self._commands.change(("dpkg", *options, *arguments), UNATTENDED)
+
+
+def _paths(text: str) -> set[str]:
+    """Return the absolute path with which each line ends."""
+    return set(re.findall(r"/.*", text))
+
+
+def require_change(output: Output) -> None:
+    """Raise RejectedError if dpkg has failed, or apt before it could run dpkg."""
+    if output.code and any(line.startswith("dpkg: ") and "warning" not in line for line in output.lines):
+        raise RejectedError(f"dpkg failed: {_dpkg_cause(output)}")
+    require_success(output)
+
+
+def require_success(output: Output) -> str:
+    """Return a command's output, or raise RejectedError with apt's complaint."""
+    if output.code:
+        raise RejectedError(apt_cause(output))
+    return output.text
+
+
+def apt_cause(output: Output) -> str:
+    """Return apt's first complaint, which for an unmet dependency is the line that names it."""
+    lines = [line for line in output.lines if APT_COMPLAINT.match(line)] or output.lines[-1:]
+    return f"apt: {lines[0].strip().removeprefix('E: ')}" if lines else f"apt exited with code {output.code}"
+
+
+def _dpkg_cause(output: Output) -> str:
+    """Return dpkg's first error, which continues on its next line, after the line that a script printed last."""
+    lines = [line.strip() for line in output.lines]
+    first = next(
+        (number for number, line in enumerate(lines) if line.startswith("dpkg: ") and "warning" not in line), 0
+    )
+    said = f" ({lines[first - 1]})" if first and not lines[first - 1].endswith("...") else ""
+    cause = re.sub(r"^dpkg: (error processing \w+ \S+ \S+: )?", "", " ".join(lines[first : first + 2]))
+    return f"{cause}{said}" or f"exit code {output.code}"
