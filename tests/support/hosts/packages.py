@@ -262,13 +262,14 @@ class RpmHost(PackageHost):
         super().__init__(forge, with_tools=True, suite=suite)
         settings = {
             "/etc/rpm/macros": "%_dbpath /var/lib/rpm\n",  # Debian's default is in the home directory.
-            "/etc/dnf/plugins/local.conf": "[main]\nenabled=0\n",  # Debian enables it, with no repository.
             "/etc/dnf/vars/releasever": "12\n",
             "/etc/yum.repos.d/local.repo": f"[local]\nname=local\nbaseurl=file://{REPOSITORY}\ngpgcheck=0\n",
         }
         for place, text in settings.items():
             self.machine.path(place).parent.mkdir(parents=True, exist_ok=True)
             self.machine.path(place).write_text(text)
+        for file in self.machine.path("/etc/dnf").glob("*plugins/*local.conf"):
+            file.write_text("[main]\nname=local\nenabled=0\n")  # It would make a repository of all that is installed.
 
     def _pack(self, name: str, number: str, files: list[str], relations: Mapping[str, str]) -> None:
         spec = f"Name: {name}\nVersion: {number}\nRelease: 1\nSummary: a test\nLicense: MIT\nAutoReqProv: no\n"

@@ -59,10 +59,7 @@ class Dnf(Rpm):
         wanted = [self._choose(of_one, {repository for _, repository in available}) for of_one in builds]
         plan = self._plan(wanted)
         if _excluded(plan, wanted):
-            # The administrator would pass --disableexcludes for each repository that excludes the target's packages.
-            hidden = available - self._available(names, f"{self._without_excludes_of}main")
-            repositories = ",".join({repository for package, repository in hidden if package in wanted})
-            plan = self._plan_despite_holds(wanted, [self._without_excludes_of + repositories] if repositories else [])
+            plan = self._plan_despite_holds(wanted, self._lifting_repositories(builds, available))
         if not _SECTION.search(plan.text):
             refuse_held(
                 {one.rsplit("-", 2)[0] for one in _EXCLUDED_PACKAGE.findall(plan.errors)} - {*names}, self.suffix
@@ -100,6 +97,14 @@ class Dnf(Rpm):
         excluded = _excluded(self._plan(packages, *options), packages) if packages else []
         return [one for one in packages if one not in excluded]
 
+    def _lifting_repositories(
+        self, builds: Sequence[Sequence[Package]], available: set[tuple[Package, str]]
+    ) -> list[str]:
+        """Return the option that an administrator passes for the repositories that exclude the target's packages."""
+        hidden = available - self._available([of_one[0].name for of_one in builds], f"{self._without_excludes_of}main")
+        repositories = {repository for package, repository in hidden if any(package in of_one for of_one in builds)}
+        return [self._without_excludes_of + ",".join(repositories)] if repositories else []
+
     def _plan_despite_holds(self, wanted: Sequence[Package], options: Sequence[str]) -> Output:
         """dnf cannot lift one package's hold. So lift all, and name an allowed version of each held dependency."""
         if options and not _excluded(plan := self._plan(wanted, *options), wanted):
@@ -134,7 +139,8 @@ class Dnf(Rpm):
 
     def held(self, files: Mapping[Package, Path]) -> list[str]:
         plan = self._dnf("--assumeno", "--disablerepo=*", "install", *files.values())
-        return [one.name for one in _excluded(plan, files)]
+        unmatched = [one for one, file in files.items() if f"No match for argument: {file}" in plan.lines]  # dnf 4
+        return [one.name for one in (*_excluded(plan, files), *unmatched)]
 
     def _dnf(self, *arguments: str | Path) -> Output:
         if not shutil.which(self.program, path=COMMAND_ENVIRONMENT["PATH"]):

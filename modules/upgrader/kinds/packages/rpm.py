@@ -16,6 +16,8 @@ from modules.upgrader.kinds.packages.model import Entry, Installed, Overlap, Pac
 
 _FORMAT = "%{NAME} %{ARCH} %{EVR}\n"
 _UPGRADE = ("rpm", "--upgrade", "--oldpackage", "--replacepkgs")
+_ADVICE = ("(try to add", "You can try to add", "  --")
+"""The lines in which dnf suggests options, which a job cannot pass."""
 _VERSION = re.compile(r"[\w.:+~^-]+")
 _NEEDED = re.compile(r"^[ \t]+(\S++).* is needed by ", re.MULTILINE)
 _EDITED = re.compile(r"^..5\S*\s+c (/.*)", re.MULTILINE)
@@ -176,7 +178,7 @@ def require_success(output: Output) -> str:
     """Return a command's output, or raise RejectedError with its first error."""
     if not output.code:
         return output.text
-    lines = [line.strip() for line in output.lines if line.strip() and not line.startswith("(try to add")]
+    lines = [line.strip() for line in output.lines if line.strip() and not line.startswith(_ADVICE)]
     first = next((number for number, line in enumerate(lines) if line.lower().startswith(("error", "failed"))), -1)
     raise RejectedError(" ".join(lines[first:][:4]) or f"rpm or dnf exited with code {output.code}")
 

@@ -7,6 +7,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from beehive.api.version import canonical
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.service import COMMAND_ENVIRONMENT
@@ -120,9 +121,10 @@ class Packages:
         return Transaction(name=name, install=install, remove=remove, reverses=earlier.name)
 
     def _leads_back(self, earlier: Transaction, version: str) -> bool:
-        versions = [found for package, found in earlier.before.items() if package in self._names]
-        is_usable = bool(versions) and not earlier.missing and all(is_of_version(found, version) for found in versions)
-        return is_usable and all(map(self._store.is_intact, earlier.previous))
+        """The listed packages may have had different versions. The transaction's name then has the program's."""
+        matches = {is_of_version(found, version) for package, found in earlier.before.items() if package in self._names}
+        has_left = matches == {True} or (True in matches and earlier.name.split("@")[1] == canonical(version))
+        return has_left and not earlier.missing and all(map(self._store.is_intact, earlier.previous))
 
     def _files(self, packages: Sequence[Stored]) -> dict[Package, Path]:
         return {one.package: self._store.path(one) for one in packages}
