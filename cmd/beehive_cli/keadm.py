@@ -7,7 +7,7 @@ from collections.abc import Sequence
 
 _CTL_COMMANDS = ("confirm", "reject")
 _CTL_OPTIONS = {"--reason": "--reason", "--settings": "--config"}
-_ON_EDGE = ("backup", "upgrade", "rollback", "recover")
+_ON_EDGE = ("backup", "upgrade", "rollback", "recover", "config-update")
 _TRIED = "_BEEHIVE_KEADM_TRIED"
 """The variable that lists the programs already tried, so that two installations or a shim cannot loop."""
 

@@ -23,7 +23,8 @@ from modules.console.job.explain import ended
 from modules.taskmanager import codes
 
 DATA_WARNING = (
-    "Each host also restores the configuration and data of its backup. Whatever they gained since the upgrade is lost."
+    "Each host also restores the configuration and data of its backup. Whatever they gained since the upgrade is lost, "
+    "except for the fields of configuration updates that the old version works with."
 )
 _INHERITED = (
     "image", "upgradeTool", "timeoutSeconds", "concurrency", "failureTolerate", "requireConfirmation", "verify",

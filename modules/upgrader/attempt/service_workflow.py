@@ -70,6 +70,8 @@ class ServiceWorkflow(Part):
         super().__init__(attempt)
         self.change, self.verifier = change, verifier
         self._fall_back, self._amend_result = fall_back, amend_result
+        self.restore_again: Callable[[], bool] = lambda: False
+        """Called if the restored service does not work. It returns whether another restore would change something."""
         self.hooks = HookRunner(attempt)
         self._is_refused = False  # True if a beforeStop hook has ended the attempt.
         self._is_applied = False  # True if an earlier run made the change, but its afterInstall hooks did not finish.
@@ -148,6 +150,9 @@ class ServiceWorkflow(Part):
             return
         if phase is Phase.PREPARE and isinstance(error, reboots.BlockedError):
             self._defer(error.reason)
+        if phase in (Phase.UNDO_START, Phase.UNDO_VERIFY) and problem and self.restore_again():
+            self.record = replace(self.record, phase=Phase.UNDO_STOP)
+            return
         if phase is Phase.UNDO_RESTORE and problem:
             self.record = replace(self.record, rollback_error=problem)
         following = next_phase(phase, ok=not problem, undo_failed=bool(self.record.rollback_error))

@@ -86,7 +86,7 @@ def _of_rancher(target: Target, preset: presets.Preset, layout: Layout, unit: Un
         return target
     url = target.server_url or _server_url(options, preset.server_port, is_movable=target.preset == "k3s")
     # The command has the usual address as its default, and older releases lack this flag.
-    is_usual = url == _url("https", "", preset.server_port) or target.snapshot != preset.target.snapshot
+    is_usual = url == listener_url("https", "", preset.server_port) or target.snapshot != preset.target.snapshot
     return replace(
         target, server_url=url, snapshot=target.snapshot if is_usual else (*target.snapshot, "--etcd-server", url)
     )
@@ -114,7 +114,7 @@ def _server_url(options: Options, port: int, *, is_movable: bool) -> str:
     """Return where a server answers. RKE2 has a fixed port."""
     ports = (options.get("supervisor-port"), options.get("https-listen-port")) if is_movable else ()
     given = (int(one) for one in ports if one.isdecimal() and int(one))
-    return _url("https", options.get("bind-address"), next(given, port))
+    return listener_url("https", options.get("bind-address"), next(given, port))
 
 
 def _agent(config: Config) -> Target:
@@ -182,7 +182,7 @@ def _defaults(config: Config, argv: Sequence[str]) -> tuple[ProbeSpec, ...]:
     preset = presets.PRESETS.get(config.target.preset)
     if preset is None:
         return ()
-    server = config.target.server_url.rstrip("/") or _url("https", "", preset.server_port)
+    server = config.target.server_url.rstrip("/") or listener_url("https", "", preset.server_port)
     ping = [("ping", f"{server}/ping")] if preset.server_port else []
     return tuple(ProbeSpec(name, HTTP, (url,)) for name, url in (*preset.health, *ping))
 
@@ -193,10 +193,10 @@ def _is(target: Target, program: str) -> bool:
 
 def _healthz(address: str, port: int) -> tuple[ProbeSpec, ...]:
     """Return the probe for a listener. Port 0 disables it."""
-    return (ProbeSpec("healthz", HTTP, (f"{_url('http', address, port)}/healthz",)),) if port > 0 else ()
+    return (ProbeSpec("healthz", HTTP, (f"{listener_url('http', address, port)}/healthz",)),) if port > 0 else ()
 
 
-def _url(scheme: str, address: str, port: int) -> str:
+def listener_url(scheme: str, address: str, port: int) -> str:
     """Return the URL of a listener. A wildcard address is reached through loopback."""
     host = {"": "127.0.0.1", "0.0.0.0": "127.0.0.1", "::": "::1"}.get(address, address)  # noqa: S104 - nothing is bound
     return f"{scheme}://[{host}]:{port}" if ":" in host else f"{scheme}://{host}:{port}"

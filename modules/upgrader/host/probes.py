@@ -4,8 +4,10 @@ import contextlib
 import re
 import socket
 import time
+from collections.abc import Iterator
 from datetime import datetime
 from pathlib import Path
+from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
 from msgspec import Struct
@@ -21,6 +23,9 @@ from modules.upgrader.redaction import (
     with_last_log_line,
     without_values,
 )
+
+if TYPE_CHECKING:
+    from http.client import HTTPResponse
 
 HTTP, TCP, COMMAND, LEASE, CONNECTED = "http", "tcp", "command", "lease", "connected"
 _MAX_OUTPUT = 4096
@@ -136,28 +141,36 @@ def _read_lease(probe: ProbeSpec) -> datetime:
     raise UnavailableError("CloudCore's last response contained no Lease")
 
 
-def _get(probe: ProbeSpec) -> None:
-    """Like a kubelet's HTTP probe, accept status 200 to 399, use no proxy, and do not verify the certificate."""
-    import http.client  # noqa: PLC0415 - only keadm runs probes
+@contextlib.contextmanager
+def http_get(address: str, timeout: float) -> Iterator["HTTPResponse"]:
+    """Request a URL of the target, with no proxy and any certificate. Raises OSError or HTTPException."""
+    import http.client  # noqa: PLC0415 - an idle agent does not need it
     import ssl  # noqa: PLC0415
 
-    url = urlsplit(probe.arguments[0])
-    connection = http.client.HTTPConnection(url.hostname or "", url.port or 80, timeout=probe.timeout)
+    url = urlsplit(address)
+    connection = http.client.HTTPConnection(url.hostname or "", url.port or 80, timeout=timeout)
     if url.scheme == "https":
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
-        connection = http.client.HTTPSConnection(
-            url.hostname or "", url.port or 443, timeout=probe.timeout, context=context
-        )
+        connection = http.client.HTTPSConnection(url.hostname or "", url.port or 443, timeout=timeout, context=context)
+    with contextlib.closing(connection):
+        connection.request("GET", (url.path or "/") + (f"?{url.query}" if url.query else ""))
+        with connection.getresponse() as response:
+            yield response
+
+
+def _get(probe: ProbeSpec) -> None:
+    """Like a kubelet's HTTP probe, accept status 200 to 399."""
+    import http.client  # noqa: PLC0415 - only keadm runs probes
+
+    url = urlsplit(probe.arguments[0])
     try:
-        with contextlib.closing(connection):
-            connection.request("GET", (url.path or "/") + (f"?{url.query}" if url.query else ""))
-            with connection.getresponse() as response:
-                if not 200 <= response.status < 400:
-                    body = response.read1(_MAX_OUTPUT).decode("utf-8", "replace")
-                    lines = without_values(body, parts_of(url.query)).splitlines()
-                    failed = [line for line in lines if line.startswith("[-]")]  # Kubernetes marks failed checks so.
-                    raise UnavailableError(with_last_log_line(f"HTTP {response.status}", failed or lines))
+        with http_get(probe.arguments[0], probe.timeout) as response:
+            if not 200 <= response.status < 400:
+                body = response.read1(_MAX_OUTPUT).decode("utf-8", "replace")
+                lines = without_values(body, parts_of(url.query)).splitlines()
+                failed = [line for line in lines if line.startswith("[-]")]  # Kubernetes marks failed checks so.
+                raise UnavailableError(with_last_log_line(f"HTTP {response.status}", failed or lines))
     except http.client.HTTPException as error:
         cause = one_line(without_values(str(error), parts_of(url.query)))
         raise UnavailableError(f"invalid HTTP response: {cause or type(error).__name__}") from error

@@ -67,6 +67,15 @@ class Unit(Struct, frozen=True):
     """The words of the unit's command line. An argument with spaces, such as a shell's command, is split."""
     problem: str = ""
     """Why the unit cannot be restarted, to follow its name, or empty if it can."""
+    environment: str = ""
+    """The assignments of the manager and of `Environment=`, as quoted words. They can hold secrets."""
+    environment_files: tuple[str, ...] = ()
+    """The host paths of `EnvironmentFile=`, which may be patterns."""
+    unset_environment: str = ""
+    directory: str = ""
+    """The working directory, or empty for the root."""
+    needs_reload: bool = False
+    """Whether the unit's files have changed since the manager read them."""
 
 
 class ServiceManager(Protocol):

@@ -8,6 +8,8 @@ import time
 from collections.abc import Sequence
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from beehive.errors import UnavailableError
 from modules.upgrader.host.logind import read_blockers
 from modules.upgrader.host.names import checked_name
@@ -27,7 +29,10 @@ _STATUS_PROPERTIES = (
     "ActiveState,SubState,MainPID,NRestarts,ExecMainCode,ExecMainStatus,ExecMainStartTimestampMonotonic,"
     "ExecMainExitTimestampMonotonic,InvocationID,Job"
 )
-_UNIT_PROPERTIES = "FragmentPath,DropInPaths,UnitFileState,ExecStart,LoadState,RefuseManualStart,RefuseManualStop"
+_UNIT_PROPERTIES = (
+    "FragmentPath,DropInPaths,UnitFileState,ExecStart,LoadState,RefuseManualStart,RefuseManualStop,Environment,"
+    "EnvironmentFiles,UnsetEnvironment,WorkingDirectory,NeedDaemonReload"
+)
 _STOPPED_WITH = ("RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo")
 """The properties that list the units to which systemd propagates a stop."""
 _STARTED_BY = ("WantedBy", "RequiredBy", "BoundBy", "UpheldBy", "TriggeredBy")
@@ -117,7 +122,11 @@ class SystemdServices:
             _run(("systemctl", "reset-failed", _unit(service)), _COMMAND_TIMEOUT)
 
     def unit(self, service: Service) -> Unit:
-        return read_unit(_show(_UNIT_PROPERTIES, service))
+        unit = read_unit(_show(_UNIT_PROPERTIES, service))
+        if not any("$" in word for word in unit.argv):
+            return unit
+        inherited = _properties(_query(("systemctl", "show", "--property=Environment"))).get("Environment", "")
+        return replace(unit, environment=f"{inherited} {unit.environment}")
 
     def dependents(self, service: Service) -> tuple[str, ...]:
         running: list[str] = []
@@ -343,6 +352,11 @@ def read_unit(text: str) -> Unit:
         starts=started,
         argv=tuple(word.strip("\"';") for word in words),
         problem=_unit_problem(shown),
+        environment=shown.get("Environment", ""),
+        environment_files=tuple(re.findall(r"(?m)^EnvironmentFiles?=(.*) \(ignore_errors=\w+\)$", text)),
+        unset_environment=shown.get("UnsetEnvironment", ""),
+        directory=shown.get("WorkingDirectory", "").lstrip("!"),
+        needs_reload=shown.get("NeedDaemonReload") == "yes",
     )
 
 

@@ -100,6 +100,7 @@ def _parser() -> argparse.ArgumentParser:
     rollback = _add_action(actions, "rollback", "restore a version from its backup")
     rollback.set_defaults(command=commands.rollback)
     rollback.add_argument("--historical-version", default="", metavar="VERSION", help="default: the latest backup")
+    _add_config_update(actions)
     recover = actions.add_parser("recover", help="finish or roll back an interrupted operation; runs at every boot")
     recover.add_argument("what", choices=("edge",), metavar="edge", help="this host")
     _add_common_flags(recover)
@@ -111,6 +112,32 @@ def _parser() -> argparse.ArgumentParser:
     control.set_defaults(command=commands.control)
     _add_targets_flags(actions.add_parser("targets", help="list the programs that can be upgraded", allow_abbrev=False))
     return parser
+
+
+def _add_config_update(actions: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
+    text = "show what a ConfigUpdateJob would change"
+    update = actions.add_parser("config-update", help=text, description=text, allow_abbrev=False)
+    update.add_argument("what", choices=("edge",), metavar="edge", help="this host")
+    _add_common_flags(update)
+    update.add_argument("--target", default="", metavar="NAME", help="the program, if it is not the default target")
+    update.add_argument(
+        "--set",
+        dest="fields",
+        action="append",
+        required=True,
+        type=_parse_field,
+        metavar="PATH=VALUE",
+        help="a field and its value, as in a job; can be repeated",
+    )
+    update.add_argument("--dry-run", action="store_true", required=True, help="only a job can make the change")
+    update.set_defaults(command=commands.config_update)
+
+
+def _parse_field(text: str) -> tuple[str, str]:
+    path, equals, value = text.partition("=")
+    if not (path and equals):
+        raise argparse.ArgumentTypeError("write PATH=VALUE, such as maxPods=50")
+    return path, value
 
 
 def _add_targets_flags(targets: argparse.ArgumentParser) -> None:

@@ -112,6 +112,11 @@ def backup(arguments: argparse.Namespace, config: Config) -> int:
     return _post_run(arguments)
 
 
+def config_update(arguments: argparse.Namespace, config: Config) -> int:
+    """Run `keadm config-update edge --dry-run`."""
+    return _print_dry_run(dry_run.config_update(Host(config), dict(arguments.fields)))
+
+
 def control(arguments: argparse.Namespace, config: Config) -> int:
     """Run `keadm ctl confirm|reject`, which records the administrator's decision on the waiting upgrade."""
     confirmed = arguments.word == "confirm"
@@ -243,6 +248,8 @@ def _finish(host: Host, arguments: argparse.Namespace, result: AttemptResult, pl
     code = _print_result(result, host, more)
     if record and (snapshot := record.section(VersionSection).snapshot):
         print(f"Before the upgrade, {snapshot}.")
+    if record and (later := record.section(VersionSection).later_settings):
+        print(f"Configuration: {later}.")
     if record and record.ignored_probes:
         print(f"Warning: {describe_ignored_probes(record)}.", file=sys.stderr)
     return _post_run(arguments) if code == EXIT_OK else code

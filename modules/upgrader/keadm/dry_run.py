@@ -102,6 +102,7 @@ def rollback(host: Host, to: str) -> list[str]:
     before = [*_describe_interrupted(host), *_describe_hooks(host, BEFORE_STOP, to), stop]
     after = [
         *filter(None, (installer_of(host.layout).describe_rollback(host, to), change)),
+        *_describe_later_settings(host, to, installed),
         *_describe_reboot(host),
         start,
         *_describe_hooks(host, AFTER_ROLLBACK, to),
@@ -111,6 +112,41 @@ def rollback(host: Host, to: str) -> list[str]:
     path = host.layout.replaced if same(installed, to) else host.layout.backup(installed)
     keep = f"save {installed}: {_size(host)} to {path}"
     return [*before, keep, *after, f"if any step fails, restore {installed}"]
+
+
+def _describe_later_settings(host: Host, to: str, installed: str) -> list[str]:
+    from modules.upgrader.kinds.configuration.later_settings import find_later  # noqa: PLC0415 - kinds load on demand
+
+    return [
+        f"keep what jobs have set since in {file.location.path}, if {to} works with it: {', '.join(file.fields)}"
+        for file, _ in find_later(host.layout, to, installed)
+    ]
+
+
+def config_update(host: Host, fields: dict[str, str]) -> list[str]:
+    """Return the steps of a ConfigUpdateJob, and its effect on each field. Raises the errors of its check."""
+    from modules.upgrader.kinds.configuration import location, plan, planning  # noqa: PLC0415 - kinds load on demand
+
+    _check_free(host)
+    config, version = plan.ConfigPlan(fields=fields, location=location.locate(host)), host.current().version
+    planning.check_host(host, config)
+    found = planning.preview(host, config, version)
+    lines = [f"  {line}" for line in found.lines]
+    if not found.restarts:
+        return ["nothing, because the configuration already has these values", *lines]
+    stop, change, start = _describe_restart(host, f"back up and edit {config.location.path}")
+    return [
+        *_describe_interrupted(host),
+        *_describe_hooks(host, BEFORE_STOP, version),
+        stop,
+        change,
+        *lines,
+        *_describe_hooks(host, AFTER_INSTALL, version),
+        start,
+        *_describe_hooks(host, AFTER_START, version),
+        "if any step fails, take these fields back",
+        *_describe_hooks(host, AFTER_ROLLBACK, version),
+    ]
 
 
 def _describe_hooks(host: Host, point: str, version: str) -> list[str]:

@@ -8,7 +8,7 @@ from beehive.api.work import Work
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.executor import Attempt, Workflow
 from modules.upgrader.attempt.kind import Kind
-from modules.upgrader.attempt.record import Goal
+from modules.upgrader.attempt.record import Goal, all_records
 from modules.upgrader.host.layout import Layout
 
 if TYPE_CHECKING:
@@ -53,7 +53,11 @@ def kind_of(layout: Layout, goal: Goal) -> Kind:
 
 def workflow_of(attempt: Attempt) -> Workflow:
     """Return the workflow of the attempt's kind, for the executor."""
-    return kind_of(attempt.host.layout, attempt.record.plan).workflow(attempt)
+    layout, plan = attempt.host.layout, attempt.record.plan
+    workflow = kind_of(layout, plan).workflow(attempt)
+    if plan.changes_program and all_records(layout, "ConfigUpdate"):
+        pkgutil.resolve_name(f"{_HERE}.configuration.later_settings:keep_later_settings")(workflow)
+    return workflow
 
 
 def installer_of(layout: Layout) -> "Installer":

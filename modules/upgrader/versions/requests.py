@@ -137,10 +137,11 @@ def _write(keadm: KeadmRunner, from_version: str, digest: str, *, undo: bool) ->
 
 
 def _notes(step: Step, record: Record, outcome: Outcome) -> tuple[str, ...]:
-    """Return what became of the snapshot, why a delta was not used, and a warning about kubeadm."""
+    """Return what became of later settings and the snapshot, why a delta was not used, and a warning about kubeadm."""
     fetched = outcome.ok and step.task.step == UPGRADE and not step.task.spec.rollback
     staged = stager.read_manifest(step.host.layout, step.version) if fetched else None
     return (
+        record.section(VersionSection).later_settings,
         record.section(VersionSection).snapshot,
         staged.fallback if staged else "",
         preflight.kubeadm_advice(step.host),

@@ -14,5 +14,7 @@ class VersionSection(Struct, frozen=True):
     """The directory names of the backups that the rollback has tried to restore."""
     snapshot: str = ""
     """A note on the snapshot of the datastore, if the target takes one."""
+    later_settings: str = ""
+    """A note on what a rollback has done with the fields that configuration updates have set since the backup."""
     announced: str = ""
     """The content written to the report file before the service's last start. Unused if the agent runs the job."""

@@ -48,7 +48,8 @@ def test_setting_takes_effect_and_a_bad_one_is_rolled_back(cluster, workstation,
         return cluster.api.get("node", NODE)["status"]["capacity"]["pods"]
 
     entry = run("pods", "maxPods=57")
-    assert (entry["phase"], entry["changes"]) == ("Successful", ["maxPods: (not set) -> 57"]), entry
+    changes = [line for line in entry["changes"] if "kubeadm upgrade overwrites" not in line]
+    assert (entry["phase"], changes) == ("Successful", [f"maxPods: 110 -> 57 [default -> {edited.name}]"]), entry
     wait_until(lambda: pods() == "57", 60, "the Node has the new capacity", pause=1)
     good = edited.read_bytes()
 

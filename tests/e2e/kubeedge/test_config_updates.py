@@ -64,7 +64,7 @@ def test_settings_take_effect_and_are_taken_back(cluster, workstation, edges, re
     entries = run(cluster, workstation, "tune", {f"{kubelet}.maxPods": "57", f"{kubelet}.readOnlyPort": "10351"})
     record_property("transcript", workstation.type("beehive job describe tune"))
     assert [entry["phase"] for entry in entries] == ["Successful"] * 2, entries
-    assert f"{kubelet}.maxPods: 110 -> 57" in entries[0]["changes"]
+    assert f"{kubelet}.maxPods: 110 -> 57 [edgecore.yaml]" in entries[0]["changes"]
     assert "ignored probes" not in json.dumps(entries)
     wait_until(lambda: pods() == ["57"] * 2, 120, "the Nodes have the new capacity", pause=1)
     expected = [text.replace("maxPods: 110", "maxPods: 57").replace(": 10350", ": 10351") for text in before]

@@ -20,17 +20,27 @@ from modules.upgrader.attempt.record import Record
 from modules.upgrader.attempt.result import restart_command
 from modules.upgrader.attempt.verify import verify
 from modules.upgrader.host.files import digest_of
+from modules.upgrader.host.invocation import next_invocation
 from modules.upgrader.host.probes import ProbeSpec
 from modules.upgrader.host.service import Status
-from modules.upgrader.kinds.configuration import editing
+from modules.upgrader.kinds.configuration import editing, tree
+from modules.upgrader.kinds.configuration.comparison import Comparison
 from modules.upgrader.kinds.configuration.editing import Edit
-from modules.upgrader.kinds.configuration.location import read
+from modules.upgrader.kinds.configuration.effective import Program
+from modules.upgrader.kinds.configuration.location import install, program_of, read
 from modules.upgrader.kinds.configuration.plan import ConfigSection, config_of
 from modules.upgrader.kinds.configuration.planning import AFTER, BEFORE, check_host, edit_of, load_edit, save_copy
+from modules.upgrader.kinds.configuration.rancher import skipped_options
+from modules.upgrader.kinds.configuration.running import Running, observe
+from modules.upgrader.kinds.configuration.schema import show
 
 _WHOLE = "whole file"
 """The entry of `ConfigSection.restored` that has the rollback restore the backup as it is."""
 _EDITED, _MERGED = "edited", "merged"
+_START_LINES = 10_000
+"""How many lines of the log are searched for what K3s says first."""
+_TOKEN = ("modules", "edgeHub", "token")
+"""EdgeCore removes it from its file once it has used it."""
 
 
 class ConfigChange(Part):
@@ -42,6 +52,7 @@ class ConfigChange(Part):
     def __init__(self, attempt: Attempt) -> None:
         super().__init__(attempt)
         self._config = config_of(self.plan)
+        self._before: Running | None = None  # It can hold secrets, so it is not recorded.
         self.extra_steps: ExtraSteps = [(Point.STOPPED, self._save_copies), (Point.BEFORE_END, self._remove_temporary)]
 
     @property
@@ -71,9 +82,16 @@ class ConfigChange(Part):
     def prepare(self) -> None:
         check_host(self.host, self._config)
         self._save_copies()
+        self._before = observe(self.host, self._program())
+
+    def _program(self) -> Program:
+        invocation = next_invocation(self.host)
+        if invocation.doubt and self._before and not self.host.status().active:
+            invocation = self._before.program.sources.invocation
+        return program_of(self.host, self._config.location.path, invocation, self.plan.from_version)
 
     def _save_copies(self) -> None:
-        edit = edit_of(self.host, self._config, self.plan.from_version)
+        edit = edit_of(self.host, self._config, self._program(), read(self._config.location))
         before = save_copy(self.host, self.attempt.key, BEFORE, edit.before)
         after = save_copy(self.host, self.attempt.key, AFTER, edit.after)
         plan = replace(self.plan, old_digest=digest_of(before), new_digest=digest_of(after))
@@ -82,31 +100,41 @@ class ConfigChange(Part):
     def apply(self) -> None:
         if read(self._config.location) != self._edit().before:
             raise RejectedError(f"{self._path} was edited while it was being replaced")
-        self._install(self.layout.config_copy(self.attempt.key, AFTER))
+        install(self.files, self.layout.config_copy(self.attempt.key, AFTER), self._config.location)
 
     def verify_new(self, on_active: Callable[[], None]) -> None:
         try:
             verify(self.host, self.host.installed(), self._moved_probes, on_active)
+            self._verify_in_use()
         except RejectedError as error:
             raise RejectedError(f"with the new configuration, {error.reason}") from error
+
+    def _verify_in_use(self) -> None:
+        """Require that the new process uses the values. Its start may have rewritten its flags or its files."""
+        config, name = self._config, self.host.service.name
+        after = observe(self.host, self._program())
+        program = after.program
+        edit = edit_of(self.host, config, program, self._edit().before)
+        expected = program.effective(tree.load(edit.after))
+        given = () if config.restores else config.fields.values()
+        comparison = Comparison(self._before or after, after, edit.requested, given)
+        log = self.host.log_tail(self.host.service, _START_LINES) if program.hides_flags else ()
+        skipped = () if config.restores else skipped_options(log)
+        for keys in comparison.fields:
+            if keys != _TOKEN and not program.equal(keys, expected.get(keys), after.effective.get(keys)):
+                raise RejectedError(f"{show(keys)} was overwritten when {name} started; change what writes the file")
+            if keys in skipped:
+                raise RejectedError(f"{name} does not know the option {show(keys)}")
+        if ignored := next(comparison.ignored(), ""):
+            raise RejectedError(f"{name} reports {ignored}")
+        if self._before:
+            self.record = self.record.with_section(ConfigSection, changes=comparison.lines())
 
     def _moved_probes(self, status: Status) -> tuple[ProbeSpec, ...]:
         """Return the probes that passed before, at the addresses that the new configuration gives them."""
         self.host.refresh()
         passed = {probe.name for probe in self.record.probes}
         return tuple(probe for probe in self.host.probes(status) if probe.name in passed)
-
-    def _install(self, source: Path) -> None:
-        """Replace the file with a copy, and keep its mode and owner. An empty drop-in is removed."""
-        path = self._path
-        if self._config.location.is_drop_in and not source.stat().st_size:
-            if path.parent.is_dir():
-                self.files.discard(path)
-        elif digest_of(path) == digest_of(source):
-            self.files.sync(path.parent)  # An earlier run may have been killed just before this.
-        else:
-            self.files.directory(path.parent)
-            self.files.install(source, path, path if path.exists() else None)
 
     # ---- Back -------------------------------------------------------------------------------------------------------
 
@@ -122,7 +150,7 @@ class ConfigChange(Part):
                     save_copy(self.host, key, _EDITED, content)
                 if not self._restores_whole:
                     source = save_copy(self.host, key, _MERGED, editing.take_back(content, edit))
-        self._install(source)
+        install(self.files, source, self._config.location)
 
     def verify_old(self, on_active: Callable[[], None]) -> None:
         verify(self.host, self.host.installed(), self.record.probes, on_active)

@@ -4,6 +4,7 @@ import codecs
 import io
 import json
 import re
+import uuid
 from typing import Any
 
 from ruamel.yaml import YAML
@@ -45,7 +46,18 @@ def rewrite(content: bytes, wanted: Tree) -> bytes:
 
 def _as_json(text: str, wanted: Tree) -> str:
     indent = re.search(r"\n([ \t]+)", text)
-    return json.dumps(wanted, indent=indent[1] if indent else None, ensure_ascii=False) + "\n"
+    mark = uuid.uuid4().hex
+
+    def marked(value: Any) -> Any:
+        """Turn the file's fractions into marked text, since `json` would round and respell them."""
+        if isinstance(value, dict):
+            return {key: marked(inner) for key, inner in value.items()}
+        if isinstance(value, list):
+            return [marked(inner) for inner in value]
+        return f"{mark}{value.text}{mark}" if isinstance(value, tree.Number) else value
+
+    written = json.dumps(marked(wanted), indent=indent[1] if indent else None, ensure_ascii=False)
+    return written.replace(f'"{mark}', "").replace(f'{mark}"', "") + "\n"
 
 
 def _as_yaml(text: str, current: Tree, wanted: Tree) -> str:
@@ -71,7 +83,7 @@ def _parser(body: str) -> YAML:
     class Representer(RoundTripRepresenter):
         """Has its own table of types, so that `null` is chosen for each file."""
 
-    null = "null" if re.search(r": null\b", body) else ""
+    null = "null" if not body or re.search(r": null\b", body) else ""
     Representer.add_representer(type(None), lambda own, _: own.represent_scalar("tag:yaml.org,2002:null", null))
     parser = YAML(pure=True)
     parser.Representer, parser.preserve_quotes, parser.width = Representer, True, _WIDTH

@@ -1,10 +1,12 @@
-"""The fields of EdgeCore's configuration file and their types, as of KubeEdge v1.23.
+"""The fields of EdgeCore's configuration file, their types and their defaults, as of KubeEdge v1.23.
 
 Each section lists `name:type`, where the type is `string` unless given. `[T]` is a list, `{T}` a map, and a capitalised
-type is another section. `tests/e2e/kubeedge/test_config_updates.py` checks the table against a real EdgeCore.
+type is another section. The tests in `tests/e2e/kubeedge` check both tables against a real EdgeCore.
 """
 
 VERSION = (1, 23)
+KUBELET_MINOR = 32
+"""The minor version of the kubelet that this EdgeCore contains."""
 GO_NAMES = {"ResolverConfig": "resolvConf", "TLS": "eventBusTLS", "TunnelServer": "server"}
 """The Go field names that differ from their keys by more than case."""
 EMBEDDED = ("typemeta", "tailoredkubeletflag", "containerruntimeoptions", "outputroutingoptions")
@@ -85,3 +87,56 @@ SECTIONS = {
     "MemorySwap": "swapBehavior",
     "Database": "driverName aliasName dataSource",
 }
+DEFAULTS = """
+apiVersion: edgecore.config.kubeedge.io/v1alpha2
+database: {aliasName: default, dataSource: /var/lib/kubeedge/edgecore.db, driverName: sqlite3}
+kind: EdgeCore
+modules:
+  dbTest: {enable: false}
+  deviceTwin: {dmiSockPath: /etc/kubeedge/, enable: true}
+  edgeHub: {enable: true, heartbeat: 15, messageBurst: 60, messageQPS: 30, projectID: e632aba927ea4ac2b575ec1603d56f10,
+    quic: {enable: false, handshakeTimeout: 30, readDeadline: 15, writeDeadline: 15}, rotateCertificates: true,
+    tlsCaFile: /etc/kubeedge/ca/rootCA.crt, tlsCertFile: /etc/kubeedge/certs/server.crt,
+    tlsPrivateKeyFile: /etc/kubeedge/certs/server.key, websocket: {enable: true, handshakeTimeout: 30, readDeadline: 15,
+    writeDeadline: 15}}
+  edgeStream: {enable: false, handshakeTimeout: 30, readDeadline: 15, server: '127.0.0.1:10004',
+    tlsTunnelCAFile: /etc/kubeedge/ca/rootCA.crt, tlsTunnelCertFile: /etc/kubeedge/certs/server.crt,
+    tlsTunnelPrivateKeyFile: /etc/kubeedge/certs/server.key, writeDeadline: 15}
+  edged: {enable: true, maxContainerCount: -1, maxPerPodContainerCount: 1, minimumGCAge: 0s,
+    podSandboxImage: 'kubeedge/pause:3.6', registerNodeNamespace: default, registerSchedulable: true,
+    reportEvent: false, rootDirectory: /var/lib/kubelet, tailoredKubeletConfig: {address: 127.0.0.1,
+    cgroupDriver: cgroupfs, cgroupsPerQOS: true, clusterDomain: cluster.local,
+    configMapAndSecretChangeDetectionStrategy: Get, containerLogMaxFiles: 5, containerLogMaxSize: 10Mi,
+    containerLogMaxWorkers: 1, containerLogMonitorInterval: 10s,
+    containerRuntimeEndpoint: 'unix:///run/containerd/containerd.sock', contentType: application/json,
+    cpuCFSQuota: true, cpuCFSQuotaPeriod: 100ms, cpuManagerPolicy: none, cpuManagerReconcilePeriod: 10s,
+    enableControllerAttachDetach: true, enableDebugFlagsHandler: true, enableDebuggingHandlers: true,
+    enableProfilingHandler: true, enableSystemLogHandler: true, enforceNodeAllocatable: [pods], eventBurst: 100,
+    eventRecordQPS: 50, evictionHard: {imagefs.available: 15%, imagefs.inodesFree: 5%, memory.available: 100Mi,
+    nodefs.available: 10%, nodefs.inodesFree: 5%}, evictionPressureTransitionPeriod: 5m0s, failCgroupV1: false,
+    failSwapOn: false, fileCheckFrequency: 20s, hairpinMode: promiscuous-bridge, imageGCHighThresholdPercent: 85,
+    imageGCLowThresholdPercent: 80, imageMaximumGCAge: 0s, imageMinimumGCAge: 2m0s,
+    imageServiceEndpoint: 'unix:///run/containerd/containerd.sock', iptablesDropBit: 15, iptablesMasqueradeBit: 14,
+    localStorageCapacityIsolation: true, logging: {flushFrequency: 5s, format: text,
+    options: {json: {infoBufferSize: '0'}, text: {infoBufferSize: '0'}}, verbosity: 0}, makeIPTablesUtilChains: true,
+    maxOpenFiles: 1000000, maxPods: 110, memoryManagerPolicy: None, memoryThrottlingFactor: 0.9,
+    nodeLeaseDurationSeconds: 40, nodeStatusMaxImages: 0, nodeStatusReportFrequency: 5m0s,
+    nodeStatusUpdateFrequency: 10s, oomScoreAdj: -999, podLogsDir: /var/log/pods, podPidsLimit: -1, readOnlyPort: 10350,
+    registerNode: true, registryBurst: 10, registryPullQPS: 5, resolvConf: /etc/resolv.conf,
+    runtimeRequestTimeout: 2m0s, seccompDefault: false, serializeImagePulls: true, shutdownGracePeriod: 0s,
+    shutdownGracePeriodCriticalPods: 0s, staticPodPath: /etc/kubeedge/manifests, streamingConnectionIdleTimeout: 4h0m0s,
+    syncFrequency: 1m0s, topologyManagerPolicy: none, topologyManagerScope: container,
+    volumePluginDir: /usr/libexec/kubernetes/kubelet-plugins/volume/exec/, volumeStatsAggPeriod: 1m0s}}
+  eventBus: {enable: true, eventBusTLS: {enable: false, tlsMqttCAFile: /etc/kubeedge/ca/rootCA.crt,
+    tlsMqttCertFile: /etc/kubeedge/certs/server.crt, tlsMqttPrivateKeyFile: /etc/kubeedge/certs/server.key},
+    mqttMode: 2, mqttQOS: 0, mqttRetain: false, mqttServerExternal: 'tcp://127.0.0.1:1883',
+    mqttServerInternal: 'tcp://127.0.0.1:1884', mqttSessionQueueSize: 100}
+  metaManager: {contextSendGroup: hub, contextSendModule: websocket, enable: true,
+    metaServer: {dummyServer: '169.254.30.10:10550', enable: false, server: '127.0.0.1:10550',
+    serviceAccountIssuers: ['https://kubernetes.default.svc.cluster.local'], tlsCaFile: /etc/kubeedge/ca/rootCA.crt,
+    tlsCertFile: /etc/kubeedge/certs/server.crt, tlsPrivateKeyFile: /etc/kubeedge/certs/server.key},
+    remoteQueryTimeout: 60}
+  serviceBus: {enable: false, port: 9060, server: 127.0.0.1, timeout: 60}
+  taskManager: {enable: false}
+"""
+"""The values of `edgecore --defaultconfig`, without the empty ones and those that depend on the host."""

@@ -2,8 +2,7 @@
 
 import contextlib
 import itertools
-import re
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Any
 
@@ -11,71 +10,117 @@ from msgspec import Struct
 
 from beehive.errors import RejectedError
 from modules.upgrader.kinds.configuration import schema, tree, values
+from modules.upgrader.kinds.configuration.effective import DEFAULT, Effective, Program
+from modules.upgrader.kinds.configuration.kubelet import HEADER
+from modules.upgrader.kinds.configuration.rancher import is_append
 from modules.upgrader.kinds.configuration.schema import Keys, show
 from modules.upgrader.kinds.configuration.tree import Difference, Tree
 
-_KUBELET_HEADER = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
-_FILE_TYPES: dict[type, str] = {bool: "bool", str: "string", list: "[any]", dict: "{any}"}
 _MAX_PATH = 120
 
 
 class Rules(Struct, frozen=True, kw_only=True):
     """What decides how a file is edited, besides its content."""
 
-    root: str = schema.ANY
-    """The section of `edgecore_fields` that describes the file."""
-    strict: bool = False
-    """Whether a field that the section lacks is an error."""
-    is_newer: bool = False
-    """Whether the program is newer than the table. It then also has the fields that its file has."""
+    program: Program
     allowed: tuple[str, ...] = ()
     """The patterns of the fields that may be set."""
     setting: str = "upgrader.target.configFields"
     """The name of the setting that holds `allowed`."""
-    is_drop_in: bool = False
-    below: Tree = {}
-    """For a drop-in, the settings that it is applied over."""
-    above: Mapping[str, Tree] = {}
-    """For a drop-in, the files that outrank it, by path."""
-    flags: tuple[str, ...] = ()
-    """The names of the program's flags, which outrank every file."""
 
 
 class Edit(Struct, frozen=True):
-    """A file's content before and after a change, and the lines that describe it. No content means no file."""
+    """A file's content before and after a change. No content means no file."""
 
     before: bytes
     after: bytes
-    changes: tuple[str, ...]
+    requested: tuple[Keys, ...] = ()
+    """The fields of the effective configuration that the change is meant for."""
 
 
 def update(content: bytes, fields: Mapping[str, str], rules: Rules) -> Edit:
-    """Set the fields. Raises RejectedError, which names the first field that cannot be set."""
-    wanted = current = tree.load(content)
+    """Set the fields. Raises RejectedError, which names the first field that the program would not use."""
+    wanted, program = tree.load(content), rules.program
     seen: dict[Keys, str] = {}
-    resolved = [(path, *_resolve_path(path, current, rules)) for path in fields]
+    resolved = [(path, *_resolve_path(path, wanted, rules)) for path in fields]
     for path, keys, kind in sorted(resolved, key=lambda one: [f"{key:>3}" for key in one[1]]):
         with _naming(path):
             if seen.setdefault(keys, path) != path:
                 raise RejectedError(f"this is the same field as {seen[keys][:_MAX_PATH]}")
-            wanted = _set(wanted, keys, kind, fields[path], rules)
-    if rules.is_drop_in and rules.root == schema.KUBELET and wanted != current:
-        wanted = _KUBELET_HEADER | wanted
-    return _edit(content, wanted, rules, fields.values())
+            text = fields[path].strip()
+            value = None if text == values.NULL else values.parse(text, kind, keys, strict=program.is_strict)
+            wanted = _set(wanted, keys, value, program)
+    return Edit(content, _rewrite(content, wanted), tuple(program.field_of(_without_index(keys)) for keys in seen))
+
+
+def _resolve_path(path: str, current: Tree, rules: Rules) -> tuple[Keys, str]:
+    with _naming(path):
+        keys, kind = rules.program.resolve(path, current)
+        _check_allowed(keys, rules)
+    return keys, kind
+
+
+def _set(own: Tree, keys: Keys, value: Any, program: Program) -> Tree:
+    """Return the file's settings with the value. Raises RejectedError if the program would use another."""
+    before = program.effective(own)
+    if (whole := _without_index(keys)) != keys:  # A file replaces a list, so it needs the other items too.
+        keys, value = whole, tree.get(tree.put(before.values, keys, value), whole)
+    if value is not None and not any(program.conflicts(before, keys, value)):
+        field = program.field_of(keys)
+        # A value that is only the default is written, because another version may have another default.
+        origins = {before.origin(leaf) for leaf, _ in tree.leaves(before.get(field), field)}
+        if DEFAULT not in origins and (origins or tree.get(own, keys) is not None):
+            return own
+    changed = program.assign(own, keys, value)
+    after = program.effective(changed)
+    for field in program.conflicts(after, keys, value):
+        # Removing the file's own value uncovers that of an earlier file.
+        if value is not None or changed == own or program.outranks(after.origin(field)):
+            raise program.refusal(after, field)
+    return changed
+
+
+def _without_index(keys: Keys) -> Keys:
+    return tuple(itertools.takewhile(lambda key: isinstance(key, str), keys))
 
 
 def undo(content: bytes, earlier: Edit, rules: Rules) -> Edit:
     """Take back an earlier change for a rollback job. Raises RejectedError if one of its fields has changed since."""
-    current = tree.load(content)
-    for change in _differences(earlier):
+    program, current = rules.program, tree.load(content)
+    old, new = (program.effective(tree.load(one)) for one in (earlier.before, earlier.after))
+    restored = take_back(content, earlier)
+    wanted, requested = tree.load(restored), []
+    for change in differences(earlier):
+        field, value = program.field_of(change.keys), tree.entry(current, change.keys)
+        # Such a field, like the other eviction thresholds, may have been written only to keep its value.
+        kept_default = old.origin(field) == DEFAULT and program.equal(field, old.get(field), new.get(field))
         with _naming(show(change.keys)):
-            _check_allowed(change.keys, rules, any_item=True)
-            value = tree.get(current, change.keys)
-            if not (_holds(value, change.new) or _holds(value, change.old)):
-                shown = tree.shown(change.keys, _disclosed(change.keys, value, rules, ()))
-                raise RejectedError(f"it was changed to {shown} after that job; set it with a new job instead")
-    after = take_back(content, earlier)
-    return Edit(content, after, _describe_changes(current, tree.load(after), rules))
+            if not (_has_new(value, change) or _has_old(value, change)):
+                if not kept_default:
+                    shown = tree.shown(change.keys, tree.disclosed(change.keys, value, program.root))
+                    raise RejectedError(f"it was changed to {shown} after that job; set it with a new job instead")
+                wanted = tree.put(wanted, change.keys, value)
+                continue
+            if not kept_default:
+                _check_allowed(change.keys, rules, any_item=True)
+            if program.outranks(old.origin(field)) and not _is_result_of(change, old, program):
+                raise program.refusal(old, field)
+        requested.append(field)
+    return Edit(content, _rewrite(restored, _with_defaults(wanted, requested, old, program)), tuple(requested))
+
+
+def _is_result_of(change: Difference, found: Effective, program: Program) -> bool:
+    """Return whether a value that outranks the file is the one that taking back the change is meant to give."""
+    return is_append(change.keys) or not any(program.conflicts(found, change.keys, change.old))
+
+
+def _with_defaults(own: Tree, fields: Sequence[Keys], old: Effective, program: Program) -> Tree:
+    """Write those earlier defaults that no longer apply, such as eviction thresholds beside a later one."""
+    found = program.effective(own)
+    for keys in fields:
+        if found.get(keys) is None and old.get(keys) is not None and old.origin(keys) == DEFAULT:
+            own = program.assign(own, keys, old.get(keys))
+    return own
 
 
 def take_back(content: bytes, earlier: Edit) -> bytes:
@@ -85,15 +130,37 @@ def take_back(content: bytes, earlier: Edit) -> bytes:
     """
     if content in (earlier.before, earlier.after):
         return earlier.before
-    from modules.upgrader.kinds.configuration.document import rewrite  # noqa: PLC0415 - loads ruamel.yaml
-
     wanted, before = tree.load(content), tree.load(earlier.before)
-    for keys, old, _ in _differences(earlier):
-        wanted = tree.put(wanted, keys, old)
-        for parent in (keys[:end] for end in range(len(keys) - 1, 0, -1)):
-            if tree.get(wanted, parent) == {} and tree.get(before, parent) is None:
-                wanted = tree.put(wanted, parent, None)
-    return rewrite(content, wanted)
+    for change in differences(earlier):
+        old = change.old
+        if added := _appended(change):
+            old = [item for item in tree.items(tree.get(wanted, change.keys)) if item not in added] or None
+        wanted = _put_like(wanted, change.keys, old, before)
+    return _rewrite(content, _with_header(wanted, before))
+
+
+def carry_over(content: bytes, older: bytes, edits: Sequence[Edit]) -> bytes:
+    """Return an older file with those values of today's file that the edits have set. Raises RejectedError."""
+    current, wanted = tree.load(content), tree.load(older)
+    for change in itertools.chain.from_iterable(map(differences, edits)):
+        value = tree.entry(current, change.keys)
+        if _has_new(value, change) and not _holds(value, tree.entry(wanted, change.keys)):
+            wanted = _put_like(wanted, change.keys, value, current)
+    return _rewrite(older, _with_header(wanted, current))
+
+
+def _put_like(wanted: Tree, keys: Keys, value: Any, model: Tree) -> Tree:
+    """Set a value, and remove the maps that this leaves empty unless `model` has them."""
+    wanted = tree.put(wanted, keys, value)
+    for parent in (keys[:end] for end in range(len(keys) - 1, 0, -1)):
+        if tree.get(wanted, parent) == {} and tree.get(model, parent) is None:
+            wanted = tree.put(wanted, parent, None)
+    return wanted
+
+
+def _with_header(wanted: Tree, model: Tree) -> Tree:
+    """A kubelet does not start with a drop-in that lacks its type."""
+    return HEADER | wanted if wanted and model.get("kind") == HEADER["kind"] else wanted
 
 
 def observe(content: bytes, edit: Edit) -> tuple[bool, bool]:
@@ -101,55 +168,55 @@ def observe(content: bytes, edit: Edit) -> tuple[bool, bool]:
     if content in (edit.before, edit.after):
         return content == edit.before, content == edit.after
     try:
-        current, changes = tree.load(content), _differences(edit)
+        current, changes = tree.load(content), differences(edit)
     except RejectedError:
         return False, False
-    old = all(tree.same(tree.get(current, one.keys), one.old) for one in changes)
-    return old, all(tree.same(tree.get(current, one.keys), one.new) for one in changes)
+    old = all(_is_alike(tree.entry(current, one.keys), one.old) for one in changes)
+    return old, all(_is_alike(tree.entry(current, one.keys), one.new) for one in changes)
 
 
-def _differences(edit: Edit) -> list[Difference]:
+def differences(edit: Edit) -> list[Difference]:
+    """Return the values of the file that an edit changes."""
     found = tree.differences(tree.load(edit.before), tree.load(edit.after))
     return [one for one in found if not _is_header(one)]
 
 
 def _is_header(change: Difference) -> bool:
     """Return whether the change only gives a kubelet's drop-in its type, or takes the whole drop-in away."""
-    header = _KUBELET_HEADER.get(show(change.keys))
+    header = HEADER.get(show(change.keys))
     return header is not None and (change.old, change.new) in ((None, header), (header, None))
+
+
+def _appended(change: Difference) -> list[Any]:
+    """Return the items that a change has added to a key with `+`, if that is all that it has done."""
+    old, new = tree.items(change.old), tree.items(change.new)
+    return new[len(old) :] if is_append(change.keys) and new[: len(old)] == old else []
+
+
+def _has_new(value: Any, change: Difference) -> bool:
+    return _holds(value, change.new) or any(item in tree.items(value) for item in _appended(change))
+
+
+def _has_old(value: Any, change: Difference) -> bool:
+    return _holds(value, change.old) or bool(_appended(change) and not _has_new(value, change))
 
 
 def _holds(value: Any, expected: Any) -> bool:
     """When EdgeCore rewrites its file, it leaves out false, zero and empty values."""
-    return tree.same(value, expected) or (value is None and not expected)
+    return _is_alike(value, expected) or (value is None and not expected)
 
 
-def _resolve_path(path: str, current: Tree, rules: Rules) -> tuple[Keys, str]:
-    with _naming(path):
-        keys, kind = schema.resolve(path, rules.root, strict=False)
-        if rules.strict and not (rules.is_newer and tree.get(current, keys) is not None):
-            schema.resolve(path, rules.root, strict=True)
-        _check_allowed(keys, rules)
-        _check_outranked(keys, rules)
-    if kind == schema.ANY and rules.root == schema.ANY and rules.is_drop_in:  # K3s accepts a text for any list.
-        return keys, kind
-    in_file = tree.get(tree.merge(rules.below, current), keys)
-    return keys, _FILE_TYPES.get(type(in_file), kind) if kind == schema.ANY else kind
-
-
-def _set(wanted: Tree, keys: Keys, kind: str, text: str, rules: Rules) -> Any:
-    if text.strip() == values.NULL:
-        return tree.put(wanted, keys, None)
-    value, effective = values.parse(text, kind, keys, strict=rules.strict), tree.merge(rules.below, wanted)
-    if tree.same(tree.get(effective, keys), value):
-        return wanted
-    end = next((at for at, key in enumerate(keys) if isinstance(key, int)), len(keys))
-    # A drop-in replaces a list, so it needs the other items too.
-    return tree.put(wanted, keys[:end], tree.get(tree.put(effective, keys, value), keys[:end]))
+def _is_alike(one: Any, other: Any) -> bool:
+    """A program that rewrites its file spells `5m` as `5m0s`, and may write `null` for what was not set."""
+    if isinstance(one, dict) and isinstance(other, dict):
+        return all(_is_alike(one.get(key), other.get(key)) for key in one | other)
+    if isinstance(one, list) and isinstance(other, list):
+        return len(one) == len(other) and all(map(_is_alike, one, other))
+    return tree.same(one, other) if values.seconds(one) is None else values.seconds(one) == values.seconds(other)
 
 
 def _check_allowed(keys: Keys, rules: Rules, *, any_item: bool = False) -> None:
-    if not any(covers(entry, keys, rules.root, any_item=any_item) for entry in rules.allowed):
+    if not any(covers(entry, keys, rules.program.root, any_item=any_item) for entry in rules.allowed):
         raise RejectedError(f"this host does not allow the field to be set; add it to {rules.setting}")
 
 
@@ -163,7 +230,7 @@ def covers(entry: str, keys: Keys, root: str, *, any_item: bool = False) -> bool
     with contextlib.suppress(RejectedError):
         resolved = schema.resolve(entry, root, strict=False)[0]
         if any_item:
-            resolved = tuple(itertools.takewhile(lambda key: isinstance(key, str), resolved))
+            resolved = _without_index(resolved)
         patterns.append(_dotted(resolved))
     names = tuple(key for key in keys if not isinstance(key, int))
     paths = {_dotted(form[: end + 1]).removesuffix("+") for form in (keys, names) for end in range(len(form))}
@@ -176,47 +243,10 @@ def _dotted(keys: Keys) -> str:
     return "".join(f"<{key}>" if isinstance(key, int) else f".{key}" for key in keys).removeprefix(".")
 
 
-def _check_outranked(keys: Keys, rules: Rules) -> None:
-    """Refuse a field whose new value the program would not use."""
-    flag = re.sub(r"(?<=[a-z0-9])(?=[A-Z])", "-", str(keys[0])).lower().removesuffix("+")
-    if flag in rules.flags and flag != "feature-gates":  # The kubelet merges these.
-        raise RejectedError(f"the service's flag --{flag} outranks the file; remove the flag first")
-    end = next((at for at, key in enumerate(keys) if isinstance(key, int)), len(keys))
-    for path, settings in rules.above.items():
-        if tree.get(settings, keys[:end]) is not None:
-            raise RejectedError(f"{path} sets it too and is applied later; remove it there first")
-
-
-def _edit(content: bytes, wanted: Tree, rules: Rules, given: Collection[str]) -> Edit:
+def _rewrite(content: bytes, wanted: Tree) -> bytes:
     from modules.upgrader.kinds.configuration.document import rewrite  # noqa: PLC0415 - loads ruamel.yaml
 
-    changes = _describe_changes(tree.load(content), wanted, rules, given)
-    return Edit(content, rewrite(content, wanted) if changes else content, changes)
-
-
-def _describe_changes(current: Tree, wanted: Tree, rules: Rules, given: Collection[str] = ()) -> tuple[str, ...]:
-    found = tree.differences(tree.merge(rules.below, current), tree.merge(rules.below, wanted))
-    return tuple(
-        Difference(keys, _disclosed(keys, old, rules, given), _disclosed(keys, new, rules, given)).describe()
-        for keys, old, new in itertools.filterfalse(_is_header, found)
-    )
-
-
-def _disclosed(keys: Keys, value: Any, rules: Rules, given: Collection[str]) -> Any:
-    """Return a value without the texts that a job's reader may not learn from the host's file.
-
-    Only the name of a known field tells whether it is secret. Any other text is shown only if the job has `given` it.
-    """
-    if isinstance(value, dict):
-        return {key: _disclosed((*keys, str(key)), inner, rules, given) for key, inner in value.items()}
-    if isinstance(value, list):
-        return [_disclosed((*keys, at), inner, rules, given) for at, inner in enumerate(value)]
-    if not (value and isinstance(value, str | bytes)) or any(str(value) in text for text in given):
-        return value
-    with contextlib.suppress(RejectedError):
-        if schema.resolve(show(keys), rules.root, strict=False)[1] != schema.ANY:
-            return value
-    return "[removed]"
+    return rewrite(content, wanted)
 
 
 @contextlib.contextmanager
@@ -225,8 +255,3 @@ def _naming(path: str) -> Iterator[None]:
         yield
     except RejectedError as error:
         raise RejectedError(f"{path[:_MAX_PATH]} cannot be set: {error.reason}") from None
-
-
-def flag_names(argv: Sequence[str]) -> tuple[str, ...]:
-    """Return the names of the long flags of a command line."""
-    return tuple(word[2:].partition("=")[0] for word in argv if word.startswith("--"))

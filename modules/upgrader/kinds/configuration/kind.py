@@ -3,6 +3,7 @@
 import contextlib
 
 import anyio.to_thread
+from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
 from beehive.api.reasons import ReasonCode
@@ -10,7 +11,6 @@ from beehive.api.work import ConfigUpdate
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.host import AttemptResult
 from beehive.messages.tasks import TaskSpec
-from modules.upgrader import presets
 from modules.upgrader.attempt.executor import Attempt
 from modules.upgrader.attempt.kind import Kind, Outcome, Step
 from modules.upgrader.attempt.runner import KeadmRunner, needs_revert
@@ -18,8 +18,16 @@ from modules.upgrader.attempt.service_workflow import ServiceWorkflow
 from modules.upgrader.host.host import Host
 from modules.upgrader.kinds.configuration.change import ConfigChange
 from modules.upgrader.kinds.configuration.location import locate, read
-from modules.upgrader.kinds.configuration.plan import WORK, ConfigPlan, config_of
-from modules.upgrader.kinds.configuration.planning import BEFORE, check_host, edit_of, has_begun, record_for, save_copy
+from modules.upgrader.kinds.configuration.plan import WORK, ConfigPlan, ConfigSection, config_of
+from modules.upgrader.kinds.configuration.planning import (
+    BEFORE,
+    Preview,
+    check_host,
+    has_begun,
+    preview,
+    record_for,
+    save_copy,
+)
 from modules.upgrader.redaction import describe_error
 
 
@@ -29,14 +37,10 @@ def _plan_update(host: Host, spec: TaskSpec) -> ConfigPlan:
     return ConfigPlan(fields=spec.work.update_fields, restores=spec.work.restores, location=locate(host))
 
 
-def _find_changes(host: Host, spec: TaskSpec) -> tuple[tuple[str, ...], str]:
-    """Return the changes that the task would make, and a note for the status. Raises RejectedError or OSError."""
+def _preview(host: Host, spec: TaskSpec) -> Preview:
     config = _plan_update(host, spec)
     check_host(host, config)
-    changes = edit_of(host, config, host.current().version).changes
-    is_exposed = host.config.target.preset in presets.KUBELETS and not config.location.is_drop_in
-    note = f"the kubelet has no --config-dir, so {config.location.path} is edited, which kubeadm upgrade overwrites"
-    return changes, note if is_exposed else ""
+    return preview(host, config, host.current().version)
 
 
 def _save_file(host: Host, key: str) -> str:
@@ -56,11 +60,13 @@ async def _check(step: Step) -> Outcome:
         return Outcome()
     await step.require_free()
     await anyio.to_thread.run_sync(step.require_decided)
-    changes, note = await anyio.to_thread.run_sync(_find_changes, host, step.task.spec)
-    if not changes:
-        return Outcome(False, ReasonCode.UNCHANGED, "the configuration already has these values")
-    failure = await anyio.to_thread.run_sync(step.check_usage)
-    return Outcome(False, failure.code, failure.reason) if failure else Outcome(reason=note, changes=changes)
+    found = await anyio.to_thread.run_sync(_preview, host, step.task.spec)
+    if not found.restarts:
+        reason = "; ".join(("the configuration already has these values", *found.caveats))
+        return Outcome(False, ReasonCode.UNCHANGED, reason, changes=found.lines)
+    if failure := await anyio.to_thread.run_sync(step.check_usage):
+        return Outcome(False, failure.code, failure.reason)
+    return Outcome(reason="; ".join(found.caveats), changes=found.lines)
 
 
 async def _back_up(step: Step) -> Outcome:
@@ -68,6 +74,14 @@ async def _back_up(step: Step) -> Outcome:
     if has_begun(host.layout, key):
         return Outcome()
     return Outcome(reason=await anyio.to_thread.run_sync(_save_file, host, key))
+
+
+async def _update(step: Step) -> Outcome:
+    """Run keadm. What it has observed after the restart replaces the changes that the check has predicted."""
+    keadm = _runner(step)
+    outcome = await keadm.upgrade(_request_upgrade)
+    record = keadm.record()
+    return replace(outcome, changes=record.section(ConfigSection).changes) if record else outcome
 
 
 def _request_upgrade(keadm: KeadmRunner) -> AttemptResult | None:
@@ -138,7 +152,7 @@ KIND = Kind(
     steps={
         CHECK: _check,
         BACK_UP: _back_up,
-        UPGRADE: lambda step: _runner(step).upgrade(_request_upgrade),
+        UPGRADE: _update,
         ROLL_BACK: lambda step: _runner(step).roll_back(_request_rollback, _request_revert),
     },
     workflow=_workflow,

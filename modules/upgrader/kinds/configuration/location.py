@@ -1,25 +1,28 @@
-"""Finds the file through which a target is configured, and the rules for editing it."""
+"""Finds, reads and replaces the files through which a target is configured."""
 
 import contextlib
 from collections.abc import Iterator
 from pathlib import Path
 
-from msgspec.structs import replace
-
-from beehive.api.version import numbers
 from beehive.errors import RejectedError
 from modules.upgrader import presets
+from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.rancher import flag
-from modules.upgrader.kinds.configuration import edgecore_fields, schema, tree
-from modules.upgrader.kinds.configuration.editing import Rules, covers, flag_names
+from modules.upgrader.host.invocation import Invocation, next_invocation, path_of
+from modules.upgrader.kinds.configuration import schema, tree
+from modules.upgrader.kinds.configuration.edgecore import EdgeCore
+from modules.upgrader.kinds.configuration.editing import Rules, covers
+from modules.upgrader.kinds.configuration.effective import Program, Sources
+from modules.upgrader.kinds.configuration.kubelet import Kubelet, flags_of
 from modules.upgrader.kinds.configuration.plan import Location
+from modules.upgrader.kinds.configuration.rancher import Rancher
 from modules.upgrader.kinds.configuration.tree import Tree
 
 _DROP_IN = "99-beehive"
 _OWN_DIRECTORIES = ("/etc/beehive", "/var/lib/beehive")
 _MAX_SIZE = 1024 * 1024
-_ROOTS = {presets.EDGECORE: schema.EDGECORE, presets.KUBELET: schema.KUBELET}
+_ROOTS = {presets.EDGECORE: schema.EDGECORE, presets.KUBELET: schema.kubelet_root()}
+_PROGRAMS: dict[str, type[Program]] = {presets.EDGECORE: EdgeCore, presets.KUBELET: Kubelet}
 _RUN_PROGRAMS = {
     schema.EDGECORE: """
         modules.edged.tailoredKubeletConfig.staticPodPath modules.edged.tailoredKubeletConfig.volumePluginDir
@@ -28,7 +31,7 @@ _RUN_PROGRAMS = {
         modules.edgeHub.websocket.server modules.edgeHub.quic.server modules.edgeHub.httpServer
         modules.edgeStream.server modules.taskManager.enable database.dataSource
     """,
-    schema.KUBELET: """
+    schema.kubelet_root(): """
         staticPodPath staticPodURL volumePluginDir containerRuntimeEndpoint imageServiceEndpoint
         authentication.anonymous.enabled authentication.x509.clientCAFile authorization.mode
     """,
@@ -44,24 +47,35 @@ _RUN_PROGRAMS = {
 
 def locate(host: Host) -> Location:
     """Return the target's drop-in for Beehive if it reads drop-ins, and otherwise its file. Raises RejectedError."""
-    kind, layout = _kind(host), host.layout
-    argv = host.command_line(host.services.status(host.service)) or host.services.unit(host.service).argv
-    main = layout.config
-    if kind == presets.KUBELET and (given := flag(argv, "--config")).startswith("/"):
-        main = layout.below(given)
-    if kind == presets.KUBELET and (directory := flag(argv, "--config-dir")).startswith("/"):
-        found = Location(path=str(layout.below(directory) / f"{_DROP_IN}.conf"), is_drop_in=True, main=str(main or ""))
-    elif main is None:
+    kind, layout, invocation = _kind(host), host.layout, next_invocation(host)
+    main, drop_in = _paths(host, invocation)
+    if (path := drop_in or main) is None:
+        if kind == presets.KUBELET:
+            raise RejectedError(f"{host.service.name} reads no configuration file; start it with --config")
         raise RejectedError(f"{host.service.name} has no configuration file; name it in {host.layout.setting}.config")
-    elif _is_rancher(kind):
-        found = Location(path=f"{main}.d/{_DROP_IN}.yaml", is_drop_in=True, main=str(main))
-    else:
-        found = Location(path=str(main))
     own = (layout.state, *map(layout.below, _OWN_DIRECTORIES))
-    is_own = any(Path(found.path).resolve().is_relative_to(one.resolve()) for one in own)
+    is_own = any(path.resolve().is_relative_to(one.resolve()) for one in own)
     if is_own or kind == presets.BEEHIVE or layout.control:
         raise RejectedError("a job cannot change Beehive's own settings; use the chart's agent.config")
-    return replace(found, flags=flag_names(argv)) if kind == presets.KUBELET or _is_rancher(kind) else found
+    return Location(path=str(path), is_drop_in=bool(drop_in), main=str(main) if main and drop_in else "")
+
+
+def _paths(host: Host, invocation: Invocation) -> tuple[Path | None, Path | None]:
+    """Return the main file that the program reads, and Beehive's drop-in if it reads those."""
+    kind, flags, main = _kind(host), dict(flags_of(invocation.arguments)), host.layout.config
+    given = flags.get("config", "") if kind in _PROGRAMS else ""
+    if _is_rancher(kind):
+        named = (text for name, text in flags_of(invocation.arguments) if name in ("config", "c"))
+        given = invocation.environment.get(f"{_name(host).upper()}_CONFIG_FILE") or next(named, "")
+    if "://" in given:
+        raise RejectedError(f"{host.service.name} reads its configuration from a URL; change it there")
+    if given:
+        main = path_of(host, given, invocation.directory)
+    elif kind in presets.PRESETS and not invocation.doubt:
+        main = None if kind == presets.KUBELET else host.layout.below(presets.PRESETS[kind].target.config)
+    if kind == presets.KUBELET and (directory := flags.get("config-dir")):
+        return main, path_of(host, directory, invocation.directory) / f"{_DROP_IN}.conf"
+    return main, Path(f"{main}.d/{_DROP_IN}.yaml") if main and _is_rancher(kind) else None
 
 
 def read(location: Location) -> bytes:
@@ -74,30 +88,45 @@ def read(location: Location) -> bytes:
     return path.read_bytes()
 
 
-def rules_of(host: Host, location: Location, version: str) -> Rules:
-    """Return the rules for the file of a target at this version. Raises OSError or RejectedError."""
-    kind = _kind(host)
-    is_edgecore = kind == presets.EDGECORE
-    below: Tree = {}
-    above: dict[str, Tree] = {}
-    for path in _other_files(location):
+def install(files: Files, source: Path, location: Location) -> None:
+    """Replace the file with a copy, and keep its mode, its owner and a symlink to it. An empty drop-in is removed."""
+    path = Path(location.path).resolve()
+    if location.is_drop_in and not source.stat().st_size:
+        if path.parent.is_dir():
+            files.discard(path)
+    elif digest_of(path) == digest_of(source):
+        files.sync(path.parent)  # An earlier run may have been killed just before this.
+    else:
+        files.directory(path.parent)
+        files.install(source, path, path if path.exists() else None)
+
+
+def program_of(host: Host, own: str, invocation: Invocation, version: str) -> Program:
+    """Return the target's program with all that it reads. A job edits `own`. Raises OSError or RejectedError."""
+    kind, (main, drop_in) = _kind(host), _paths(host, invocation)
+    files: dict[str, Tree] = {}
+    for path in filter(None, (main, *_drop_ins(drop_in))):
         with name_file_in_errors(path):
-            settings = tree.load(path.read_bytes())
-        if str(path) != location.main and path > Path(location.path):
-            above[str(path)] = settings
-        else:
-            below = tree.merge(below, settings)
-    return Rules(
-        root=_ROOTS.get(kind, schema.ANY),
-        strict=is_edgecore,
-        is_newer=(numbers(version) or ())[:2] > edgecore_fields.VERSION,
-        allowed=_allowed(host),
-        setting=f"{host.layout.setting}.configFields",
-        is_drop_in=location.is_drop_in,
-        below=below,
-        above=above,
-        flags=location.flags,
+            files[str(path)] = tree.load(path.read_bytes()) if path.is_file() else {}
+    sources = Sources(
+        own=own, main=str(main or ""), files=files, invocation=invocation, name=_name(host), version=version
     )
+    return _PROGRAMS.get(kind, Rancher if _is_rancher(kind) else Program)(sources)
+
+
+def rules_of(host: Host, program: Program) -> Rules:
+    """Return the rules for editing the file of the target's program."""
+    return Rules(program=program, allowed=_allowed(host), setting=f"{host.layout.setting}.configFields")
+
+
+def is_known_to(host: Host, version: str, path: str) -> bool:
+    """Return False if this version of the target certainly lacks the field."""
+    try:
+        if _kind(host) == presets.KUBELET:
+            Kubelet(Sources(own="", main="", files={}, version=version)).resolve(path, {})
+    except RejectedError:
+        return False
+    return True
 
 
 def allowed_fields_that_run_programs(host: Host) -> list[str]:
@@ -128,13 +157,19 @@ def name_file_in_errors(path: Path | str) -> Iterator[None]:
         raise RejectedError(f"{path} cannot be used: {error.reason}") from None
 
 
-def _other_files(location: Location) -> list[Path]:
-    """Return the other files that the program reads along with a drop-in, in the order in which it applies them."""
-    own = Path(location.path)
-    if not location.is_drop_in:
+def _drop_ins(own: Path | None) -> list[Path]:
+    """Return Beehive's drop-in and the others, in the order in which the program applies them."""
+    if own is None:
         return []
-    found = own.parent.rglob("*.conf") if own.suffix == ".conf" else own.parent.glob("*.y*ml")
-    return [path for path in (Path(location.main), *sorted(found)) if path != own and path.is_file()]
+    if own.suffix == ".conf":
+        found = list(own.parent.rglob("*.conf"))
+    else:
+        found = [path for path in own.parent.glob("*") if path.name.lower().endswith((".yaml", ".yml"))]
+    return sorted({own, *filter(Path.is_file, found)})
+
+
+def _name(host: Host) -> str:
+    return _kind(host).partition("-")[0] or host.service.name
 
 
 def _kind(host: Host) -> str:

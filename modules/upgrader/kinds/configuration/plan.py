@@ -9,7 +9,7 @@ WORK = "ConfigUpdate"
 
 
 class Location(Struct, frozen=True, kw_only=True):
-    """Where an update is written. It is found while the service runs, since only its process shows every flag."""
+    """Where an update is written. It is found while the service runs, since a wrapper's flags show only then."""
 
     path: str
     """The file that is edited, with `upgrader.root`."""
@@ -17,7 +17,7 @@ class Location(Struct, frozen=True, kw_only=True):
     main: str = ""
     """The file that a drop-in is applied over, if there is one."""
     flags: tuple[str, ...] = ()
-    """The names of the service's flags that outrank the file."""
+    """The names of the service's flags, which only release 0.3.0 stores and uses."""
 
 
 class ConfigPlan(Struct, frozen=True, kw_only=True):
@@ -35,6 +35,8 @@ class ConfigSection(Struct, frozen=True):
 
     restored: tuple[str, ...] = ()
     """What the rollback restores, if it is more than the fields that changed."""
+    changes: tuple[str, ...] = ()
+    """What has changed, as observed after the restart. It is empty if keadm was interrupted."""
 
 
 def config_of(plan: Plan) -> ConfigPlan:

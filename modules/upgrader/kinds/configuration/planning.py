@@ -2,6 +2,7 @@
 
 from pathlib import Path
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
@@ -12,12 +13,16 @@ from modules.upgrader.attempt.result import REVERT_REASON
 from modules.upgrader.host import preflight
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.invocation import next_invocation
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import attempt_key
-from modules.upgrader.kinds.configuration import editing
+from modules.upgrader.kinds.configuration import editing, tree
+from modules.upgrader.kinds.configuration.comparison import Comparison
 from modules.upgrader.kinds.configuration.editing import Edit
-from modules.upgrader.kinds.configuration.location import name_file_in_errors, read, rules_of
+from modules.upgrader.kinds.configuration.effective import Program
+from modules.upgrader.kinds.configuration.location import name_file_in_errors, program_of, read, rules_of
 from modules.upgrader.kinds.configuration.plan import WORK, ConfigPlan, config_of
+from modules.upgrader.kinds.configuration.running import Running, observe
 
 BEFORE, AFTER = "before", "after"
 _LOST = "keadm's record of the attempt was lost, so the new configuration is unverified"
@@ -35,9 +40,28 @@ def check_host(host: Host, config: ConfigPlan) -> None:
     preflight.check_file(host, next(one for one in (path, *path.parents) if one.parent.exists()))
 
 
-def edit_of(host: Host, config: ConfigPlan, version: str) -> Edit:
-    """Return what the update does to the file as it is now. Raises RejectedError or OSError."""
-    content, rules = read(config.location), rules_of(host, config.location, version)
+class Preview(Struct, frozen=True):
+    """What an update would do."""
+
+    restarts: bool
+    """Whether there is anything to do. A process may need a restart although its file has the values."""
+    lines: tuple[str, ...]
+    caveats: tuple[str, ...]
+
+
+def preview(host: Host, config: ConfigPlan, version: str) -> Preview:
+    """Compare what the service uses with what it would use. Raises RejectedError, UnavailableError or OSError."""
+    program = program_of(host, config.location.path, next_invocation(host), version)
+    edit = edit_of(host, config, program, read(config.location))
+    before, after = observe(host, program), Running(program, program.effective(tree.load(edit.after)))
+    comparison = Comparison(before, after, edit.requested, () if config.restores else config.fields.values())
+    restarts = edit.before != edit.after or not comparison.is_in_use()
+    return Preview(restarts, comparison.lines(restarts=restarts), comparison.caveats(restarts=restarts))
+
+
+def edit_of(host: Host, config: ConfigPlan, program: Program, content: bytes) -> Edit:
+    """Return what the update does to a file with this content. Raises RejectedError or OSError."""
+    rules = rules_of(host, program)
     with name_file_in_errors(config.location.path):
         if config.restores:
             return editing.undo(content, _earlier_edit(host.layout, config), rules)
@@ -46,13 +70,15 @@ def edit_of(host: Host, config: ConfigPlan, version: str) -> Edit:
 
 def _earlier_edit(layout: Layout, config: ConfigPlan) -> Edit:
     """Return the last change that the job to be undone has left in this host's file."""
-    for key, record in reversed(all_records(layout, WORK).items()):
+    records = {key: one for key, one in all_records(layout, WORK).items() if one.plan.job == config.restores}
+    for key, record in reversed(records.items()):
         plan = record.plan
-        is_in_effect = record.phase is not Phase.ROLLED_BACK and plan.old_digest != plan.new_digest
-        if plan.job == config.restores and is_in_effect:
+        if record.phase is not Phase.ROLLED_BACK and plan.old_digest != plan.new_digest:
             if (path := config_of(plan).location.path) != config.location.path:
                 raise RejectedError(f"job {plan.job} changed {path}, which is no longer in use")
             return load_edit(layout, key, plan)
+    if any(record.phase is Phase.DONE for record in records.values()):  # It only restarted the service.
+        return Edit(b"", b"")
     raise RejectedError(
         f"this host has no record of a change by job {config.restores[:64]}; set the earlier values with a new job"
     )
@@ -73,7 +99,7 @@ def load_edit(layout: Layout, key: str, plan: Plan) -> Edit:
     for path, digest in ((before, plan.old_digest), (after, plan.new_digest)):
         if not digest or digest_of(path) != digest:
             raise RejectedError(f"the backup {path} is missing or damaged")
-    return Edit(before.read_bytes(), after.read_bytes(), ())
+    return Edit(before.read_bytes(), after.read_bytes())
 
 
 def has_begun(layout: Layout, key: str) -> bool:

@@ -3,16 +3,55 @@
 import difflib
 import functools
 import re
-from typing import TypeAlias
+from typing import Any, TypeAlias
+
+import msgspec
+from msgspec import Struct
 
 from beehive.errors import RejectedError
+from modules.upgrader.kinds.configuration import kubelet_fields
 from modules.upgrader.kinds.configuration.edgecore_fields import EMBEDDED, GO_NAMES, SECTIONS
 
 Keys: TypeAlias = tuple[str | int, ...]
 """The map keys and list indexes that lead to a value."""
-EDGECORE, KUBELET, ANY = "EdgeCore", "Kubelet", "any"
+EDGECORE, ANY = "EdgeCore", "any"
+_OF_KUBELET = "kubelet 1."
+"""How the names of a kubelet's sections begin, as in `kubelet 1.34:authentication.webhook`."""
 _MAX_INDEX, _MAX_DEPTH = 99, 32
 _SEGMENT = re.compile(r'\[([0-9]{1,9})\]|\["([^"]+)"\]|\.?"([^"]+)"|\.([^.\[\]"\s]+)')
+
+
+class KubeletField(Struct, frozen=True):
+    """One field of one version of the kubelet."""
+
+    type: str
+    default: Any = None
+    replaces: str = ""
+    """Whether the default also replaces a `zero` or a `negative` value."""
+    gate: tuple[str, bool] | None = None
+    """The feature gate without which there is no default, and whether that is on by default."""
+    without_file: Any = None
+    """The default of a kubelet without --config, if it is another."""
+    flag: str = ""
+    is_path: bool = False
+    """Whether a relative value in the main file is relative to that file."""
+    is_unused: bool = False
+
+
+def kubelet_root(minor: int = kubelet_fields.NEWEST) -> str:
+    """Return the section that describes the file of this version of the kubelet."""
+    return f"{_OF_KUBELET}{minor}:"
+
+
+@functools.cache
+def kubelet_fields_of(minor: int) -> dict[Keys, KubeletField]:
+    """Return the fields and sections of a version that the table has."""
+    found: dict[Keys, KubeletField] = {}
+    for first, last, path, kind, more in (line.split(maxsplit=4) for line in kubelet_fields.TABLE.splitlines()):
+        if int(first) <= minor <= int(last):
+            attributes = msgspec.json.decode(more) | {"type": kind.replace("section", kubelet_root(minor) + path)}
+            found[tuple(path.split("."))] = msgspec.convert(attributes, KubeletField)
+    return found
 
 
 def show(keys: Keys) -> str:
@@ -24,6 +63,10 @@ def show(keys: Keys) -> str:
 @functools.cache
 def fields_of(section: str) -> dict[str, str]:
     """Return the types of a section's fields by key. A type that is no section has none."""
+    if section.startswith(_OF_KUBELET):
+        minor, _, path = section.removeprefix(_OF_KUBELET).partition(":")
+        fields = kubelet_fields_of(int(minor)).items()
+        return {str(keys[-1]): field.type for keys, field in fields if show(keys[:-1]) == path}
     pairs = (word.partition(":") for word in SECTIONS.get(section, "").split())
     return {name: kind or "string" for name, _, kind in pairs}
 
@@ -52,6 +95,23 @@ def resolve(path: str, root: str, *, strict: bool) -> tuple[Keys, str]:
     return keys, kind
 
 
+def type_at(root: str, keys: Keys) -> str:
+    """Return the type of the value at these keys, which is `any` if the section has no such field."""
+    for key in keys:
+        root = fields_of(root).get(str(key)) or element_type(root)
+    return root
+
+
+def exact_case(root: str, keys: Keys) -> Keys:
+    """Return the keys with each name of a field in its proper case."""
+    exact: Keys = ()
+    for key in keys:
+        fields = fields_of(type_at(root, exact))
+        similar = (name for name in fields if name.lower() == str(key).lower())
+        exact = (*exact, key if key in fields else next(similar, key))
+    return exact
+
+
 def element_type(kind: str) -> str:
     """Return the type of the items of a list or the values of a map."""
     return kind[1:-1] if kind[0] in "[{" else ANY
@@ -69,14 +129,15 @@ def member(parent: Keys, section: str, name: str, *, strict: bool) -> tuple[str,
         return key, fields[key]
     if not (strict and fields):
         return name, ANY
-    raise RejectedError(f"EdgeCore has no such field; the nearest is {_nearest(parent, section, name)}")
+    root = "".join(section.partition(":")[:2]) if section.startswith(_OF_KUBELET) else EDGECORE
+    raise RejectedError(f"{root.rstrip(':')} has no such field; the nearest is {_nearest(root, parent, section, name)}")
 
 
-def _nearest(parent: Keys, section: str, name: str) -> str:
+def _nearest(root: str, parent: Keys, section: str, name: str) -> str:
     """Return a similar field of the section, or else one of this name elsewhere, or else the least different."""
     by_case = {key.lower(): key for key in fields_of(section)}
     if not difflib.get_close_matches(name.lower(), by_case, 1, 0.8):
-        elsewhere = [keys for keys in all_fields() if str(keys[-1]).lower() == name.lower()]
+        elsewhere = [keys for keys in all_fields(root) if str(keys[-1]).lower() == name.lower()]
         if elsewhere:
             return show(max(elsewhere, key=lambda keys: keys[: len(parent)] == parent))
     return show((*parent, by_case[difflib.get_close_matches(name.lower(), by_case, 1, 0)[0]]))

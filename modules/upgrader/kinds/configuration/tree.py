@@ -1,23 +1,47 @@
 """Reads, changes and compares a configuration as plain maps, lists and scalars."""
 
 import copy
+import enum
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Any, NamedTuple
 
 import yaml
 
 from beehive.errors import RejectedError
 from beehive.text import shortened
-from modules.upgrader.kinds.configuration.schema import Keys, show
-from modules.upgrader.kinds.configuration.values import seconds
+from modules.upgrader.kinds.configuration.schema import ANY, Keys, show, type_at
 from modules.upgrader.redaction import one_line, without_secrets
 
 Tree = dict[Any, Any]
 _SECRET = re.compile(r"(?i)pass|secret|token|credential|cookie|header|(?:api|access|private)[_-]?key|key$")
 _NOT_SECRET = re.compile(r"(?i)file$|taints\[[0-9]+\]\.key$")
 _MAX_VALUE = 80
+
+
+class _Null(enum.Enum):
+    NULL = enum.auto()
+
+
+NULL = _Null.NULL
+"""Stands for a `null` that is written in a file, since None stands for no entry."""
+
+
+class Number(float):
+    """A fraction in a JSON file, with its spelling."""
+
+    def __init__(self, text: str) -> None:
+        self.text = text
+
+
+class _Loader(yaml.SafeLoader):
+    """Like Go's parsers, it also takes an exponent without a point or a sign for a number."""
+
+
+_Loader.add_implicit_resolver(
+    "tag:yaml.org,2002:float", re.compile(r"^[-+]?[0-9]++\.?[0-9]*+[eE][-+]?[0-9]+$"), list("-+0123456789")
+)
 
 
 class UnusableError(RejectedError):
@@ -31,20 +55,16 @@ class Difference(NamedTuple):
     old: Any
     new: Any
 
-    def describe(self) -> str:
-        """Return a line such as `modules.edgeHub.heartbeat: 15 -> 30`, without secrets."""
-        return one_line(f"{show(self.keys)}: {shown(self.keys, self.old)} -> {shown(self.keys, self.new)}")
-
 
 def load(content: bytes) -> Tree:
-    """Parse a file as YAML 1.1, as Go programs do. Raises UnusableError, which quotes nothing from the file."""
+    """Parse a file as JSON, or else as YAML 1.1 like Go programs. Raises UnusableError, which quotes none of it."""
+    if (found := as_json(content)) is not None:
+        return found
     try:
-        documents = [one for one in yaml.safe_load_all(content.decode("utf-8-sig")) if one is not None]
+        documents = [one for one in yaml.load_all(content.decode("utf-8-sig"), _Loader) if one is not None]
     except UnicodeDecodeError:
         raise UnusableError("it is not UTF-8 text") from None
     except (yaml.YAMLError, ValueError, RecursionError) as error:
-        if (found := as_json(content)) is not None:  # YAML forbids the tabs that may indent it.
-            return found
         mark = getattr(error, "problem_mark", None)
         raise UnusableError("it is not valid YAML" + (f" (line {mark.line + 1})" if mark else "")) from None
     if len(documents) > 1 or not all(isinstance(one, dict) for one in documents):
@@ -55,7 +75,7 @@ def load(content: bytes) -> Tree:
 def as_json(content: bytes) -> Tree | None:
     """Return the file's object if it is JSON, and otherwise None."""
     try:
-        found = json.loads(content)
+        found = json.loads(content, parse_float=Number)
     except (ValueError, RecursionError):
         return None
     return found if isinstance(found, dict) else None
@@ -71,6 +91,26 @@ def get(tree: Any, keys: Keys) -> Any:
     return tree
 
 
+def entry(tree: Any, keys: Keys) -> Any:
+    """Like `get`, but return NULL for a key of a map whose value is `null`."""
+    parent, value = get(tree, keys[:-1]), get(tree, keys)
+    return NULL if value is None and isinstance(parent, dict) and keys[-1] in parent else value
+
+
+def leaves(value: Any, keys: Keys = ()) -> Iterator[tuple[Keys, Any]]:
+    """Yield all values that are no maps, with their keys as text. A list counts as one value."""
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            yield from leaves(inner, (*keys, str(key)))
+    else:
+        yield keys, value
+
+
+def items(value: Any) -> list[Any]:
+    """Return a list's items, or a single value as the only item."""
+    return value if isinstance(value, list) else [] if value in (None, NULL, "") else [value]
+
+
 def put(tree: Any, keys: Keys, value: Any, depth: int = 0) -> Any:
     """Return a copy with the value at `keys` set, or removed if it is None. Raises RejectedError.
 
@@ -78,7 +118,7 @@ def put(tree: Any, keys: Keys, value: Any, depth: int = 0) -> Any:
     """
     if depth == len(keys):
         return value
-    if value is None and get(tree, keys[depth:]) is None:
+    if value is None and entry(tree, keys[depth:]) is None:
         return tree
     key = keys[depth]
     wanted = list if isinstance(key, int) else dict
@@ -91,24 +131,16 @@ def put(tree: Any, keys: Keys, value: Any, depth: int = 0) -> Any:
     if inner is None:
         del container[key]
     else:
-        container[key] = inner
+        container[key] = None if inner is NULL else inner
     return changed
 
 
-def merge(lower: Tree, upper: Tree) -> Tree:
-    """Return `upper` applied over `lower`: maps are merged, and everything else is replaced."""
-    both = {key for key in upper if isinstance(upper[key], dict) and isinstance(lower.get(key), dict)}
-    return lower | upper | {key: merge(lower[key], upper[key]) for key in both}
-
-
 def same(one: Any, other: Any) -> bool:
-    """Return whether two values mean the same. A program that rewrites its file spells `5m` as `5m0s`."""
+    """Return whether two values are equal. Unlike in Python, `true` is not 1."""
     if isinstance(one, dict) and isinstance(other, dict):
-        return all(same(one.get(key), other.get(key)) for key in one | other)
+        return one.keys() == other.keys() and all(same(one[key], other[key]) for key in one)
     if isinstance(one, list) and isinstance(other, list):
         return len(one) == len(other) and all(map(same, one, other))
-    if seconds(one) is not None:
-        return seconds(one) == seconds(other)
     return (one is other or one == other) and isinstance(one, bool) == isinstance(other, bool)
 
 
@@ -116,14 +148,14 @@ def differences(old: Any, new: Any, keys: Keys = ()) -> Iterator[Difference]:
     """Yield the values that differ. A list counts as one value."""
     if (old or new) and isinstance(old, dict | None) and isinstance(new, dict | None):
         for key in (old or {}) | (new or {}):
-            yield from differences(get(old, (key,)), get(new, (key,)), (*keys, key))
+            yield from differences(entry(old, (key,)), entry(new, (key,)), (*keys, key))
     elif not same(old, new):
         yield Difference(keys, old, new)
 
 
 def shown(keys: Keys, value: Any) -> str:
     """Return a value for a status, without secrets."""
-    if value is None:
+    if value in (None, NULL):
         return "(not set)"
     masked = _masked(keys, value)
     text = masked if isinstance(masked, str) and masked else json.dumps(masked, default=str, ensure_ascii=False)
@@ -139,3 +171,17 @@ def _masked(keys: Keys, value: Any) -> Any:
     if is_secret and value != "" and not isinstance(value, bool):
         return "[removed]"
     return without_secrets(one_line(value)) if isinstance(value, str) else value
+
+
+def disclosed(keys: Keys, value: Any, root: str, given: Collection[str] = ()) -> Any:
+    """Return a value without the texts that a job's reader may not learn from the host's files and flags.
+
+    Only the name of a known field tells whether it is secret. Any other text is shown only if the job has `given` it.
+    """
+    if isinstance(value, dict):
+        return {key: disclosed((*keys, str(key)), inner, root, given) for key, inner in value.items()}
+    if isinstance(value, list):
+        return [disclosed((*keys, at), inner, root, given) for at, inner in enumerate(value)]
+    if not (value and isinstance(value, str | bytes)) or any(str(value) in text for text in given):
+        return value
+    return "[removed]" if type_at(root, keys) == ANY else value

@@ -9,7 +9,9 @@ from modules.upgrader.kinds.configuration.schema import ANY, Keys, element_type,
 
 NULL = "null"
 """The text that removes a field."""
-_BOOLEANS = dict.fromkeys(("1", "t", "T", "true", "True", "TRUE"), True) | dict.fromkeys(
+NUMBER, OPTION = "number", "option"
+"""The types of a field that is a fraction in the file, and of an option of K3s, which is never a map."""
+BOOLEANS = dict.fromkeys(("1", "t", "T", "true", "True", "TRUE"), True) | dict.fromkeys(
     ("0", "f", "F", "false", "False", "FALSE"), False
 )
 _RANGES = {"uint8": (0, 2**8), "uint32": (0, 2**32), "int32": (-(2**31), 2**31), "int64": (-(2**63), 2**63)}
@@ -27,9 +29,7 @@ def parse(text: str, kind: str, keys: Keys, *, strict: bool) -> Any:
     if len(keys) > _MAX_DEPTH:
         raise RejectedError("the value is nested too deeply")
     items = _items(text)
-    if kind == ANY and items is not None:
-        is_map = text[0] == "{" and bool(items) and all(len(_split(item, ":")) > 1 for item in items)
-        kind = "{any}" if is_map else "[any]"
+    kind = _type_for(text, items, kind)
     if kind.startswith("["):
         if items is None:
             raise RejectedError("the field is a list; write it as {a,b}")
@@ -39,6 +39,38 @@ def parse(text: str, kind: str, keys: Keys, *, strict: bool) -> Any:
             raise RejectedError("the field is a map; write it as {key:value,other:value}, or name one key in the path")
         return dict(_entry(item, kind, keys, strict=strict) for item in items)
     return _by_text(text) if kind == ANY else _scalar(_unquoted(text), kind)
+
+
+def _type_for(text: str, items: list[str] | None, kind: str) -> str:
+    """Let the text decide what the field's type leaves open."""
+    if kind == OPTION:
+        return ANY if items is None else "[string]"
+    if kind == NUMBER:
+        kind = "float" if _FLOAT.fullmatch(text) and not _INTEGER.fullmatch(text) else ANY
+    if kind != ANY or items is None:
+        return kind
+    return "{any}" if text[0] == "{" and items and all(map(_is_entry, items)) else "[any]"
+
+
+def _is_entry(item: str) -> bool:
+    """Return whether an item is `key:value`, unlike `a=b:c` or a URL."""
+    key, *rest = _split(item.strip(), ":")
+    return bool(rest) and (key.startswith('"') or not ("=" in key or rest[0].startswith("//")))
+
+
+def normalised(value: Any, kind: str, *, is_member: bool = False) -> Any:
+    """Return a value in a form for comparing. For a member of a section, Go does not tell zero from no value."""
+    if kind == ANY:
+        return value
+    if isinstance(value, list):
+        value = [normalised(item, element_type(kind)) for item in value]
+    elif isinstance(value, dict):
+        fields, other = fields_of(kind), element_type(kind)
+        inner = {key: normalised(one, fields.get(key, other), is_member=key in fields) for key, one in value.items()}
+        value = {key: one for key, one in inner.items() if one is not None}
+    elif kind == "duration":  # `logging.flushFrequency` also takes nanoseconds.
+        value = round(value if isinstance(value, int) else (seconds(value) or 0) * 1e9)
+    return None if is_member and not value else value
 
 
 def seconds(value: object) -> float | None:
@@ -57,7 +89,7 @@ def _entry(item: str, kind: str, keys: Keys, *, strict: bool) -> tuple[str, Any]
 
 
 def _scalar(text: str, kind: str) -> Any:
-    if kind == "bool" and text not in _BOOLEANS:
+    if kind == "bool" and text not in BOOLEANS:
         raise RejectedError("the value must be true or false")
     if kind in _RANGES:
         low, high = _RANGES[kind]
@@ -70,7 +102,7 @@ def _scalar(text: str, kind: str) -> Any:
         return float(text)
     if kind == "duration" and text != "0" and seconds(text) is None:
         raise RejectedError("the value must be a duration, such as 90s or 5m")
-    return _BOOLEANS[text] if kind == "bool" else text
+    return BOOLEANS[text] if kind == "bool" else text
 
 
 def _by_text(text: str) -> Any:
@@ -79,7 +111,7 @@ def _by_text(text: str) -> Any:
         return int(text) if str(int(text)) == text else text
     if _FLOAT.fullmatch(text):
         return float(text) if str(float(text)) == text else text
-    return _BOOLEANS[text] if text.lower() in ("true", "false") and text in _BOOLEANS else _unquoted(text)
+    return BOOLEANS[text] if text.lower() in ("true", "false") and text in BOOLEANS else _unquoted(text)
 
 
 def _unquoted(text: str) -> str:

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from modules.upgrader.attempt.record import all_records
 from modules.upgrader.attempt.request import Request, settings_of
@@ -10,7 +11,8 @@ from modules.upgrader.host import discovery
 from modules.upgrader.keadm.attempts import KEPT, run_attempt, run_request
 from modules.upgrader.kinds.configuration.location import locate
 from modules.upgrader.kinds.configuration.plan import ConfigPlan
-from tests.support.fakes.memory_host import OLD, MemoryHost
+from tests.support.fakes.memory_host import K3S, OLD, MemoryHost
+from tests.support.upgrader.updates import preview_of, run_update
 
 
 @pytest.fixture
@@ -63,3 +65,20 @@ def test_updates_are_pruned_without_displacing_the_record_of_an_upgrade(host):
         update(host, {"apiVersion": f"v{attempt}"}, attempt)
     assert (len(all_records(host.layout)), len(all_records(host.layout, "ConfigUpdate"))) == (1, KEPT)
     assert len(list(host.layout.config_copies.iterdir())) == 2 * KEPT
+
+
+def test_option_that_k3s_skips_is_rolled_back(tmp_path):
+    host = MemoryHost(tmp_path, target=replace(K3S, config_fields=("*",)))
+    host.memory.log_tail = lambda *_: ['level=warning msg="Unknown flag --node-nam found in config.yaml, skipping"']
+    assert run_update(host, {"node-nam": "a"})[0].reason.endswith("does not know the option node-nam")
+    assert not run_update(host, {"node-name": "a"}, "right")[0].code
+
+
+def test_file_that_the_process_has_not_read_needs_a_restart(host):
+    host.layout.config.write_text("apiVersion: v2\n")
+    found = preview_of(host, {"apiVersion": "v2"})
+    assert (found.restarts, "edgecore.yaml changed after edgecore had started" in found.caveats[0]) == (True, True)
+    assert not run_update(host, {"apiVersion": "v2"})[0].code
+    host.age = lambda _: 0
+    assert not preview_of(host, {"apiVersion": "v2"}).restarts
+    assert not preview_of(host, {}, restores="tune").restarts

@@ -10,10 +10,15 @@ from hypothesis import strategies as st
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
-from modules.upgrader.kinds.configuration import schema, tree
+from modules.upgrader.kinds.configuration import tree
+from modules.upgrader.kinds.configuration.comparison import Comparison
+from modules.upgrader.kinds.configuration.edgecore import EdgeCore
 from modules.upgrader.kinds.configuration.editing import Rules, take_back, undo, update
+from modules.upgrader.kinds.configuration.effective import Sources
+from modules.upgrader.kinds.configuration.running import Running
 
-EDGECORE = Rules(root=schema.EDGECORE, strict=True, allowed=("*",))
+SOURCES = Sources(own="/file", main="/file", files={"/file": {}}, version="v1.23.1")
+EDGECORE = Rules(program=EdgeCore(SOURCES), allowed=("*",))
 K = "modules.edged.tailoredKubeletConfig"
 GO = "Modules.Edged.TailoredKubeletConfig"
 FILE = b"""# Written for site 7.
@@ -47,6 +52,11 @@ modules:
 def value_after(path: str, text: str, at: str = "") -> object:
     after = yaml.safe_load(update(FILE, {path: text}, EDGECORE).after)
     return tree.get(after, tuple((at or path).split(".")))
+
+
+def changes(edit, program=EDGECORE.program):
+    sides = (Running(program, program.effective(tree.load(content))) for content in (edit.before, edit.after))
+    return tuple(line for line in Comparison(*sides, edit.requested).lines() if " -> " in line)
 
 
 def comments(content: bytes) -> list[bytes]:
@@ -122,9 +132,18 @@ def test_two_spellings_of_one_field_are_refused():
 
 def test_newer_edgecore_has_the_fields_of_its_file():
     content, fields = b"modules:\n  later:\n    port: 1\n", {"modules.later.port": "2"}
-    assert update(content, fields, replace(EDGECORE, is_newer=True)).changes == ("modules.later.port: 1 -> 2",)
+    newer = replace(EDGECORE, program=EdgeCore(replace(SOURCES, version="v1.24.0")))
+    assert changes(update(content, fields, newer)) == ("modules.later.port: 1 -> 2 [file]",)
     with pytest.raises(RejectedError, match="no such field"):
         update(content, fields, EDGECORE)
+
+
+def test_null_in_the_file_clears_only_some_of_edgecores_defaults():
+    content = b"modules: {edged: {tailoredKubeletConfig: {cpuCFSQuota: null, maxPods: null}}}"
+    assert changes(update(content, {f"{K}.cpuCFSQuota": "true", f"{K}.maxPods": "9"}, EDGECORE)) == (
+        f"{K}.cpuCFSQuota: (not set) -> true [file]",
+        f"{K}.maxPods: 110 -> 9 [default -> file]",
+    )
 
 
 STYLES = {
@@ -142,7 +161,7 @@ def test_only_the_value_changes(style):
     content = STYLES[style](FILE)
     edit = update(content, {"modules.edgeHub.heartbeat": "30"}, EDGECORE)
     assert edit.after == content.replace(b"heartbeat: 15", b"heartbeat: 30")
-    assert edit.changes == ("modules.edgeHub.heartbeat: 15 -> 30",)
+    assert changes(edit) == ("modules.edgeHub.heartbeat: 15 -> 30 [file]",)
 
 
 def test_json_stays_json():
@@ -153,7 +172,7 @@ def test_json_stays_json():
 
 def test_values_that_are_set_already_change_nothing():
     edit = update(FILE, {"modules.edgeHub.heartbeat": "15", f"{K}.imageMinimumGCAge": "120s"}, EDGECORE)
-    assert (edit.after, edit.changes) == (FILE, ())
+    assert (edit.after, changes(edit)) == (FILE, ())
 
 
 @pytest.mark.parametrize(
@@ -179,11 +198,11 @@ def test_secrets_are_masked():
         "modules.eventBus": "{mqttPassword:hunter2,mqttServerExternal:tcp://me:hunter2@broker}",
         "modules.edgeHub.tlsPrivateKeyFile": "/etc/key",
     }
-    assert update(FILE, fields, EDGECORE).changes == (
-        'modules.edgeHub.token: "" -> [removed]',
-        "modules.edgeHub.tlsPrivateKeyFile: (not set) -> /etc/key",
-        "modules.eventBus.mqttPassword: (not set) -> [removed]",
-        "modules.eventBus.mqttServerExternal: (not set) -> tcp://me:[removed]@broker",
+    assert changes(update(FILE, fields, EDGECORE)) == (
+        "modules.edgeHub.tlsPrivateKeyFile: /etc/kubeedge/certs/server.key -> /etc/key [default -> file]",
+        'modules.edgeHub.token: "" -> [removed] [file]',
+        "modules.eventBus.mqttServerExternal: tcp://127.0.0.1:1883 -> tcp://me:[removed]@broker [default -> file]",
+        "modules.eventBus.mqttPassword: (not set) -> [removed] [default -> file]",
     )
 
 
@@ -200,7 +219,7 @@ def test_secrets_are_masked():
 def test_host_decides_which_fields_may_be_set(path, text, is_allowed):
     rules = replace(EDGECORE, allowed=("modules.edgeHub", f"{K}.imageGC*"))
     if is_allowed:
-        assert update(FILE, {path: text}, rules).changes
+        assert changes(update(FILE, {path: text}, rules))
     else:
         with pytest.raises(RejectedError, match=r"add it to upgrader\.target\.configFields"):
             update(FILE, {path: text}, rules)
@@ -219,7 +238,7 @@ JOB = {
 def test_undo_gives_the_same_bytes_and_then_changes_nothing():
     edit = update(FILE, JOB, EDGECORE)
     assert undo(edit.after, edit, EDGECORE).after == FILE
-    assert undo(FILE, edit, EDGECORE).changes == ()
+    assert changes(undo(FILE, edit, EDGECORE)) == ()
 
 
 def test_undo_keeps_a_later_edit():
@@ -272,7 +291,7 @@ ZONE = 'modules.edged.nodeLabels["example.com/zone"]'
 def test_allowed_field_is_written_like_a_path_in_a_job(entry, path, other):
     rules = replace(EDGECORE, allowed=(entry,))
     edit = update(FILE, {path: "7"}, rules)
-    assert edit.changes
+    assert changes(edit)
     assert undo(edit.after, edit, rules).after == FILE
     with pytest.raises(RejectedError, match="does not allow"):
         update(FILE, {other: "7"}, rules)

@@ -6,12 +6,7 @@ import pytest
 import yaml
 
 from beehive.errors import RejectedError
-from modules.upgrader.config import Config, NamedTarget, from_json, to_json
-from modules.upgrader.host.host import Host
-from modules.upgrader.kinds.configuration.location import locate
-from modules.upgrader.kinds.configuration.plan import ConfigPlan
-from modules.upgrader.kinds.configuration.planning import edit_of
-from modules.upgrader.targets import Targets
+from tests.support.upgrader.updates import StoppedHost
 
 KUBELET = "/var/lib/kubelet/config.yaml"
 K3S = "/etc/rancher/k3s/config.yaml"
@@ -19,15 +14,9 @@ K3S = "/etc/rancher/k3s/config.yaml"
 
 def edit(root: Path, name: str, files: dict[str, str], fields: dict[str, str], *argv: str, **entry):
     """Return the edited file's path on the host, its settings and the changes."""
-    for path, text in files.items():
-        (root / path[1:]).parent.mkdir(parents=True, exist_ok=True)
-        (root / path[1:]).write_text(text)
-    config = Config(root=str(root), service_manager="process", targets={name: NamedTarget(**entry)})
-    host = Host(Targets(from_json(to_json(config))).settings(name))
-    host.command_line = lambda _: argv
-    location = locate(host)
-    made = edit_of(host, ConfigPlan(fields=fields, location=location), "v1.34.0")
-    return location.path.removeprefix(str(root)), yaml.safe_load(made.after), made.changes
+    host = StoppedHost(root, name, files, f"--config={KUBELET}" * (name == "kubelet"), *argv, **entry)
+    changes = [line for line in host.update(fields) if " -> " in line]
+    return str(host.edited).removeprefix(str(root)), yaml.safe_load(host.edited.read_text()), changes
 
 
 def test_kubelet_gets_a_drop_in_with_only_what_differs(tmp_path):
@@ -42,7 +31,7 @@ def test_kubelet_gets_a_drop_in_with_only_what_differs(tmp_path):
         "evictionHard": {"memory.available": "1Gi"},
         "maxPods": 50,
     }
-    assert changes[0] == "maxPods: 90 -> 50"
+    assert changes[-1] == "maxPods: 90 -> 50 [10.conf -> 99-beehive.conf]"
     assert len(changes) == 3
 
 
@@ -57,7 +46,7 @@ def test_k3s_gets_a_drop_in_and_its_secrets_are_masked(tmp_path):
     path, settings, changes = edit(tmp_path, "k3s", {K3S: "agent-token: old\n"}, fields, config_fields=allowed)
     assert path == f"{K3S}.d/99-beehive.yaml"
     assert settings == fields | {"node-label+": ["a=b", "c=d"], "debug": True}
-    assert changes[0] == "agent-token: [removed] -> [removed]"
+    assert changes[0] == "agent-token: [removed] -> [removed] [config.yaml -> 99-beehive.yaml]"
 
 
 @pytest.mark.parametrize(

@@ -1,13 +1,16 @@
 """A ConfigUpdateJob's steps on a host in a directory, with the real module and real keadm processes."""
 
 import pytest
+from msgspec.structs import replace
 
-from beehive.messages.host import Inspect
+from beehive.messages.host import Inspect, StepDone
+from beehive.messages.tasks import TaskSpec
 from modules.upgrader.attempt.record import all_records
 from tests.support.fakes.edge_host import NEW, OLD, program
 from tests.support.fakes.peers import alone
 from tests.support.upgrader.configuration import FILE, HEARTBEAT, READS, configured, step, task, updated
 from tests.support.upgrader.driver import Make, done, upgrader
+from tests.support.upgrader.keadm import keadm
 
 GOOD, BAD = {HEARTBEAT: "30"}, {HEARTBEAT: "0"}
 CHANGED = FILE.replace("15", "30")
@@ -17,7 +20,7 @@ async def test_update_restarts_once_and_a_rollback_job_takes_it_back(edge: Make)
     host = edge()
     path, starts = configured(host), len(host.starts())
     async with alone(upgrader(host)) as peers:
-        assert (await step(peers, "Check", GOOD)).changes == (f"{HEARTBEAT}: 15 -> 30",)
+        assert (await step(peers, "Check", GOOD)).changes == (f"{HEARTBEAT}: 15 -> 30 [edgecore.yaml]",)
         assert (await updated(peers, GOOD)).ok
         assert (await updated(peers, GOOD)).ok, "an agent that lost its journal gets the same outcome"
         assert (path.read_text(), path.stat().st_mode & 0o777, len(host.starts())) == (CHANGED, 0o640, starts + 1)
@@ -119,3 +122,26 @@ async def test_damaged_backup_is_not_restored(edge: Make) -> None:
         next(host.layout.config_copies.glob("*.before")).write_text("modu")
         ended = await step(peers, "RollBack", GOOD, revert=True)
     assert (ended.code, path.read_text(), host.runs()) == ("RollbackFailed", CHANGED, OLD)
+
+
+async def test_rollback_of_an_upgrade_names_the_later_setting_that_it_keeps(edge: Make) -> None:
+    host = edge(program(NEW, manner=READS))
+    path = configured(host)
+    async with alone(upgrader(host)) as peers:
+        assert [(await done(peers, name)).ok for name in ("Check", "BackUp", "Upgrade")] == [True] * 3
+        assert (await updated(peers, GOOD)).changes == (f"{HEARTBEAT}: 15 -> 30 [edgecore.yaml]",)
+        await peers.send(replace(task("Upgrade", {}, job="back"), spec=TaskSpec(version=OLD, image="", rollback=True)))
+        ended = await peers.heard(StepDone, 60)
+    assert (ended.ok, path.read_text(), host.runs()) == (True, CHANGED, OLD)
+    assert ended.reason.startswith(f"kept later settings: {HEARTBEAT}")
+
+
+def test_dry_run_shows_each_field_and_touches_nothing(edge: Make, capsys) -> None:
+    host = edge()
+    path, starts = configured(host), host.starts()
+    command = ("config-update", "edge", "--set", f"{HEARTBEAT}=30", "--set", "modules.edgeHub.token=hunter2")
+    assert (keadm(host, *command, "--dry-run"), keadm(host, *command)) == (0, 2)
+    printed = capsys.readouterr().out
+    assert f"{HEARTBEAT}: 15 -> 30 [edgecore.yaml]" in printed
+    assert "token: (not set) -> [removed] [default -> edgecore.yaml]" in printed
+    assert (path.read_text(), host.starts()) == (FILE, starts)

@@ -1,0 +1,96 @@
+"""Compares a program's configuration before and after an update, and describes that without secrets."""
+
+from collections.abc import Collection, Iterator, Sequence
+from pathlib import PurePosixPath
+from typing import Any
+
+from beehive.api.limits import MAX_UPDATE_FIELDS
+from beehive.text import shortened
+from modules.upgrader.kinds.configuration import tree
+from modules.upgrader.kinds.configuration.effective import DEFAULT
+from modules.upgrader.kinds.configuration.running import Running
+from modules.upgrader.kinds.configuration.schema import Keys, show
+from modules.upgrader.redaction import MAX_REASON, one_line
+
+_PROCESS = "running process"
+"""The origin of a value that the program reports, although its files and flags say otherwise."""
+_MAX_CAVEATS = 8
+
+
+class Comparison:
+    """Two states of one program. `requested` has the job's fields, and `given` the texts of its values."""
+
+    def __init__(self, before: Running, after: Running, requested: Sequence[Keys], given: Collection[str] = ()) -> None:
+        self._before, self._after, self._program, self._given = before, after, after.program, given
+        self.fields = list(dict.fromkeys(field for keys in requested for field in self._fields_below(keys)))
+        """The job's fields. A map or a section is replaced by its values."""
+
+    def _fields_below(self, keys: Keys) -> list[Keys]:
+        sides = (side.effective.get(keys) for side in (self._before, self._after))
+        return [field for value in sides if value is not None for field, _ in tree.leaves(value, keys)] or [keys]
+
+    def _value(self, side: Running, keys: Keys) -> tuple[Any, str]:
+        """Return a value and its origin. What the process says counts more than what follows from its files."""
+        value, answered = side.effective.get(keys), tree.get(side.answer.values, keys)
+        if side.answer.covers(keys) and not self._program.equal(keys, value, answered):
+            return answered, _PROCESS
+        return value, side.effective.origin(keys)
+
+    def _differs(self, keys: Keys) -> bool:
+        return not self._program.equal(keys, self._value(self._before, keys)[0], self._value(self._after, keys)[0])
+
+    def is_in_use(self) -> bool:
+        """Return whether the job's fields had their values before, as far as that can be established."""
+        before = self._before
+        is_known = not before.edited or all(map(before.answer.covers, self.fields))
+        return is_known and not any(map(self._differs, self.fields))
+
+    def ignored(self) -> Iterator[str]:
+        """Describe each of the job's fields for which the process afterwards reports another value than its files."""
+        for keys in self.fields:
+            value, origin = self._value(self._after, keys)
+            if origin == _PROCESS and self._after.effective.origin(keys) != DEFAULT:
+                yield f"{show(keys)} as {self._shown(keys, value)}"
+
+    def _side_effects(self) -> list[Keys]:
+        before, after = self._before, self._after
+        found = [one.keys for one in tree.differences(before.effective.values, after.effective.values)]
+        answered = (one.keys for one in tree.differences(before.answer.values, after.answer.values))
+        found += [keys for keys in answered if before.answer.covers(keys) and after.answer.covers(keys)]
+        return [keys for keys in dict.fromkeys(found) if keys not in self.fields and self._differs(keys)]
+
+    def caveats(self, *, restarts: bool = True) -> tuple[str, ...]:
+        """Return what was not verified, and what else limits the effect of the job."""
+        before, sources = self._before, self._program.sources
+        found = []
+        if not (restarts or before.is_active):
+            found.append(f"not verified: {sources.name} is not running")
+        if restarts and before.edited:
+            found.append(
+                f"not verified: the earlier values; {before.edited} changed after {sources.name} had started, "
+                "and the restart applies that too"
+            )
+        if sources.invocation.doubt:
+            found.append(f"not verified: {sources.invocation.doubt}")
+        found += self._program.caveats(before.effective, self._after.effective, self.fields)
+        return tuple(dict.fromkeys(map(one_line, found)))[:_MAX_CAVEATS]
+
+    def lines(self, *, restarts: bool = True) -> tuple[str, ...]:
+        """Describe the job's fields, every other value that the restart changes, and the caveats."""
+        fields, caveats = self.fields + (self._side_effects() if restarts else []), self.caveats(restarts=restarts)
+        room = MAX_UPDATE_FIELDS - len(caveats)
+        if len(fields) <= room:
+            return (*map(self._line, fields), *caveats)
+        fields.sort(key=self._differs, reverse=True)
+        rest = f"and {len(fields) - room + 1} more: {', '.join(str(keys[-1]) for keys in fields[room - 1 :])}"
+        return (*map(self._line, fields[: room - 1]), shortened(one_line(rest), MAX_REASON), *caveats)
+
+    def _line(self, keys: Keys) -> str:
+        """Return a line such as `maxPods: 110 -> 50 [default -> 99-beehive.conf]`."""
+        (old, old_origin), (new, new_origin) = self._value(self._before, keys), self._value(self._after, keys)
+        origins = " -> ".join(PurePosixPath(origin).name for origin in dict.fromkeys((old_origin, new_origin)))
+        change = f"{self._shown(keys, old)} ->" if self._differs(keys) else "stays"
+        return one_line(f"{show(keys)}: {change} {self._shown(keys, new)} [{origins}]")
+
+    def _shown(self, keys: Keys, value: Any) -> str:
+        return tree.shown(keys, tree.disclosed(keys, value, self._program.root, self._given))

@@ -1,0 +1,82 @@
+"""How EdgeCore reads its configuration: it decodes its file over its defaults, and has no flags for its fields."""
+
+import functools
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from beehive.api.version import numbers
+from beehive.errors import RejectedError
+from modules.upgrader.host.discovery import listener_url
+from modules.upgrader.kinds.configuration import edgecore_fields, schema, tree
+from modules.upgrader.kinds.configuration.effective import DEFAULT, Effective, Program
+from modules.upgrader.kinds.configuration.kubelet import runtime_caveats
+from modules.upgrader.kinds.configuration.schema import Keys, show
+from modules.upgrader.kinds.configuration.tree import Tree
+
+_KUBELET = ("modules", "edged", "tailoredKubeletConfig")
+_IGNORED = (*_KUBELET, "crashLoopBackOff", "maxContainerRestartPeriod")
+"""EdgeCore accepts this field, but does not hand it to its kubelet."""
+
+
+@functools.cache
+def defaults() -> Tree:
+    """Return EdgeCore's defaults."""
+    return tree.load(edgecore_fields.DEFAULTS.encode())
+
+
+class EdgeCore(Program):
+    """An EdgeCore of any version, with the fields and defaults of the version in `edgecore_fields`."""
+
+    root = schema.EDGECORE
+    is_strict = True
+    served = _KUBELET
+    rewrites_for = 10.0
+
+    @property
+    def _version(self) -> tuple[int, ...]:
+        return (numbers(self.sources.version) or ())[:2]
+
+    def effective(self, own: Tree) -> Effective:
+        found = Effective()
+        found.put((), defaults(), DEFAULT)
+        for path, settings in self._files(own).items():
+            # Go ignores the case of a key, and decodes the keys in their sorted order.
+            for written, value in sorted(tree.leaves(settings), key=lambda leaf: leaf[0]):
+                keys = schema.exact_case(self.root, written)
+                if value is not None or _is_cleared_by_null(keys):
+                    found.put(keys, value, path)
+        return found
+
+    def _requires_known(self, path: str, own: Tree) -> bool:
+        """A newer EdgeCore also has the fields that its file has."""
+        keys = schema.resolve(path, self.root, strict=False)[0]
+        return self._version <= edgecore_fields.VERSION or tree.get(own, keys) is None
+
+    def assign(self, own: Tree, keys: Keys, value: Any) -> Tree:
+        if self._version <= edgecore_fields.VERSION and dict(tree.leaves(value, keys)).get(_IGNORED):
+            raise RejectedError(f"EdgeCore {self.sources.version} accepts {_IGNORED[-1]}, but does not use it")
+        return super().assign(own, keys, value)
+
+    def caveats(self, before: Effective, found: Effective, fields: Sequence[Keys]) -> Iterator[str]:
+        for keys in fields:
+            # EdgeCore writes its fields to its file, which is all that shows those of an older version.
+            is_listed = schema.type_at(self.root, keys) != schema.ANY and self._version > edgecore_fields.VERSION
+            is_written = self._version < edgecore_fields.VERSION and before.origin(keys) != DEFAULT
+            if not (is_listed or is_written or self._version == edgecore_fields.VERSION):
+                yield f"not verified: that EdgeCore {self.sources.version} has the field {show(keys)}"
+            if keys[0] == "modules" and keys[2:] != ("enable",) and found.get((*keys[:2], "enable")) is False:
+                yield f"{show(keys[:2])} is not enabled, so its settings have no effect yet"
+        inner = [keys[len(_KUBELET) :] for keys in fields if keys[: len(_KUBELET)] == _KUBELET]
+        yield from runtime_caveats(found.get(_KUBELET), inner)
+
+    def configz(self, found: Effective) -> str:
+        address, port = (found.get((*_KUBELET, name)) for name in ("address", "readOnlyPort"))
+        is_served = found.get(("modules", "edged", "enable")) and port
+        return f"{listener_url('http', str(address), port)}/configz" if is_served else ""
+
+
+def _is_cleared_by_null(keys: Keys) -> bool:
+    """Go's `null` clears a list, a map or a pointer. A kubelet's field is one if its default does not replace zero."""
+    field = schema.kubelet_fields_of(edgecore_fields.KUBELET_MINOR).get(keys[-1:]) if keys[:-1] == _KUBELET else None
+    is_pointer = field is not None and field.default is not None and field.replaces != "zero"
+    return is_pointer or schema.type_at(schema.EDGECORE, keys)[0] in "[{"

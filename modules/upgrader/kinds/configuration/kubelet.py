@@ -1,0 +1,198 @@
+"""How a kubelet reads its configuration: the main file, its defaults, the drop-ins, its defaults again, the flags."""
+
+import contextlib
+import posixpath
+import re
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from beehive.api.version import numbers
+from modules.upgrader.host.discovery import listener_url
+from modules.upgrader.kinds.configuration import kubelet_fields, schema, tree, values
+from modules.upgrader.kinds.configuration.effective import DEFAULT, Effective, Program, Sources
+from modules.upgrader.kinds.configuration.schema import Keys, KubeletField, show
+from modules.upgrader.kinds.configuration.tree import Tree
+
+HEADER = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfiguration"}
+_EVICTION, _GATES = ("evictionHard",), ("featureGates",)
+_MERGE_PATCH_SINCE = 32
+"""The first minor version whose drop-ins can remove a value of the main file, and are followed by the defaults."""
+
+
+class Kubelet(Program):
+    """A kubelet. One whose version the table lacks is taken to be like the nearest that it has."""
+
+    def __init__(self, sources: Sources) -> None:
+        super().__init__(sources)
+        major, minor = (numbers(sources.version) or (0, kubelet_fields.NEWEST))[:2]
+        self._minor = min(max(minor, kubelet_fields.OLDEST), kubelet_fields.NEWEST)
+        self.root, self.is_strict = schema.kubelet_root(self._minor), (major, minor) == (1, self._minor)
+        self._fields = schema.kubelet_fields_of(self._minor)
+        self._flags = self._read_flags(sources.invocation.arguments)
+
+    def effective(self, own: Tree) -> Effective:
+        files = self._files(own)
+        found = self._of_main(files.pop(self.sources.main)) if self.sources.main else self._without_main()
+        if files:
+            self._apply_drop_ins(found, files)
+        for keys, (flag, value) in self._flags.items():
+            if keys == _GATES:
+                found.merge({keys[0]: value}, flag)
+            else:
+                found.put(keys, value, flag)
+        return found
+
+    def _of_main(self, settings: Tree) -> Effective:
+        found, path = Effective(), self.sources.main
+        for keys, value in tree.leaves(settings):
+            if value is not None and schema.exact_case(self.root, keys) == keys and keys[0] not in HEADER:
+                if value and isinstance(value, str) and keys in self._fields and self._fields[keys].is_path:
+                    found.put(keys, _absolute(value, posixpath.dirname(path)), path)
+                else:
+                    found.put(keys, value, path)
+        self._apply_defaults(found)
+        merges = ("mergeDefaultEvictionSettings",)
+        if tree.get(settings, _EVICTION) is None or (merges in self._fields and found.get(merges)):
+            for keys, value in tree.leaves(self._fields[_EVICTION].default, _EVICTION):
+                if found.get(keys) is None:
+                    found.put(keys, value, DEFAULT)
+        return found
+
+    def _without_main(self) -> Effective:
+        """Without --config, a kubelet has no eviction thresholds, and lets everybody in."""
+        found = Effective()
+        for keys, field in self._fields.items():
+            if field.without_file is not None:
+                found.put(keys, field.without_file, DEFAULT)
+        self._apply_defaults(found)
+        return found
+
+    def _apply_drop_ins(self, found: Effective, files: dict[str, Tree]) -> None:
+        for keys, value in tree.leaves(found.values):
+            if value == []:  # The kubelet encodes what it has read so far, which omits empty lists.
+                found.put(keys, None, DEFAULT)
+        for path, settings in files.items():
+            found.merge({key: value for key, value in settings.items() if key not in HEADER}, path)
+        # The merged text is decoded in the order of its keys, whose case no longer matters.
+        for keys, value in tree.leaves(found.values):
+            if (exact := schema.exact_case(self.root, keys)) != keys:
+                if show(keys) > show(exact) or found.get(exact) is None:
+                    found.put(exact, value, found.origin(keys))
+                found.put(keys, None, DEFAULT)
+        self._apply_defaults(found)
+
+    def _apply_defaults(self, found: Effective) -> None:
+        update, parallel = found.get(("nodeStatusUpdateFrequency",)), found.get(("maxParallelImagePulls",))
+        dependent: dict[Keys, Any] = {_EVICTION: None}
+        if values.seconds(update):
+            dependent["nodeStatusReportFrequency",] = update
+        if isinstance(parallel, int) and parallel > 1:
+            dependent["serializeImagePulls",] = False
+        gates = self._flags.get(_GATES, ("", {}))[1] | (found.get(_GATES) or {})
+        for keys, field in self._fields.items():
+            default = dependent.get(keys, field.default)
+            is_enabled = field.gate is None or gates.get(*field.gate)
+            if default is not None and is_enabled and _is_unset(found.get(keys), field):
+                found.put(keys, default, DEFAULT)
+
+    def _read_flags(self, arguments: Sequence[str]) -> dict[Keys, tuple[str, Any]]:
+        """Return the flag and the value for each field that has one. A repeated flag extends its map or list."""
+        by_flag = {field.flag: keys for keys, field in self._fields.items()}
+        found: dict[Keys, tuple[str, Any]] = {}
+        for name, text in flags_of(arguments):
+            if name == "seccomp-default" and _flag_value(text, "bool") is True:  # It can only turn the field on.
+                found["seccompDefault",] = f"--{name}", True
+            elif name and (keys := by_flag.get(name)):
+                kind = self._fields[keys].type
+                value = _taints(text) if name == "register-with-taints" else _flag_value(text, kind)
+                if keys in found and kind == "[string]":
+                    value = found[keys][1] + value
+                elif keys in found and isinstance(value, dict):
+                    value = found[keys][1] | value
+                found[keys] = f"--{name}", value
+        return found
+
+    def assign(self, own: Tree, keys: Keys, value: Any) -> Tree:
+        changed = super().assign(own, keys, value)
+        if value is None:
+            return changed
+        if self.sources.own == self.sources.main:
+            if keys[:-1] == _EVICTION and tree.get(own, _EVICTION) is None:  # One threshold turns the others off.
+                return super().assign(own, _EVICTION, self._fields[_EVICTION].default | {keys[-1]: value})
+            return changed
+        if isinstance(value, dict) and self._minor >= _MERGE_PATCH_SINCE:  # A drop-in's map is merged with the others.
+            found, is_map = self.effective(changed), not schema.fields_of(schema.type_at(self.root, keys))
+            for field, _ in tree.leaves(found.get(keys) or {}, keys):
+                if tree.get(changed, field) is None and (is_map or found.origin(field) != DEFAULT):
+                    changed = tree.put(changed, field, tree.NULL)
+        return HEADER | changed
+
+    def caveats(self, _before: Effective, found: Effective, fields: Sequence[Keys]) -> Iterator[str]:
+        version, has_drop_in = self.sources.version, self.sources.own != self.sources.main
+        if not self.is_strict:
+            yield f"not verified: Beehive lacks the fields of kubelet {version}, and assumes those of 1.{self._minor}"
+        if has_drop_in and self._minor < _MERGE_PATCH_SINCE:
+            yield f"not verified: kubelet {version} merges drop-ins by older rules, and ignores resolvConf in them"
+        for keys in fields:
+            if keys in self._fields and self._fields[keys].is_unused:
+                yield f"{show(keys)} has no effect in kubelet {version}"
+        yield from runtime_caveats(found.values, fields)
+        if not has_drop_in:
+            yield f"the kubelet has no --config-dir, so {self.sources.own} is edited, which kubeadm upgrade overwrites"
+
+    def configz(self, found: Effective) -> str:
+        url = listener_url("https", str(found.get(("address",))), found.get(("port",)))
+        return f"{url}/configz" if found.get(("enableServer",)) else ""
+
+
+def runtime_caveats(settings: Tree, fields: Sequence[Keys]) -> Iterator[str]:
+    """Yield what can keep a kubelet, also that of EdgeCore, from using a value that it has read."""
+    for keys in fields:
+        if keys == ("cgroupDriver",):
+            yield "not verified: cgroupDriver is ignored if the container runtime reports its own driver"
+        elif keys in (("registerWithTaints",), ("providerID",)):
+            yield f"{show(keys)} is used only when the Node is first registered"
+        elif keys in (("systemReserved", "cpu"), ("kubeReserved", "cpu"), ("reservedSystemCPUs",)) and settings.get(
+            "reservedSystemCPUs"
+        ):
+            yield "reservedSystemCPUs is used instead of systemReserved.cpu and kubeReserved.cpu"
+
+
+def flags_of(arguments: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """Yield the name and the text of each flag. A kubelet takes no other arguments, so any other word is a value."""
+    for word, following in zip(arguments, (*arguments[1:], "--"), strict=False):
+        if word.startswith("-") and not word[1:2].isdigit():
+            name, equals, text = re.sub(r"^-v(?=\d)", "v=", word).lstrip("-").partition("=")
+            has_value = not following.startswith("-") or following[1:2].isdigit()
+            yield name.replace("_", "-"), text if equals else following if has_value else "true"
+
+
+def _flag_value(text: str, kind: str) -> Any:
+    """Convert a flag's text. One that is not understood stays text, which still outranks the files."""
+    items = [item for item in text.split(",") if item]
+    if kind == "[string]":
+        return items
+    if kind in ("{string}", "{bool}"):
+        pairs = (re.split("[<=]", item, maxsplit=1) for item in items)
+        return {pair[0].strip(): _flag_value(pair[-1].strip(), kind[1:-1]) for pair in pairs}
+    if kind == "{[string]}":
+        return {name.strip(): [value.strip()] for name, _, value in (item.partition(":") for item in items)}
+    if "int" in kind and ":" not in kind:
+        with contextlib.suppress(ValueError):
+            return int(text, 8 if re.fullmatch("0[0-7]+", text) else 0)
+    return values.BOOLEANS.get(text, text) if kind == "bool" else text
+
+
+def _taints(text: str) -> list[Tree]:
+    parts = (item.rpartition(":") for item in text.split(",") if item)
+    return [dict(zip(("key", "value"), pair.split("="), strict=False), effect=effect) for pair, _, effect in parts]
+
+
+def _is_unset(value: Any, field: KubeletField) -> bool:
+    if field.replaces == "zero":
+        return values.normalised(value, field.type, is_member=True) is None
+    return value is None or (field.replaces == "negative" and isinstance(value, int) and value < field.default)
+
+
+def _absolute(path: str, directory: str) -> str:
+    return path if path.startswith("/") else posixpath.normpath(f"{directory}/{path}")

@@ -1,0 +1,146 @@
+"""Keeps what configuration updates have set when a rollback restores the backup of an earlier version.
+
+The rollback first starts that version with the updates' fields. If it does not work with them, they are taken back and
+it is started once more. Either way, the result names them.
+"""
+
+import contextlib
+from collections.abc import Iterator
+from pathlib import Path
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from beehive.api.version import is_newer, same
+from beehive.errors import RejectedError
+from beehive.text import some
+from modules.upgrader.attempt.executor import Part
+from modules.upgrader.attempt.manual_rollback import is_reverted
+from modules.upgrader.attempt.phases import Phase
+from modules.upgrader.attempt.record import all_records
+from modules.upgrader.attempt.service_workflow import ServiceWorkflow
+from modules.upgrader.host.backup import read_manifest
+from modules.upgrader.host.layout import Layout
+from modules.upgrader.host.names import keadm_log
+from modules.upgrader.kinds.configuration import editing
+from modules.upgrader.kinds.configuration.editing import Edit
+from modules.upgrader.kinds.configuration.location import install, is_known_to, read
+from modules.upgrader.kinds.configuration.plan import WORK, Location, config_of
+from modules.upgrader.kinds.configuration.planning import load_edit, save_copy
+from modules.upgrader.kinds.configuration.schema import show
+from modules.upgrader.versions.section import VersionSection
+
+_FOUND, _WITH, _WITHOUT = "found", "with", "without"
+
+
+class LaterFile(Struct, frozen=True):
+    """A file in which updates have set fields since the backup."""
+
+    location: Location
+    fields: tuple[str, ...]
+
+
+class _Section(Struct, frozen=True):
+    later_files: tuple[LaterFile, ...] | None = None
+    """None until the rollback has looked for them, which it must do before it restores anything."""
+    later_fields_undone: bool = False
+
+
+def find_later(layout: Layout, version: str, leaving: str) -> Iterator[tuple[LaterFile, dict[str, bytes]]]:
+    """Yield each such file with its content: as found, and restored with and without the fields.
+
+    `leaving` is the version that a requested rollback replaces.
+    """
+    backup = read_manifest(layout.backup(version))
+    if backup is None:
+        return
+    saved = {layout.below(one.origin): one.name for one in (*backup.files, *backup.further) if one.name}
+    for location, updates in _updates(layout).items():
+        with contextlib.suppress(RejectedError, OSError):  # A damaged file is restored as it was saved.
+            found = without = read(location)
+            if name := saved.get(Path(location.path)):
+                without = (layout.backup(version) / Path(name).name).read_bytes()
+            else:  # No backup has this drop-in, so only the versions tell which updates came later.
+                for ran, edit in reversed(updates):
+                    if is_newer(ran, version) or (same(ran, leaving) and not same(ran, version)):
+                        without = editing.take_back(without, edit)
+            kept = editing.carry_over(found, without, [edit for _, edit in updates])
+            if changes := editing.differences(Edit(without, kept)):
+                file = LaterFile(location, tuple(show(change.keys) for change in changes))
+                yield file, {_FOUND: found, _WITH: kept, _WITHOUT: without}
+
+
+def _updates(layout: Layout) -> dict[Location, list[tuple[str, Edit]]]:
+    """Return the successful updates of each file, oldest first, with the version that ran."""
+    found: dict[Location, list[tuple[str, Edit]]] = {}
+    for key, record in all_records(layout, WORK).items():
+        if record.phase is Phase.DONE:
+            with contextlib.suppress(RejectedError, OSError):
+                edit, place = load_edit(layout, key, record.plan), config_of(record.plan).location
+                location = Location(path=place.path, is_drop_in=place.is_drop_in)
+                found.setdefault(location, []).append((record.plan.from_version, edit))
+    return found
+
+
+class LaterSettings(Part):
+    """Extends the rollback of a workflow that changes the program."""
+
+    def __init__(self, workflow: ServiceWorkflow) -> None:
+        super().__init__(workflow.attempt)
+        self._restore_backup = workflow.phases[Phase.UNDO_RESTORE]
+
+    def restore(self) -> None:
+        """Restore the backup, and then give each file the content with which the service is tried next."""
+        if self.record.section(_Section).later_files is None and not is_reverted(self.plan):
+            self._save()
+        self._restore_backup()
+        section = self.record.section(_Section)
+        if not section.later_files:
+            return
+        is_undone = section.later_fields_undone or self.record.fallback
+        name = _FOUND if is_reverted(self.plan) else _WITHOUT if is_undone else _WITH
+        for number, file in enumerate(section.later_files):
+            if name == _WITH or file.location.is_drop_in:  # Otherwise the restored file is right.
+                install(self.files, self.layout.config_copy(self.attempt.key, f"{name}-{number}"), file.location)
+        self._note(name, [field for file in section.later_files for field in file.fields])
+
+    def _save(self) -> None:
+        plan = self.plan
+        found = list(find_later(self.layout, plan.backup, plan.from_version))
+        self.record = self.record.with_section(_Section, later_files=())
+        try:
+            for number, (_, contents) in enumerate(found):
+                for name, content in contents.items():
+                    save_copy(self.host, self.attempt.key, f"{name}-{number}", content)
+        except OSError:  # A full disk must not prevent the rollback.
+            fields = some([field for file, _ in found for field in file.fields])
+            note = f"later settings could not be saved, and may be undone: {fields}"
+            self.record = self.record.with_section(VersionSection, later_settings=note)
+        else:
+            self.record = self.record.with_section(_Section, later_files=tuple(file for file, _ in found))
+        self.attempt.save_if_possible()
+
+    def _note(self, name: str, fields: list[str]) -> None:
+        version, note = self.plan.backup, ""
+        if name == _WITHOUT:
+            note = f"undid later settings, because the rollback failed with them: {some(fields)}"
+            keadm_log.warning("later settings are undone: %s", ", ".join(fields))
+        elif name == _WITH:
+            ignored = [field for field in fields if not is_known_to(self.host, version, field)]
+            note = f"{version} ignores {some(ignored)}; " if ignored else ""
+            note += f"kept later settings: {some(fields)}"
+        self.record = self.record.with_section(VersionSection, later_settings=note)
+
+    def give_up(self) -> bool:
+        """Have the next restore leave the fields out. Return False if that would change nothing."""
+        section = self.record.section(_Section)
+        if not section.later_files or section.later_fields_undone or self.record.fallback or is_reverted(self.plan):
+            return False
+        self.record = replace(self.record.with_section(_Section, later_fields_undone=True), rollback_error="")
+        return True
+
+
+def keep_later_settings(workflow: ServiceWorkflow) -> None:
+    """Have the workflow's rollback keep the fields of later updates."""
+    part = LaterSettings(workflow)
+    workflow.phases[Phase.UNDO_RESTORE], workflow.restore_again = part.restore, part.give_up

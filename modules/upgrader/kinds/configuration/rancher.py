@@ -1,0 +1,123 @@
+"""How K3s and RKE2 read their options: they turn their files into flags, and put the command line's flags after those.
+
+These rules come from the source of K3s' parser, which RKE2 shares. No test compares them with the real programs.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Any
+
+from beehive.errors import RejectedError
+from modules.upgrader.kinds.configuration import schema, tree, values
+from modules.upgrader.kinds.configuration.effective import Effective, Program
+from modules.upgrader.kinds.configuration.kubelet import flags_of
+from modules.upgrader.kinds.configuration.schema import Keys
+from modules.upgrader.kinds.configuration.tree import Tree
+
+_SHORT = {"c": "config", "d": "data-dir", "i": "node-ip", "o": "write-kubeconfig", "s": "server", "t": "token"}
+_SAME_NAME = ("token", "token-file", "agent-token", "datastore-endpoint", "node-name", "resolv-conf", "selinux")
+_VARIABLES = {"URL": "server", "KUBECONFIG_OUTPUT": "write-kubeconfig", "KUBECONFIG_MODE": "write-kubeconfig-mode"} | {
+    name.upper().replace("-", "_"): name for name in (*_SAME_NAME, "data-dir", "debug", "lb-server-port")
+}
+"""The options of the common variables, without their prefix. Any file outranks a variable."""
+_REPEATABLE = ("disable", "node-external-ip", "node-ip", "node-label", "node-taint", "tls-san")
+
+
+class Rancher(Program):
+    """A server or an agent of K3s or RKE2."""
+
+    hides_flags = True
+
+    def effective(self, own: Tree) -> Effective:
+        found, invocation = Effective(), self.sources.invocation
+        for path, settings in self._files(own).items():
+            for key, value in settings.items():
+                _apply(found, self.field_of((key,)), "" if value is None else value, path, appends=is_append((key,)))
+        for name, text in flags_of(invocation.arguments):
+            field = self.field_of((name,))
+            _apply(found, field, text, f"--{field[0]}", appends=_is_repeatable(field))
+        for suffix, name in _VARIABLES.items():
+            variable = f"{self.sources.name.upper()}_{suffix}"
+            if invocation.environment.get(variable) and found.get((name,)) is None:
+                found.put((name,), invocation.environment[variable], f"${variable}")
+        return found
+
+    def resolve(self, path: str, own: Tree) -> tuple[Keys, str]:
+        keys, _ = super().resolve(path, own)
+        if len(keys) > 2 or any(isinstance(key, str) or is_append(keys[:1]) for key in keys[1:]):
+            raise RejectedError("an option has no fields; give it a value, or a list such as {a,b}")
+        return keys, values.OPTION if len(keys) == 1 else "string"
+
+    def field_of(self, keys: Keys) -> Keys:
+        name = str(keys[0]).removesuffix("+")
+        return (_SHORT.get(name, name), *keys[1:])
+
+    def assign(self, own: Tree, keys: Keys, value: Any) -> Tree:
+        if not is_append(keys):
+            own = tree.put(own, (f"{keys[0]}+",), None)
+        elif value is not None:
+            found, earlier = self.effective(own), tree.items(tree.get(own, keys))
+            added = [item for item in tree.items(value) if next(self.conflicts(found, keys, item), None)]
+            value = [item for item in earlier if item not in added] + added
+        return super().assign(own, keys, value)
+
+    def equal(self, _keys: Keys, one: Any, other: Any) -> bool:
+        return _texts(one) == _texts(other)
+
+    def conflicts(self, found: Effective, keys: Keys, value: Any) -> Iterator[Keys]:
+        field = self.field_of(keys)
+        if not is_append(keys):
+            yield from super().conflicts(found, field, value)
+            return
+        present, wanted = _texts(found.get(field)), _texts(value)
+        has_names = str(field[0]).endswith(("-arg", "-label"))
+        for item in wanted:
+            # Of several arguments or labels with one name, the last counts.
+            rivals = [one for one in present if one == item or (has_names and _name(one) == _name(item))]
+            if item not in rivals or rivals[-1] not in wanted:
+                yield field
+
+    def refusal(self, found: Effective, keys: Keys) -> RejectedError:
+        """A list can have items of a later file and of a flag."""
+        origin = found.origin(keys)
+        for path, settings in self.sources.files.items():
+            if (
+                origin.startswith("-")
+                and self.outranks(path)
+                and any(self.field_of((key,)) == keys for key in settings)
+            ):
+                return RejectedError(f"{path} sets it too and is applied later, and so is the service's flag {origin}")
+        return super().refusal(found, keys)
+
+    def caveats(self, _before: Effective, _found: Effective, fields: Sequence[Keys]) -> Iterator[str]:
+        yield f"not verified: {self.sources.name} cannot be asked for its options, and skips unknown ones"
+        for keys in fields:
+            if keys in (("node-label",), ("node-taint",)):
+                yield f"{schema.show(keys)} is used only when the Node is first registered"
+
+
+def is_append(keys: Keys) -> bool:
+    """Return whether this key of a file adds to a list."""
+    return len(keys) == 1 and str(keys[0]).endswith("+")
+
+
+def skipped_options(log: Sequence[str]) -> set[Keys]:
+    """Return the options of which the program has said at its start that it does not know them."""
+    return {(name,) for name in re.findall(r"Unknown flag --?([\w.-]++) found in config", "\n".join(log))}
+
+
+def _apply(found: Effective, field: Keys, value: Any, origin: str, *, appends: bool) -> None:
+    earlier = tree.items(found.get(field)) if appends else []
+    found.put(field, earlier + tree.items(value) if appends or _is_repeatable(field) else value, origin)
+
+
+def _is_repeatable(field: Keys) -> bool:
+    return field[0] in _REPEATABLE or str(field[0]).endswith("-arg")
+
+
+def _texts(value: Any) -> list[str]:
+    return [str(item).lower() if isinstance(item, bool) else str(item) for item in tree.items(value)]
+
+
+def _name(item: str) -> str:
+    return item.lstrip("-").partition("=")[0]

@@ -1,0 +1,96 @@
+"""Observes the configuration with which the target's process runs, which need not be the one on disk."""
+
+import contextlib
+import json
+import os
+import time
+from collections.abc import Iterable
+from http import HTTPStatus
+from pathlib import Path
+
+from msgspec import Struct
+
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.invocation import running_invocation
+from modules.upgrader.host.probes import http_get
+from modules.upgrader.kinds.configuration import schema, tree
+from modules.upgrader.kinds.configuration.effective import Effective, Program
+from modules.upgrader.kinds.configuration.location import program_of
+from modules.upgrader.kinds.configuration.schema import Keys
+from modules.upgrader.kinds.configuration.tree import Tree
+
+_TIMEOUT, _MAX_ANSWER = 5.0, 1024 * 1024
+_ANONYMOUS = ("authentication", "anonymous", "enabled")
+_REWORDED = ("staticPodURLHeader", "reservedMemory", "infoBufferSize", "timeAdded")
+"""The fields that `/configz` masks, or shows in other units than they were given in."""
+
+
+class Answer(Struct, frozen=True):
+    """What the process has told about its configuration."""
+
+    values: Tree = {}
+    section: Keys | None = None
+    """The section or field that `values` describes, or None if the process could not be asked."""
+    root: str = schema.ANY
+
+    def covers(self, keys: Keys) -> bool:
+        """Return whether the answer shows this field's value."""
+        is_inside = self.section is not None and keys[: len(self.section)] == self.section
+        return is_inside and set(keys).isdisjoint(_REWORDED) and schema.type_at(self.root, keys) != schema.ANY
+
+
+class Running(Struct, frozen=True):
+    """The configuration of the service's process, or that of its next start if it has none."""
+
+    program: Program
+    effective: Effective
+    """What follows from the process's flags and today's files."""
+    is_active: bool = True
+    answer: Answer = Answer()
+    edited: str = ""
+    """The name of a file that has changed since the process read it, if there is one."""
+
+
+def observe(host: Host, planned: Program) -> Running:
+    """Observe the service. `planned` is its program as a restart would start it.
+
+    Raises RejectedError, UnavailableError or OSError.
+    """
+    status, sources = host.services.status(host.service), planned.sources
+    if not (status.active and status.pid):
+        return Running(planned, planned.as_found(), is_active=False)
+    seen = None if planned.hides_flags else running_invocation(host, sources.invocation)
+    program = program_of(host, sources.own, seen, sources.version) if seen else planned
+    found, paths = program.as_found(), [Path(path) for path in program.sources.files]
+    paths += [path.parent for path in paths if str(path) != program.sources.main]  # A drop-in may have been removed.
+    if planned.hides_flags:
+        paths += sources.invocation.sources
+    # A directory that simulates a host does not own this machine's ports.
+    answer = Answer() if host.layout.is_simulated else _ask(program, found)
+    return Running(program, found, True, answer, _edited_within(paths, host.age(status) - program.rewrites_for))
+
+
+def _edited_within(paths: Iterable[Path], seconds: float) -> str:
+    """A copy can keep its modification time, so the inode's counts. A time in the future shows a wrong clock."""
+    now = time.time()
+    since = now - seconds + 2 / os.sysconf("SC_CLK_TCK")  # The kernel rounds a process's start down to a tick.
+    for path in paths:
+        with contextlib.suppress(OSError):
+            if since < max(path.stat().st_ctime, path.lstat().st_ctime) <= now:
+                return path.name
+    return ""
+
+
+def _ask(program: Program, found: Effective) -> Answer:
+    """Ask without credentials. A kubelet that refuses still shows whether it accepts anonymous requests."""
+    import http.client  # noqa: PLC0415 - an idle agent does not need it
+
+    if not (url := program.configz(found)):
+        return Answer()
+    errors = (OSError, http.client.HTTPException, ValueError, LookupError, TypeError)
+    with contextlib.suppress(*errors), http_get(url, _TIMEOUT) as response:
+        if response.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
+            return Answer(tree.put({}, _ANONYMOUS, response.status == HTTPStatus.FORBIDDEN), _ANONYMOUS, program.root)
+        shown = dict(json.loads(response.read(_MAX_ANSWER))["kubeletconfig"])
+        return Answer(tree.put({}, program.served, shown), program.served, program.root)
+    return Answer()
