@@ -19,7 +19,7 @@ class HostFactory:
         self.directory = directory
         self.names: list[str] = []
         """The names of all machines created so far."""
-        self._binds = binds(code(directory / "code"))
+        self.binds = binds(code(directory / "code"))
         self._numbers = itertools.count()
         self._lock = threading.Lock()
 
@@ -30,7 +30,7 @@ class HostFactory:
         """
         with self._lock:
             number = next(self._numbers)
-        disk, visible = image or base or base_image(), None if base else self._binds
+        disk, visible = image or base or base_image(), None if base else self.binds
         made = Machine(self.directory / f"h{number}", disk, visible, move=image is not None)
         self.names.append(made.name)
         return made
