@@ -105,16 +105,14 @@ class RootShell:
         if not self.has_units:
             with tempfile.TemporaryFile() as output:
                 return run_child(argv, environment, timeout, output, umask=0o022, meanwhile=meanwhile)
-        unit, finished = Service(f"beehive-{self._purpose}-{uuid.uuid4().hex[:12]}"), None
+        unit = Service(f"beehive-{self._purpose}-{uuid.uuid4().hex[:12]}")
         try:
             finished = self._run_in(unit, argv, environment, timeout, meanwhile)
         except UnavailableError as error:
+            self._end_failed(unit)
             raise OSError(errno.EIO, error.reason) from error
-        finally:
-            if finished is None or finished.code not in good_codes:
-                systemd.kill_unit(unit)
-                if self._host.services.is_shutting_down():  # That is no failure: the next boot repeats the command.
-                    time.sleep(_SHUTDOWN_WAIT)
+        if finished.code not in good_codes:
+            self._end_failed(unit)
         if finished.code in (126, 127) and not shutil.which(argv[0], path=environment["PATH"]):
             number = errno.EACCES if finished.code == 126 else errno.ENOENT
             raise OSError(number, os.strerror(number), argv[0])
@@ -122,7 +120,7 @@ class RootShell:
 
     def unfinished(self) -> list[Service]:
         """Return the units of the commands that are still running. Raises UnavailableError."""
-        return systemd.activating_units(f"beehive-{self._purpose}-*") if self.has_units else []
+        return systemd.activating_units(f"beehive-{self._purpose}*") if self.has_units else []
 
     def interrupt(self) -> None:
         """Kill the commands that have outlived their caller. Raises OSError."""
@@ -131,6 +129,11 @@ class RootShell:
                 systemd.kill_unit(unit)
         except UnavailableError as error:
             raise OSError(errno.EIO, error.reason) from error
+
+    def _end_failed(self, unit: Service) -> None:
+        systemd.kill_unit(unit)
+        if self._host.services.is_shutting_down():  # That is no failure: the next boot repeats the command.
+            time.sleep(_SHUTDOWN_WAIT)
 
     def _run_in(
         self,
@@ -170,8 +173,10 @@ class RootShell:
                 break
             meanwhile()
             if time.monotonic() > asked + _STATUS_INTERVAL:
-                status, asked = self._host.services.status(unit), time.monotonic()
-                is_gone = not (status.active or status.starting)
+                with contextlib.suppress(UnavailableError):  # The command may be upgrading systemd.
+                    status = self._host.services.status(unit)
+                    is_gone = not (status.active or status.starting)
+                asked = time.monotonic()
         text = printed.decode("utf-8", "replace")
         if written:
             return Finished(128 - int(written) if int(written) in _SIGNALLED else int(written), text)

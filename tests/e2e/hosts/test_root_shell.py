@@ -1,4 +1,4 @@
-"""Hooks and providers on a booted host behave as in a root shell, although keadm's unit is a sandbox."""
+"""Hooks, providers and package scripts on a booted host behave as in a root shell, outside keadm's sandbox."""
 
 import json
 
@@ -6,6 +6,7 @@ import pytest
 
 from tests.support.hosts.edge import NEW, OLD, final_word
 from tests.support.hosts.machine import wait_until
+from tests.support.hosts.packages import DebHost, RpmHost
 from tests.support.hosts.root_shell import OBSERVE, assert_like_root_shell, prepare_observer
 from tests.support.servers.standins import Variant, standin
 
@@ -97,6 +98,29 @@ def test_interrupted_hook_is_ended_and_repeated_outside_the_sandbox(edge, mishap
     wait_until(host.layout.report.exists, "the result", 120, host.explain)
     assert host.running() == NEW, host.explain()
     assert_like_root_shell(machine, "hook")
+
+
+@pytest.mark.exhaustive
+@pytest.mark.parametrize(
+    ("kind", "by_hand"),
+    [(DebHost, "apt-get update; apt-get -y reinstall"), (RpmHost, "dnf -y reinstall")],
+    ids=["apt", "dnf"],
+)
+def test_package_script_does_what_it_does_when_root_installs_the_package(forge, kind, by_hand):
+    host = kind(forge)
+    try:
+        prepare_observer(host.machine)
+        host.machine.boot()
+        host.publish(OLD)
+        host.index()
+        host.install("broker", OLD)
+        host.publish(NEW, script=f"{OBSERVE} ${{RUN:-script}} > /dev/null 2>&1")
+        host.index()
+        code, printed = host.upgrade(NEW)
+        assert code == 0, printed
+        assert_like_root_shell(host.machine, "script", typed=f"export RUN=login; {by_hand} broker")
+    finally:
+        host.machine.remove()
 
 
 @pytest.mark.exhaustive

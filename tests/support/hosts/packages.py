@@ -205,7 +205,7 @@ class DebHost(PackageHost):
             fields += f"Pre-Depends: {relations['needs']}\n" if "needs" in relations else ""
             (control / "conffiles").write_text(f"{CONFIG}\n")
             # The old version's postrm runs when the new files are in place and the database does not know it yet.
-            for script, text in (("postrm", _WAIT), ("postinst", _FAIL + _START)):
+            for script, text in (("postrm", _WAIT), ("postinst", _FAIL + _START + relations.get("script", ""))):
                 (control / script).write_text(f"#!/bin/sh -e\n{text}")
                 (control / script).chmod(0o755)
         if other := relations.get("replaces"):
@@ -277,7 +277,7 @@ class RpmHost(PackageHost):
         if CONFIG in files:
             spec += f"Requires: libbroker = {number}-1 {relations.get('needs', '')}\n"
             # The old version's preun runs when the database has both versions.
-            scripts = f"%pre\n{_FAIL}%preun\n{_WAIT}%posttrans\n{_START}"
+            scripts = f"%pre\n{_FAIL}%preun\n{_WAIT}%posttrans\n{_START}{relations.get('script', '')}\n"
         elif name == "libbroker":
             spec += "Provides: /bin/sh\n"  # The host's own programs are not in rpm's database.
         if other := relations.get("replaces"):

@@ -33,10 +33,10 @@ def prepare_observer(machine: Machine) -> None:
         machine.path(place).chmod(0o755)
 
 
-def assert_like_root_shell(machine: Machine, *names: str) -> None:
+def assert_like_root_shell(machine: Machine, *names: str, typed: str = f"{OBSERVE} login") -> None:
     """Require that these runs have found what a login finds, and that their mounts and processes have stayed."""
     as_getty = ("systemd-run", "--uid=root", "--property=Type=oneshot", "--property=IgnoreSIGPIPE=no")
-    machine.run(*as_getty, "su", "root", "-c", f"{OBSERVE} login")
+    machine.run(*as_getty, "su", "root", "-c", typed, timeout=300)
     for name in names:
         assert machine.path(f"/srv/{name}/notes").read_text() == machine.path("/srv/login/notes").read_text(), (
             machine.say("diff", "/srv/login/notes", f"/srv/{name}/notes").stdout

@@ -14,15 +14,16 @@ from msgspec import Struct
 from beehive.errors import UnavailableError
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log
-from modules.upgrader.host.service import COMMAND_ENVIRONMENT, Service
+from modules.upgrader.host.root_shell import RootShell, login_environment
+from modules.upgrader.host.service import COMMAND_ENVIRONMENT
 from modules.upgrader.redaction import log_excerpt
 
-_UNIT = Service("beehive-packages")
-WHILE_CHANGING = Path("/run", _UNIT.name)
+WHILE_CHANGING = Path("/run/beehive-packages")
 """Under systemd, this directory exists while a command runs packages' scripts."""
 _ENVIRONMENT = COMMAND_ENVIRONMENT | {"LC_ALL": "C.UTF-8"}
 _POLL = 0.2
-_STOP_MARGIN = 120.0
+_MARKING = f"""trap 'rmdir {WHILE_CHANGING}' EXIT; trap exit TERM; mkdir -p {WHILE_CHANGING}; "$@\""""
+"""The script that runs such a command. It removes the directory even if keadm has died."""
 
 
 class Output(Struct, frozen=True):
@@ -43,7 +44,7 @@ class Commands:
 
     def __init__(self, host: Host, timeout: float, checkpoint: Callable[[], None] = lambda: None) -> None:
         self.timeout = timeout
-        self._host = host
+        self._host, self._shell = host, RootShell(host, "packages")
         self._checkpoint = checkpoint
 
     def run(
@@ -79,52 +80,27 @@ class Commands:
     def change(self, argv: Sequence[str | Path], environment: Mapping[str, str]) -> Output:
         """Run a command that runs packages' scripts, and log its output. Raises UnavailableError or OSError.
 
-        Under systemd it has a unit of its own. The scripts then have none of the restrictions of keadm's unit, and a
-        keadm that is killed does not take them with it.
+        The scripts run as in a root shell. Under systemd, a keadm that is killed does not take them with it.
         """
-        if self._host.config.service_manager == "systemd":
-            output = self._in_unit(argv, environment)
-        else:
-            output = self.run(*argv, environment=environment)
-        for line in log_excerpt(output.lines):
-            keadm_log.info("%s: %s", argv[0], line)
-        return output
-
-    def _in_unit(self, argv: Sequence[str | Path], environment: Mapping[str, str]) -> Output:
         self.wait_for_unit()
-        services, log = self._host.services, self._host.layout.package_store / "output"
-        services.forget(_UNIT)
-        log.unlink(missing_ok=True)
-        variables = {**_ENVIRONMENT, **environment}
+        variables = {**login_environment(self._host.layout), "LC_ALL": _ENVIRONMENT["LC_ALL"], **environment}
         if "/beehive-recover.service" in Path("/proc/self/cgroup").read_text(encoding="utf-8"):
             variables["SYSTEMD_OFFLINE"] = "1"  # A script that starts the service would wait for this very unit.
-        started = Commands(self._host, self.timeout + _STOP_MARGIN).run(
-            "systemd-run",
-            "--quiet",
-            f"--unit={_UNIT.name}",
-            "--description=Beehive installs packages",
-            "--property=Type=oneshot",
-            f"--property=RuntimeDirectory={WHILE_CHANGING.name}",
-            f"--property=TimeoutStartSec={self.timeout:.0f}",
-            *(f"--setenv={name}={value}" for name, value in variables.items()),
-            f"--property=StandardOutput=file:{log}",
-            "--",
-            *argv,
-        )
-        # The result is read from the unit, because systemd drops its clients when a package makes it re-execute.
-        self.wait_for_unit()
-        status = services.status(_UNIT)  # Only a unit that has failed is still loaded.
-        services.forget(_UNIT)
-        if not log.exists():
-            raise UnavailableError(f"{argv[0]} cannot be started: {started.errors.strip()}")
-        if status.signal:
+        command = (*(("sh", "-c", _MARKING, "sh") if self._shell.has_units else ()), *map(str, argv))
+        try:  # The failure of one package does not end what another's script has started.
+            code, text = self._shell.run(command, variables, self.timeout, good_codes=range(256))
+        finally:
+            with contextlib.suppress(OSError):
+                WHILE_CHANGING.rmdir()
+        for line in log_excerpt(text.splitlines()):
+            keadm_log.info("%s: %s", argv[0], line)
+        if code is None or code < 0:
             raise UnavailableError(f"{argv[0]} was killed, or did not end within {self.timeout:g} s")
-        return Output(status.exit_code or 0, log.read_text(encoding="utf-8", errors="replace"))
+        return Output(code, text)
 
     def wait_for_unit(self) -> None:
         """Wait for the command that a killed keadm has left running."""
-        if self._host.config.service_manager == "systemd":
-            self.wait(lambda: not self._host.services.status(_UNIT).active, f"{_UNIT.name}.service is still running")
+        self.wait(lambda: not self._shell.unfinished(), "a unit beehive-packages-* is still running")
 
     def wait(self, is_free: Callable[[], bool], problem: str) -> None:
         """Wait until `is_free` returns True. Raises UnavailableError with the problem at the time limit."""
