@@ -1,14 +1,18 @@
 """Provides the third-party programs that the tests start, once per machine.
 
 Kubernetes, Helm and cosign come from conda-forge at pinned versions. etcd, toxiproxy and the stand-ins are compiled
-from the Go modules in ``tests/support/programs``. ``python -m tests.support.servers.build`` provides what is missing;
-``--list`` prints the paths. Each program is cached under a name that includes its version, so one version never
-replaces another, and an interrupted installation is never used.
+from the Go modules in ``tests/support/programs``, and versions that conda-forge lacks from their own Go modules.
+
+``python -m tests.support.servers.build`` provides what is missing; ``--list`` prints the paths. Each program is cached
+under a name that includes its version, so one version never replaces another, and an interrupted installation is never
+used.
 """
 
 import fcntl
 import hashlib
+import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -19,6 +23,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from tests.support import versions
 from tests.support.servers import conda
 from tests.support.servers.go import BuildError, find_go, go_environment, install_go
 
@@ -56,6 +61,14 @@ class Program:
 
 
 @dataclass(frozen=True)
+class Published(Program):
+    """An executable of the published Go module ``module``, which Go verifies against its checksum database."""
+
+    def key(self) -> str:
+        return f"{self.name}-{self.version}"
+
+
+@dataclass(frozen=True)
 class Packaged:
     """One executable of a conda-forge package."""
 
@@ -68,28 +81,44 @@ class Packaged:
         return cache_directory() / f"{self.package}-{self.version}" / "bin" / self.name
 
 
-def kubernetes(name: str, version: str = "1.34.3") -> Packaged:
-    """Describe a Kubernetes program from conda-forge, such as ``kubelet`` or ``kube-apiserver``."""
+def kubernetes(name: str, version: str = versions.KUBERNETES) -> Packaged | Published:
+    """Describe a Kubernetes program, such as ``kubelet`` or ``kube-apiserver``."""
+    if versions.numbers(version) > versions.numbers(versions.KUBERNETES):
+        major, minor, _ = version.split(".")
+        values = {
+            f"k8s.io/{package}/version.{key}": value
+            for package in ("component-base", "client-go/pkg")
+            for key, value in (("gitVersion", f"v{version}"), ("gitMajor", major), ("gitMinor", minor))
+        }
+        return Published(name, version, "k8s.io/kubernetes", f"k8s.io/kubernetes/cmd/{name}", values)
     part = {"kubectl": "client", "kubeadm": "node", "kubelet": "node", "kube-proxy": "node"}.get(name, "server")
     return Packaged(name, f"kubernetes-{part}", version)
 
 
-KUBE_APISERVER = kubernetes("kube-apiserver")
-OLD_KUBE_APISERVER = kubernetes("kube-apiserver", "1.29.4")
+def containerd(name: str) -> Published:
+    """Describe a program of containerd 2, such as ``ctr``."""
+    module, version = "github.com/containerd/containerd/v2", versions.CONTAINERD
+    return Published(name, version, module, f"{module}/cmd/{name}", {f"{module}/version.Version": f"v{version}"})
+
+
+KUBE_APISERVER = kubernetes("kube-apiserver", versions.API_SERVER)
+OLD_KUBE_APISERVER = kubernetes("kube-apiserver", versions.OLDEST_KUBERNETES)
 """The oldest API server that is tested."""
 KUBECTL = kubernetes("kubectl")
-HELM = Packaged("helm", "kubernetes-helm", "3.19.0")
-HELM_4 = Packaged("helm", "kubernetes-helm", "4.2.0")
+HELM = Packaged("helm", "kubernetes-helm", versions.HELM[0])
+HELM_4 = Packaged("helm", "kubernetes-helm", versions.HELM[1])
 """Helm 4 applies on the server, where each field has an owner."""
 COSIGN = Packaged("cosign", "cosign", "3.0.4")
 COREDNS = Packaged("coredns", "coredns", "1.8.4")
-ETCD = Program("etcd", "v3.6.16", "etcd", "go.etcd.io/etcd/server/v3")
-ETCDCTL = Program("etcdctl", "v3.6.16", "etcd", "go.etcd.io/etcd/etcdctl/v3")
+ETCD = Program("etcd", f"v{versions.ETCD[0]}", "etcd", "go.etcd.io/etcd/server/v3")
+ETCDCTL = Program("etcdctl", f"v{versions.ETCD[0]}", "etcd", "go.etcd.io/etcd/etcdctl/v3")
+ETCDUTL = Program("etcdutl", f"v{versions.ETCD[0]}", "etcd", "go.etcd.io/etcd/etcdutl/v3")
+NEW_ETCD = Published("etcd", versions.ETCD[1], "go.etcd.io/etcd/server/v3", "go.etcd.io/etcd/server/v3")
 TOXIPROXY = Program("toxiproxy", "v2.12.0", "toxiproxy", "github.com/Shopify/toxiproxy/v2/cmd/server")
 NATS = Program("nats-server", "v2.14.10", "nats", "github.com/nats-io/nats-server/v2")
 ZOT = Program("zot", "2024-10-20", "zot", "zotregistry.dev/zot/cmd/zot")
 """A registry with the referrers API. It takes minutes to build, so only the exhaustive tests that use it do that."""
-PROGRAMS = (ETCD, ETCDCTL, KUBECTL, KUBE_APISERVER, OLD_KUBE_APISERVER, HELM, HELM_4, COSIGN, TOXIPROXY, NATS)
+PROGRAMS = (ETCD, ETCDCTL, ETCDUTL, KUBECTL, KUBE_APISERVER, OLD_KUBE_APISERVER, HELM, HELM_4, COSIGN, TOXIPROXY, NATS)
 
 
 def cache_directory() -> Path:
@@ -103,7 +132,7 @@ def build(program: Program | Packaged) -> Path:
     target = program.path()
     if target.exists():
         return target
-    with _locked(cache_directory() / f".{program.package if isinstance(program, Packaged) else program.name}.lock"):
+    with _locked(cache_directory() / f".{program.package if isinstance(program, Packaged) else program.key()}.lock"):
         if target.exists():
             return target
         if isinstance(program, Packaged):
@@ -126,23 +155,39 @@ def _install(program: Packaged, prefix: Path) -> None:
 
 
 def _compile(program: Program, directory: Path) -> None:
-    go = find_go()
     flags = " ".join(["-s -w", *(f"-X {name}={value}" for name, value in sorted(program.values.items()))])
-    for broken_off in directory.parent.glob(f".{program.name}-*/"):
+    for broken_off in directory.parent.glob(f".{directory.name}.*/"):
         shutil.rmtree(broken_off, ignore_errors=True)
     beside = Path(tempfile.mkdtemp(prefix=f".{directory.name}.", dir=directory.parent))
     try:
-        options = ["-mod=readonly", "-buildvcs=false", f"-ldflags={flags}", f"-o={beside / program.name}"]
+        options = ["-buildvcs=false", f"-ldflags={flags}", f"-o={beside / program.name}"]
         options += ["-trimpath"] if program.trimpath else []
-        command: list[str | Path] = [go, "build", *options, program.package]
-        where = SERVERS / program.module
-        done = subprocess.run(command, cwd=where, env=go_environment(), capture_output=True, text=True, check=False)
-        if done.returncode:
-            raise BuildError(f"{program.name} {program.version} does not build:\n{done.stderr.strip()[-2000:]}")
+        if isinstance(program, Published):
+            _require(program, beside)
+            _go(program, beside, "build", "-mod=mod", *options, program.package)
+        else:
+            _go(program, SERVERS / program.module, "build", "-mod=readonly", *options, program.package)
         beside.chmod(0o755)
         beside.rename(directory)
     finally:
         shutil.rmtree(beside, ignore_errors=True)
+
+
+def _require(program: Published, directory: Path) -> None:
+    """Write a module that requires the program's. Kubernetes 1.x.y needs its staging modules at v0.x.y."""
+    found = json.loads(_go(program, directory, "list", "-m", "-json", f"{program.module}@v{program.version}"))
+    staged = re.findall(r"(\S+) => \./staging/", Path(found["GoMod"]).read_text(encoding="utf-8"))
+    lines = ["module build", f"go {found['GoVersion']}", f"require {program.module} v{program.version}"]
+    lines += [f"replace {name} => {name} v0{program.version[1:]}" for name in staged]
+    (directory / "go.mod").write_text("\n".join(lines) + "\n")
+
+
+def _go(program: Program, where: Path, *words: str) -> str:
+    command = [find_go(), *words]
+    done = subprocess.run(command, cwd=where, env=go_environment(), capture_output=True, text=True, check=False)
+    if done.returncode:
+        raise BuildError(f"{program.name} {program.version} does not build:\n{done.stderr.strip()[-2000:]}")
+    return done.stdout
 
 
 @contextmanager

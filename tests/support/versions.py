@@ -1,0 +1,19 @@
+"""The versions of the other programs that the tests run with."""
+
+import os
+
+KUBERNETES = "1.34.3"
+"""The version of `make test`. It is the newest that conda-forge has, and later ones are compiled."""
+OLDEST_KUBERNETES = "1.29.4"
+NEWEST_KUBERNETES = "1.37.3"
+ETCD = ("3.6.16", "3.7.5")
+CONTAINERD = "2.4.3"
+"""The version that runs beside the one of the distribution."""
+HELM = ("3.19.0", "4.2.0")
+
+API_SERVER = os.environ.get("TESTS_KUBERNETES") or KUBERNETES
+"""The version of the API servers in this run."""
+
+
+def numbers(version: str) -> tuple[int, ...]:
+    return tuple(map(int, version.split(".")))
