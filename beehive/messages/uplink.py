@@ -63,6 +63,8 @@ class Link(Struct, frozen=True, gc=False):
     """When the node joined with a token, in seconds since the epoch, or 0 if that was not recorded."""
     latency: float = 0.0
     """The round-trip time of the last ping in seconds, or 0 before the first pong."""
+    clock_is_ahead: bool = False
+    """Whether the hub's time has shown that the host's clock is ahead, so that certificates only seem expired."""
 
 
 class LinkState(Request[Link], frozen=True, kw_only=True, gc=False, tag="uplink.link-state"):

@@ -53,12 +53,15 @@ def _row(name: str, state: str, more: str = "") -> str:
 def _certificate(link: Link, now: float) -> str:
     if not link.node:
         return "beehive edge join --cloud https://… --token-file FILE"
+    if link.clock_is_ahead:
+        return "this host's clock is ahead of the hub's; set it: timedatectl set-ntp true"
     joined = f"joined {_days(now - link.joined)} ago" if 0 < link.joined <= now else ""
     if not link.certificate_ends:
         return joined
     left = link.certificate_ends - now
     if left <= 0:
-        return f"certificate expired {_days(-left)} ago; join again with a token: beehive edge join"
+        advice = "join again with a token: beehive edge join"
+        return f"certificate expired {_days(-left)} ago; {advice}, if the clock is right ({rfc3339(now)})"
     validity = (
         f"certificate valid for {_days(left)}" if left >= _DAY else f"certificate expires in {format_duration(left)}"
     )

@@ -32,6 +32,8 @@ class CertificateRenewer:
     ) -> None:
         self.problem = ""
         """The current problem with the identity, or empty if there is none."""
+        self.clock_is_ahead = False
+        """Whether that problem is this host's clock."""
         self._config, self._environment, self._counters, self._renewed = config, environment, counters, renewed
         self._directory = Path(config.identity)
         self._draw = environment.random()
@@ -59,7 +61,7 @@ class CertificateRenewer:
                 what = renewal.decide(about, self._now(), self._draw, self._other, _steady() - began)
                 if what is not Action.WAIT:
                     await self._do(what, about)
-                self.problem = ""
+                self.problem, self.clock_is_ahead = "", False
                 pause = self._until_due()
                 delays = doubling(_FIRST_DELAY, _MAX_DELAY)
             except BeehiveError as problem:
@@ -99,8 +101,20 @@ class CertificateRenewer:
             else:
                 self._adopt(identity.read(self._directory))
                 return
+        await self._check_clock(about)
         why = "; ".join(dict.fromkeys(errors))
         raise UnavailableError(f"its certificate expires at {rfc3339(about.ends)} and cannot be renewed: {why}")
+
+    async def _check_clock(self, about: About) -> None:
+        """Raise UnavailableError if the certificates look old because this host's clock is ahead."""
+        from modules.edgehub import clock  # noqa: PLC0415 - an idle agent does not need it
+
+        config, self.clock_is_ahead = self._config, False
+        for url in filter(None, renewal.places(config.cloud or about.cloud, config.servers)):
+            _, context = identity.load(self._directory, ca_file=config.ca_file)
+            if why := await clock.why_ahead(url, context, config.proxy, self._environment.now()):
+                self.clock_is_ahead = True
+                raise UnavailableError(why)
 
     def _adopt(self, new: About) -> None:
         self._counters["renewals"] += 1
@@ -124,7 +138,10 @@ class CertificateRenewer:
 
     def _token(self, about: About) -> str:
         if not self._config.token_file:
-            raise RejectedError("it has expired; run `beehive edge join` on this host, or set edgehub.tokenFile")
+            raise RejectedError(
+                "it has expired by this host's clock; if that is right, run `beehive edge join` on this host, "
+                "or set edgehub.tokenFile"
+            )
         try:
             with Path(self._config.token_file).open("rb") as file:
                 return read_text(file)

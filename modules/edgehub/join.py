@@ -28,7 +28,7 @@ from beehive.files import Files
 from beehive.journal import write_durably
 from beehive.messages import wire
 from beehive.text import shortened
-from modules.edgehub import identity
+from modules.edgehub import clock, identity
 from modules.net import http, trust
 from modules.net.proxy import for_hub
 
@@ -82,7 +82,11 @@ async def join(
             f"failed to validate CA certificate. tokenCAhash: {wanted}, CAhash: {found}; is {url} the cloud?"
         )
     through = Through(_trusting(ca, ca_file), timeout, proxy)
-    await _certify(url, through, key, node_name, directory, ca, {"Authorization": f"Bearer {bearer}"})
+    try:
+        await _certify(url, through, key, node_name, directory, ca, {"Authorization": f"Bearer {bearer}"})
+    except UnavailableError as error:
+        why = await clock.why_ahead(url, _trusting(ca, ca_file), proxy, datetime.now(UTC).timestamp())
+        raise UnavailableError(f"{error.reason}; {why}" if why else error.reason) from None
 
 
 async def renew(directory: Path, cloud_url: str, through: Through) -> None:

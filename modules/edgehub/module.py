@@ -122,7 +122,18 @@ class EdgeHub:
             problem = "this host has not joined"
         latency = self._session.latency if self._session else 0.0
         waiting = len(self._outbox)
-        return Link(connected, self._since, self._url, waiting, problem, about.node, about.ends, about.joined, latency)
+        return Link(
+            connected,
+            self._since,
+            self._url,
+            waiting,
+            problem,
+            about.node,
+            about.ends,
+            about.joined,
+            latency,
+            self._renewer.clock_is_ahead,
+        )
 
     def _certificate_ends(self) -> dict[Labels, float]:
         try:

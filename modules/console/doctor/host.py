@@ -17,9 +17,9 @@ from beehive.text import some
 from modules import control, upgrader
 from modules.console.doctor.findings import Check, Finding
 from modules.console.doctor.host_images import registries
-from modules.console.doctor.reach import hub_time
 from modules.console.output import format_duration, until
 from modules.edgehub import identity, renewal
+from modules.edgehub.clock import SET_CLOCK, hub_time
 from modules.net import trust
 from modules.net.proxy import choose, for_hub
 from modules.upgrader.attempt.hosts import Hosts
@@ -31,7 +31,6 @@ from modules.upgrader.staging.stager import disk_space
 
 _MAX_SKEW = 300.0
 """Seconds by which the clock may differ from the hub's. A new certificate is valid from an hour before its issue."""
-_SET_CLOCK = "timedatectl set-ntp true"
 _JOIN = "beehive edge install --cloud URL --token-file FILE"
 _LOG = "journalctl -u beehive-edge"
 
@@ -50,10 +49,10 @@ class HostDoctor:
         """Run all checks."""
         checks: dict[str, Callable[[Check], Iterator[Finding]]] = {
             "agent": self._agent,
-            "identity": self._identity,
             "proxy": self._proxy,
             "hub": self._hub,
             "clock": self._clock,
+            "identity": self._identity,
             "registry": lambda check: registries(self._hosts, check),
             "disk": self._disk,
             "targets": self._targets,
@@ -90,7 +89,7 @@ class HostDoctor:
             yield check.ok(f"connected to {link.url}") if link.connected else check.error(link.trouble, _LOG)
 
     def _identity(self, check: Check) -> Iterator[Finding]:
-        about, now = self._about, time.time()
+        about, now = self._about, time.time() - (self._skew or 0.0)  # The hub decides what has expired.
         if not about.node:
             yield check.error(f"this host has not joined: {self._uplink.identity} has no identity", _JOIN)
         elif about.ends and about.ends < now:
@@ -149,11 +148,11 @@ class HostDoctor:
     def _clock(self, check: Check) -> Iterator[Finding]:
         if self._skew is not None and abs(self._skew) > _MAX_SKEW:
             way = "ahead of" if self._skew > 0 else "behind"
-            yield check.error(f"the clock is {format_duration(abs(self._skew))} {way} the hub's", _SET_CLOCK)
+            yield check.error(f"the clock is {format_duration(abs(self._skew))} {way} the hub's", SET_CLOCK)
         elif self._skew is not None:
             yield check.ok("the clock agrees with the hub's")
         elif time.time() < self._about.begins:
-            yield check.error("the clock is before the start of this host's certificate", _SET_CLOCK)
+            yield check.error("the clock is before the start of this host's certificate", SET_CLOCK)
         else:
             yield check.unknown("no hub has stated its time", "timedatectl")
 

@@ -16,8 +16,8 @@ from modules.cloudhub import pki
 from modules.console.doctor.cluster import Cluster, at
 from modules.console.doctor.findings import Check, Finding
 from modules.console.doctor.installation import NODES
-from modules.console.doctor.reach import hub_time
 from modules.console.output import parse_time, until
+from modules.edgehub.clock import hub_time
 from modules.net import trust
 
 _SOON = 30 * 86400

@@ -1,6 +1,7 @@
-"""The life cycle of certificates: revocation, renewal, expiry, CA rotation, and a clock that is set to 1970."""
+"""The life cycle of certificates: revocation, renewal, expiry, CA rotation, and a clock that is wrong."""
 
 import asyncio
+import contextlib
 import json
 import os
 import shutil
@@ -27,6 +28,7 @@ from tests.support.hub.certificates import certificate, client, csr
 from tests.support.hub.channel import always_on_both_topologies, anyio_backend, closed, forbidden, trusting_any_hub
 from tests.support.hub.loopback import Hub, edge, hub, raw, report, until
 from tests.support.hub.peers import change_ca
+from tests.support.servers.processes import wait_until
 
 __all__ = ["anyio_backend"]
 pytestmark = pytest.mark.usefixtures("topology")
@@ -284,10 +286,17 @@ async def test_connected_node_gets_new_ca_and_survives_retirement(
 # ---- the clock ---------------------------------------------------------------------------------------------------
 
 
-@pytest.mark.exhaustive
-@pytest.mark.parametrize("clock", ["@1970-01-01 00:00:30", "@2020-01-01 00:00:00"])
-async def test_clock_behind_at_boot_does_not_lock_host_out(tmp_path: Path, clock: str) -> None:
-    """The agent runs as a process under libfaketime, so the TLS library also sees the wrong time."""
+def at_time(clock):
+    """Return an environment with libfaketime, so that the TLS library also sees the wrong time."""
+    # The `faketime` command would be an extra process between the test and the agent.
+    preload = subprocess.run(("faketime", "-f", clock, "printenv", "LD_PRELOAD"), capture_output=True, check=True)
+    faked = {"LD_PRELOAD": preload.stdout.decode().strip(), "FAKETIME": clock, "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+    return {**os.environ, **faked}
+
+
+@contextlib.asynccontextmanager
+async def agent_at(tmp_path, clock):
+    """Run a joined agent as a process with this clock, and yield its hub."""
     async with hub(tmp_path) as cloud:
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
@@ -298,18 +307,29 @@ async def test_clock_behind_at_boot_does_not_lock_host_out(tmp_path: Path, clock
             "upgrader": {"root": str(tmp_path / "root"), "serviceManager": "process"},
         }))  # fmt: skip
         command = (*COMMAND, "--mode", "edge", "--config", str(config))
-        # The `faketime` command would be an extra process between the test and the agent.
-        preload = subprocess.run(("faketime", "-f", clock, "printenv", "LD_PRELOAD"), capture_output=True, check=True)
-        environment = {
-            **os.environ, "LD_PRELOAD": preload.stdout.decode().strip(), "FAKETIME": clock,
-            "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-        }  # fmt: skip
         with (tmp_path / "log").open("wb") as log:
-            agent = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
+            agent = subprocess.Popen(command, env=at_time(clock), stdout=log, stderr=log)
         try:
-            online = await cloud.peers.heard(NodeOnline, timeout=20)
-            assert online.node == "edge-a"
+            yield cloud
         finally:
             agent.terminate()
             await asyncio.to_thread(agent.wait, 20)
         assert agent.returncode == 0, (tmp_path / "log").read_text()
+
+
+@pytest.mark.exhaustive
+@pytest.mark.parametrize("clock", ["@1970-01-01 00:00:30", "@2020-01-01 00:00:00"])
+async def test_clock_behind_at_boot_does_not_lock_host_out(tmp_path: Path, clock: str) -> None:
+    async with agent_at(tmp_path, clock) as cloud:
+        online = await cloud.peers.heard(NodeOnline, timeout=20)
+        assert online.node == "edge-a"
+
+
+async def test_clock_two_years_ahead_is_named_instead_of_the_certificate(tmp_path):
+    async with agent_at(tmp_path, "+2y"):
+        await asyncio.to_thread(wait_until, lambda: "set the clock" in (tmp_path / "log").read_text(), 60, "the log")
+        for verb in ("status", "doctor"):
+            command = (*COMMAND, "edge", verb, "--config", str(tmp_path / "edge.yaml"))
+            done = await asyncio.to_thread(subprocess.run, command, env=at_time("+2y"), capture_output=True, text=True)
+            assert "ahead of the hub's" in done.stdout
+            assert "edge join" not in done.stdout

@@ -1,13 +1,31 @@
-"""Asks the hub's HTTPS port for its CA, as a joining host does first. No session is opened, so none is displaced."""
+"""Compares this host's clock with the hub's on the HTTPS port. No session is opened, so none is displaced."""
 
 import ssl
 from email.utils import parsedate_to_datetime
 
+from beehive.environment import rfc3339
 from beehive.errors import RejectedError, UnavailableError
-from modules.net import http
+from modules.net import http, trust
 from modules.net.proxy import for_hub
 
 _TIMEOUT = 5.0
+_MAX_AHEAD = 3600.0
+SET_CLOCK = "timedatectl set-ntp true"
+
+
+async def why_ahead(url: str, context: ssl.SSLContext, proxy_setting: str, now: float) -> str:
+    """Return what to tell the user if this host's clock is far ahead of the hub's, or else an empty string.
+
+    `context` ignores validity periods afterwards, so it must not be used for anything else.
+    """
+    trust.ignore_validity_period(context)
+    try:
+        stated = await hub_time(url, context, proxy_setting)
+    except (RejectedError, UnavailableError):
+        return ""
+    if stated is None or now - stated < _MAX_AHEAD:
+        return ""
+    return f"this host's clock shows {rfc3339(now)}, but the hub's shows {rfc3339(stated)}; set the clock: {SET_CLOCK}"
 
 
 async def hub_time(url: str, context: ssl.SSLContext, proxy_setting: str = "") -> float | None:
