@@ -22,6 +22,7 @@ class NodePod(Struct, frozen=True, kw_only=True, gc=False):
     """Whether it is a replica of Beehive's cloud side."""
     has_empty_dir: bool = False
     tolerates_cordon: bool = False
+    finalizers: tuple[str, ...] = ()
 
 
 class NodePods(Struct, frozen=True, gc=False):

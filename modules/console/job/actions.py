@@ -5,9 +5,22 @@ import contextlib
 import sys
 from typing import Any
 
-from beehive.api.kinds import kind_of, reference
+from msgspec.structs import replace
+
+from beehive.api.kinds import disrupts, kind_of, reference
+from beehive.api.kubeadm import drain_of
 from beehive.api.noderollout import STOPPED_LABEL, owner_of, refuse_retry, retry_command
-from beehive.api.nodeupgradejob import COMPLETED, FAILURE, SKIPPED, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
+from beehive.api.nodeupgradejob import (
+    COMPLETED,
+    FAILURE,
+    IN_PROGRESS,
+    PENDING,
+    SKIPPED,
+    SUCCESSFUL,
+    UNKNOWN,
+    NodeEntry,
+    NodeUpgradeJob,
+)
 from beehive.api.work import summary_of
 from beehive.errors import RejectedError
 from beehive.messages.etcd import QuorumEvaluated
@@ -136,7 +149,12 @@ async def preview(jobs: Jobs, manifest: Manifest, now: float, quorum: QuorumEval
     """Preview what the job would do. Raise RejectedError, listing all problems, if it is invalid."""
     job = job_of(manifest)
     others, known, api_server = await asyncio.gather(jobs.of_all_kinds(), jobs.nodes(), jobs.server_version())
-    return with_verdict(plan.preview(job, [one.job for one in others], known, now, api_server), known, quorum, now)
+    expected = with_verdict(plan.preview(job, [one.job for one in others], known, now, api_server), known, quorum, now)
+    names = (name for group in expected.groups if group.phase in (IN_PROGRESS, PENDING) for name in group.nodes)
+    drained = {
+        name for name in names if (node := known.get(name)) and disrupts(job.spec, node) and drain_of(job.spec, node)
+    }
+    return replace(expected, remarks=(*expected.remarks, *await jobs.budget_warnings(drained)))
 
 
 async def watch(jobs: Jobs, name: str, timeout: float | None, *, require_all: bool = False) -> bool:

@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Collection
 from functools import partial
 from typing import Any
 from urllib.parse import quote
@@ -18,6 +18,7 @@ from beehive.errors import RejectedError
 from beehive.messages.etcd import QuorumEvaluated
 from modules.console.etcd import stored_verdict
 from modules.console.job.errors import error_for
+from modules.console.job.plan_drain import budget_warnings
 from modules.console.resource import Kind, Patch, Resource, list_items
 from modules.etcdmanager.config import Config as EtcdConfig
 from modules.kube.client import Client
@@ -88,6 +89,10 @@ class Jobs:
     async def quorum(self, config: EtcdConfig, now: float) -> QuorumEvaluated:
         """Return the stored verdict on etcd's quorum."""
         return await stored_verdict(self._client, config, now)
+
+    async def budget_warnings(self, drained: Collection[str]) -> list[str]:
+        """Name the PodDisruptionBudgets that would make the drain of these nodes fail."""
+        return await budget_warnings(self._client, drained)
 
     async def server_version(self) -> str | None:
         """Return the API server's version, or None if it cannot be read."""

@@ -185,7 +185,7 @@ class Drainer:
                 result = await self._requests.response(EvictPod(namespace=pod.namespace, name=pod.name, uid=pod.uid))
                 if not isinstance(result, Evicted):
                     refused.append((pod, f"cannot be evicted: {result.reason}"))
-        return _described(refused or [(pod, "is terminating") for pod in pods])
+        return _described(refused or [(pod, _terminating(pod)) for pod in pods])
 
     def _assignment(self, node: str, owner: Owner) -> tuple[Drain, NodeEntry] | None:
         """Return the job's drain settings and the node's entry, or None if this node is not drained."""
@@ -206,6 +206,10 @@ class Drainer:
         if self._timer.now < at < math.inf:
             self._timer.soon(at)
         return at <= self._timer.now
+
+
+def _terminating(pod: NodePod) -> str:
+    return f"is terminating (finalizers: {', '.join(pod.finalizers)})" if pod.finalizers else "is terminating"
 
 
 def _described(obstacles: Sequence[tuple[NodePod, str]]) -> str:

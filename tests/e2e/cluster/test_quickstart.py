@@ -279,6 +279,8 @@ def test_drain_evicts_real_pods_once_their_budget_allows_it(cluster, workstation
     blocked = f"Pod default/{web} cannot be evicted: The disruption budget keep-web needs 1 healthy pods"
     wait_until(lambda: blocked in workstation.type("beehive job describe drain"), 120, "the budget is named", pause=1)
     record_property("transcript", workstation.type("beehive job describe drain"))
+    planned = workstation.type("beehive job plan --target kubelet --version v1.34.8 --nodes edge-8 --drain || true")
+    assert "default/keep-web needs 1 of 1 Pods" in " ".join(planned.split())
     cluster.api.kubectl("delete", "pdb", "keep-web")
     cluster.wait_for_job("drain", "Failure")
     assert cluster.entries("drain")["edge-8"]["reasonCode"] == "CheckFailed"

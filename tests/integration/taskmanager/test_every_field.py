@@ -546,7 +546,8 @@ def test_pods_are_evicted_once_the_chart_and_their_budget_allow_it(fleet):
     kinds = {
         "logs": {"ownerReferences": [owner]},
         "static": {"annotations": {"kubernetes.io/config.mirror": "1"}},
-        "web": {"labels": {"app": "web"}},
+        "web": {"labels": {"app": "web"}, "finalizers": ["example.org/audit"]},
+        "done": {"finalizers": ["example.org/audit"]},
     }
     for name, metadata in kinds.items():  # no kubelet runs them, so only a grace period of 0 lets them disappear
         spec = {"nodeName": "edge-2", "terminationGracePeriodSeconds": 0, "containers": [{"name": "c", "image": "no"}]}
@@ -557,6 +558,11 @@ def test_pods_are_evicted_once_the_chart_and_their_budget_allow_it(fleet):
     server.kubectl("create", "pdb", "keep-web", "--selector=app=web", "--min-available=1")
     counted = {"observedGeneration": 1, "currentHealthy": 1, "desiredHealthy": 1, "expectedPods": 1}
     server.kubectl("patch", "pdb", "keep-web", "--subresource=status", "-p", json.dumps({"status": counted}))
+    succeeded = ("--subresource=status", "-p", json.dumps({"status": {"phase": "Succeeded"}}))
+    server.kubectl("patch", "pod", "done", *succeeded)
+    server.kubectl("delete", "pod", "done", "--wait=false")
+    planned = " ".join(fleet.beehive("job", "plan", "--version", NEW, "--nodes", "edge-1,edge-2", "--drain").split())
+    assert "default/keep-web needs 1 of 1 Pods, so the drain of edge-2 would fail" in planned
 
     fleet.create("careful", drain={"timeoutSeconds": 1}, **edge_2)
     assert "Pod default/web has an emptyDir volume" in fleet.wait_for("Failure DrainFailed")[0]["reason"]
@@ -568,7 +574,10 @@ def test_pods_are_evicted_once_the_chart_and_their_budget_allow_it(fleet):
     assert budget in fleet.beehive("job", "describe", "thorough")
     assert fleet.versions() == [OLD, OLD]
     server.kubectl("delete", "pdb", "keep-web")
+    fleet.wait_until_waiting("Pod default/web is terminating (finalizers: example.org/audit)")
+    server.kubectl("patch", "pod", "web", *succeeded)
     fleet.wait_for(SUCCESSFUL)
+    server.kubectl("patch", "pod", "web", "done", "-p", json.dumps({"metadata": {"finalizers": None}}))
     assert server.kubectl("get", "pods", "-o", "name").split() == ["pod/logs", "pod/static"]
     server.kubectl("delete", "pods", "--all", "--force")
     server.kubectl("delete", "clusterrolebinding", "beehive-drain")

@@ -6,18 +6,20 @@ from beehive.api.nodeupgradejob import Drain
 from beehive.messages.drain import NodePod
 
 
+def leaves(pod: NodePod) -> bool:
+    """Return whether a drain removes the Pod. One that runs nothing and has been deleted counts as gone."""
+    if pod.is_mirror:
+        return False
+    return not pod.is_terminating if pod.is_finished else pod.controller != "DaemonSet"
+
+
 def to_evict(pods: Iterable[NodePod], assigned_at: str) -> list[NodePod]:
     """Return the Pods that must leave a node that was assigned at this time, with Beehive's own last.
 
     A Pod that tolerates the cordon and was created since is the replacement of an evicted one. Evicting it as well,
     as a new leader otherwise would, might never end.
     """
-    leaving = (
-        pod
-        for pod in pods
-        if not pod.is_mirror and (pod.controller != "DaemonSet" or pod.is_finished)
-        if not (pod.tolerates_cordon and pod.created_at >= assigned_at)
-    )
+    leaving = (pod for pod in pods if leaves(pod) and not (pod.tolerates_cordon and pod.created_at >= assigned_at))
     return sorted(leaving, key=lambda pod: (pod.is_beehive, pod.namespace, pod.name))
 
 

@@ -1,0 +1,67 @@
+"""The parts of a Pod that decide how a drain treats it."""
+
+from msgspec import Struct
+
+from beehive.api.meta import ObjectMeta
+from beehive.messages.drain import NodePod
+
+_MIRROR = "kubernetes.io/config.mirror"
+_CORDON_TAINT = "node.kubernetes.io/unschedulable"
+_OWN_LABELS = [{"app.kubernetes.io/name": "beehive", "app.kubernetes.io/component": one} for one in ("cloud", "hub")]
+
+
+class _Owner(Struct, frozen=True):
+    kind: str
+    controller: bool = False
+
+
+class _Metadata(ObjectMeta, frozen=True, kw_only=True, rename="camel"):
+    owner_references: tuple[_Owner, ...] | None = None
+
+
+class _Volume(Struct, frozen=True, rename="camel"):
+    empty_dir: dict[str, object] | None = None
+
+
+class _Toleration(Struct, frozen=True):
+    key: str = ""
+    effect: str = ""
+
+
+class _Spec(Struct, frozen=True, rename="camel"):
+    node_name: str = ""
+    volumes: tuple[_Volume, ...] | None = None
+    tolerations: tuple[_Toleration, ...] | None = None
+
+
+class _Status(Struct, frozen=True):
+    phase: str = ""
+
+
+class Pod(Struct, frozen=True):
+    """A Pod as the API server lists it."""
+
+    metadata: _Metadata
+    spec: _Spec = _Spec()
+    status: _Status = _Status()
+
+
+def summary(pod: Pod) -> NodePod:
+    """Return what a drain needs to know about the Pod."""
+    meta, tolerations = pod.metadata, pod.spec.tolerations or ()
+    return NodePod(
+        namespace=meta.namespace,
+        name=meta.name,
+        uid=meta.uid,
+        created_at=meta.creation_timestamp or "",
+        controller=next((owner.kind for owner in meta.owner_references or () if owner.controller), ""),
+        is_mirror=_MIRROR in (meta.annotations or {}),
+        is_finished=pod.status.phase in ("Succeeded", "Failed"),
+        is_terminating=bool(meta.deletion_timestamp),
+        finalizers=tuple(meta.finalizers or ()),
+        is_beehive=any(own.items() <= (meta.labels or {}).items() for own in _OWN_LABELS),
+        has_empty_dir=any(volume.empty_dir is not None for volume in pod.spec.volumes or ()),
+        tolerates_cordon=any(
+            one.key in ("", _CORDON_TAINT) and one.effect in ("", "NoSchedule") for one in tolerations
+        ),
+    )
