@@ -299,6 +299,26 @@ groups:
       description: "Run beehive etcd status. Upgrades of critical nodes wait automatically."
       runbook: docs/operations.md#beehiveetcdnomembertospare
       runbook_url: docs/operations.md#beehiveetcdnomembertospare
+  - alert: BeehiveEtcdMemberDoubtful
+    expr: max(beehive_etcd_voters_doubtful) > 0
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: "An etcd voter is behind, has other data or cannot reconnect."
+      action: "Run beehive etcd status, which names the member and the cause."
+      description: "Run beehive etcd status, which names the member and the cause."
+      runbook: docs/operations.md#beehiveetcdmemberdoubtful
+      runbook_url: docs/operations.md#beehiveetcdmemberdoubtful
+  - alert: BeehiveEtcdCertificateExpiring
+    expr: min(beehive_etcd_certificate_expiry_timestamp_seconds) - time() < 30 * 86400
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: "A certificate of etcd expires within 30 days."
+      action: "Run beehive etcd status, which names the certificate, and renew it."
+      description: "Run beehive etcd status, which names the certificate, and renew it."
+      runbook: docs/operations.md#beehiveetcdcertificateexpiring
+      runbook_url: docs/operations.md#beehiveetcdcertificateexpiring
   - alert: BeehiveEtcdBlind
     expr: time() - beehive_etcd_last_success_timestamp_seconds > 120
     labels: {severity: warning}

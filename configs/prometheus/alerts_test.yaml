@@ -196,6 +196,19 @@ tests:
     - {labels: '{alertname="BeehiveEtcdWithoutQuorum"}', value: 1}
     - {labels: '{alertname="BeehiveEtcdBlind"}', value: 1}
 - interval: 1m
+  name: etcd members that respond
+  input_series:
+  - {series: 'up{job="beehive",instance="a"}', values: '1x60'}
+  - {series: 'beehive_etcd_voters_doubtful{instance="a"}', values: '1x5 0x5 1x40'}
+  - {series: 'beehive_etcd_certificate_expiry_timestamp_seconds{instance="a"}', values: '2593200x50'}
+  promql_expr_test:
+  - {expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 20m, exp_samples: [{labels: '{}', value: 0}]}
+  - expr: 'sum by (alertname) (ALERTS{alertstate="firing"})'
+    eval_time: 30m
+    exp_samples:
+    - {labels: '{alertname="BeehiveEtcdMemberDoubtful"}', value: 1}
+    - {labels: '{alertname="BeehiveEtcdCertificateExpiring"}', value: 1}
+- interval: 1m
   name: separate hubs
   input_series:
   - {series: 'up{job="beehive",instance="a"}', values: '1x200'}

@@ -11,6 +11,7 @@ from beehive.messages.etcd import QuorumEvaluated
 from modules.console.kube_client import reached
 from modules.console.output import table, wrapped
 from modules.etcdmanager.config import Config, effective
+from modules.etcdmanager.errors import RefusedError
 from modules.etcdmanager.reader import NOBODY_PROBES
 from modules.etcdmanager.report import MemberLine, Report
 from modules.etcdmanager.verdict import decode, lifetime, no_verdict, verdict
@@ -103,6 +104,8 @@ async def probe(config: Config, now: float) -> Report:
 
     try:
         return await direct.probe_once(direct.with_local_defaults(config), now)
+    except RefusedError as error:
+        raise UnavailableError(f"{error.reason}. Give --cert and --key of an etcd user with the role root.") from None
     except UnavailableError as error:
         raise UnavailableError(
             f"No etcd member responds: {error.reason}. Run the command on another server, or list more members with "
@@ -141,16 +144,19 @@ def healthy(report: Report, now: float) -> bool:
 def lines(report: Report, now: float, screen: int | None = None) -> list[str]:
     """Format the report as text. `screen` is the terminal's width, or None without a terminal."""
     rows = [HEADER, *(_row(one, now) for one in report.members)]
-    members = table([[_plain(text) for text in row] for row in rows], screen=screen, gap=2)
+    members = table([[_plain(text) for text in row] for row in rows], screen=screen, gap=2) if report.members else []
     notes = [f"Alarm: {one}" for one in report.alarms]
     notes += [f"Error: {one}" for one in report.problems]
+    notes += [f"Warning: {one}" for one in report.warnings]
     if report.observing:
         notes.append(f"Beehive only observes: {report.observing}.")
+    go_down, add = report.may_go_down, "Yes." if report.may_add == "yes" else f"No: {report.may_add}."
+    if report.unknown:
+        add = go_down
     if why := stale(report, now):
         notes.append(why)
-    answer = "Unknown, because the report is stale." if why else report.may_go_down
-    notes.append(f"May a node go down now?  {answer}")
-    notes.append(f"May a member be added?   {'Yes.' if report.may_add == 'yes' else f'No: {report.may_add}.'}")
+        go_down = add = "Unknown, because the report is stale."
+    notes += [f"May a node go down now?  {go_down}", f"May a member be added?   {add}"]
     summary = wrapped([_plain(_summary(report, now))], screen, 10)
     return [*summary, *members, *wrapped([_plain(one) for one in notes], screen)]
 
@@ -161,14 +167,14 @@ def _plain(text: str) -> str:
 
 
 def _summary(report: Report, now: float) -> str:
+    as_of = f"as of {format_age(age(report, now))} ago (observer {report.observer})"
+    if not report.members:
+        return f"CLUSTER   unknown   {as_of}"
     members = f"{report.voters} voter{'s' * (report.voters != 1)}"
     if report.learners:
         members += f", {report.learners} learner{'s' * (report.learners != 1)}"
     leads = f"leader {report.leader}" if report.leader else "no leader"
-    return (
-        f"CLUSTER   {members}   quorum {report.needed} of {report.voters}   {leads}   term {report.term}   "
-        f"as of {format_age(age(report, now))} ago (observer {report.observer})"
-    )
+    return f"CLUSTER   {members}   quorum {report.needed} of {report.voters}   {leads}   term {report.term}   {as_of}"
 
 
 def _row(one: MemberLine, now: float) -> tuple[str, ...]:

@@ -108,6 +108,7 @@ def _removal(member: Member, node: str, observed: ClusterSnapshot, known: Facts)
     if member.id != known.leader:
         return Remove(member.id, member.name, node), ""
     able = [one for one in known.voters if one.id != member.id and state_of(one, observed) == ANSWERED]
+    able = [one for one in able if one.id not in known.doubtful]
     if not able:
         return None, "it is the leader, and no other voter that could take over responds"
     best = max(able, key=lambda one: (observed.probes[one.id].applied, one.id))

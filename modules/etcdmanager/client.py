@@ -12,12 +12,14 @@ import anyio
 from aetcd import rpc
 from anyio.abc import TaskGroup
 from msgspec import Struct
+from msgspec.structs import replace
 
 from beehive.errors import RejectedError, UnavailableError
 from modules.etcdmanager import debugvars
 from modules.etcdmanager.channels import Channels, EtcdError
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.errors import RETRY, is_from_learner, is_port_closed
+from modules.etcdmanager.errors import REFUSED, RETRY, RefusedError, is_from_learner, is_port_closed
+from modules.etcdmanager.inspection import Inspector
 from modules.etcdmanager.progress import PREFIX
 from modules.etcdmanager.snapshot import BUSY, SILENT, STARTING, ClusterSnapshot, Member, Probe, facts, probe_problem
 from modules.etcdmanager.tls_diagnosis import OPEN_AND_SILENT, explain
@@ -34,6 +36,8 @@ class Listing(Struct, frozen=True):
     k3s_revision: int = 0
     """The revision at which the K3s record last changed, or 0 if there is no record."""
     own: Mapping[str, bytes] = {}
+    responder: int = 0
+    """The ID of the member that returned a confirmed list."""
 
 
 class ProbeResult(Struct, frozen=True):
@@ -41,6 +45,33 @@ class ProbeResult(Struct, frozen=True):
 
     observed: ClusterSnapshot
     listing: Listing
+
+
+class _Responses(Struct):
+    """The responses of all endpoints to the request for a confirmed member list."""
+
+    listings: dict[str, Listing] = {}
+    problems: dict[str, str] = {}
+    refusal: str = ""
+
+    def rivals(self, listing: Listing) -> list[str]:
+        """Return the URLs that belong to another cluster. After a restore, it may have the same cluster ID."""
+        others = sorted(self.listings.items())
+        return [url for url, one in others if not (_includes(listing, one) and _includes(one, listing))]
+
+    def error(self) -> UnavailableError:
+        """Return the error for a probe in which no endpoint returned any list."""
+        if self.refusal:
+            return RefusedError(self.refusal)
+        errors = "; ".join(f"{url}: {why}" for url, why in sorted(self.problems.items()))
+        return UnavailableError(errors or "no endpoint is configured")
+
+
+def _includes(listing: Listing, other: Listing) -> bool:
+    """Return whether this list has the member that returned the other list."""
+    responder = {(one.id, one.client_urls) for one in other.members if one.id == other.responder}
+    listed = {(one.id, one.client_urls) for one in listing.members}
+    return listing.cluster_id == other.cluster_id and responder <= listed
 
 
 class EtcdClient:
@@ -51,6 +82,7 @@ class EtcdClient:
         self._seconds = float(config.probe_timeout)
         self._known: tuple[str, ...] = ()
         self.channels = Channels(config)
+        self._inspector = Inspector(config, self.channels)
 
     async def close(self) -> None:
         """Close all channels."""
@@ -61,44 +93,52 @@ class EtcdClient:
     ) -> ProbeResult:
         """Probe the cluster. Raise UnavailableError with each endpoint's error if none returns a member list."""
         await self.channels.refresh()
-        problems: dict[str, str] = {}
         urls = tuple(dict.fromkeys((*self._config.endpoints, *self._known)))
-        members: list[Member] = []
-        probes: dict[int, Probe] = {}
+        responses = _Responses()
         async with anyio.create_task_group() as requests:  # Slower endpoints finish too, so that their errors show.
-            listing = await _first(requests, urls, lambda url: self._listing(url, problems))
-            if listing := listing or await self._unconfirmed(urls):
-                # A confirmed list contains no removed member, so every member in it is safe to probe.
-                members = [
-                    one for one in listing.members if one.client_urls and (listing.fenced or one.id not in leaving)
-                ]
-                results = await anyio.gather(*map(self.probe, members))
-                probes = {member.id: result for member, result in zip(members, results, strict=True)}
+            listing = await _first(requests, urls, lambda url: self._listing(url, responses))
+            listing = listing or await self._unconfirmed(urls)
+            probes = await self._probe_all(listing, leaving) if listing else {}
+        problems = responses.problems
         if listing is None:
-            raise UnavailableError(
-                "; ".join(f"{url}: {why}" for url, why in problems.items()) or "no endpoint is configured"
-            )
+            raise responses.error()
+        why_unconfirmed = "" if listing.fenced else responses.refusal
+        if rivals := responses.rivals(listing):
+            url, listing = max(sorted(responses.listings.items()), key=lambda item: len(item[1].members))
+            rivals, listing = responses.rivals(listing), replace(listing, fenced=False)
+            why_unconfirmed = f"{url} is not in the same cluster as {' and '.join(rivals)}"
+            probes = await self._probe_all(listing, leaving)
+        members = [one for one in listing.members if one.id in probes]
         if not listing.fenced:
             # Without a quorum no endpoint can confirm a list, so do not report those that respond.
-            responding = {url for one in members if not probes[one.id].problem for url in one.client_urls}
+            responding = _urls(one for one in members if not probes[one.id].problem)
             problems = {url: why for url, why in problems.items() if url not in responding}
-        self._known = tuple(url for one in members if not one.is_learner for url in one.client_urls)
+        self._known = (*_urls(one for one in members if not one.is_learner), *rivals)
         await self.channels.keep_only(frozenset((*self._config.endpoints, *self._known, *_urls(members))))
         observed = ClusterSnapshot(
-            listing.members, probes, nodes, None, removals, listing.cluster_id, problems, listing.fenced
+            listing.members,
+            probes,
+            nodes,
+            removals=removals,
+            cluster_id=listing.cluster_id,
+            endpoint_problems=problems,
+            fenced=listing.fenced,
+            why_unconfirmed=why_unconfirmed,
         )
-        return ProbeResult(await self._with_progress(observed), listing)
+        return ProbeResult(await self._inspector.inspect(await self._with_progress(observed)), listing)
 
     # ---- the member list ---------------------------------------------------------------------------------------
 
-    async def _listing(self, url: str, problems: dict[str, str]) -> Listing | None:
-        """Return a confirmed member list from this endpoint, or record the error and return None."""
+    async def _listing(self, url: str, responses: _Responses) -> Listing | None:
+        """Return a confirmed member list from this endpoint, or None. Record the list or the error."""
         try:
-            return await self._confirmed(url)
+            responses.listings[url] = await self._confirmed(url)
         except EtcdError as error:
+            if error.kind == REFUSED:
+                responses.refusal = f"etcd refuses Beehive's requests: {error.message}"
             if url in self._config.endpoints:
-                problems[url] = await self._describe_problem(url, error)
-            return None
+                responses.problems[url] = await self._describe_problem(url, error)
+        return responses.listings.get(url)
 
     async def _confirmed(self, url: str, again: bool = True) -> Listing:
         key = self._config.progress_key.encode()
@@ -127,6 +167,7 @@ class EtcdClient:
             first.value if first else None,
             first.mod_revision if first else 0,
             {one.key.decode("utf-8", "replace"): one.value for one in own.kvs},
+            response.header.member_id,
         )
 
     async def _unconfirmed(self, urls: Sequence[str]) -> Listing | None:
@@ -156,6 +197,12 @@ class EtcdClient:
         return int(response.header.member_id)
 
     # ---- probes ------------------------------------------------------------------------------------------------
+
+    async def _probe_all(self, listing: Listing, leaving: frozenset[int]) -> dict[int, Probe]:
+        # A confirmed list contains no removed member, so every member in it is safe to probe.
+        members = [one for one in listing.members if one.client_urls and (listing.fenced or one.id not in leaving)]
+        results = await anyio.gather(*map(self.probe, members))
+        return {member.id: result for member, result in zip(members, results, strict=True)}
 
     async def probe(self, member: Member) -> Probe:
         """Request the member's status at all its client URLs concurrently. Errors are returned in the Probe."""
@@ -187,9 +234,8 @@ class EtcdClient:
         if isinstance(result, Probe):
             return result
         state, why = diagnosis or (SILENT, "")
-        return Probe(
-            f"failed to check etcd member status: {url} {why or await self._describe_problem(url, result)}", state
-        )
+        why = why or await self._describe_problem(url, result)
+        return Probe(f"failed to check etcd member status: {url} {why}", state, timed_out=result.timed_out)
 
     async def _status(self, url: str) -> Probe:
         response = await self._call(url, rpc.MaintenanceStub, "Status", rpc.StatusRequest())
@@ -205,6 +251,7 @@ class EtcdClient:
             db_size=response.dbSize,
             db_in_use=response.dbSizeInUse,
             version=response.version,
+            url=url,
         )
 
     async def _diagnose_unresponsive(self, url: str) -> tuple[str, str]:
@@ -237,16 +284,7 @@ class EtcdClient:
         problems = observed.endpoint_problems
         if why and self._config.http_url:  # without httpUrl, /debug/vars is optional
             problems = {**problems, "etcdmanager.httpUrl": why}
-        return ClusterSnapshot(
-            observed.members,
-            observed.probes,
-            observed.nodes,
-            progress,
-            observed.removals,
-            observed.cluster_id,
-            problems,
-            observed.fenced,
-        )
+        return replace(observed, progress=progress, endpoint_problems=problems)
 
     async def _call(self, url: str, stub: Callable[[Any], Any], method: str, request: Any) -> Any:
         return await self.channels.call(url, stub, method, request, self._seconds)
@@ -272,7 +310,9 @@ async def _first(
 
 
 def _members(response: Any) -> tuple[Member, ...]:
-    return tuple(Member(one.ID, one.name, tuple(one.clientURLs), one.isLearner) for one in response.members)
+    return tuple(
+        Member(one.ID, one.name, tuple(one.clientURLs), one.isLearner, tuple(one.peerURLs)) for one in response.members
+    )
 
 
 def _urls(members: Iterable[Member]) -> list[str]:

@@ -1,9 +1,11 @@
-"""Read the followers' replication progress from the leader's `/debug/vars`.
+"""Read what etcd shows only over HTTP: the followers' progress, a member's flags, and its connections to its peers.
 
-This is the only way to get a learner's progress from etcd without attempting to promote it.
+The leader's `/debug/vars` is the only way to get a learner's progress without attempting to promote it.
 """
 
 import asyncio
+import contextlib
+import re
 from urllib.parse import urlsplit
 
 import anyio
@@ -16,6 +18,8 @@ from modules.etcdmanager.snapshot import Member, Progress
 from modules.etcdmanager.tls_diagnosis import address, context
 
 _MAX_BYTES = 4 * 1024 * 1024
+_ACTIVE_PEER = re.compile(rb'^etcd_network_active_peers\{Local="\w+",Remote="([0-9a-f]+)"} ([0-9])', re.MULTILINE)
+_FORCE = re.compile(r"--?force-new-cluster(=(1|t|true))?", re.IGNORECASE)
 
 
 class _Follower(Struct, frozen=True):
@@ -29,6 +33,7 @@ class _Status(Struct, frozen=True):
 
 class _Vars(Struct, frozen=True):
     raft: _Status | None = msgspec.field(default=None, name="raft.status")
+    cmdline: tuple[str, ...] = ()
 
 
 _vars = msgspec.json.Decoder(_Vars)
@@ -61,7 +66,7 @@ async def progress(leader: Member, config: Config) -> tuple[Progress | None, str
     for url in urls(leader, config):
         try:
             with anyio.fail_after(float(config.probe_timeout)):
-                found = read(await _get(url, config))
+                found = read(await _get(url, "/debug/vars", config))
         except RejectedError as refused:
             why = refused.reason
         except TimeoutError:
@@ -75,12 +80,22 @@ async def progress(leader: Member, config: Config) -> tuple[Progress | None, str
     return None, why
 
 
-async def _get(url: str, config: Config) -> bytes:
+async def peers_and_flag(url: str, config: Config, seconds: float) -> tuple[frozenset[int] | None, bool]:
+    """Return the members to which this one is connected, if it shows them, and whether it has --force-new-cluster."""
+    connected, forces = None, False
+    with contextlib.suppress(OSError, ValueError, msgspec.MsgspecError), anyio.move_on_after(seconds):
+        if peers := _ACTIVE_PEER.findall(await _get(url, "/metrics", config)):
+            connected = frozenset(int(member, 16) for member, active in peers if active != b"0")
+            forces = any(map(_FORCE.fullmatch, _vars.decode(await _get(url, "/debug/vars", config)).cmdline))
+    return connected, forces
+
+
+async def _get(url: str, path: str, config: Config) -> bytes:
     parts = address(url)
     own = context(config) if parts.scheme == "https" else None
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port, ssl=own)
     try:
-        writer.write(f"GET /debug/vars HTTP/1.0\r\nHost: {parts.netloc}\r\n\r\n".encode())
+        writer.write(f"GET {path} HTTP/1.0\r\nHost: {parts.netloc}\r\n\r\n".encode())
         response = await _all(reader)
     finally:
         writer.close()

@@ -1,5 +1,6 @@
 """Classify etcd errors by text first and gRPC code second, because UNKNOWN and UNAVAILABLE each have several causes."""
 
+from beehive.errors import UnavailableError
 from beehive.text import shortened
 
 NEXT, UNKNOWN, REFUSED, GONE, WAIT, RETRY = "next", "unknown", "refused", "gone", "wait", "again"
@@ -26,6 +27,7 @@ _TEXTS = (
     ("not leader", NEXT),
     ("database space exceeded", REFUSED),
     ("corrupt cluster", REFUSED),
+    ("user name is empty", REFUSED),
     ("failed to connect to all addresses", NEXT),
     ("Connection refused", NEXT),
     ("CERTIFICATE_VERIFY_FAILED", NEXT),
@@ -42,6 +44,10 @@ _CODES = {
     "NOT_FOUND": REFUSED,
     "UNIMPLEMENTED": NEXT,
 }
+
+
+class RefusedError(UnavailableError):
+    """etcd responds but refuses to list its members, as it does once authentication is enabled."""
 
 
 def meaning(code: str, details: str) -> str:

@@ -92,7 +92,7 @@ def why_not_promoted(member: Member, observed: ClusterSnapshot, known: Facts, li
     behind = lag(member, observed, known)
     if behind is None or behind > limits.lag:
         return f"catching up, {behind:,} entries behind"
-    if known.responding_voters + 1 < majority(len(known.voters) + 1):
+    if known.responding_voters - len(known.doubtful & known.alive) + 1 < majority(len(known.voters) + 1):
         return "promoting it would leave no live majority"
     return ""
 

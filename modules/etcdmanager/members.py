@@ -9,8 +9,10 @@ from a dead one. Every member reports all alarms of the cluster, so an alarm is 
 from collections.abc import Mapping
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from modules.etcdmanager.actions import Action, RemovalPlan, choose_action
+from modules.etcdmanager.findings import Finding, findings
 from modules.etcdmanager.learners import LearnerClock, LearnerLimits, clocks
 from modules.etcdmanager.quorum import Quorum, nodes_of, quorum
 from modules.etcdmanager.snapshot import (
@@ -72,6 +74,7 @@ class Evaluation(Struct, frozen=True):
     removals: RemovalPlan
     rebuilt: bool = False
     """True if the term decreased, which means that a new cluster is running under the old names."""
+    findings: Mapping[int, Finding] = {}
 
 
 VOTER = MemberState("True", "MemberNotLearner", "Node is a voting member of the etcd cluster")
@@ -86,6 +89,8 @@ OBSERVER_STALE = MemberState("Unknown", "ObserverStale", "the etcd cluster has n
 def evaluate(observed: ClusterSnapshot, memory: Memory, now: float, limits: LearnerLimits) -> Evaluation:
     """Evaluate a snapshot. `now` is wall-clock time."""
     known = facts(observed)
+    found = findings(observed, known, now)
+    known = replace(known, doubtful=frozenset(found))
     rebuilt = 0 < known.term < memory.term and bool(known.leader)
     before = Memory() if rebuilt else memory
     times = clocks(observed, before.clocks, now)
@@ -99,8 +104,8 @@ def evaluate(observed: ClusterSnapshot, memory: Memory, now: float, limits: Lear
         states=_member_states(observed, known, before),
         term=known.term if known.leader else before.term,
     )
-    quorum_state = quorum(observed, known, frozenset(before.silent))
-    return Evaluation(after.states, chosen, after, quorum_state, known, plan, rebuilt)
+    quorum_state = quorum(observed, known, found, frozenset(before.silent))
+    return Evaluation(after.states, chosen, after, quorum_state, known, plan, rebuilt, found)
 
 
 def _silence(member: Member, before: Memory) -> Unresponsive:

@@ -1,14 +1,18 @@
 """The Prometheus gauges that are computed from an evaluation."""
 
 from beehive.module_metrics import GAUGE, Metric
+from modules.etcdmanager.findings import certificates
 from modules.etcdmanager.learners import lag
 from modules.etcdmanager.members import Evaluation, mismatches
 from modules.etcdmanager.quorum import orphans
 from modules.etcdmanager.snapshot import ClusterSnapshot, alarms
 
+_EXPIRY = "etcd_certificate_expiry_timestamp_seconds"
 _HELP = {
     "etcd_voters": "Voters in the member list",
     "etcd_voters_living": "Voters that responded in the last probe cycle",
+    "etcd_voters_doubtful": "Voters that do not count for the quorum gate because of their lag, data or connections",
+    _EXPIRY: "Unix time at which the first certificate of a voter, of their CA or of this observer expires",
     "etcd_voters_needed": "Voters that a quorum needs",
     "etcd_learners": "Learners in the member list",
     "etcd_members_unhealthy": "Voters and learners that did not respond in the last probe cycle",
@@ -32,7 +36,10 @@ def gauge_values(observed: ClusterSnapshot, evaluation: Evaluation, now: float) 
     """Return the gauge values of one cycle. Times are in seconds."""
     learners = [one for one in observed.members if one.is_learner]
     lags = [found for one in learners if (found := lag(one, observed, evaluation.facts)) is not None]
+    first = min(certificates(observed).values(), default=None)
     return {
+        **({_EXPIRY: first.ends} if first else {}),
+        "etcd_voters_doubtful": len(evaluation.findings),
         "etcd_voters": evaluation.quorum.voters,
         "etcd_voters_living": evaluation.quorum.responding,
         "etcd_voters_needed": evaluation.quorum.needed,
@@ -59,7 +66,7 @@ def without_nodes(values: dict[str, float]) -> dict[str, float]:
 
 def unreachable_values(before: dict[str, float], now: float) -> dict[str, float]:
     """Return the gauge values of a cycle in which no endpoint responded. `before` holds those of the previous one."""
-    kept = ("etcd_voters", "etcd_voters_needed", "etcd_last_success_timestamp_seconds")
+    kept = ("etcd_voters", "etcd_voters_needed", "etcd_last_success_timestamp_seconds", _EXPIRY)
     return {
         "etcd_last_success_timestamp_seconds": now,  # without any success, the age counts from the first attempt
         **{name: before[name] for name in kept if name in before},

@@ -29,12 +29,13 @@ from modules.etcdmanager.conditions import (
 )
 from modules.etcdmanager.config import Config, effective
 from modules.etcdmanager.distributions import OWN_NAME, own_manager
+from modules.etcdmanager.errors import RefusedError
 from modules.etcdmanager.executor import Executor, Result
 from modules.etcdmanager.members import LEADER_MISSING, OBSERVER_STALE, Evaluation, MemberState, mismatches, recall
 from modules.etcdmanager.metrics import METRICS, gauge_values, unreachable_values, without_nodes
 from modules.etcdmanager.node_writer import NodeWriter
 from modules.etcdmanager.reader import ACCEPTS, ASKS, SENDS, stored_report
-from modules.etcdmanager.report import Report, ReportContext, report
+from modules.etcdmanager.report import Report, ReportContext, blind_report, report
 from modules.etcdmanager.verdict import no_verdict, probed_at, verdict
 
 _LIST_TIMEOUT = 2.0
@@ -56,6 +57,8 @@ class _Cycle(msgspec.Struct, frozen=True):
     """The other Nodes to which Beehive has written."""
     observing: str
     """Why no condition is written and no membership is changed. Empty if they are."""
+    unselected: dict[str, str] = {}
+    """The member names in the annotations of the other Nodes."""
 
     def conditions(self) -> dict[str, ObservedCondition]:
         return {name: condition_of(node) for name, node in self.nodes.items()}
@@ -90,6 +93,8 @@ class EtcdManager:
         """The event loop time of the last successful probe, or of the start."""
         self._outage_at = 0.0
         """The wall-clock time of the last cycle that found no quorum."""
+        self._etcd_nodes: tuple[str, ...] = ()
+        """The Nodes of the last verdict, which stay protected while etcd cannot be probed."""
         self._leaderless = 0
         self._observing = ""
         self._logged: frozenset[str] = frozenset()
@@ -152,7 +157,13 @@ class EtcdManager:
         if observing and observing != self._observing:
             _log.info("only observing: %s", observing)
         self._observing = observing
-        return _Cycle(self._environment.now(), True, nodes, former, observing)
+        key = self.config.member_annotation
+        unselected = {
+            one.metadata.name: member
+            for one in listed
+            if (member := (one.metadata.annotations or {}).get(key)) and one.metadata.name not in nodes
+        }
+        return _Cycle(self._environment.now(), True, nodes, former, observing, unselected)
 
     def _why_only_observe(self, nodes: Mapping[str, Node]) -> str:
         if self.config.observe_only:
@@ -193,22 +204,27 @@ class EtcdManager:
         gauges = gauge_values(result.observed, result.evaluation, now)
         self.gauges = gauges if cycle.listed else without_nodes(gauges)
         self._count(result)
-        context = ReportContext(
-            cycle.began,
-            config.local_endpoint or "the holder of the Lease",
-            result.problems,
-            float(config.period),
-            self._executor.limits,
-            config.node_selector if cycle.listed else {},
-            cycle.observing,
-        )
-        made = report(result.observed, result.evaluation, context)
+        made = report(result.observed, result.evaluation, self._context(cycle, result.problems))
         if cycle.listed:
-            endpoint.publish(verdict(made, config.node_selector))
+            found = verdict(made, config.node_selector)
+            self._etcd_nodes = found.nodes or ()
+            endpoint.publish(found)
         lost = () if result.evaluation.facts.has_quorum else (f"etcd has no quorum: {result.evaluation.quorum.reason}",)
         unwritten = (self._writer.problem,) if self._writer.problem else ()
-        self._log_new_problems((*lost, *made.problems, *made.alarms, *unwritten))
+        self._log_new_problems((*lost, *made.problems, *made.alarms, *made.warnings, *unwritten))
         return made
+
+    def _context(self, cycle: _Cycle, problems: tuple[str, ...] = ()) -> ReportContext:
+        return ReportContext(
+            cycle.began,
+            self.config.local_endpoint or "the holder of the Lease",
+            problems,
+            float(self.config.period),
+            self._executor.limits,
+            self.config.node_selector if cycle.listed else {},
+            cycle.observing,
+            cycle.unselected,
+        )
 
     def _failed(self, endpoint: Endpoint, why: str) -> None:
         self.counters["passes_failed"] += 1
@@ -220,15 +236,18 @@ class EtcdManager:
         self._log_new_problems((f"probe cycle failed: {why}",))
 
     async def _on_unreachable(self, endpoint: Endpoint, cycle: _Cycle, error: UnavailableError) -> None:
-        """Handle a cycle in which no endpoint responded.
+        """Handle a cycle in which no endpoint listed the members.
 
         The problem may be local, so the conditions are marked stale only after three periods.
         """
         self._failed(endpoint, str(error))
         self._outage_at = self._environment.now()
         self.gauges = unreachable_values(self.gauges, self._outage_at)
-        nodes = tuple(sorted(cycle.nodes)) if cycle.listed else None
-        endpoint.publish(no_verdict("no etcd endpoint responds", self.config.node_selector, nodes))
+        nodes = tuple(sorted({*cycle.nodes, *cycle.unselected, *self._etcd_nodes}))
+        why = error.reason if isinstance(error, RefusedError) else f"no etcd endpoint responds: {error.reason}"
+        endpoint.publish(no_verdict(why, self.config.node_selector, nodes if cycle.listed else None))
+        if cycle.listed and self._is_leader() and (not self.config.local_endpoint or await self._stands_in(endpoint)):
+            await self._writer.report(endpoint, blind_report(why, nodes, self._context(cycle)))
         overdue = anyio.current_time() - self._last_success >= PERIODS_UNTIL_STALE * float(self.config.period)
         may_write = self._is_leader() and not cycle.observing
         if overdue and may_write and (not self.config.local_endpoint or self._is_old(cycle)):
@@ -239,7 +258,7 @@ class EtcdManager:
     async def _write(
         self, endpoint: Endpoint, cycle: _Cycle, evaluation: Evaluation, cluster_report: Report, acts: bool
     ) -> None:
-        if acts or await self._stands_in(endpoint):
+        if acts or await self._stands_in(endpoint, has_members=True):
             await self._writer.report(endpoint, cluster_report)
         await self._writer.mismatches(endpoint, cycle.nodes, mismatches(evaluation) if acts else {})
         if self.config.observe_only:
@@ -256,7 +275,7 @@ class EtcdManager:
         for node in cycle.former if acts else ():
             await self._writer.clean(endpoint, node)
 
-    async def _stands_in(self, endpoint: Endpoint) -> bool:
+    async def _stands_in(self, endpoint: Endpoint, *, has_members: bool = False) -> bool:
         """Return whether this process must write the report, because the one on the etcd leader's server does not."""
         try:
             stored = await stored_report(endpoint, self.config.report)
@@ -264,7 +283,7 @@ class EtcdManager:
             return False
         except RejectedError:
             return True
-        if stored is None or stored == self._writer.reported:
+        if stored is None or stored == self._writer.reported or (has_members and not stored.members):
             return True
         return self._environment.now() - probed_at(stored) > _PERIODS_UNTIL_OVERDUE * stored.period + 1
 

@@ -46,6 +46,8 @@ class NodeWriter:
         """The last report that this process wrote."""
         self.written: dict[str, NodeCondition] = {}
         """The last condition that this process wrote, by Node name."""
+        self._written_to: dict[str, str] = {}
+        """The resource version that each Node had before that write. A cache that still shows it is behind."""
         self.problem = ""
         """Why the report could not be written."""
         self._mismatches: Mapping[str, str] = {}
@@ -59,7 +61,8 @@ class NodeWriter:
         now, heartbeat = self._environment.now(), float(self._config.heartbeat)
         for node in nodes:
             name, current = node.metadata.name, condition_of(node)
-            new = due(states[name], self.written.get(name) or current.condition, now, heartbeat)
+            is_behind = name in self.written and self._written_to[name] == node.metadata.resource_version
+            new = due(states[name], self.written[name] if is_behind else current.condition, now, heartbeat)
             if new is None:
                 continue
             # Without the annotation, the condition would later be taken for another manager's and never be removed.
@@ -67,7 +70,7 @@ class NodeWriter:
                 continue
             response = await endpoint.ask(PatchNodeCondition(name=name, condition=new))
             if isinstance(response, Patched):
-                self.written[name] = new
+                self.written[name], self._written_to[name] = new, node.metadata.resource_version
                 self._counters["conditions_written"] += 1
                 continue
             _log.warning("condition not written", extra={"node": name, "reason": _why(response)})

@@ -8,6 +8,7 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
+from modules.etcdmanager.findings import Finding
 from modules.etcdmanager.snapshot import (
     ClusterSnapshot,
     Facts,
@@ -39,43 +40,81 @@ class Quorum(Struct, frozen=True):
     """A description of the state for users."""
     why_not_add: str
     """Why a member cannot be added now. Empty if one can."""
+    unknown: str = ""
+    """Why it cannot be established whether etcd survives a restart. All Nodes are critical then."""
 
 
-def quorum(observed: ClusterSnapshot, known: Facts, silent_before: frozenset[int]) -> Quorum:
+def quorum(
+    observed: ClusterSnapshot, known: Facts, found: Mapping[int, Finding], silent_before: frozenset[int]
+) -> Quorum:
     """Evaluate the quorum. `silent_before` holds the members that did not respond in the previous cycle.
 
-    A member may go down only if the other voters that are certainly healthy form a majority. A Node that matches no
-    member may be the one that runs a voter which no Node claims.
+    A member may go down only if the other voters that are certainly healthy form a majority, and nothing stands in the
+    way of writes or of its return.
     """
-    healthy = {one.id for one in known.voters if _is_certainly_healthy(one, observed)}
-    critical = [one for one in observed.members if not known.has_quorum or len(healthy - {one.id}) < known.needed]
-    critical_names, names = {one.name for one in critical}, {one.name for one in observed.members if one.name}
-    unmatched_are_critical = not known.has_quorum or any(one in critical for one in orphans(observed))
-    nodes = [
-        node
-        for node, name in sorted(observed.nodes.items())
-        if (name in critical_names if name in names else unmatched_are_critical)
+    healthy = {one.id for one in known.voters if one.id not in found and _is_certainly_healthy(one, observed)}
+    obstacle, unknown = _obstacle(observed, known, found)
+    holds_all = bool(obstacle or unknown) or not known.has_quorum
+    # After a restart, a member serves no client until it has caught up.
+    behind = {one for one, inspection in observed.inspections.items() if inspection.behind}
+    critical = [
+        one for one in observed.members if holds_all or one.id in behind or len(healthy - {one.id}) < known.needed
     ]
+    state = "; ".join(
+        filter(None, (_describe(known, healthy, spare=len(healthy) > known.needed), _listed(known, found)))
+    )
     return Quorum(
         len(known.voters),
         known.responding_voters,
         known.needed,
         not critical,
-        tuple(nodes),
+        _critical_nodes(observed, critical),
         frozenset(one.id for one in critical),
-        _describe(known, healthy, spare=not critical),
-        why_not_add(observed, known, silent_before),
+        obstacle or unknown or state,
+        unknown or why_not_add(observed, known, silent_before) or _listed(known, found),
+        unknown,
     )
 
 
+def _obstacle(observed: ClusterSnapshot, known: Facts, found: Mapping[int, Finding]) -> tuple[str, str]:
+    """Return why no member may go down, however many respond, or else why that is not known."""
+    serious = {one: finding for one, finding in found.items() if finding.prevents_restarts}
+    if raised := alarms(observed):
+        return f"etcd takes no writes while the alarm {raised[0].kind} is raised", ""
+    if not all(finding.is_uncertain for finding in serious.values()):
+        return f"a member that restarts might not rejoin; {_listed(known, serious)}", ""
+    if known.has_quorum and not observed.fenced:
+        return "", observed.why_unconfirmed or "no majority has confirmed the member list"
+    return "", observed.why_unconfirmed or _listed(known, serious)
+
+
+def _listed(known: Facts, found: Mapping[int, Finding]) -> str:
+    return "; ".join(sorted(f"{label(one)}: {found[one.id].text}" for one in known.voters if one.id in found))
+
+
+def _critical_nodes(observed: ClusterSnapshot, critical: list[Member]) -> tuple[str, ...]:
+    """Return the Nodes that may run a critical member.
+
+    A Node that names no listed member may run any, and one of several that name the same member may run an orphan.
+    """
+    claims, names = nodes_of(observed), {one.name for one in observed.members if one.name}
+    needed = {one.name for one in critical}
+    if any(one in critical for one in orphans(observed)):
+        needed |= {name for name, nodes in claims.items() if len(nodes) > 1}
+    spared = names - needed
+    return tuple(node for node, name in sorted(observed.nodes.items()) if critical and name not in spared)
+
+
 def _is_certainly_healthy(member: Member, observed: ClusterSnapshot) -> bool:
-    """Return whether the member responds as a voter, follows a leader, has no errors and cannot be mistaken."""
+    """Return whether the member responds as a voter, has no errors, is meant to stay and cannot be mistaken."""
     if not member.name or probe_problem(member, observed):
         return False
     probe = observed.probes[member.id]
     namesakes = sum(one.name == member.name for one in observed.members)
-    ambiguous = namesakes > 1 or len(nodes_of(observed).get(member.name, ())) > 1
-    return bool(probe.leader) and not (probe.is_learner or ambiguous or own_errors(member.id, probe.errors))
+    nodes = nodes_of(observed).get(member.name, ())
+    if namesakes > 1 or len(nodes) > 1 or observed.removals.intersection(nodes):
+        return False
+    return bool(probe.leader) and not (probe.is_learner or own_errors(member.id, probe.errors))
 
 
 def _describe(known: Facts, healthy: set[int], *, spare: bool) -> str:
@@ -112,18 +151,21 @@ def why_not_add(observed: ClusterSnapshot, known: Facts, silent_before: frozense
 def why_not_remove(member: Member, observed: ClusterSnapshot, known: Facts) -> str:
     """Return why the member cannot be removed now, or an empty string if it can.
 
-    A remaining voter without a Node counts as unhealthy even if it responds, because nothing manages it.
+    A remaining voter without a Node counts as unhealthy even if it responds, because nothing manages it. So does one
+    with a finding.
     """
     if not known.has_quorum:
         two = len(known.voters) == 2 and known.responding_voters == 1
         return f"one of two voters is dead: {_TWO_VOTERS}" if two else "the cluster has no live majority"
+    if observed.why_unconfirmed:
+        return observed.why_unconfirmed
     if member.is_learner:
         return ""
     rest = [one for one in known.voters if one.id != member.id]
     if not rest:
         return "it is the only voter"
     named = nodes_of(observed)
-    healthy = sum(one.id in known.alive and one.name in named for one in rest)
+    healthy = sum(one.id in known.alive and one.id not in known.doubtful and one.name in named for one in rest)
     if healthy < majority(len(rest)):
         return f"{healthy} of the {len(rest)} remaining voters would be healthy, and {majority(len(rest))} are needed"
     return ""

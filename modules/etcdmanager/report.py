@@ -3,6 +3,7 @@
 from msgspec import Struct, field
 
 from beehive.environment import rfc3339
+from modules.etcdmanager.findings import expiry_warnings
 from modules.etcdmanager.learners import LearnerLimits, lag, why_not_evicted, why_not_promoted
 from modules.etcdmanager.members import Evaluation
 from modules.etcdmanager.quorum import nodes_of, orphans, why_not_remove
@@ -34,6 +35,8 @@ class MemberLine(Struct, frozen=True, rename="camel"):
     may_be_removed: str = ""
     """`yes`, or the reason why the member cannot be removed."""
     may_go_down: str = ""
+    is_doubtful: bool = False
+    """Whether it does not count towards the quorum for the reason in `why`, whatever its condition says."""
 
 
 class Report(Struct, frozen=True, rename="camel"):
@@ -43,7 +46,7 @@ class Report(Struct, frozen=True, rename="camel"):
     """When the probe began, in RFC 3339 format."""
     observer: str
     healthy: bool
-    """True if all members are healthy, there is a quorum, and there are no alarms or orphan members."""
+    """True if all members are healthy, there is a quorum, and there are no findings, alarms or orphan members."""
     voters: int
     learners: int
     responding: int = field(name="living")
@@ -68,6 +71,10 @@ class Report(Struct, frozen=True, rename="camel"):
     node_selector: dict[str, str] = {}
     observing: str = ""
     """Why Beehive writes no conditions and changes no membership. Empty if it does."""
+    unknown: str = ""
+    """Why it is not known whether a node may go down. All Nodes are then listed as critical, for older readers."""
+    warnings: tuple[str, ...] = ()
+    """The certificates that expire within 30 days."""
 
 
 class ReportContext(Struct, frozen=True):
@@ -80,6 +87,32 @@ class ReportContext(Struct, frozen=True):
     limits: LearnerLimits = LearnerLimits()
     node_selector: dict[str, str] = {}
     observing: str = ""
+    unselected: dict[str, str] = {}
+    """The member names of the Nodes that have the annotation but have lost the labels, by Node name."""
+
+
+def blind_report(why: str, nodes: tuple[str, ...], context: ReportContext) -> Report:
+    """Build the report for a cycle in which etcd did not list its members. It replaces what an older report claims."""
+    return Report(
+        rfc3339(context.now),
+        context.observer,
+        healthy=False,
+        voters=0,
+        learners=0,
+        responding=0,
+        needed=0,
+        leader="",
+        term=0,
+        members=(),
+        may_go_down=f"Unknown: {why}.",
+        may_add=why,
+        heartbeat=context.period,
+        period=context.period,
+        nodes=nodes,
+        critical_nodes=nodes,
+        node_selector=context.node_selector,
+        unknown=why,
+    )
 
 
 def report(observed: ClusterSnapshot, evaluation: Evaluation, context: ReportContext) -> Report:
@@ -98,6 +131,7 @@ def report(observed: ClusterSnapshot, evaluation: Evaluation, context: ReportCon
         labels = ", ".join(f"{key}={value}" for key, value in context.node_selector.items())
         problems = (*problems, f"no Node has the labels {labels}; set etcdmanager.distribution or nodeSelector")
     leads = next((label(one) for one in observed.members if one.id == evaluation.facts.leader), "")
+    unselected = tuple(node for node, name in context.unselected.items() if name in known)
     return Report(
         rfc3339(context.now),
         context.observer,
@@ -115,17 +149,22 @@ def report(observed: ClusterSnapshot, evaluation: Evaluation, context: ReportCon
         problems,
         heartbeat=context.period,
         period=context.period,
-        nodes=tuple(sorted(observed.nodes)),
-        critical_nodes=evaluation.quorum.critical,
+        nodes=tuple(sorted((*observed.nodes, *unselected))),
+        critical_nodes=evaluation.quorum.critical + (() if evaluation.quorum.spare else unselected),
         node_selector=context.node_selector,
         observing=context.observing,
+        unknown=evaluation.quorum.unknown,
+        warnings=expiry_warnings(observed, context.now),
     )
 
 
 def may_go_down(evaluation: Evaluation) -> str:
     """Return a sentence that says whether a node may go down now."""
+    sound = {one.id for one in evaluation.facts.voters} & evaluation.facts.alive - evaluation.facts.doubtful
+    if not evaluation.quorum.spare and sound and sound.isdisjoint(evaluation.quorum.critical_members):
+        return f"Yes, one that has caught up: {evaluation.quorum.reason}."
     if not evaluation.quorum.spare:
-        return f"No: {evaluation.quorum.reason}."
+        return f"{'Unknown' if evaluation.quorum.unknown else 'No'}: {evaluation.quorum.reason}."
     return f"Yes, one of them: {evaluation.quorum.reason}."
 
 
@@ -134,7 +173,7 @@ def _healthy(evaluation: Evaluation, raised: tuple[str, ...], observed: ClusterS
     return (
         evaluation.facts.has_quorum
         and sound
-        and not raised
+        and not (raised or evaluation.findings or evaluation.quorum.unknown)
         and not orphans(observed)
         and all(
             state_of(one, observed) == ANSWERED or (one.is_learner and not one.client_urls) for one in observed.members
@@ -169,6 +208,7 @@ def _line(member: Member, observed: ClusterSnapshot, evaluation: Evaluation, con
         rfc3339(silent.last_seen) if silent and silent.last_seen else None,
         removable or "yes",
         "no" if member.id in evaluation.quorum.critical_members else "yes",
+        member.id in evaluation.findings,
     )
 
 
@@ -177,6 +217,8 @@ def _describe_problem(
 ) -> str:
     if refused := evaluation.removals.refused.get(node):
         return f"not removed: {refused}"
+    if finding := evaluation.findings.get(member.id):
+        return f"{finding.text} ({finding.figures})" if finding.figures else finding.text
     silent = evaluation.memory.silent.get(member.id)
     if silent and member.client_urls:
         passes = f" ({silent.passes} probes)" if silent.passes > 1 else ""

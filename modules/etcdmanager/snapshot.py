@@ -30,6 +30,7 @@ class Member(Struct, frozen=True):
     """Empty until the member has started for the first time."""
     client_urls: tuple[str, ...] = ()
     is_learner: bool = False
+    peer_urls: tuple[str, ...] = ()
 
 
 class Probe(Struct, frozen=True):
@@ -52,6 +53,45 @@ class Probe(Struct, frozen=True):
     """The database size in bytes."""
     db_in_use: int = 0
     version: str = ""
+    url: str = ""
+    """The client URL that responded."""
+    timed_out: bool = False
+
+
+class Validity(Struct, frozen=True, order=True):
+    """A certificate's validity period, in seconds since the epoch."""
+
+    ends: float
+    begins: float
+
+
+class Handshake(Struct, frozen=True):
+    """The result of a new connection to one of a member's ports."""
+
+    url: str
+    validity: Validity | None = None
+    """None if no certificate was read."""
+    unreachable: str = ""
+    """Why no connection was made."""
+    invalid: str = ""
+    """Why the certificate does not verify."""
+    has_other_ca: bool = False
+
+
+class Inspection(Struct, frozen=True):
+    """What is known about a voter beyond its response to `Status`. None stands for a check that was not made."""
+
+    client: Handshake | None = None
+    peer: Handshake | None = None
+    behind: str = ""
+    """Why it serves no linearizable read."""
+    revisions: tuple[int, int] | None = None
+    """The revisions of two such reads. The second began after every member had served the first."""
+    hash: int | None = None
+    """The hash of its keys at a revision that all compared members have."""
+    connected: frozenset[int] | None = None
+    """The members to which it is connected."""
+    forces_new_cluster: bool = False
 
 
 class Progress(Struct, frozen=True):
@@ -81,6 +121,10 @@ class ClusterSnapshot(Struct, frozen=True):
     """Why no member list was returned, by configured endpoint."""
     fenced: bool = False
     """True if a majority confirmed the member list when it was read."""
+    why_unconfirmed: str = ""
+    """Why the member list is not confirmed, such as etcd's refusal."""
+    inspections: Mapping[int, Inspection] = {}
+    own_certificates: Mapping[str, Validity] = {}
 
 
 class Facts(Struct, frozen=True):
@@ -94,6 +138,8 @@ class Facts(Struct, frozen=True):
     term: int
     index: int
     """The highest commit index that a voter reported."""
+    doubtful: frozenset[int] = frozenset()
+    """The voters with a finding; see `findings.py`."""
 
     @property
     def needed(self) -> int:

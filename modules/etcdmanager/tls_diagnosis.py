@@ -51,6 +51,7 @@ def address(url: str) -> SplitResult:
 def context(config: Config) -> ssl.SSLContext:
     """Create a client TLS context from the configured files. Raise OSError or ssl.SSLError if they are unusable."""
     made = ssl.create_default_context(cafile=config.ca_file or None)
+    made.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 sets it, but neither etcd nor gRPC is that strict.
     if not config.ca_file:
         trust.load_system_cas(made)
     if config.cert_file:

@@ -1,6 +1,7 @@
 """Derive the planner's verdict from a report, whichever process wrote it. No I/O is performed."""
 
 import math
+import re
 from collections.abc import Mapping
 
 import msgspec
@@ -9,11 +10,12 @@ from beehive.environment import from_rfc3339
 from beehive.errors import RejectedError
 from beehive.messages.etcd import QuorumEvaluated
 from modules.etcdmanager.conditions import PERIODS_UNTIL_STALE
-from modules.etcdmanager.report import KEY, Report
+from modules.etcdmanager.report import KEY, MemberLine, Report
 
 _SLACK = 10.0
 """Seconds that a cycle may take in addition to its period."""
 _MAX_CLOCK_DIFFERENCE = 30.0
+_K3S_SUFFIX = re.compile(r"-[0-9a-f]{8}$")
 
 
 def decode(data: Mapping[str, str], where: str) -> Report | None:
@@ -45,24 +47,31 @@ def no_verdict(why: str, node_selector: Mapping[str, str], nodes: tuple[str, ...
 def verdict(report: Report, node_selector: Mapping[str, str], read_at: float = math.inf) -> QuorumEvaluated:
     """Return the report's verdict. `read_at` is when it was first read, which its probe must have preceded.
 
-    A member that no Node claims is attributed to the Node of the same name. That keeps the gate closed on a kubeadm
-    cluster whose Nodes the observer does not select.
+    A member that no Node claims is attributed to the Node of the same name, or of that name without the suffix that K3s
+    and RKE2 add. That keeps the gate closed for a Node that was registered again without its labels and annotations.
     """
-    rows = {(one.member if one.node == "-" else one.node): one for one in report.members}
-    nodes = tuple(sorted({*rows, *(report.nodes or ())}))
+    rows = [(name, one) for one in report.members for name in _nodes_of(one)]
+    nodes = tuple(sorted({*dict(rows), *(report.nodes or ())}))
     selector = report.node_selector or dict(node_selector)
     if probed_at(report) > read_at + _MAX_CLOCK_DIFFERENCE:
         return no_verdict(
             f"the report is dated {report.as_of}, which is in the future; check the clocks", selector, nodes
         )
+    if report.unknown and not report.members:
+        return no_verdict(report.unknown, selector, nodes)
     at = min(probed_at(report), read_at)
-    critical = {*report.critical_nodes, *(name for name, one in rows.items() if one.may_go_down == "no")}
+    critical = {*report.critical_nodes, *(name for name, one in rows if one.may_go_down == "no")}
     return QuorumEvaluated(
         critical_nodes=tuple(sorted(critical)),
-        reason=report.may_go_down,
+        reason=report.unknown or report.may_go_down,
+        known=not report.unknown,
         nodes=nodes,
         node_selector=selector,
         voters=report.voters,
         observed_at=at,
         valid_until=at + lifetime(report),
     )
+
+
+def _nodes_of(row: MemberLine) -> set[str]:
+    return {row.member, _K3S_SUFFIX.sub("", row.member)} if row.node == "-" else {row.node}

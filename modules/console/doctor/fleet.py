@@ -27,6 +27,7 @@ ROLLOUTS = f"/apis/{noderollout.API_VERSION}/{noderollout.PLURAL}"
 _UNSEEN, _STALLED = 60.0, 3600.0
 """Seconds after which a job without a status is reported, and one in which no node has changed."""
 _MAX_REASONS = 5
+_RENEW = "on each server, run: kubeadm certs renew all, or restart K3s or RKE2"
 _ETCD_LABEL = "node-role.kubernetes.io/etcd"
 
 
@@ -189,7 +190,11 @@ async def etcd(cluster: Cluster, check: Check) -> list[Finding]:
         return [*found, check.error(error.reason, describe)]
     if stale := etcd_report.stale(report, cluster.now):
         return [*found, check.error(stale, describe)]
+    found += [check.warning(one, _RENEW) for one in report.warnings]
+    if report.unknown:
+        return [*found, check.error(f"the state of etcd is unknown: {report.unknown}", "beehive etcd status")]
     text = f"{report.responding} of {report.voters} voters respond, according to {report.observer}"
+    text += "".join(f"; {one.member}: {one.why}" for one in report.members if one.is_doubtful)
     return [
         *found,
         check.ok(text) if report.healthy else check.error(f"etcd is not healthy: {text}", "beehive etcd status"),

@@ -6,7 +6,7 @@ from beehive.api.kinds import kind_of
 from beehive.messages.etcd import QuorumEvaluated
 from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.plan import Start
-from modules.taskmanager.cloud.plan.etcd import endangers_quorum, runs_etcd
+from modules.taskmanager.cloud.plan.etcd import endangers_quorum, is_member
 
 
 def no_verdict(*, expected: bool) -> QuorumEvaluated:
@@ -36,12 +36,8 @@ class QuorumTracker:
 
     def idle_since(self, now: float) -> float:
         """Return since when no etcd Node has been InProgress, as far as this leader has seen. Call it for each plan."""
-        nodes = (
-            self._cache.nodes.get(entry.node_name)
-            for state, entry in self._cache.in_flight()
-            if kind_of(state.job).disrupts
-        )
-        if any(node and runs_etcd(node, self.verdict) for node in nodes):
+        names = (entry.node_name for state, entry in self._cache.in_flight() if kind_of(state.job).disrupts)
+        if any(is_member(name, self._cache.nodes, self.verdict) for name in names):
             self._idle_since = None
             return now
         self._idle_since = now if self._idle_since is None else min(self._idle_since, now)

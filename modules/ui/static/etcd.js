@@ -13,23 +13,23 @@ function draw(report, isStale, missing, isOff) {
   if (!report) return empty("There is no etcd report", `${missing}. On a server, \`beehive etcd status --direct\` asks etcd itself.`);
   const [answer, ...reason] = report.mayGoDown.split(": ");
   const verdict = isStale ? [badge("Stale", "Unknown"), " The report is stale. On a server, run ", h("code", {}, "beehive etcd status --direct"), "."]
-    : [badge(answer === "No" ? "Failed" : "Passed", answer), " ", reason.join(": ")];
+    : [badge(report.unknown ? "Stale" : answer === "No" ? "Failed" : "Passed", answer), " ", reason.join(": ")];
   return [
     card("May a node go down now?", h("p", { class: "lead" }, verdict),
-      [...report.alarms, ...report.troubles].map((text) => h("p", { class: "notice" }, text)),
+      [...report.alarms, ...report.troubles, ...report.warnings].map((text) => h("p", { class: "notice" }, text)),
       h("small", {}, `Probed by ${report.observer} `, time(report.asOf), report.observing && `. Beehive only observes: ${report.observing}`, ".")),
     h("div", { class: "stats" },
       stat(`${report.living} of ${report.voters}`, "voters respond"), stat(report.needed, "needed for the quorum"),
       stat(report.leader || "none", `leader in term ${report.term}`)),
     card("Members", table(["Node", "Member", "Role", "Health", "Lag", "Database", "Details"], report.members.map(row))),
-  ];
+  ].slice(0, report.members.length ? undefined : 1);
 }
 
 function row(member) {
   const isHealthy = member.status === "True" || member.reason === "MemberIsLearner";
   return [
     h("b", {}, member.node), member.member, member.role,
-    badge(isHealthy ? "Healthy" : member.status === "False" ? "Unhealthy" : "Unknown"),
+    badge(member.isDoubtful ? "Unhealthy" : isHealthy ? "Healthy" : member.status === "False" ? "Unhealthy" : "Unknown"),
     member.lag === null ? "–" : number(member.lag),
     member.dbSize === null ? "–" : `${(member.dbSize / 1e6).toFixed(1)} MB`,
     [member.why || "–", member.lastSeen && h("small", {}, "last seen ", time(member.lastSeen))],

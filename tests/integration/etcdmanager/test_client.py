@@ -14,10 +14,12 @@ from beehive.config import Duration
 from beehive.errors import UnavailableError
 from modules.etcdmanager.client import EtcdClient
 from modules.etcdmanager.config import Config
+from modules.etcdmanager.errors import RefusedError
 from modules.etcdmanager.snapshot import ClusterSnapshot
 from tests.support.etcd.cycles import config, follower
 from tests.support.hub.throttle import Throttle
 from tests.support.servers.etcd import EtcdCluster, Identity
+from tests.support.servers.store import Etcd
 
 
 @pytest.fixture(scope="module")
@@ -185,3 +187,15 @@ async def test_replaced_certificates_are_used_in_next_cycle(cluster: EtcdCluster
             await etcd.probe_cluster({}, frozenset(), frozenset())
     finally:
         await etcd.close()
+
+
+@pytest.mark.usefixtures("_programs")
+async def test_refusal_to_list_the_members_is_quoted(tmp_path):
+    plain = Etcd.started(tmp_path)
+    try:
+        plain.ctl("user", "add", "root:secret")
+        plain.ctl("auth", "enable")
+        with pytest.raises(RefusedError, match=r"etcd refuses Beehive's requests: .*etcdserver: user name is empty"):
+            await probe(Config(endpoints=(plain.url,)))
+    finally:
+        plain.remove()

@@ -5,6 +5,7 @@ import shutil
 import ssl
 from collections.abc import Callable
 from dataclasses import dataclass, replace
+from datetime import datetime
 from pathlib import Path
 
 import trustme
@@ -80,13 +81,13 @@ class EtcdCluster:
 
         return with_free_ports(start, 2 * size)
 
-    def issue(self, name: str) -> Identity:
+    def issue(self, name: str, not_after: datetime | None = None) -> Identity:
         """Issue a certificate from the cluster's CA for 127.0.0.1 and localhost, valid for a member or a client."""
-        return self._write(name, self.authority)
+        return self._write(name, self.authority, not_after)
 
-    def _write(self, name: str, authority: trustme.CA) -> Identity:
+    def _write(self, name: str, authority: trustme.CA, not_after: datetime | None = None) -> Identity:
         identity = Identity(*(self._directory / f"{name}{ending}" for ending in ("-ca.pem", ".pem", "-key.pem")))
-        leaf = authority.issue_cert("127.0.0.1", "::1", "localhost", common_name=name)
+        leaf = authority.issue_cert("127.0.0.1", "::1", "localhost", common_name=name, not_after=not_after)
         # Every identity trusts the cluster's CA, even the stranger.
         self.authority.cert_pem.write_to_path(str(identity.ca))
         leaf.cert_chain_pems[0].write_to_path(str(identity.certificate))
@@ -94,7 +95,7 @@ class EtcdCluster:
         return identity
 
     def _launch(self, name: str, client_port: int, peer_port: int, *joining: str, known_as: str = "") -> Member:
-        own = self.issue(name)
+        own, as_peer = self.issue(name), self.issue(f"{name}-peer")
         client, peer, data = (
             f"https://127.0.0.1:{client_port}",
             f"https://127.0.0.1:{peer_port}",
@@ -111,8 +112,8 @@ class EtcdCluster:
         ]
         argv += [
             f"--peer-trusted-ca-file={own.ca}",
-            f"--peer-cert-file={own.certificate}",
-            f"--peer-key-file={own.key}",
+            f"--peer-cert-file={as_peer.certificate}",
+            f"--peer-key-file={as_peer.key}",
         ]
         argv.append("--peer-client-cert-auth")
         words = tuple(str(word) for word in argv)

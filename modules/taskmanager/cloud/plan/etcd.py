@@ -8,6 +8,8 @@ If etcd comes to need a Node that has been assigned, its host is cancelled. Unle
 reports that it is free, which requeues it.
 """
 
+from collections.abc import Mapping
+
 from beehive.api.kinds import kind_of
 from beehive.api.node import CONTROL_PLANE_LABEL, Node, is_etcd
 from beehive.api.nodeupgradejob import PENDING, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
@@ -31,6 +33,11 @@ def runs_etcd(node: Node, verdict: QuorumEvaluated) -> bool:
     return CONTROL_PLANE_LABEL in labels if verdict.nodes is None else name in verdict.nodes
 
 
+def is_member(name: str, nodes: Mapping[str, Node], verdict: QuorumEvaluated) -> bool:
+    """Return whether the named host runs an etcd member. It may still do so after its Node has been deleted."""
+    return runs_etcd(nodes[name], verdict) if name in nodes else name in (verdict.nodes or ())
+
+
 def objection(name: str, spec: NodeUpgradeJobSpec, verdict: QuorumEvaluated, now: float) -> Wait | None:
     """Return why the verdict does not let this etcd Node go down, or None if it does."""
     if spec.allow_quorum_loss:
@@ -44,6 +51,8 @@ def objection(name: str, spec: NodeUpgradeJobSpec, verdict: QuorumEvaluated, now
     if name not in verdict.critical_nodes:
         return None
     reason = codes.explain(PENDING, codes.QUORUM_AT_RISK, spec.version)
+    if verdict.reason:
+        reason = codes.one_line(f"{reason}: {verdict.reason.split(': ', 1)[-1].removesuffix('.')}")
     if verdict.voters and verdict.voters < _SMALLEST_WITH_A_SPARE:
         size = "one voter" if verdict.voters == 1 else "two voters"
         reason = f"etcd has only {size}, so it loses its quorum while this node restarts; use {_OVERRIDE}"
@@ -60,7 +69,7 @@ def one_etcd_node_at_a_time(_job: NodeUpgradeJob, entry: NodeEntry, context: Pla
     if not runs_etcd(nodes[name], verdict):
         return ALLOW
     down = (one for one, holder in context.taken.items() if holder.disrupts)
-    other = next((one for one in down if one != name and one in nodes and runs_etcd(nodes[one], verdict)), "")
+    other = next((one for one in down if one != name and is_member(one, nodes, verdict)), "")
     return Wait(f"etcd nodes are upgraded one at a time, and {other} is in progress") if other else ALLOW
 
 

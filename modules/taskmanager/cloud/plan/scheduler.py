@@ -75,6 +75,8 @@ def assign(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
 def _waiting(entry: NodeEntry, decision: Wait, context: PlanContext) -> NodeEntry:
     if decision.until is not None:
         context.requeue_times.append(decision.until)
+    if decision.code == entry.reason_code == codes.QUORUM_AT_RISK and decision.reason != entry.reason:
+        return msgspec.structs.replace(entry, reason=decision.reason)
     if decision.code in ("", entry.reason_code):
         return entry
     return moved(entry, context.now, PENDING, decision.code, decision.reason)

@@ -61,9 +61,7 @@ def test_unhealthy_cluster_output() -> None:
     assert said[8:] == [
         "Alarm: NOSPACE of 4d, a removed member; it remains until disarmed",
         "Error: nonsense: nonsense is not a client URL of etcd",
-        "May a node go down now?  No: 3 of 4 voters respond, 3 are needed (unresponsive: m-3): "
-        "losing another one would lose "
-        "the quorum.",
+        "May a node go down now?  No: etcd takes no writes while the alarm NOSPACE is raised.",
         "May a member be added?   No: m-4 is still a learner; members join one at a time.",
     ]
 

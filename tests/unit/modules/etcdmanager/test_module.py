@@ -266,3 +266,40 @@ def test_defaults_are_valid() -> None:
 @pytest.mark.parametrize("url", ["https://127.0.0.1:2382", "https://{host}:2382", "http://[::1]:2382"])
 def test_valid_http_url_is_accepted(url: str) -> None:
     assert checked(Config(http_url=url)).http_url == url
+
+
+async def test_node_that_was_registered_again_gets_its_condition_in_the_next_cycle(environment, cluster):
+    async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
+        (side := FakeInformer(*NODES)).behind(peers)
+        lead(peers)
+        await asyncio.sleep(20)
+        side.nodes["server-2"] = replace(NODES[1], metadata=replace(NODES[1].metadata, resource_version="9"))
+        await asyncio.sleep(15)
+        assert side.condition("server-2").status == "True"
+
+
+@pytest.mark.parametrize(("member", "annotation"), [("m-2", "m-2"), ("server-2-0a1b2c3d", ""), ("server-2", "")])
+async def test_node_that_lost_its_label_stays_behind_the_gate(environment, cluster, member, annotation):
+    cluster.add(2, name=member)
+    cluster.probes[3] = Probe(problem="connection refused")
+    async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
+        FakeInformer(NODES[0], node("server-2", annotation, role=""), NODES[2]).behind(peers)
+        await asyncio.sleep(1)
+        assert "server-2" in peers.all_of(QuorumEvaluated)[-1].critical_nodes
+        cluster.problem = "connection refused"
+        await asyncio.sleep(15)
+        assert "server-2" in peers.all_of(QuorumEvaluated)[-1].nodes
+
+
+@pytest.mark.parametrize("local", ["", "https://127.0.0.1:1"])
+async def test_observer_that_no_longer_reaches_etcd_withdraws_its_yes(environment, cluster, local):
+    async with alone(EtcdManager(replace(CONFIG, local_endpoint=local), environment), environment=environment) as peers:
+        (side := FakeInformer(*NODES)).behind(peers)
+        lead(peers)
+        await asyncio.sleep(1)
+        assert side.report.may_add == "yes"
+        cluster.problem = "connection refused"
+        await asyncio.sleep(15)
+        assert side.report.may_go_down == "Unknown: no etcd endpoint responds: connection refused."
+        assert side.report.may_add != "yes"
+        assert side.report.critical_nodes == tuple(side.nodes), "a released controller reads only this"

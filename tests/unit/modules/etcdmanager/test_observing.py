@@ -318,7 +318,7 @@ class TestReport:
             lead(peers)
             await asyncio.sleep(16)
             assert module.gauges == {
-                "etcd_membership_mismatches": 0,
+                "etcd_membership_mismatches": 0, "etcd_voters_doubtful": 0,
                 "etcd_voters": 3, "etcd_voters_living": 2, "etcd_voters_needed": 2, "etcd_learners": 1,
                 "etcd_members_unhealthy": 2,
                 "etcd_learner_lag_entries": 0, "etcd_learner_idle_seconds": 15.0, "etcd_ghosts": 1, "etcd_alarms": 0,

@@ -4,7 +4,8 @@ import pytest
 
 from modules.etcdmanager.members import Memory, Unresponsive
 from modules.etcdmanager.quorum import orphans
-from modules.etcdmanager.snapshot import BUSY, Alarm, ClusterSnapshot, Probe, alarms, majority
+from modules.etcdmanager.report import may_go_down
+from modules.etcdmanager.snapshot import BUSY, Alarm, ClusterSnapshot, Inspection, Probe, alarms, majority
 from tests.support.etcd.members import DEAD, HUNG, NODES, THREE, WELL, answer, evaluated, member, observed
 
 FIVE = tuple(member(number) for number in range(1, 6))
@@ -23,8 +24,8 @@ def test_majority(voters: int, needed: int) -> None:
         pytest.param(observed(), (), id="three of three"),
         pytest.param(observed(probes={**WELL, 3: DEAD}), ("server-1", "server-2"), id="two of three"),
         pytest.param(observed(probes={**WELL, 3: HUNG}), ("server-1", "server-2"), id="a hung one counts as dead"),
-        pytest.param(observed(THREE[:1], {1: answer(1)}), ("server-1",), id="a single voter"),
-        pytest.param(observed(THREE[:2], {1: answer(1), 2: answer(2)}), ("server-1", "server-2"), id="two of two"),
+        pytest.param(observed(THREE[:1], {1: answer(1)}), tuple(NODES), id="a single voter, as after a split"),
+        pytest.param(observed(THREE[:2], {1: answer(1), 2: answer(2)}), tuple(NODES), id="two of two"),
         pytest.param(observed(FIVE, {**WELL_FIVE, 5: DEAD}, NODES_FIVE), (), id="four of five"),
         pytest.param(observed(FIVE, {**WELL_FIVE, 4: DEAD, 5: DEAD}, NODES_FIVE),
                      ("server-1", "server-2", "server-3"), id="three of five"),
@@ -37,15 +38,19 @@ def test_majority(voters: int, needed: int) -> None:
         pytest.param(observed(probes={**WELL, 3: answer(3, leads=0)}), ("server-1", "server-2"),
                      id="a voter that is cut off from the leader"),
         pytest.param(observed(probes={**WELL, 3: answer(3, errors=("memberID:3 alarm:CORRUPT ",))}),
-                     ("server-1", "server-2"), id="a voter with an alarm"),
+                     tuple(NODES), id="an alarm stops all writes"),
         pytest.param(observed(probes={**WELL, 3: Probe(problem="it is busy", state=BUSY)}), ("server-1", "server-2"),
                      id="a busy voter"),
         pytest.param(observed(nodes={**NODES, "copy": "m-3"}), ("server-1", "server-2"),
                      id="a voter that two Nodes claim"),
-        pytest.param(observed((*THREE[:2], member(3, name="m-2"))), ("server-1", "server-2"),
+        pytest.param(observed((*THREE[:2], member(3, name="m-2"))), tuple(NODES),
                      id="two voters of one name"),
         pytest.param(observed(probes={**WELL, 1: answer(1), 2: DEAD}, nodes={**NODES, "server-3": ""}),
                      ("server-1", "server-3"), id="a Node without a member name may run the orphan"),
+        pytest.param(observed(nodes={**NODES, "server-2": "m-3"}), tuple(NODES), id="a copied annotation"),
+        pytest.param(observed(removals=frozenset({"server-3"})), ("server-1", "server-2"), id="a leaving voter"),
+        pytest.param(observed(probes={**WELL, 3: answer(3, leads=3)}), ("server-1", "server-2"), id="another leader"),
+        pytest.param(observed(fenced=False), tuple(NODES), id="no majority confirms the list"),
     ],
 )  # fmt: skip
 def test_critical_nodes(look: ClusterSnapshot, critical: tuple[str, ...]) -> None:
@@ -92,3 +97,9 @@ def test_alarms_are_deduplicated_and_include_removed_members() -> None:
     texts = ("memberID:3 alarm:NOSPACE ", "memberID:77 alarm:NOSPACE", "alarm:CORRUPT ", "etcdserver: no leader")
     look = observed(probes={number: answer(number, errors=texts) for number in (1, 2, 3)})
     assert alarms(look) == (Alarm("CORRUPT", 0), Alarm("NOSPACE", 3), Alarm("NOSPACE", 77))
+
+
+def test_of_five_voters_only_the_one_that_is_behind_waits():
+    evaluation = evaluated(observed(FIVE, WELL_FIVE, NODES_FIVE, inspections={4: Inspection(behind="it lags")}))
+    assert evaluation.quorum.critical == ("server-4",)
+    assert may_go_down(evaluation).startswith("Yes, one that has caught up: 5 of 5 voters respond")

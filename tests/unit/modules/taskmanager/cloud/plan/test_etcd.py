@@ -109,3 +109,16 @@ def test_node_that_is_still_being_drained_is_requeued_when_etcd_comes_to_need_it
     job = begun(a_job("a"), MEMBERS)
     after = settled(job, nodes=MEMBERS, quorum=verdict("a", "b"), at=10, cordoned_at={"a": math.inf})
     assert phases(after.status) == {"a": "Pending/QuorumAtRisk"}
+
+
+def test_node_in_progress_holds_the_others_after_its_node_was_deleted():
+    running, left = begun(a_job("a"), MEMBERS), {name: MEMBERS[name] for name in "bc"}
+    anytime = verdict(observed_at=None)
+    assert phases(settled(a_job("b", name="south"), running, nodes=left, quorum=anytime).status) == {"b": "Pending"}
+
+
+def test_entry_shows_the_current_cause():
+    job = pending()
+    for cause in ("b is behind", "a certificate has expired"):
+        job = settled(job, nodes=MEMBERS, quorum=verdict("a", reason=f"No: {cause}."), at=10)
+        assert job.status.node_status[0].reason == f"etcd needs this node for its quorum: {cause}"

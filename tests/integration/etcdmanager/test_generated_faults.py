@@ -1,0 +1,57 @@
+"""The quorum gate against etcd itself: whenever it says yes under generated faults, the member is restarted."""
+
+import asyncio
+import random
+
+import pytest
+
+from tests.support.etcd.faults import FaultyCluster
+from tests.support.etcd.gate import open_gate
+
+NEED_A_SOUND_CLUSTER = ("restore_older", "restore_apart", "force_new_cluster", "learner", "alarm")
+OTHERS = ("slow_link", "sufficient_link", "partition", "cut_one_link", "firewall", "pause", "kill")
+CERTIFICATES = ("expire", "expire_peer", "foreign_peer")
+FAULTS = (*NEED_A_SOUND_CLUSTER, *OTHERS, *CERTIFICATES)
+QUICK = (4, 7, 8)
+
+
+def generate(seed):
+    """Return the size of a cluster and its faults. Consecutive seeds begin with each fault in turn."""
+    chance = random.Random(seed)
+    turn, first = divmod(seed, len(FAULTS))
+    size = 5 if turn % 2 else 3
+    faults = [FAULTS[first], *chance.choices((*OTHERS, *OTHERS, *CERTIFICATES), k=turn // 2)]
+    return chance, size, faults
+
+
+@pytest.mark.usefixtures("_programs")
+@pytest.mark.parametrize(
+    "seed", [pytest.param(seed, marks=() if seed in QUICK else pytest.mark.exhaustive) for seed in range(60)]
+)
+async def test_etcd_survives_every_restart_that_the_gate_allows(seed, tmp_path, record_property):
+    chance, size, faults = generate(seed)
+    with FaultyCluster(tmp_path, size) as cluster:
+        async with open_gate(cluster) as gate:
+            names = cluster.settle()
+            applied = list(zip(faults, chance.sample(names, len(faults)), strict=True))
+            record_property("faults", f"{applied} with the leader {names[0]} of {size}")
+            for fault, name in applied:
+                getattr(cluster, fault)(name)
+            with cluster.writing():
+                await asyncio.sleep(3)  # The gate does not promise to see a fault before etcd has.
+                refused = []
+                for name in (names[0], *chance.sample(names[1:], 2)):
+                    if name in await gate.closed():
+                        refused.append(name)
+                        continue
+                    problem = cluster.restart(name)
+                    record_property("false yes" if problem else "right yes", name)
+                    assert not problem, f"the gate let {name} go down after {applied}, and {problem}"
+                    await asyncio.sleep(1)
+                # One refusal is tried too. A needless one is counted in the test report, but is no failure.
+                name = chance.choice(refused or names)
+                if seed not in QUICK and (why := (await gate.closed()).get(name)):
+                    record_property("right no" if cluster.restart(name) else "needless no", f"{name}: {why}")
+            cluster.heal()
+            with cluster.writing():
+                await gate.opens()
