@@ -41,6 +41,8 @@ from modules.etcdmanager.verdict import no_verdict, probed_at, verdict
 _LIST_TIMEOUT = 2.0
 """Seconds to wait for the informer's cache, which stays empty if the process starts while the API server is down."""
 _PERIODS_UNTIL_OVERDUE = 2
+_MIN_PAUSE = 0.1
+"""Seconds between two cycles in which the inbox is read, even if a cycle takes longer than the period."""
 
 _log = logging.getLogger("beehive.etcdmanager")
 
@@ -113,6 +115,7 @@ class EtcdManager:
                 if envelope is None:
                     self._next = self._environment.now() + float(self.config.period)
                     await self._run_cycle(endpoint)
+                    self._next = max(self._next, self._environment.now() + _MIN_PAUSE)
                 elif isinstance(envelope.body, LeadershipChanged):
                     if not self._is_leader() and envelope.body.until:
                         self._writer.forget()  # another Beehive process may have written in the meantime

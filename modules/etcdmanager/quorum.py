@@ -4,6 +4,7 @@ The decisions rely on Beehive's own current probes, in which a hung member count
 minute to notice a hung peer.
 """
 
+from collections import Counter
 from collections.abc import Mapping
 
 from msgspec import Struct
@@ -95,14 +96,14 @@ def _listed(known: Facts, found: Mapping[int, Finding]) -> str:
 def _critical_nodes(observed: ClusterSnapshot, critical: list[Member]) -> tuple[str, ...]:
     """Return the Nodes that may run a critical member.
 
-    A Node that names no listed member may run any, and one of several that name the same member may run an orphan.
+    A Node that matches no member of its own may run one that lacks a Node. If all members are critical, as the only
+    member is after a faulty restore, it may also run another part of the cluster.
     """
-    claims, names = nodes_of(observed), {one.name for one in observed.members if one.name}
-    needed = {one.name for one in critical}
-    if any(one in critical for one in orphans(observed)):
-        needed |= {name for name, nodes in claims.items() if len(nodes) > 1}
-    spared = names - needed
-    return tuple(node for node, name in sorted(observed.nodes.items()) if critical and name not in spared)
+    claims, names = nodes_of(observed), Counter(one.name for one in observed.members if one.name)
+    needed = {one.name for one in critical if one.name}
+    if len(critical) == len(observed.members) or any(names[name] > len(claims.get(name, ())) for name in needed):
+        needed |= {name for name in observed.nodes.values() if name not in names or len(claims[name]) > 1}
+    return tuple(node for node, name in sorted(observed.nodes.items()) if name in needed)
 
 
 def _is_certainly_healthy(member: Member, observed: ClusterSnapshot) -> bool:

@@ -574,7 +574,7 @@ def test_pods_are_evicted_once_the_chart_and_their_budget_allow_it(fleet):
     assert budget in fleet.beehive("job", "describe", "thorough")
     assert fleet.versions() == [OLD, OLD]
     server.kubectl("delete", "pdb", "keep-web")
-    fleet.wait_until_waiting("Pod default/web is terminating (finalizers: example.org/audit)")
+    fleet.wait_until_waiting("edge-2: draining: Pod default/web is terminating (finalizers: example.org/audit)")
     server.kubectl("patch", "pod", "web", *succeeded)
     fleet.wait_for(SUCCESSFUL)
     server.kubectl("patch", "pod", "web", "done", "-p", json.dumps({"metadata": {"finalizers": None}}))

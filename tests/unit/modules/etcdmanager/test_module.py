@@ -303,3 +303,19 @@ async def test_observer_that_no_longer_reaches_etcd_withdraws_its_yes(environmen
         assert side.report.may_go_down == "Unknown: no etcd endpoint responds: connection refused."
         assert side.report.may_add != "yes"
         assert side.report.critical_nodes == tuple(side.nodes), "a released controller reads only this"
+
+
+async def test_cycles_that_take_longer_than_the_period_leave_time_for_the_inbox(environment, cluster, monkeypatch):
+    async def slowly(*arguments, probe=cluster.probe_cluster):
+        await asyncio.sleep(16)
+        return await probe(*arguments)
+
+    monkeypatch.setattr(cluster, "probe_cluster", slowly)
+    async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
+        (side := FakeInformer(*NODES)).behind(peers)
+        await asyncio.sleep(1)
+        for _ in range(8):
+            lead(peers, until=1.0)  # renewals that have run out by the time they are read
+        lead(peers)
+        await asyncio.sleep(60)
+        assert side.reports
