@@ -91,7 +91,11 @@ def _expiry(validity: Validity, now: float) -> str:
 
 def _missing_links(member: Member, observed: ClusterSnapshot, known: Facts) -> Iterator[Finding]:
     """Followers that reach only the leader could not elect another."""
-    views = {one: found.connected for one, found in observed.inspections.items() if found.connected is not None}
+    views = {
+        one: found.connected
+        for one, found in observed.inspections.items()
+        if found.connected is not None and not found.behind
+    }
     for other in known.voters:
         both_known = other.id != member.id and {member.id, other.id} <= views.keys()
         if both_known and not (other.id in views[member.id] and member.id in views[other.id]):

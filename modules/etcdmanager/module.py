@@ -117,7 +117,7 @@ class EtcdManager:
                     await self._run_cycle(endpoint)
                     self._next = max(self._next, self._environment.now() + _MIN_PAUSE)
                 elif isinstance(envelope.body, LeadershipChanged):
-                    if not self._is_leader() and envelope.body.until:
+                    if not self._is_leader() and envelope.body.until > anyio.current_time():
                         self._writer.forget()  # another Beehive process may have written in the meantime
                         self._next = self._environment.now()  # upgrades of etcd nodes wait for this evaluation
                     self._leader_until = envelope.body.until

@@ -74,7 +74,7 @@ async def test_expiry_is_announced_weeks_before_and_closes_the_gate_minutes_befo
         assert "Warning: the peer certificate of server-3 expires at" in "".join(
             console.lines(gate.report, time.time())
         )
-        result = await gate.watch.one_pass(0)
+        result = gate.result
         ends = gauge_values(result.observed, result.evaluation, 0)["etcd_certificate_expiry_timestamp_seconds"]
         assert round((ends - time.time()) / 86400) == 21
         cluster.expire("server-3-peer", in_days=5 / 1440)
@@ -88,7 +88,7 @@ async def test_peer_certificates_of_their_own_ca_are_read_without_a_rejection(tm
             for name in cluster.voters:
                 cluster.foreign_peer(name)
             await gate.opens()
-            result = await gate.watch.one_pass(0)
+            result = gate.result
             assert [bool(one.peer.validity) for one in result.observed.inspections.values()] == [True] * 3
             assert "rejected connection" not in cluster["server-1"].process.tail(100_000)
 
@@ -132,7 +132,7 @@ async def test_split_cluster_is_named_and_fulfils_no_removal(cluster, fault):
         for _ in range(3):
             closed = await gate.closed()
             assert all("is not in the same cluster as" in closed[name] for name in cluster.voters)
-            assert not (await gate.watch.one_pass(0)).evaluation.removals.fulfilled
+            assert not gate.result.evaluation.removals.fulfilled
 
 
 @pytest.mark.exhaustive

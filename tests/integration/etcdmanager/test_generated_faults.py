@@ -12,7 +12,7 @@ NEED_A_SOUND_CLUSTER = ("restore_older", "restore_apart", "force_new_cluster", "
 OTHERS = ("slow_link", "sufficient_link", "partition", "cut_one_link", "firewall", "pause", "kill")
 CERTIFICATES = ("expire", "expire_peer", "foreign_peer")
 FAULTS = (*NEED_A_SOUND_CLUSTER, *OTHERS, *CERTIFICATES)
-QUICK = (4, 7, 8)
+QUICK = (6, 7, 8)
 
 
 def generate(seed):

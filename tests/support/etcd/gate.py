@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import time
+from unittest import mock
 
 import msgspec
 
@@ -20,13 +21,14 @@ class Gate:
 
     def __init__(self, watch):
         self.watch = watch
-        self.report = None
+        self.result = self.report = None
 
     async def closed(self):
         """Run a cycle, and return why each member's Node would wait, by member name."""
         self.watch.now = now = time.time()
         try:
-            result = await self.watch.one_pass(0)
+            with mock.patch("modules.etcdmanager.inspection._RECONNECT_AFTER", 0):  # as if a period had passed
+                result = self.result = await self.watch.one_pass(0)
         except UnavailableError as error:
             return dict.fromkeys(self.watch.named, error.reason)
         assert not self.watch.actions, "no finding may change the membership"
