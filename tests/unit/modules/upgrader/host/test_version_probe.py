@@ -118,7 +118,7 @@ def test_running_elf_is_identified_by_inode(tmp_path: Path) -> None:
 
 
 def test_setresuid_number_is_known_for_every_architecture() -> None:
-    of_32_bits = {"armv7l", "armv6l", "i686"}
+    of_32_bits = {"armv8l", "armv7l", "armv6l", "i686"}
     assert set(manifest._KERNEL_NAMES) - of_32_bits <= set(kill._SETRESUID)
 
 
