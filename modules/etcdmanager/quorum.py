@@ -56,10 +56,9 @@ def quorum(
     healthy = {one.id for one in known.voters if one.id not in found and _is_certainly_healthy(one, observed)}
     obstacle, unknown = _obstacle(observed, known, found)
     holds_all = bool(obstacle or unknown) or not known.has_quorum
-    # After a restart, a member serves no client until it has caught up.
-    behind = {one for one, inspection in observed.inspections.items() if inspection.behind}
+    unfit = found.keys() & known.alive  # After a restart, a member serves no client until it has caught up.
     critical = [
-        one for one in observed.members if holds_all or one.id in behind or len(healthy - {one.id}) < known.needed
+        one for one in observed.members if holds_all or one.id in unfit or len(healthy - {one.id}) < known.needed
     ]
     state = "; ".join(
         filter(None, (_describe(known, healthy, spare=len(healthy) > known.needed), _listed(known, found)))

@@ -162,7 +162,7 @@ def may_go_down(evaluation: Evaluation) -> str:
     """Return a sentence that says whether a node may go down now."""
     sound = {one.id for one in evaluation.facts.voters} & evaluation.facts.alive - evaluation.facts.doubtful
     if not evaluation.quorum.spare and sound and sound.isdisjoint(evaluation.quorum.critical_members):
-        return f"Yes, one that has caught up: {evaluation.quorum.reason}."
+        return f"Yes, one that is certainly healthy: {evaluation.quorum.reason}."
     if not evaluation.quorum.spare:
         return f"{'Unknown' if evaluation.quorum.unknown else 'No'}: {evaluation.quorum.reason}."
     return f"Yes, one of them: {evaluation.quorum.reason}."

@@ -119,9 +119,9 @@ class FaultyCluster(EtcdCluster):
     def restart(self, name):
         """Kill the member and start it again. Return what went wrong, or an empty string.
 
-        A member that had no leader before need not have one afterwards.
+        A member that was silent before need not rejoin.
         """
-        was_in = self.has_leader(name)
+        was_in = name not in self.paused and self._lists(name, name)
         self[name].process.kill()
         self.paused.discard(name)
         others = [one for one in self.voters if one != name and one not in self.paused]

@@ -42,7 +42,7 @@ class Gate:
         """Require that the gate opens for all within two default periods."""
         end = time.monotonic() + 30
         while closed := await self.closed():
-            assert time.monotonic() < end, closed
+            assert time.monotonic() < end, f"{closed}\n{self.result and self.result.observed.inspections}"
             await asyncio.sleep(0.3)
 
     def row(self, name):

@@ -35,7 +35,7 @@ def test_majority(voters: int, needed: int) -> None:
                           {**NODES, "server-4": "m-4"}), ("server-1", "server-2"), id="a learner may go"),
         pytest.param(observed(probes={**WELL, 3: answer(3, learner=True)}), ("server-1", "server-2"),
                      id="a listed voter that says it is a learner"),
-        pytest.param(observed(probes={**WELL, 3: answer(3, leads=0)}), ("server-1", "server-2"),
+        pytest.param(observed(probes={**WELL, 3: answer(3, leads=0)}), tuple(NODES),
                      id="a voter that is cut off from the leader"),
         pytest.param(observed(probes={**WELL, 3: answer(3, errors=("memberID:3 alarm:CORRUPT ",))}),
                      tuple(NODES), id="an alarm stops all writes"),
@@ -49,7 +49,7 @@ def test_majority(voters: int, needed: int) -> None:
                      ("server-1", "server-3"), id="a Node without a member name may run the orphan"),
         pytest.param(observed(nodes={**NODES, "server-2": "m-3"}), tuple(NODES), id="a copied annotation"),
         pytest.param(observed(removals=frozenset({"server-3"})), ("server-1", "server-2"), id="a leaving voter"),
-        pytest.param(observed(probes={**WELL, 3: answer(3, leads=3)}), ("server-1", "server-2"), id="another leader"),
+        pytest.param(observed(probes={**WELL, 3: answer(3, leads=3)}), tuple(NODES), id="another leader"),
         pytest.param(observed(fenced=False), tuple(NODES), id="no majority confirms the list"),
     ],
 )  # fmt: skip
@@ -102,4 +102,4 @@ def test_alarms_are_deduplicated_and_include_removed_members() -> None:
 def test_of_five_voters_only_the_one_that_is_behind_waits():
     evaluation = evaluated(observed(FIVE, WELL_FIVE, NODES_FIVE, inspections={4: Inspection(behind="it lags")}))
     assert evaluation.quorum.critical == ("server-4",)
-    assert may_go_down(evaluation).startswith("Yes, one that has caught up: 5 of 5 voters respond")
+    assert may_go_down(evaluation).startswith("Yes, one that is certainly healthy: 5 of 5 voters respond")
