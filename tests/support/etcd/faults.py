@@ -27,7 +27,7 @@ class FaultyCluster(EtcdCluster):
     def __init__(self, directory, size):
         super().__init__(directory, flags=("--unsafe-no-fsync",))
         self.links = Links(self._pids)
-        self.paused = set()
+        self.paused, self._spoiled = set(), set()
         self._channels, self._more_flags = {}, {}
         self._numbers = itertools.count()
         self._snapshot = None
@@ -185,12 +185,14 @@ class FaultyCluster(EtcdCluster):
 
     def expire(self, name, in_days=-1):
         """Replace the member's certificate for clients. etcd reads the file for each new connection."""
+        self._spoiled.add(name)
         self.issue(name, not_after=datetime.datetime.now(datetime.UTC) + datetime.timedelta(days=in_days))
 
     def expire_peer(self, name):
         self.expire(f"{name}-peer")
 
     def foreign_peer(self, name):
+        self._spoiled.add(f"{name}-peer")
         self._write(f"{name}-peer", trustme.CA())
 
     def restore_older(self, name):
@@ -238,9 +240,8 @@ class FaultyCluster(EtcdCluster):
     def heal(self):
         """Undo all faults as an administrator would."""
         self.links.heal()
-        for name in self.voters:
-            self.issue(name)
-            self.issue(f"{name}-peer")
+        while self._spoiled:
+            self.issue(self._spoiled.pop())
         while self.paused:
             self[self.paused.pop()].process.resume()
         if self._snapshot:

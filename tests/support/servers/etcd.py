@@ -89,7 +89,8 @@ class EtcdCluster:
         identity = Identity(*(self._directory / f"{name}{ending}" for ending in ("-ca.pem", ".pem", "-key.pem")))
         leaf = authority.issue_cert("127.0.0.1", "::1", "localhost", common_name=name, not_after=not_after)
         # Every identity trusts the cluster's CA, even the stranger.
-        self.authority.cert_pem.write_to_path(str(identity.ca))
+        if not identity.ca.exists():  # A member that is starting may be reading it.
+            self.authority.cert_pem.write_to_path(str(identity.ca))
         leaf.cert_chain_pems[0].write_to_path(str(identity.certificate))
         leaf.private_key_pem.write_to_path(str(identity.key))
         return identity
