@@ -10,6 +10,7 @@ from collections.abc import Callable
 from nats.aio.client import Client
 from nats.aio.msg import Msg
 from nats.errors import Error as NatsError
+from nats.errors import UnexpectedEOF
 
 from beehive.backoff import doubling
 from modules.bridge.config import Config
@@ -21,6 +22,8 @@ logging.getLogger("asyncio").addFilter(lambda record: "eof_received() has no eff
 _ERRORS = (NatsError, OSError, TimeoutError)
 _CONNECT_TIMEOUT, _CLOSE_TIMEOUT = 3, 1.0
 _PING_INTERVAL, _MAX_PINGS = 1, 3
+_MIN_PAYLOAD = 512 * 1024
+"""The bytes that a server must accept in one message: a whole batch with its header."""
 _POLL = 0.1
 _MAX_SILENT_POLLS = 100
 """After this many polls without a message, another server is tried, since this one may be cut off from its cluster."""
@@ -40,6 +43,8 @@ class Connection:
         self._servers = itertools.cycle((*config.servers[start:], *config.servers[:start]))
         self._client: Client | None = None
         self._last_error = ""
+        self._before_eof: Exception | None = None
+        """The server's reason for closing, which nats-py overwrites when it reads the end of the stream."""
         self._silent_polls = 0
         self._closed = False
 
@@ -70,9 +75,11 @@ class Connection:
                 self._fail("unreachable", f"cannot connect to NATS at {server}: {self._last_error or _text(error)}")
             else:
                 if not client.is_connected:
-                    self._fail("lost", f"lost the connection to NATS at {server}")
+                    error_of_server = self._before_eof or client.last_error
+                    why = f": {_text(error_of_server)}" if error_of_server else ""
+                    self._fail("lost", f"lost the connection to NATS at {server}{why}")
             finally:
-                self._client = None
+                self._client = self._before_eof = None
                 await _close(client)
             await asyncio.sleep(next(delays))
 
@@ -92,6 +99,7 @@ class Connection:
                 max_outstanding_pings=_MAX_PINGS,
                 flush_timeout=_CONNECT_TIMEOUT,
             )
+        _require_payload(client)
         if self.problem:
             log.info("connected to NATS at %s", server)
         self._client, self.problem, self._silent_polls = client, "", 0
@@ -100,6 +108,7 @@ class Connection:
         """Keep the subscription current until the connection ends or should be replaced."""
         subject, subscription = "", None
         while client.is_connected and not self._closed and self._silent_polls < _MAX_SILENT_POLLS:
+            _require_payload(client)  # The server may announce a new limit.
             if subject != self.subject:
                 if subscription:
                     await subscription.unsubscribe()
@@ -114,6 +123,8 @@ class Connection:
 
     async def _on_error(self, error: Exception) -> None:
         self._last_error = _text(error)
+        if isinstance(error, UnexpectedEOF) and self._client:
+            self._before_eof = self._client.last_error
         if "permissions violation" in self._last_error.lower():
             advice = "check that bridge.certFile is this mode's certificate, and its permissions in NATS"
             self._fail(self._last_error, f"NATS refuses this process: {self._last_error}; {advice}")
@@ -122,6 +133,11 @@ class Connection:
         if not self.problem or cause != self._cause:  # Log an outage once for all servers.
             log.warning("%s", problem)
         self._cause, self.problem = cause, problem
+
+
+def _require_payload(client: Client) -> None:
+    if client.max_payload < _MIN_PAYLOAD:
+        raise NatsError(f"its max_payload is {client.max_payload:,} bytes; set it to at least {_MIN_PAYLOAD >> 10}KB")
 
 
 def _context(config: Config) -> ssl.SSLContext:

@@ -14,7 +14,7 @@ from beehive.message import Command
 from beehive.module import Endpoint
 from modules.bridge import codec
 from modules.bridge.codec import Header
-from modules.bridge.stream import Stream
+from modules.bridge.stream import RESEND, Stream
 
 log = logging.getLogger(__name__)
 
@@ -69,6 +69,8 @@ class Link:
 
     def receive(self, header: Header, data: bytes) -> None:
         """Take a NATS message that belongs to this link."""
+        if self.silence >= RESEND:
+            self.stream.reset_backoff()
         self.silence = 0.0
         self.stream.acknowledge(header.ack)
         try:

@@ -9,7 +9,9 @@ from collections import deque
 
 MAX_BATCH = 256 * 1024
 MAX_LINE = 16 * 1024**2
-RESEND, HEARTBEAT = 1.0, 0.5
+HEARTBEAT = 0.5
+RESEND, MAX_RESEND = 1.0, 8.0
+"""The first and the longest backoff before a batch is repeated."""
 
 
 class Stream:
@@ -25,6 +27,7 @@ class Stream:
         self._lines: deque[bytes] = deque()
         self._rest = b""
         self._batch, self._data, self._resend_at = 0, b"", 0.0
+        self._backoff = RESEND
         self._heartbeat_at = float("-inf")
         self._received, self._partial = 0, b""
 
@@ -43,8 +46,13 @@ class Stream:
                 return None
             self._heartbeat_at = now + HEARTBEAT
             return 0, b""
-        self._resend_at, self._heartbeat_at = now + RESEND, now + HEARTBEAT
+        self._backoff = min(2 * self._backoff, MAX_RESEND) if self.retransmitted else RESEND
+        self._resend_at, self._heartbeat_at = now + self._backoff, now + HEARTBEAT
         return self._batch, self._data
+
+    def reset_backoff(self) -> None:
+        """Repeat the batch soon, because the other side is back after a silence in which it may have been lost."""
+        self._resend_at, self._backoff = self._resend_at - self._backoff + RESEND, RESEND
 
     @property
     def due(self) -> float:

@@ -21,7 +21,7 @@ def test_lines_arrive_once_and_in_order(sizes, faults):
         patch.setattr(stream, "MAX_BATCH", 16)
         for action, which in (*faults, *[("send", 0), ("deliver", -1), ("deliver", -1)] * 80):
             if action == "send":
-                now += RESEND
+                now += stream.MAX_RESEND
                 batch, data = sender.outgoing(now)
                 assert len(data) <= 16
                 flying += [(None, receiver.handled), (data, batch)]
@@ -52,3 +52,11 @@ def test_busy_receiver_gets_no_further_batch():
 def test_endless_line_is_rejected():
     with pytest.raises(ValueError, match="longer than"):
         Stream().receive(1, bytes(stream.MAX_LINE + 1))
+
+
+def test_batch_for_a_stalled_receiver_is_repeated_with_backoff_until_it_is_back():
+    sender = Stream()
+    sender.push(b"line")
+    assert [second for second in range(26) if sender.outgoing(second)[0]] == [0, 1, 3, 7, 15, 23]
+    sender.reset_backoff()
+    assert sender.outgoing(26) == (1, b"line\n")
