@@ -236,7 +236,7 @@ groups:
       runbook: docs/operations.md#beehivehubsunreachable
       runbook_url: docs/operations.md#beehivehubsunreachable
   - alert: BeehiveHubsFull
-    expr: sum(beehive_connected_nodes) > sum(beehive_hub_max_nodes > 0) - max(beehive_hub_max_nodes > 0) and count(beehive_bridge_linked) > 1
+    expr: sum(beehive_connected_nodes) > sum(beehive_hub_capacity_nodes or beehive_hub_max_nodes > 0) - max(beehive_hub_capacity_nodes or beehive_hub_max_nodes > 0) and count(beehive_bridge_linked) > 1
     for: 15m
     labels: {severity: warning}
     annotations:

@@ -218,8 +218,10 @@ tests:
   - {series: 'beehive_bridge_linked{instance="h2"}', values: '1x4 0 1x13 0x30'}
   - {series: 'beehive_hubs{instance="a",state="linked"}', values: '2x19 0x30'}
   - {series: 'beehive_hubs{instance="a",state="unreachable"}', values: '0x4 1x3 0x10 2x30'}
-  - {series: 'beehive_hub_max_nodes{instance="h1"}', values: '100x50'}
-  - {series: 'beehive_hub_max_nodes{instance="h2"}', values: '100x50'}
+  - {series: 'beehive_hub_max_nodes{instance="h1"}', values: '9000x50'}
+  - {series: 'beehive_hub_capacity_nodes{instance="h1"}', values: '100x50'}
+  - {series: 'beehive_hub_capacity_nodes{instance="h2"}', values: '100x50'}
+  - {series: 'beehive_hub_max_nodes{instance="h2"}', values: '9000x50'}
   - {series: 'beehive_connected_nodes{instance="h1",peer="beehive"}', values: '50x19 60x30'}
   - {series: 'beehive_connected_nodes{instance="h2",peer="beehive"}', values: '50x50'}
   promql_expr_test:

@@ -13,6 +13,11 @@ CONNECTED = Metric(
     ("peer",),
 )
 MAX_NODES = Metric("beehive_hub_max_nodes", GAUGE, "The setting `cloudhub.maxNodes`, which is 0 without a limit")
+CAPACITY = Metric(
+    "beehive_hub_capacity_nodes",
+    GAUGE,
+    "The nodes that the hub accepts, given that setting and its limit on open files",
+)
 DUPLICATES = Metric(
     "beehive_duplicate_identities",
     GAUGE,
@@ -51,6 +56,7 @@ MIRROR_CONNECTIONS = Metric("beehive_mirror_connections", GAUGE, "Open connectio
 ALL = (
     CONNECTED,
     MAX_NODES,
+    CAPACITY,
     DUPLICATES,
     REFUSED,
     FRAMES,

@@ -328,13 +328,15 @@ class Running:
     def _accept(self) -> None:
         config, fleet, web = self._config, self._registry, self._web
         assert web is not None
+        capacity = make_room(config.max_nodes)
+        self.metrics.set(metrics.CAPACITY, capacity)
         handshakes = HandshakeHandler(
             fleet,
             self._cert_store,
             config.handshake_timeout,
             config.write_timeout,
             has_mirror=config.mirror.enabled,
-            max_nodes=make_room(config.max_nodes),
+            max_nodes=capacity,
         )
         websocket, https = self._listeners
         limit = RateLimit(config.anonymous_per_second, config.anonymous_burst)

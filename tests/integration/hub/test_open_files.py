@@ -20,7 +20,7 @@ def test_hub_raises_its_soft_limit_and_refuses_nodes_below_the_hard_one(own_apis
             last = EdgeProcess(tmp_path, field.settings(nodes=field.nodes[300:]))
             try:
                 field.wait(lambda: metric(cloud, FULL) or metric(cloud, CONNECTED) > 300, "it gets a response", 120)
-                assert metric(cloud, CONNECTED) == 300
+                assert metric(cloud, CONNECTED) == metric(cloud, "beehive_hub_capacity_nodes") == 300
             finally:
                 last.end()
         assert "open files allows only 300 nodes" in cloud.log.read_text()
