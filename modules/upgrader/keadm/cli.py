@@ -31,7 +31,10 @@ _IMAGE = "kubeedge/installation-package"
 def run(argv: Sequence[str]) -> int:
     """Parse the arguments, run the command, print any error and return the exit code."""
     try:
-        arguments = _parser().parse_args(argv)
+        parser = _parser()
+        arguments = parser.parse_args(argv)
+        if getattr(arguments, "request", None) and arguments.dry_run:
+            parser.error("--dry-run cannot be used with --request; give --toVersion instead")
     except SystemExit as end:  # argparse has printed help or usage
         return int(end.code or 0)
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)-5s %(name)s  %(message)s")

@@ -138,3 +138,8 @@ def test_full_disk_error_lists_the_required_space(
     if rehearsed:
         assert before == (host.layout.etc.exists() and sorted(host.layout.etc.iterdir()))
     assert not host.layout.upgrade(NEW).exists()
+
+
+def test_request_is_not_run_under_dry_run(edge, capsys):
+    assert rehearse(edge(), "upgrade", "edge", "--request", "request.json") == 2
+    assert "--dry-run cannot be used with --request" in capsys.readouterr().err
