@@ -61,9 +61,18 @@ if source_is_at_least("0.3.0"):
         "bridge-to-hub": ("modules.bridge.codec:ToHub", ""),
         "bridge-grant": ("modules.cloudhub.mirror.grants:Grant", ""),
     }
+if source_is_at_least("0.4.0"):
+    FORMATS |= {"package-baseline": ("modules.upgrader.kinds.packages.baseline:_Saved", "baselines/*/baseline.json")}
 
 _VARIANTS = 64
 _SCALARS = {inspect.BytesType: b"\xff", inspect.BoolType: True, inspect.IntType: 7, inspect.FloatType: 2.5}
+
+
+def without_zeros(value):
+    """Leave out empty values, which are the defaults."""
+    if isinstance(value, dict):
+        return {name: without_zeros(one) for name, one in value.items() if one}
+    return [without_zeros(one) for one in value] if isinstance(value, list) else value
 
 
 def samples(name: str) -> list[Any]:

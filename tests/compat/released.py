@@ -47,7 +47,7 @@ WITH_KINDS = RELEASES[2:]
 
 def source_is_at_least(version: str) -> bool:
     """Return whether this process runs the source of that release or a later one."""
-    versions = [one.version for one in RELEASES]
+    versions = [*(one.version for one in RELEASES), version]  # It may be the next release.
     return os.environ.get(MARK) not in versions[: versions.index(version)]
 
 

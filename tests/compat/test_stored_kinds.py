@@ -52,13 +52,6 @@ def test_keadm_saves_a_record_as_it_found_it(old, kind, tmp_path):
         assert list(formats.lost(before, after)) == [], layout.record(key)
 
 
-def without_zeros(value):
-    """Leave out empty values, which are the defaults."""
-    if isinstance(value, dict):
-        return {name: without_zeros(one) for name, one in value.items() if one}
-    return [without_zeros(one) for one in value] if isinstance(value, list) else value
-
-
 @pytest.mark.parametrize("kind", ["pull", "configuration", "reboot"])
 def test_jobs_are_read_whole(old, kind):
     jobs = old.recorded(f"kinds/{kind}/jobs.json")
@@ -66,7 +59,7 @@ def test_jobs_are_read_whole(old, kind):
     for stored in jobs:
         job = decode_job(KINDS[stored["kind"]], json.dumps(stored).encode())
         status = json.loads(msgspec.json.encode(job.status))
-        assert list(formats.lost(without_zeros(stored["status"]), status)) == []
+        assert list(formats.lost(formats.without_zeros(stored["status"]), status)) == []
 
         spec = stored["spec"].pop("imagePrePullTemplate", {}) | stored["spec"]
         read = {

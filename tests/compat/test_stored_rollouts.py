@@ -28,17 +28,12 @@ def objects(release, moment, kind):
     return found
 
 
-def without_zeros(items):
-    """Leave out empty values, which a release may write out and which are the defaults."""
-    return [{name: value for name, value in one.items() if value} for one in items]
-
-
 @pytest.mark.parametrize("moment", ["waiting", "completed"])
 def test_a_rollout_is_read_whole_and_keeps_its_revision_and_approval(old, moment):
     (stored,) = objects(old, moment, "NodeRollout")
     read = formats.reread("rollout", stored)
     assert list(formats.lost(read["spec"], stored["spec"])) == []
-    assert set(without_zeros([stored["status"]])[0]) <= set(read["status"])
+    assert set(formats.without_zeros([stored["status"]])[0]) <= set(read["status"])
     assert list(formats.lost(read["status"], stored["status"])) == []
     rollout = msgspec.convert(stored, noderollout.NodeRollout)
     assert rollout_problems(rollout.metadata.name, rollout.spec) == []
@@ -53,7 +48,10 @@ def test_the_jobs_of_a_rollout_are_read_whole(old, moment):
     for stored in jobs:
         read = formats.reread("job-v1alpha2", stored)
         assert list(formats.lost(read, stored)) == []
-        assert list(formats.lost(without_zeros(stored["status"]["nodeStatus"]), read["status"]["nodeStatus"])) == []
+        assert (
+            list(formats.lost(formats.without_zeros(stored["status"]["nodeStatus"]), read["status"]["nodeStatus"]))
+            == []
+        )
 
 
 def test_a_node_keeps_its_inventory_and_the_history_of_each_target(old):
