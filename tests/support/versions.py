@@ -5,7 +5,8 @@ import os
 KUBERNETES = "1.34.3"
 """The version of `make test`. It is the newest that conda-forge has, and later ones are compiled."""
 OLDEST_KUBERNETES = "1.29.4"
-NEWEST_KUBERNETES = "1.37.3"
+NEWEST_KUBERNETES = KUBERNETES
+"""The newest version that has been run. `beehive doctor` warns of later ones."""
 ETCD = ("3.6.16", "3.7.5")
 CONTAINERD = "2.4.3"
 """The version that runs beside the one of the distribution."""

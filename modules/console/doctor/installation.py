@@ -25,6 +25,7 @@ WEBHOOKS = tuple(
     f"/apis/admissionregistration.k8s.io/v1/{one}webhookconfigurations" for one in ("validating", "mutating")
 )
 _OLDEST = (1, 27, 0)
+_NEWEST_TESTED = (1, 34)
 
 
 async def kubernetes(cluster: Cluster, check: Check) -> list[Finding]:
@@ -32,6 +33,9 @@ async def kubernetes(cluster: Cluster, check: Check) -> list[Finding]:
     version = at(await cluster.get("/version"), "gitVersion") or ""
     if (numbers(version) or _OLDEST) < _OLDEST:
         return [check.error(f"Kubernetes {version} is too old", "upgrade the control plane to 1.27 or later")]
+    if (numbers(version) or _OLDEST)[:2] > _NEWEST_TESTED:
+        text = f"Kubernetes {version} is newer than 1.{_NEWEST_TESTED[1]}, the newest that this release was run with"
+        return [check.warning(text, "upgrade Beehive, or try each kind of job on one node first")]
     return [check.ok(f"Kubernetes {version}")]
 
 
