@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import logging
+from functools import cached_property
 
 from msgspec import Struct
 
@@ -180,6 +181,10 @@ class Running:
         self._mirror_usage = metrics.MirrorUsage()
         self._mirror_usage.register(hub.metrics)
 
+    @cached_property
+    def _capacity(self) -> int:
+        return make_room(self._config.max_nodes)
+
     @property
     def _open_since(self) -> float:
         return self._return.since if self._return else 0.0
@@ -193,6 +198,7 @@ class Running:
             lambda: metrics.refused(dict(fleet.counters), sum(listener.rejected for listener in self._listeners)),
         )
         registry.set(metrics.MAX_NODES, self._config.max_nodes)
+        registry.set(metrics.CAPACITY, self._capacity)
         registry.derived(metrics.DUPLICATES, lambda: float(len(fleet.duplicates)))
         registry.derived(metrics.FRAMES, lambda: {("in",): fleet.frames_in, ("out",): fleet.frames_out})
         registry.derived(CERTIFICATE_EXPIRY, lambda: {(name,): end - now() for name, end in cert_store.ends.items()})
@@ -328,15 +334,13 @@ class Running:
     def _accept(self) -> None:
         config, fleet, web = self._config, self._registry, self._web
         assert web is not None
-        capacity = make_room(config.max_nodes)
-        self.metrics.set(metrics.CAPACITY, capacity)
         handshakes = HandshakeHandler(
             fleet,
             self._cert_store,
             config.handshake_timeout,
             config.write_timeout,
             has_mirror=config.mirror.enabled,
-            max_nodes=capacity,
+            max_nodes=self._capacity,
         )
         websocket, https = self._listeners
         limit = RateLimit(config.anonymous_per_second, config.anonymous_burst)
