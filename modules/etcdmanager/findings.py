@@ -90,7 +90,10 @@ def _expiry(validity: Validity, now: float) -> str:
 
 
 def _missing_links(member: Member, observed: ClusterSnapshot, known: Facts) -> Iterator[Finding]:
-    """Followers that reach only the leader could not elect another."""
+    """Followers that reach only the leader could not elect another.
+
+    Both ends must say so. After a reconnection, one end's gauge can stay at zero, because its old stream failed last.
+    """
     views = {
         one: found.connected
         for one, found in observed.inspections.items()
@@ -98,7 +101,7 @@ def _missing_links(member: Member, observed: ClusterSnapshot, known: Facts) -> I
     }
     for other in known.voters:
         both_known = other.id != member.id and {member.id, other.id} <= views.keys()
-        if both_known and not (other.id in views[member.id] and member.id in views[other.id]):
+        if both_known and not (other.id in views[member.id] or member.id in views[other.id]):
             yield Finding(f"it is not connected to {label(other)}")
 
 

@@ -103,3 +103,10 @@ def test_of_five_voters_only_the_one_that_is_behind_waits():
     evaluation = evaluated(observed(FIVE, WELL_FIVE, NODES_FIVE, inspections={4: Inspection(behind="it lags")}))
     assert evaluation.quorum.critical == ("server-4",)
     assert may_go_down(evaluation).startswith("Yes, one that is certainly healthy: 5 of 5 voters respond")
+
+
+@pytest.mark.parametrize(("of_third", "critical"), [({1, 2}, ()), ({1}, tuple(NODES))])
+def test_link_is_broken_only_if_both_ends_say_so(of_third, critical):
+    views = {1: {2, 3}, 2: {1}, 3: of_third}
+    inspections = {one: Inspection(connected=frozenset(view)) for one, view in views.items()}
+    assert evaluated(observed(inspections=inspections)).quorum.critical == critical
