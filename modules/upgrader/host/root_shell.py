@@ -49,8 +49,11 @@ _SCRIPT = """\
 exec 3>{code} 4<{output} 5<{presence} 2>/dev/null
 trap : HUP INT TERM
 (trap '' HUP INT; read -r nothing <&5; exec /bin/cat <&4 >/dev/null) &
+[ -z {marker} ] || /bin/mkdir -p {marker}
 (export {variables}; exec {command}) >{output} 2>&1 3>&- 4<&- 5<&-
-echo $? >&3
+code=$?
+[ -z {marker} ] || /bin/rmdir {marker}
+echo $code >&3
 """
 """The unit's process. systemd never sees the arguments, so it neither expands nor logs them. Nor does it see the
 shell's messages, in which bash quotes a command that was killed.
@@ -84,8 +87,9 @@ def is_variable(name: str) -> bool:
 class RootShell:
     """The runner of the commands that have one purpose, such as `hook`, after which their units are named."""
 
-    def __init__(self, host: Host, purpose: str) -> None:
-        self._host, self._purpose = host, purpose
+    def __init__(self, host: Host, purpose: str, marker: Path | None = None) -> None:
+        """`marker` is a directory that exists while a command runs in its unit, even if the caller has died."""
+        self._host, self._purpose, self._marker = host, purpose, marker
         is_real = host.layout.root == Path("/")
         self.has_units = host.config.service_manager == "systemd" and is_real and systemd.is_booted()
 
@@ -153,6 +157,7 @@ class RootShell:
                 output=_path_of(output[0]),
                 presence=_path_of(presence[0]),
                 variables=shlex.join(f"{name}={value}" for name, value in environment.items()),
+                marker=shlex.quote(str(self._marker or "")),
                 command=shlex.join(argv),
             )
             os.write(script, os.fsencode(text))

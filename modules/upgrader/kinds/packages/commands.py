@@ -22,8 +22,6 @@ WHILE_CHANGING = Path("/run/beehive-packages")
 """Under systemd, this directory exists while a command runs packages' scripts."""
 _ENVIRONMENT = COMMAND_ENVIRONMENT | {"LC_ALL": "C.UTF-8"}
 _POLL = 0.2
-_MARKING = f"""trap 'rmdir {WHILE_CHANGING}' EXIT; trap exit TERM; mkdir -p {WHILE_CHANGING}; "$@\""""
-"""The script that runs such a command. It removes the directory even if keadm has died."""
 
 
 class Output(Struct, frozen=True):
@@ -44,7 +42,7 @@ class Commands:
 
     def __init__(self, host: Host, timeout: float, checkpoint: Callable[[], None] = lambda: None) -> None:
         self.timeout = timeout
-        self._host, self._shell = host, RootShell(host, "packages")
+        self._host, self._shell = host, RootShell(host, "packages", WHILE_CHANGING)
         self._checkpoint = checkpoint
 
     def run(
@@ -86,7 +84,7 @@ class Commands:
         variables = {**login_environment(self._host.layout), "LC_ALL": _ENVIRONMENT["LC_ALL"], **environment}
         if "/beehive-recover.service" in Path("/proc/self/cgroup").read_text(encoding="utf-8"):
             variables["SYSTEMD_OFFLINE"] = "1"  # A script that starts the service would wait for this very unit.
-        command = (*(("sh", "-c", _MARKING, "sh") if self._shell.has_units else ()), *map(str, argv))
+        command = tuple(map(str, argv))
         try:  # The failure of one package does not end what another's script has started.
             code, text = self._shell.run(command, variables, self.timeout, good_codes=range(256))
         finally:

@@ -8,7 +8,7 @@ from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from urllib.parse import unquote
 
-from beehive.errors import RejectedError, UnavailableError
+from beehive.errors import RejectedError
 from modules.upgrader.kinds.packages.archive import control_file, paths_in
 from modules.upgrader.kinds.packages.commands import Commands, Output
 from modules.upgrader.kinds.packages.model import Entry, Installed, Overlap, Package
@@ -153,19 +153,6 @@ class Dpkg:
             self._commands.wait_until_free(_DATABASE / "lock")
             yield
 
-    @contextlib.contextmanager
-    def hooks(self) -> Iterator[None]:
-        self._run_hooks("DPkg::Pre-Invoke")  # They may be what makes /usr writable.
-        try:
-            yield
-        finally:
-            self._run_hooks("DPkg::Post-Invoke")
-
-    def _run_hooks(self, name: str) -> None:
-        for script in self._setting(name):
-            with contextlib.suppress(UnavailableError):
-                self._commands.change(("sh", "-c", script), UNATTENDED)
-
     def force(self, files: Mapping[Package, Path]) -> None:
         """dpkg does not order the files. It rejects a package that comes before one that it pre-depends on, and omits
         the files that a version which is still installed has taken over. Each run therefore completes some more.
@@ -213,7 +200,12 @@ class Dpkg:
 
     def _dpkg(self, *arguments: str | Path) -> Output:
         options = (*self._setting("DPkg::Options"), *KEEP_EDITS, "--force-hold", "--force-downgrade")
-        return self._commands.change(("dpkg", *options, *arguments), UNATTENDED)
+        hooks = (  # apt's hooks may be what makes /usr writable. Their failure must not stop a rollback.
+            f"--{when.lower()}=({script}\n) || true"
+            for when in ("Pre-Invoke", "Post-Invoke")
+            for script in self._setting(f"DPkg::{when}")
+        )
+        return self._commands.change(("dpkg", *hooks, *options, *arguments), UNATTENDED)
 
 
 def _paths(text: str) -> set[str]:

@@ -113,9 +113,6 @@ class Manager(Protocol):
     def remove(self, names: Sequence[str], forget: Collection[str]) -> None:
         """Remove packages that the next `force` makes unnecessary. Of those in `forget`, no entry remains."""
 
-    def hooks(self) -> AbstractContextManager[None]:
-        """Run the host's hooks around `remove`, `force` and `repair`. Their failure must not prevent a rollback."""
-
     def mark(self, wanted: Mapping[str, Entry], added: Collection[str]) -> None:
         """Give the packages the selections and the marks of these entries. Those in `added` are new on the host."""
 

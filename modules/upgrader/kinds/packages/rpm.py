@@ -117,10 +117,6 @@ class Rpm:
     def _lock(self) -> Path:
         return Path(require_success(self._commands.run("rpm", "--eval", "%{_rpmlock_path}")).strip())
 
-    def hooks(self) -> contextlib.AbstractContextManager[None]:
-        """rpm runs its own plugins."""
-        return contextlib.nullcontext()
-
     def _upgrade(self, files: Sequence[Path], options: Iterable[str]) -> None:
         with preserve_files(self._cache.with_name("edited"), lambda: self._edited(files)):
             self._change(*_UPGRADE, *options, *files)  # dnf or the image's policy has checked the signatures.

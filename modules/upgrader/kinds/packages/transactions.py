@@ -300,17 +300,14 @@ class Packages:
         edited = baseline.paths - paths
         new = [name for name in remove if baseline.entries and name not in baseline.entries]
         forget = [name for name in new if not edited & manager.configuration_files([name], ())]
-        with manager.hooks():
-            if remove:
-                manager.remove(remove, forget)
-            baseline.restore(
-                paths
-            )  # The scripts need the earlier files, and dpkg forgets a conffile only if it is gone.
-            if install:
-                manager.force(self._files(install))
-            if repair:
-                manager.repair()
-            baseline.restore(paths)
+        if remove:
+            manager.remove(remove, forget)
+        baseline.restore(paths)  # The scripts need the earlier files, and dpkg forgets a conffile only if it is gone.
+        if install:
+            manager.force(self._files(install))
+        if repair:
+            manager.repair()
+        baseline.restore(paths)
 
     @contextlib.contextmanager
     def _changing(self, transaction: Transaction, install: Sequence[Stored]) -> Iterator[None]:
