@@ -108,7 +108,7 @@ def _missing_links(member: Member, observed: ClusterSnapshot, known: Facts) -> I
 def _different_data(inspections: Mapping[int, Inspection]) -> dict[int, Finding]:
     """Name the members that differ from the most others.
 
-    With etcd's initial corruption check, which kubeadm and K3s turn on, no member starts while a peer has other data.
+    With etcd's initial corruption check, which kubeadm and K3s turn on, a member may not start beside such a peer.
     """
     revisions = {one: found.revisions for one, found in inspections.items() if found.revisions}
     differs: dict[int, list[int]] = {}
