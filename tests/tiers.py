@@ -68,6 +68,8 @@ class Tier:
     """Whether the tier runs while the others do, because it mostly waits. Its output is printed last."""
     ordered: bool = False
     """Whether a test may continue the one above it, so that a resumed run must repeat an unfinished file whole."""
+    only_exhaustive: bool = False
+    """Whether all its tests are exhaustive, so that only `make test-all` runs it."""
     variables: tuple[str, ...] = ()
     """Environment variables that name programs which cannot be installed. The tier is not run by default without
     them.
@@ -149,6 +151,9 @@ TIERS = {
         variables=("KUBEEDGE_BIN", "KUBEEDGE_CRDS"),
     ),
 }
+TIERS["platforms"] = replace(
+    TIERS["integration"], directories=("tests/e2e/platforms",), workers=0, root=True, only_exhaustive=True
+)
 
 
 class CannotRunError(Exception):
@@ -341,7 +346,8 @@ def main(arguments: Sequence[str]) -> int:
     os.environ.setdefault("GOGC", "400")  # The servers then use more memory and less CPU.
     if asked.all:
         os.environ.update(EXHAUSTIVE | dict(os.environ))
-    tiers, split = {name: TIERS[name] for name in asked.tiers or default_tiers()}, None
+    names = asked.tiers or [name for name in default_tiers() if asked.all or not TIERS[name].only_exhaustive]
+    tiers, split = {name: TIERS[name] for name in names}, None
     if asked.shard:
         tiers = {name: tier for name, tier in TIERS.items() if not tier.variables}  # the same on every machine
         split = split_into(asked.shard.of, tiers)

@@ -8,6 +8,7 @@ import base64
 import contextlib
 import os
 import ssl
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -15,8 +16,9 @@ import trustme
 
 from beehive.errors import BeehiveError
 from modules.upgrader.staging.images import Access, ImageRequest, parse_repository, resolve
-from modules.upgrader.staging.images.runtime import registry_sources
-from tests.support.servers.containerd import containerd
+from modules.upgrader.staging.images.runtime import containerd_config, registry_sources
+from modules.upgrader.staging.images.runtime.files import RuntimeFiles
+from tests.support.servers.containerd import containerd, for_this_version, version
 from tests.support.upgrader.fake_registry import FakeRegistry, FakeResponse
 
 CRI = 'plugins."io.containerd.grpc.v1.cri"'
@@ -108,6 +110,11 @@ CASES = {
     ),
     "a registry on loopback needs no TLS": ({CONFIG: ""}, ["origin /v2"]),
 }  # fmt: skip
+ON_CONTAINERD_2 = {
+    "client certificates in Docker's layout": [],
+    "the table of mirrors hides the directories": ["a /exact", "origin /v2", "b /v2"],
+}
+"""containerd 2.4 uses neither a list in `config_path` nor `configs.*.tls`. Beehive does, as containerd 1 does."""
 _QUICK = ("mirrors in their order, with paths and headers", "imports", "client certificates in Docker's layout")
 
 
@@ -154,6 +161,8 @@ def write(root: Path, files, values):
             top, table, rest = text.partition("[plugins")
             own = f'[{CRI}]\nsnapshotter = "native"\ncni.conf_dir = "{root}/cni"\n'
             content = f'version = 2\ndisabled_plugins = ["io.containerd.internal.v1.opt"]\n{top}\n{own}{table}{rest}'
+        if content.startswith("version = 2"):
+            content = for_this_version(content)
         path.write_text(content.format(real=root, **values))
 
 
@@ -181,5 +190,16 @@ async def test_same_requests_as_containerd(tmp_path_factory, monkeypatch, case):
         request = ImageRequest(image=image, version="v1.23.0", architecture="amd64")
         with pytest.raises(BeehiveError):
             await resolve(request, [*mirrors, *origins], access=Access(attempts=1))
-    assert theirs == expected, error
-    assert requests == theirs
+    assert theirs == (expected if version().startswith("1.") else ON_CONTAINERD_2.get(case, expected)), error
+    assert requests == expected
+
+
+def test_file_that_containerd_writes_itself_has_the_same_meaning(tmp_path):
+    """containerd 2.3 and later write version 4, which has the socket in another place."""
+    write(
+        tmp_path, {CONFIG: f'root = "/data"\n[grpc]\naddress = "/run/own.sock"\n{BY_DIRECTORY[CONFIG]}'}, {"root": ""}
+    )
+    dumped = subprocess.check_output(["containerd", f"--config={tmp_path / CONFIG}", "config", "dump"])
+    (tmp_path / CONFIG).write_bytes(dumped)
+    found = containerd_config.load(RuntimeFiles(tmp_path), tmp_path / CONFIG)
+    assert (found.root, found.socket, found.registries.config_path) == ("/data", "/run/own.sock", f"/{CERTS}")

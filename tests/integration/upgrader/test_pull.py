@@ -2,7 +2,6 @@
 
 import asyncio
 import os
-import subprocess
 
 import pytest
 
@@ -13,6 +12,7 @@ from modules.upgrader.config import Limits
 from modules.upgrader.host.cri import PIN_LABEL
 from modules.upgrader.module import Upgrader
 from tests.support.fakes.peers import alone
+from tests.support.servers import containerd
 from tests.support.servers.images import OciLayout
 from tests.support.servers.registry import PASSWORD, USER
 from tests.support.upgrader.fake_registry import FakeRegistry, FakeResponse
@@ -63,8 +63,7 @@ async def test_each_image_has_its_own_result_and_only_always_fetches_a_moved_tag
 async def test_pinned_image_has_the_label_and_an_old_containerd_is_named(root, real, registry):
     image = f"{registry.address}/pull/pinned:latest"
     registry.push("pull/pinned", "latest", [{"/a": b"pinned"}])
-    program = os.environ.get("BEEHIVE_CONTAINERD", "containerd")
-    is_old = " 1.6." in (await asyncio.to_thread(subprocess.check_output, [program, "--version"], text=True))
+    is_old = containerd.version().startswith("1.6.")
     async with upgrader(root) as peers:
         (result,) = (await done(peers, "Pull", image.removesuffix(":latest"), pin=True)).images
     assert f"{PIN_LABEL}=pinned" in listed(real, image)

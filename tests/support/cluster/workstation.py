@@ -6,7 +6,7 @@ from pathlib import Path
 
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.registry import HOSTS_FILE
-from tests.support.hosts.remains import PREFIX
+from tests.support.hosts.remains import RELEASE_DISKS
 from tests.support.servers.build import HELM, KUBECTL, build
 from tests.support.servers.buildah import Buildah
 from tests.support.servers.shipped import TOP, copy_source, edge_file, tarball
@@ -14,15 +14,15 @@ from tests.support.servers.shipped import TOP, copy_source, edge_file, tarball
 BASE_IMAGES = ("docker.io/library/debian:bookworm-slim", "docker.io/library/python:3.11-bookworm")
 """What the Dockerfile starts from. A Debian made by debootstrap takes their place, since Docker Hub is out of reach."""
 _SESSION = f"""
-grep -o '/[^ ]*/{PREFIX}[^ ]*/root ' /proc/self/mounts | xargs -r umount --lazy || true
+{RELEASE_DISKS}
 mount --bind "$HOME/hosts" /etc/hosts
 cd "$HOME/clone"
 [ ! -e "$HOME/path" ] || PATH=$(cat "$HOME/path")
 trap 'echo "$PATH" > "$HOME/path.$$" && mv "$HOME/path.$$" "$HOME/path"' EXIT
 exec 2>&1
 """
-"""Runs before each block. It releases the disks of test hosts, which a new mount namespace would keep mounted, and
-carries PATH from one block to the next, as one shell would. Two blocks may run at once."""
+"""Runs before each block. It carries PATH from one block to the next, as one shell would.
+Two blocks may run at once."""
 
 
 class Workstation:

@@ -19,6 +19,8 @@ from tests.support.hosts import groups
 PREFIX = "beehive-hosts-"
 OWNER, HOST = "owner.process", "host.process"
 _TIMEOUT = 20.0
+RELEASE_DISKS = f"grep -o '/[^ ]*/{PREFIX}[^ ]*/root ' /proc/self/mounts | xargs -r umount --lazy || true"
+"""A command for a new mount namespace, which would otherwise keep the disks of test hosts mounted."""
 
 
 def record_process(place: Path, *pids: int, name: str = "") -> None:

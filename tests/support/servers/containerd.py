@@ -1,6 +1,8 @@
 """A real containerd that keeps all of its files below one directory, laid out like a host."""
 
 import contextlib
+import functools
+import re
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,6 +12,25 @@ import grpc
 from tests.support.servers.processes import Daemon
 
 _WITHOUT_CRI = 'version = 2\ndisabled_plugins = ["io.containerd.grpc.v1.cri", "io.containerd.internal.v1.opt"]\n'
+
+
+@functools.cache
+def version() -> str:
+    """Return the version of the containerd on the PATH."""
+    return subprocess.check_output(["containerd", "--version"], text=True).split()[2].removeprefix("v")
+
+
+def for_this_version(config: str) -> str:
+    """Return a configuration file of version 2 as it is, or for containerd 2 in version 3."""
+    if version().startswith("1."):
+        return config
+    runtime = "".join(re.findall(r"(?m)^cni\..*\n", config))
+    text = config.replace(runtime, "").replace("version = 2", "version = 3").replace("\ncontainerd.", "\n")
+    text = text.replace('plugins."io.containerd.grpc.v1.cri"', 'plugins."io.containerd.cri.v1.images"')
+    text += f'\n[plugins."io.containerd.cri.v1.runtime"]\n{runtime}'
+    text += '[[plugins."io.containerd.transfer.v1.local".unpack_config]]\n'
+    text += 'platform = "linux"\nsnapshotter = "native"\n'
+    return f'{text}[plugins."io.containerd.nri.v1.nri"]\ndisable = true\n'
 
 
 class Containerd:
@@ -38,14 +59,14 @@ class Containerd:
 
 
 @contextlib.contextmanager
-def containerd(root: Path, config: Path | None = None, program: Path | str = "containerd") -> Iterator[Containerd]:
+def containerd(root: Path, config: Path | None = None) -> Iterator[Containerd]:
     """Run containerd below `root`. Without a `config`, it has no CRI."""
     ready = "containerd successfully booted"
     if config is None:
-        (config := root / "containerd.toml").write_text(_WITHOUT_CRI)
+        (config := root / "containerd.toml").write_text(for_this_version(_WITHOUT_CRI))
     socket = root / "run/containerd/containerd.sock"
     places = (f"--root={root}/var/lib/containerd", f"--state={socket.parent}", f"--address={socket}")
-    daemon = Daemon("containerd", [program, f"--config={config}", *places], root)
+    daemon = Daemon("containerd", ["containerd", f"--config={config}", *places], root)
     daemon.start(lambda: ready in daemon.log.read_text(), 90)
     try:
         yield Containerd(socket)

@@ -1,7 +1,6 @@
 """A host directory with a real containerd, and the upgrader module's pull steps on it."""
 
 import contextlib
-import os
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -10,7 +9,7 @@ from beehive.messages.host import RunStep, StepDone
 from beehive.messages.tasks import TaskSpec
 from modules.upgrader.config import Config
 from tests.support.fakes.peers import Peers
-from tests.support.servers.containerd import Containerd, containerd
+from tests.support.servers.containerd import Containerd, containerd, for_this_version
 
 UID = "6b1f2c34-0000-4000-8000-000000000000"
 _CONFIG = """version = 2
@@ -24,9 +23,9 @@ registry.config_path = "{root}/certs.d"
 
 @contextlib.contextmanager
 def runtime(root: Path) -> Iterator[Containerd]:
-    """Run containerd with its CRI below `root`. `BEEHIVE_CONTAINERD` names another program than the system's."""
-    (config := root / "containerd.toml").write_text(_CONFIG.format(root=root))
-    with containerd(root, config, os.environ.get("BEEHIVE_CONTAINERD", "containerd")) as running:
+    """Run containerd with its CRI below `root`."""
+    (config := root / "containerd.toml").write_text(for_this_version(_CONFIG.format(root=root)))
+    with containerd(root, config) as running:
         yield running
 
 

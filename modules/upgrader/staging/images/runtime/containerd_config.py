@@ -40,6 +40,10 @@ class _File(Struct):
     grpc: _Grpc = msgspec.field(default_factory=_Grpc)
     plugins: dict[str, dict[str, Any]] = {}
 
+    def socket(self) -> str:
+        """Return the address, which version 4 of the file has in a plugin."""
+        return str(self.plugins.get("io.containerd.server.v1.grpc", {}).get("address") or self.grpc.address)
+
     def registry(self) -> dict[str, Any]:
         tables = (self.plugins.get(name, {}).get("registry") for name in reversed(_PLUGINS))
         return next(filter(None, tables), {})
@@ -60,7 +64,7 @@ def load(files: RuntimeFiles, main: Path) -> Settings:
     queue = [main]
     for path in queue:
         if found := files.read(path, _parse):
-            root, socket = found.root or root, found.grpc.address or socket
+            root, socket = found.root or root, found.socket() or socket
             registry = _merged(registry, found.registry())
             queue += [one for name in found.imports for one in _imported(files, path, name) if one not in queue]
     registries = msgspec.convert(registry, Registries)

@@ -1,0 +1,64 @@
+"""A cluster that is upgraded to the next minor version of etcd, one member at a time."""
+
+import json
+import shutil
+import subprocess
+from dataclasses import replace
+
+import pytest
+
+from modules.upgrader.config import Config
+from modules.upgrader.host.layout import Layout
+from modules.upgrader.kinds.kubeadm.etcd import save_snapshot
+from tests.support import versions
+from tests.support.etcd.cycles import reasons, watching
+from tests.support.etcd.faults import FaultyCluster
+from tests.support.etcd.gate import open_gate
+from tests.support.servers.build import ETCDUTL, NEW_ETCD, build
+
+pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(1200), pytest.mark.usefixtures("_programs")]
+
+
+def revision_of_snapshot(cluster, name, root):
+    """Take a snapshot as the upgrade of a kubeadm control plane does, and have etcd's own tool read it."""
+    (manifests := root / "etc/kubernetes/manifests").mkdir(parents=True)
+    command = ["etcd", "--trusted-ca-file=/ca.crt", f"--listen-client-urls={cluster[name].client_url}"]
+    (manifests / "etcd.yaml").write_text(json.dumps({"spec": {"containers": [{"name": "etcd", "command": command}]}}))
+    shutil.copy(cluster.client.ca, root / "ca.crt")
+    shutil.copy(cluster.client.certificate, root / "healthcheck-client.crt")
+    shutil.copy(cluster.client.key, root / "healthcheck-client.key")
+    save_snapshot(Layout(Config(root=str(root), service_manager="process")), root / "db")
+    return json.loads(subprocess.check_output([ETCDUTL.path(), "snapshot", "status", "-wjson", root / "db"]))[
+        "revision"
+    ]
+
+
+async def test_gate_conditions_learners_and_snapshots_work_at_each_step(tmp_path):
+    new = str(build(NEW_ETCD))
+    with FaultyCluster(tmp_path, 3) as cluster:
+        async with open_gate(cluster) as gate:
+            for index, name in enumerate(cluster.voters):
+                cluster.members[index] = replace(cluster[name], argv=(new, *cluster[name].argv[1:]))
+                with cluster.writing():
+                    assert cluster.restart(name) == ""
+                    await gate.opens()
+                assert (gate.row(name).version, gate.report.healthy) == (versions.ETCD[1], True)
+                assert revision_of_snapshot(cluster, name, tmp_path / name) > 1
+                leader, slow, other = cluster.settle()
+                cluster.slow_link(slow)
+                assert (await gate.closed()).keys() == {leader, slow, other}
+                cluster.heal()
+                await gate.opens()
+                inspections = gate.result.observed.inspections.values()
+                assert all(len(one.connected) == 2 for one in inspections)
+                if index == 1:
+                    await promote_and_remove_a_learner(cluster)
+
+
+async def promote_and_remove_a_learner(cluster):
+    async with watching(cluster) as watch:
+        watch.named = [*cluster.voters, "learner"]
+        cluster.learner("")
+        await watch.until(lambda result: reasons(result, "learner") == ["MemberNotLearner"], 60)
+        watch.removals = frozenset({"node-of-learner"})
+        await watch.until(lambda result: reasons(result, "learner") == ["NotAMember"], 60)
