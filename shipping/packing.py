@@ -112,6 +112,6 @@ def tarball(tree: Path, name: str) -> bytes:
                 tar.addfile(info, content)
     packed = io.BytesIO()
     # The highest level takes three times as long and saves half a percent.
-    with gzip.GzipFile(fileobj=packed, mode="wb", compresslevel=6, mtime=0, filename="") as zipped:
+    with gzip.GzipFile(fileobj=packed, mode="wb", compresslevel=8, mtime=0, filename="") as zipped:
         zipped.write(plain.getbuffer())
     return packed.getvalue()
