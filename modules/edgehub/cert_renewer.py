@@ -139,8 +139,7 @@ class CertificateRenewer:
     def _token(self, about: About) -> str:
         if not self._config.token_file:
             raise RejectedError(
-                "it has expired by this host's clock; if that is right, run `beehive edge join` on this host, "
-                "or set edgehub.tokenFile"
+                "by this host's clock, it has expired; run `beehive edge join` on this host, or set edgehub.tokenFile"
             )
         try:
             with Path(self._config.token_file).open("rb") as file:

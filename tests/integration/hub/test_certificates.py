@@ -164,7 +164,9 @@ async def test_expired_edge_rejoins_with_token_or_explains_how(tmp_path: Path) -
         moved = identity.About(about.node, cloud.url, about.begins, about.ends, about.ca)  # the hub has another port
         identity.store(tmp_path / "a", moved, ca, pair, b"")
         async with edge(tmp_path / "a", cloud.server) as (uplink, host):
-            await until(lambda: uplink.counters["dial_failures"] > 1, "dials fail")
+            await until(lambda: uplink.counters["renewal_failures"], "the clock has been compared")
+            failures = uplink.counters["dial_failures"]
+            await until(lambda: uplink.counters["dial_failures"] > failures, "dials fail")
             trouble = (await host.ask(LinkState())).trouble
             assert "has expired; run `beehive edge join` on this host, or set edgehub.tokenFile" in trouble
         token = tmp_path / "token"
