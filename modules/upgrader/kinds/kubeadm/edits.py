@@ -60,7 +60,7 @@ def _of_kubelet(tool: Kubeadm) -> Iterator[str]:
 def _may_be_notation(one: Difference) -> bool:
     """Return whether both values may mean the same, as `1m` and `1m0s` do, or zero and nothing in some fields.
 
-    They do if the difference disappears when kubeadm writes the host's own file anew.
+    They do if the difference disappears when kubeadm writes the host's own file again.
     """
     values = (one.actual, one.generated)
     return all(value in _ZERO for value in values) or all(value and isinstance(value, str) for value in values)
