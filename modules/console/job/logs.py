@@ -105,7 +105,9 @@ def _of_events(job: NodeUpgradeJob, events: Iterable[Event]) -> Iterator[Line]:
         level = "WARN" if event.type == "Warning" else "INFO"
         again = f" (x{event.count})" if event.count > 1 else ""
         if subject.uid == meta.uid:
-            yield Line(event.last_timestamp or "", level, meta.name, f"{event.reason}: {event.message}{again}")
+            is_restored = job.spec.rollback is not None and event.reason == f"Nodes{kind_of(job).done.title()}"
+            reason = "NodesRolledBack" if is_restored else event.reason
+            yield Line(event.last_timestamp or "", level, meta.name, f"{reason}: {event.message}{again}")
         elif subject.kind == "Node" and event.reason == started and event.message.startswith(prefix):
             what = f"started{again}: {event.message[len(prefix) :]}"
             if not is_older(event.last_timestamp, meta.creation_timestamp):

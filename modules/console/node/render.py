@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 
 from beehive.api.inventory import AGENT_TARGET, TARGET_HISTORY, Inventory, TargetInfo, inventory_of
 from beehive.api.node import HISTORY, Node
-from beehive.api.version import same
+from beehive.api.version import is_newer, same
 from beehive.api.warnings import ownership_warning
 from modules.console.node.summary import JobEntry, NodeSummary
 from modules.console.output import parse_time, relative, since, table, until
@@ -96,13 +96,22 @@ def _target_rows(node: Node, one: NodeSummary) -> Iterator[list[str]]:
         yield [title, one.targets.get(name) or _NONE, ", ".join(upgrades.get(name, ())) or _NONE]
 
 
+def backups(target: TargetInfo) -> list[str]:
+    """Return the versions of the backups. A rollback saves the version that it withdraws too, so that one is marked."""
+    record, withdrawn = target.installation, [target.withdrawn]
+    if record and (record.rollback or is_newer(record.from_version, record.runs)):
+        withdrawn.append(record.from_version)
+    withdrawn = [one for one in withdrawn if not same(one, target.version)]
+    return [f"{one} (withdrawn)" if any(same(one, each) for each in withdrawn) else one for one in target.backups or ()]
+
+
 def _way_back_row(target: TargetInfo) -> list[str]:
     """Return the rollout that installed the running version and the backups, or nothing if the host has neither."""
     record = target.installation
     is_current = record is not None and same(record.runs, target.version)
     origin = f"rollout {record.rollout}, revision {record.revision}" if record and is_current else _NONE
     origin += " (rollback)" if record and is_current and record.rollback else ""
-    cells = (target.name, origin, ", ".join(target.backups or ()) or _NONE)
+    cells = (target.name, origin, ", ".join(backups(target)) or _NONE)
     return list(map(one_line, cells)) if is_current or target.backups else []
 
 

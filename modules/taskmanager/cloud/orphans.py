@@ -5,7 +5,7 @@ import logging
 from beehive.api import limits
 from beehive.api.nodeupgradejob import FAILURE, SUCCESSFUL
 from beehive.api.validate import is_text
-from beehive.api.version import agent_version, is_version
+from beehive.api.version import agent_version, is_newer, is_version
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.cache import ClusterCache
@@ -83,7 +83,8 @@ class OrphanRecorder:
         _, attempt, code = result
         job, reason, phase = codes.one_line(job), codes.one_line(reason), codes.phase_of(code)
         if phase == SUCCESSFUL:
-            what = f"upgraded to {change.new}" if change.new else "the task succeeded"
+            verb = "went back" if is_newer(change.old, change.new) else "upgraded"
+            what = f"{verb} to {change.new}" if change.new else "the task succeeded"
             message = f"{what}; the Node was not verified"
         else:
             message = f"{code}: {reason}" if reason else code

@@ -136,12 +136,18 @@ export function searchField(name, label, placeholder, setParameters) {
   return Object.assign(h("label", {}, label, input), { follow });
 }
 
+// A rollback has the Event reasons of the job that it undoes, so the label leaves it to the message to say what was done.
+const EVENT_LABELS = new Map(["Upgrade", "Update"].flatMap((change) => [
+  [`${change}Started`, "Started"], [`${change}d`, "Succeeded"], [`${change}Failed`, "Failed"], [`${change}Skipped`, "Skipped"],
+  [`Nodes${change}d`, "Nodes succeeded"],
+]));
+
 export function eventList(events) {
   if (!events) return null;
   if (typeof events === "string") return card("Events", h("p", { class: "muted" }, `They cannot be read: ${events}`));
   if (!events.length) return card("Events", h("p", { class: "muted" }, "There are none. Kubernetes deletes them after an hour."));
   return card("Events", table(["When", "Reason", "Message"], events.map((one) => [
-    time(one.lastTimestamp), badge(one.type === "Warning" ? "Unknown" : "None", words(one.reason)),
+    time(one.lastTimestamp), badge(one.type === "Warning" ? "Unknown" : "None", EVENT_LABELS.get(one.reason) ?? words(one.reason)),
     [prose(one.message), one.count > 1 && ` (${one.count} times)`],
   ])));
 }

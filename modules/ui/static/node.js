@@ -1,4 +1,4 @@
-// One node: its state, its targets with the versions that it can return to, its tasks, Events and last log lines.
+// One node: its state, its targets with their backups, its tasks, Events and last log lines.
 
 import { actionBar } from "./actions.js";
 import { badge, card, empty, entryLink, eventList, h, link, prose, region, table, time } from "./dom.js";
@@ -50,10 +50,10 @@ function drawFacts(one, labels) {
 function drawTargets(targets) {
   if (!targets) return null;
   if (!targets.length) return card("Targets", h("p", { class: "muted" }, "No agent has reported an inventory for this Node."));
-  return card("Targets", table(["Target", "Runs", "Can return to", "History"], targets.map((one) => [
+  return card("Targets", table(["Target", "Runs", "Backups", "History"], targets.map((one) => [
     [h("b", {}, one.name), one.isDefault && h("small", {}, "default"), one.warning && h("small", {}, prose(one.warning))],
     one.version || "unknown",
-    one.backups === null ? "not reported" : one.backups.filter((version) => version !== one.version).join(", ") || "–",
+    one.backups === null ? "not reported" : one.backups.join(", ") || "–",
     one.history.length ? one.history.toReversed().map((step) => h("div", {}, step.replace("->", " → "))) : "–",
   ])));
 }

@@ -35,7 +35,7 @@ def node_view(snapshot: Snapshot, parameters: Mapping[str, str], _now: float) ->
                 "name": target.name,
                 "version": one.targets.get(target.name, ""),
                 "isDefault": target.name == inventory.default_target,
-                "backups": target.backups,
+                "backups": None if target.backups is None else render.backups(target),
                 "history": history.get(target.name, ()),
                 "warning": target.package and ownership_warning(target.name, target.package),
             }

@@ -125,6 +125,10 @@ def test_rollout_is_approved_by_keyboard_and_shows_the_present_state_after_a_rol
         expect(page.locator("section", has=page.get_by_role("heading", name="Events"))).to_contain_text("canary")
         page.get_by_role("link", name="Fleet").click()
         expect(page.locator(".attention")).to_contain_text("Rollout north")
+        page.get_by_role("link", name="edge-2").click()
+        expect(page.locator("main")).to_contain_text(f"{NEW} (withdrawn)")
+        events = page.locator("section", has=page.get_by_role("heading", name="Events"))
+        expect(events.locator("tr", has_text=f"rolled back to {OLD}").locator(".badge")).to_contain_text("Succeeded")
     fleet.server.kubectl("delete", "noderollout", "north")
 
 
@@ -134,7 +138,7 @@ def test_node_is_held_from_its_page_and_each_count_is_a_filter(browser, ui, flee
         expect(page.locator("tbody tr b")).to_have_text(["edge-2", "edge-1"])
         page.get_by_role("link", name="edge-2").click()
         expect(page.locator("main")).to_contain_text("site=oslo")
-        expect(page.locator("main")).to_contain_text("Can return to")
+        expect(page.locator("main")).to_contain_text("Backups")
         page.get_by_role("button", name="Hold").click()
         page.get_by_label("Reason").fill(MARKUP)
         page.get_by_role("dialog").get_by_role("button", name="Hold").click()

@@ -143,7 +143,7 @@ def _of_entry(job: NodeUpgradeJob, entry: NodeEntry) -> Line:
     if entry.phase == IN_PROGRESS:
         return Line("node dispatched", {**fields, "version": version})
     if entry.phase == SUCCESSFUL:
-        return Line(f"node {kind_of(job).done}", {**fields, "version": version})
+        return Line(f"node {_done(job)}", {**fields, "version": version})
     text = "node skipped" if entry.phase == SKIPPED else "node failed"
     fields = {**fields, "code": entry.reason_code, "reason": _message(entry, job)}
     return Line(text, fields, entry.phase != SKIPPED)
@@ -165,10 +165,19 @@ def _of_nodes(
         if entry.reason_code == codes.ROLLBACK_REQUESTED:
             yield _on_node(node, codes.ROLLBACK_REQUESTED, f"{prefix}{entry.reason}", warning=True)
         elif entry.phase == IN_PROGRESS:
-            what = summary_of(job.spec) if kind.work else f"to {job.spec.version_for(entry.node_name)}"
-            yield _on_node(node, f"{kind.change}Started", f"{prefix}{what}")
+            yield _on_node(node, f"{kind.change}Started", f"{prefix}{_task(job, entry)}")
         elif entry.phase in _CLOSED:
+            if job.spec.rollback is not None and (entry.reason or entry.phase != SUCCESSFUL):
+                prefix += f"{_task(job, entry)}: "
             yield result_event(node, entry.phase, f"{prefix}{_message(entry, job)}", kind)
+
+
+def _task(job: NodeUpgradeJob, entry: NodeEntry) -> str:
+    """Say what the job does on a node. A rollback has the Event reasons of its kind, so only this text names it."""
+    if kind_of(job).work:
+        return summary_of(job.spec) if job.spec.rollback is None else f"rollback of {summary_of(job.spec)}"
+    version = job.spec.version_for(entry.node_name)
+    return f"to {version}" if job.spec.rollback is None else f"rollback to {version}"
 
 
 def result_event(node: Node, phase: str, note: str, kind: JobKind = UPGRADES) -> RecordEvent:

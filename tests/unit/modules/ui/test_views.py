@@ -6,6 +6,8 @@ from unittest.mock import AsyncMock
 import pytest
 from msgspec.structs import replace
 
+from beehive.api.installation import Installation
+from beehive.api.inventory import INVENTORY, Inventory, TargetInfo, encoded
 from beehive.api.nodeupgradejob import JobStatus
 from beehive.environment import Environment, rfc3339
 from beehive.errors import RejectedError
@@ -18,6 +20,7 @@ from modules.ui.cluster import ClusterView, Snapshot
 from modules.ui.views.etcd import etcd_view
 from modules.ui.views.fleet import PAGE_SIZE, Fleet
 from modules.ui.views.jobs import job_view
+from modules.ui.views.nodes import node_view
 from modules.ui.views.rollouts import rollout_view
 from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, an_entry, with_status
 from tests.support.rollout_simulation import Simulation
@@ -114,3 +117,20 @@ def test_failed_check_is_marked_whatever_the_message_says():
     snapshot = Snapshot(rollouts={"north": replace(sim.rollout, status=status)})
     (stage,) = rollout_view(snapshot, {"name": "north"}, sim.now)["stages"]
     assert [one["state"] for one in stage["checks"]] == ["Stopped", "Failed"]
+
+
+@pytest.mark.parametrize(
+    ("facts", "expected"),
+    [
+        ({}, NEW),
+        ({"withdrawn": NEW}, f"{NEW} (withdrawn)"),
+        ({"installation": Installation(rollout="a", rollback=True, from_version=NEW, runs=OLD)}, f"{NEW} (withdrawn)"),
+        ({"installation": Installation(rollout="a", from_version=NEW, runs=OLD)}, f"{NEW} (withdrawn)"),
+    ],
+)
+def test_backup_of_a_withdrawn_version_is_marked(facts, expected):
+    inventory = Inventory(targets=(TargetInfo(name="edgecore", version=OLD, backups=(NEW, OLD), **facts),))
+    node = a_node("a")
+    node = replace(node, metadata=replace(node.metadata, annotations={INVENTORY: encoded(inventory)}))
+    (target,) = node_view(Snapshot(nodes={"a": node}), {"name": "a"}, START)["targets"]
+    assert list(target["backups"]) == [expected, OLD]

@@ -2,6 +2,9 @@
 
 import json
 
+from msgspec.structs import replace
+
+from beehive.api.nodeupgradejob import Rollback
 from beehive.environment import rfc3339
 from modules.console.job.logs import Event, Line, ObjectReference, foreign_writer_warning, lines
 from tests.support.console.jobs import job_with
@@ -60,3 +63,9 @@ def test_foreign_writer_warning_lasts_ten_minutes() -> None:
     assert foreign_writer_warning(JOB, events, START + 599) == ["", f"Warning: {note}."]
     assert foreign_writer_warning(JOB, events, START + 601) == []
     assert foreign_writer_warning(JOB, EVENTS, START) == []
+
+
+def test_rollback_is_not_called_an_upgrade():
+    rollback = replace(JOB, spec=replace(JOB.spec, rollback=Rollback()))
+    events = [event("uid-north", "NodeUpgradeJob", "north", "NodesUpgraded", "a", START)]
+    assert [lines(job, events)[0].what for job in (JOB, rollback)] == ["NodesUpgraded: a", "NodesRolledBack: a"]

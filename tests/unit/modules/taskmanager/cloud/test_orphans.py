@@ -3,6 +3,7 @@
 import logging
 
 import pytest
+from msgspec.structs import replace
 
 from beehive.messages.kubernetes import PatchNode, RecordEvent
 from tests.support.fakes.jobs import NEW, OLD, rolled_back, success
@@ -97,3 +98,10 @@ async def test_success_of_a_named_target_is_recorded_in_that_target_s_history(cl
         await cluster.rest()
         annotations = cluster.store.nodes["a"].metadata.annotations
         assert (cluster.history("a"), annotations.get("history.beehive/broker")) == ("", f"{OLD}->{NEW}")
+
+
+async def test_return_to_an_older_version_is_not_called_an_upgrade(cluster):
+    async with cluster.planner():
+        await cluster.say("a", replace(success(uid=UID), from_version=NEW, to_version=OLD))
+        await cluster.rest()
+        assert outcomes(cluster) == [("Upgraded", UPGRADED[1].replace(f"upgraded to {NEW}", f"went back to {OLD}"))]
