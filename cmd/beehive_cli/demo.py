@@ -35,6 +35,7 @@ def demo(scenario: str, scene: str | None, as_json: bool, keep: bool, ui: bool) 
     offline    one host is offline, and the job waits until it reconnects
     budget     a bad rollout stops itself
     abort      the job is aborted
+    config     a bad setting is rolled back on the first host
     """
     is_chosen = click.get_current_context().get_parameter_source("scenario") is not ParameterSource.DEFAULT
     if ui and (is_chosen or scene or as_json):

@@ -82,6 +82,12 @@ class Cluster:
 
     # ---- API calls --------------------------------------------------------------------------------------------------
 
+    def publish_settings(self) -> None:
+        """Store the cloud's settings where the chart does, so that `beehive doctor` finds the hub's ports."""
+        header = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "beehive-config"}}
+        data = {"cloud.yaml": self.cloud.config.read_text(encoding="utf-8")}
+        self._call("POST", f"/api/v1/namespaces/{NAMESPACE}/configmaps", {**header, "data": data})
+
     def add_node(self, name: str, version: str) -> None:
         """Register a Ready edge node, as its kubelet would."""
         ready = {"type": "Ready", "status": "True", "reason": "KubeletReady"}

@@ -33,6 +33,7 @@ def run(scenario_name: str, *, as_json: bool, keep: bool, ui: bool = False) -> i
     # A process that a script starts in the background inherits SIGINT as ignored.
     signal.signal(signal.SIGINT, signal.default_int_handler)
     with _directory() as directory, running(directory) as cluster:
+        cluster.publish_settings()
         runner = ScenarioRunner(scenario, directory, cluster)
         try:
             _print(_heading(scenario), quiet=as_json)

@@ -42,6 +42,8 @@ class Cluster:
         self.client, self.namespace, self.version, self.now = client, namespace, version, now
         self.settings = settings
         """The settings of the cloud side, by section, as far as they are known."""
+        self.has_settings = False
+        """Whether those are the cloud side's own. Otherwise they are only the defaults."""
         self._objects: dict[str, Object | None] = {}
         self._lists: dict[tuple[str, str], list[msgspec.Raw]] = {}
 
@@ -95,6 +97,12 @@ class Cluster:
     async def is_installed(self) -> bool:
         """Return whether the cloud side has a Deployment, or runs elsewhere and holds the Lease."""
         return bool(await self.workload("deployments", "beehive") or at(await self.lease(), "spec", "holderIdentity"))
+
+    def known_settings(self, section: str) -> Any:
+        """Return a section whose defaults would give false findings. Raise RejectedError if it is not known."""
+        if not self.has_settings:
+            raise RejectedError("the cloud side's settings are not known; give their file with --config")
+        return self.settings[section]
 
     async def agent_request(self) -> Object:
         """Return what the DaemonSet asks of the hosts, or nothing if there is none."""

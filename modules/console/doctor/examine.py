@@ -45,6 +45,7 @@ async def examine(cluster: Cluster, *, has_settings: bool) -> list[Finding]:
     Raises UnavailableError if the API server does not respond, and RejectedError if it refuses the user.
     """
     await cluster.get("/apis")
+    cluster.has_settings = has_settings
     checks = _CHECKS if has_settings else (("settings", _adopt_settings, False), *_CHECKS)
     found: list[Finding] = []
     for name, function, needs_installation in checks:
@@ -67,6 +68,7 @@ async def _adopt_settings(cluster: Cluster, check: Check) -> list[Finding]:
     if text := await _own_settings(cluster):
         try:
             cluster.settings = load(sections(MODULES), Source("the ConfigMap beehive-config", text))
+            cluster.has_settings = True
         except ConfigError as error:
             return [check.error(str(error), f"correct the chart value config, then: {cluster.helm()}")]
     return []

@@ -30,7 +30,7 @@ async def _stored(cluster: Cluster, secret: str, key: str) -> bytes:
 
 async def hub(cluster: Cluster, check: Check) -> list[Finding]:
     """Check that the addresses which hosts use are in the hub's certificate, and respond to this machine."""
-    config = cluster.settings["cloudhub"]
+    config = cluster.known_settings("cloudhub")
     if not config.advertise:
         return [check.error("the hub advertises no address, so no host trusts it", _advertise(cluster, "ADDRESS"))]
     ca = await _stored(cluster, config.secrets.ca, "cadata")

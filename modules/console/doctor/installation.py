@@ -47,7 +47,9 @@ async def crds(cluster: Cluster, check: Check) -> list[Finding]:
         name = wanted["metadata"]["name"]
         fix = f"beehive crd{argument} | kubectl apply --server-side --force-conflicts -f -"
         installed = await cluster.get(f"{DEFINITIONS}/{name}")
-        if installed is None:
+        if installed is None and await _is_built_in(cluster, wanted):
+            found += [check.ok(f"{name} is built into this API server")]
+        elif installed is None:
             is_needed = await cluster.is_installed()
             found += [
                 check.error(f"the CRD {name} is missing", fix) if is_needed else check.ok(f"Helm will install {name}")
@@ -60,6 +62,16 @@ async def crds(cluster: Cluster, check: Check) -> list[Finding]:
             served = " and ".join(one["name"] for one in installed["spec"]["versions"] if one["served"])
             found += [check.ok(f"{name} serves {served}")]
     return [*found, *[finding for kind in OPTIONAL_KINDS for finding in await _optional_crd(cluster, check, kind)]]
+
+
+async def _is_built_in(cluster: Cluster, definition: Object) -> bool:
+    """Return whether an API server that has no CRDs at all, such as the demo's, serves this kind."""
+    if await cluster.get(DEFINITIONS.rpartition("/")[0]):
+        return False
+    spec = definition["spec"]
+    version = next(one["name"] for one in spec["versions"] if one["storage"])
+    served = at(await cluster.get(f"/apis/{spec['group']}/{version}"), "resources") or ()
+    return any(one["name"] == spec["names"]["plural"] for one in served)
 
 
 async def _optional_crd(cluster: Cluster, check: Check, kind: JobKind) -> list[Finding]:
@@ -170,7 +182,7 @@ async def leader(cluster: Cluster, check: Check) -> list[Finding]:
 
 async def webhooks(cluster: Cluster, check: Check) -> list[Finding]:
     """Check the registrations, and have the API server call the webhook for a job that it does not store."""
-    register = cluster.settings["admission"].register
+    register = cluster.known_settings("admission").register
     if not (register.service or register.url):
         return [check.ok("the webhooks are off, so only the CRD validates jobs, and v1alpha1 is not served")]
     found, logs = [], cluster.kubectl("logs deploy/beehive")

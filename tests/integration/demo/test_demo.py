@@ -7,7 +7,9 @@ import sys
 from pathlib import Path
 
 import pytest
+from click.testing import CliRunner
 
+from beehive_cli.root import beehive
 from tests.support.servers.build import KUBECTL
 
 PROGRAM = Path(sys.executable).with_name("beehive")
@@ -159,8 +161,17 @@ def test_demo_that_keeps_running_serves_kubectl(tmp_path: Path) -> None:
         asked = subprocess.run(
             (KUBECTL.path(), *command[1:]), capture_output=True, text=True, env=environment, timeout=60, check=False
         )
+        doctor = ("doctor", *command[1:3], "-o", "json")
+        examined = CliRunner().invoke(beehive, doctor)
+        forget_settings = (KUBECTL.path(), *command[1:3], "-n", "kubeedge", "delete", "configmap", "beehive-config")
+        subprocess.run(forget_settings, capture_output=True, env=environment, timeout=60, check=False)
+        without_settings = CliRunner().invoke(beehive, doctor)
         running.send_signal(signal.SIGINT)
         assert running.wait(60) == 0, told
+    # One host is offline on purpose, and the demo has no RBAC.
+    expected = {("agents", "warning"), ("permissions", "unknown"), ("limits", "unknown")}
+    assert complaints(examined) == expected, examined.stdout
+    assert complaints(without_settings) == {("webhooks", "unknown"), ("hub", "unknown"), *expected}
     assert asked.returncode == 0, asked.stderr
     header, line = asked.stdout.splitlines()
     assert header.split() == [
@@ -177,3 +188,7 @@ def test_demo_that_keeps_running_serves_kubectl(tmp_path: Path) -> None:
     ]
     assert line.split()[:5] == ["demo", "v1.23.0", "Completed", "5/5", "1"]
     assert left_behind(tmp_path) == []
+
+
+def complaints(doctor):
+    return {(one["check"], one["level"]) for one in json.loads(doctor.stdout)["findings"] if one["level"] != "ok"}
