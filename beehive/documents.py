@@ -33,6 +33,13 @@ _TYPES = (
 )
 _SURROGATE_PAIR = re.compile(r"\\\\|\\u[dD][89abAB][0-9a-fA-F]{2}\\u[dD][c-fC-F][0-9a-fA-F]{2}")
 _SPACE = re.compile(r"\s*")
+_LINE_BREAK = re.compile("\r\n|[\n\r\x85\u2028\u2029]")
+_ODD_SPACE = "[\xa0\u2000-\u200d\u202f\u205f\u2060\u3000]"
+_PASTED = re.compile(f"{_ODD_SPACE}|[\xad\u2010-\u2015\u2018-\u201f\u2022\u2212]")
+"""The spaces, dashes and quotes that web pages and word processors put in the place of ASCII's."""
+_PASTED_SYNTAX = re.compile(rf'\A(?:[ -]*+(?:[\w./"-]++(?::|(?=.:)))?{_ODD_SPACE}| *+[\u2013\u2014\u2022] )')
+"""The start of a line that has one of them in its indentation, as a list's dash, or beside its key's colon."""
+_PASTED_KEY = re.compile(rf"(?:\A|:){_ODD_SPACE}")
 
 
 class DocumentError(ValueError):
@@ -58,14 +65,44 @@ def parse(text: str) -> list[yaml.Node]:
     try:
         nodes = [node for part in _json_as_yaml(text) or [text] for node in composer.documents(part)]
     except yaml.MarkedYAMLError as error:
+        line = min(error.problem_mark.line, text.count("\n")) + 1 if error.problem_mark else 0
+        _check_not_pasted(lines_of(text)[:line], composer.continued - {line})
         problem = error.problem or "it is not YAML"
         if "tab" in problem or "cannot start any token" in problem:
             problem += "; indent with spaces, not tabs, and quote text that starts with @, ` or %"
-        line = min(error.problem_mark.line, text.count("\n")) + 1 if error.problem_mark else 0
         raise DocumentError(_TOO_DEEP if "nesting depth" in problem else problem, line) from None
     except (yaml.YAMLError, UnicodeError):
         raise DocumentError("it contains control characters; save it as UTF-8") from None
+    if not text.isascii():
+        _check_not_pasted(lines_of(text), composer.continued)
     return [node for node in nodes if type_of(node) != "null"]
+
+
+def lines_of(text: str) -> list[str]:
+    """Split a text into the lines that YAML counts."""
+    return _LINE_BREAK.split(text)
+
+
+def paste_advice(text: str) -> str:
+    """Name the first character that only looks like an ASCII space, dash or quote. Return "" if there is none."""
+    found = _PASTED.search(text)
+    if found is None:
+        return ""
+    import unicodedata  # noqa: PLC0415 - an agent with valid settings does not need its tables
+
+    character = f"U+{ord(found[0]):04X} ({unicodedata.name(found[0]).lower()})"
+    return f"the line has the character {character}, as text from a web page may; type it again"
+
+
+def _check_not_pasted(lines: list[str], continued: set[int]) -> None:
+    """Raise DocumentError for the first line whose syntax was damaged by pasting. Values may hold any character."""
+    for number, line in enumerate(lines, 1):
+        if number in continued:
+            continue
+        if line.lstrip(" ").startswith(("```", "~~~")):
+            raise DocumentError("the line is a Markdown fence; remove the fences and what is outside them", number)
+        if _PASTED_SYNTAX.match(line):
+            raise DocumentError(paste_advice(line), number)
 
 
 def type_of(node: yaml.Node) -> str:
@@ -126,6 +163,8 @@ class _Composer:
         self._anchors: dict[str, tuple[yaml.Node, int, int]] = {}
         """By anchor, its node, the number of values in it, and its height."""
         self._deepest = 0
+        self.continued: set[int] = set()
+        """The numbers of the lines that continue a value."""
 
     def documents(self, text: str) -> Iterator[yaml.Node]:
         events: Iterator[Any] = yaml.parse(text, Loader=_PARSER)
@@ -135,7 +174,7 @@ class _Composer:
                 yield self._node(next(events), events, 0)
 
     def _node(self, event: Any, events: Iterator[Any], depth: int) -> yaml.Node:
-        mark = event.start_mark
+        mark, end = event.start_mark, event.end_mark
         line = mark.line + 1
         if isinstance(event, yaml.AliasEvent):
             if event.anchor not in self._anchors:
@@ -147,6 +186,7 @@ class _Composer:
         self._count(1 + len(getattr(event, "value", "")) // 64, depth, line)
         if isinstance(event, yaml.ScalarEvent):
             node = yaml.ScalarNode(_TAG + _scalar_type(event), event.value, mark, style=event.style)
+            self.continued.update(range(line + 1, end.line + 1 + bool(end.column)))
         else:
             items = []
             while not isinstance(following := next(events), yaml.CollectionEndEvent):
@@ -178,6 +218,9 @@ def _merged(items: list[yaml.Node], line: int) -> list[tuple[yaml.Node, yaml.Nod
     pairs = list(zip(items[::2], items[1::2], strict=True))
     if any(not isinstance(key, yaml.ScalarNode) for key, _ in pairs):
         raise DocumentError("a list or a mapping cannot be a name; quote text that starts with { or [", line)
+    for key, _ in pairs:
+        if isinstance(key, yaml.ScalarNode) and not key.style and _PASTED_KEY.search(key.value):
+            raise DocumentError(paste_advice(key.value), key.start_mark.line + 1)
     result = [(key, value) for key, value in pairs if type_of(key) != "merge"]
     taken = {key.value for key, _ in result}
     for merged in (value for key, value in pairs if type_of(key) == "merge"):

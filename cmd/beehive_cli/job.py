@@ -318,7 +318,7 @@ def retry(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) -
 
 @job.command()
 @name
-@click.option("--nodes", multiple=True, callback=joined, metavar="A,B", help="Only these; default all upgraded nodes.")
+@click.option("--nodes", multiple=True, callback=joined, metavar="A,B", help="Only these; default all that it changed.")
 @click.option("--name", "new_name", default="", metavar="NAME", help="The new job's name; default generated.")
 @click.option("--concurrency", type=int, metavar="N", help="How many nodes at once; default as in the job.")
 @click.option("--tolerate", metavar="SHARE", help="The share that may fail, such as 10%; default as in the job.")

@@ -30,6 +30,7 @@ _SPECS: Mapping[str, Mapping[str, type[Struct]]] = {
     PULLS.name: dict.fromkeys((V1ALPHA2, V1ALPHA1), spec_struct(PULLS)),
 }
 """The Struct of the spec, by kind and API version."""
+_KIND_NAMES = (*KINDS, noderollout.KIND)
 _SELECTORS = frozenset({"nodeNames", "labelSelector"})
 _TOP_FIELDS = ("apiVersion", "kind", "metadata", "spec", "status")
 _MAX_DIGITS = 18
@@ -89,11 +90,12 @@ def validate_text(text: str) -> Validation:
         return found
     rollouts = [item for item in items if _other_kind(item) == noderollout.KIND]
     if not rollouts:
-        return found
+        return found if found.jobs else found._replace(problems=(Problem(0, "", "it contains no job or rollout"),))
     results = [_validate_rollout(item) for item in rollouts]
+    problems = [one for some, _ in results for one in some]
     return Validation(
         found.jobs,
-        (*(found.problems if found.jobs else ()), *(one for problems, _ in results for one in problems)),
+        (*(found.problems if found.jobs else ()), *_with_paste_advice(problems, text)),
         _list_skipped([item for item in items if item not in rollouts]),
         (*found.warnings, *(one for _, warnings in results for one in warnings)),
         len(rollouts),
@@ -108,9 +110,10 @@ def read(text: str) -> tuple[Validation, list[dict[str, Any]]]:
         return Validation(0, (Problem(error.line, "", str(error)),)), []
     jobs = [item for item in items if not _other_kind(item)]
     skipped = _list_skipped(items)
-    problems = tuple(problem for job in jobs for problem in sorted(_validate_item(job), key=attrgetter("line")))
+    found = [problem for job in jobs for problem in sorted(_validate_item(job), key=attrgetter("line"))]
+    problems = _with_paste_advice(found, text)
     if problems or not jobs:
-        return Validation(len(jobs), problems or (Problem(0, "", f"it contains no {KIND}"),), skipped), []
+        return Validation(len(jobs), problems or (Problem(0, "", "it contains no job"),), skipped), []
     manifests = [_current(_plain(job)) for job in jobs]
     manifests = [manifest | {"spec": window_spelling.in_spec(manifest["spec"])} for manifest in manifests]
     specs = (decode_spec(KINDS[manifest["kind"]], manifest["spec"]) for manifest in manifests)
@@ -120,6 +123,15 @@ def read(text: str) -> tuple[Validation, list[dict[str, Any]]]:
         for text in (*spec_warnings(spec), *selector_warnings(spec, None))
     )
     return Validation(len(jobs), (), skipped, warnings), manifests
+
+
+def _with_paste_advice(problems: list[Problem], text: str) -> tuple[Problem, ...]:
+    """Add to each problem whether its line has a character that is hard to tell from the right one."""
+    if not problems or text.isascii():
+        return tuple(problems)
+    wanted, lines = {one.line for one in problems}, enumerate(documents.lines_of(text), 1)
+    advice = {number: documents.paste_advice(line.partition(" #")[0]) for number, line in lines if number in wanted}
+    return tuple(one._replace(message="; ".join(filter(None, (one.message, advice.get(one.line))))) for one in problems)
 
 
 def _current(job: dict[str, Any]) -> dict[str, Any]:
@@ -137,8 +149,8 @@ def _validate_rollout(node: Node) -> tuple[list[Problem], list[Problem]]:
     """Return a rollout's problems and its warnings."""
     children = dict(_children(node))
     found = [*_unknown(node, _TOP_FIELDS, ""), *_duplicates(node, "")]
-    if _text(children["apiVersion"]) != noderollout.API_VERSION:
-        found.append(Problem(_line(children["apiVersion"]), "apiVersion", f"write {noderollout.API_VERSION}"))
+    if _text(children.get("apiVersion")) != noderollout.API_VERSION:
+        found.append(Problem(_line(children.get("apiVersion", node)), "apiVersion", f"write {noderollout.API_VERSION}"))
     for field, kind in (("metadata", _Metadata), ("spec", NodeRolloutSpec)):
         missing = [Problem(_line(node), field, "it is missing")]
         found += _shape(children[field], shapes.type_info(kind), field) if field in children else missing
@@ -161,11 +173,17 @@ def _without_nulls(value: Any) -> Any:
 
 
 def _other_kind(node: Node) -> str:
-    """Return the kind of an object that is not a job. A kind that looks like a misspelt job does not count."""
+    """Return the kind of an object that is not a job. A misspelt kind of Beehive's does not count."""
     children = dict(_children(node))
     kind = _text(children.get("kind"))
-    misspelt = difflib.get_close_matches(kind.lower(), [name.lower() for name in KINDS], cutoff=0.8)
-    return kind if "apiVersion" in children and not misspelt else ""
+    is_foreign = "apiVersion" in children and not _nearest_kind(kind, 0.8)
+    return kind if is_foreign or kind == noderollout.KIND else ""
+
+
+def _nearest_kind(kind: str, cutoff: float) -> str:
+    """Return the kind of Beehive's that is most like this one, in any case, or "" if none is similar enough."""
+    names = {name.lower(): name for name in _KIND_NAMES}
+    return next((names[one] for one in difflib.get_close_matches(kind.lower(), names, cutoff=cutoff)), "")
 
 
 def _items(node: Node) -> list[Node]:
@@ -180,8 +198,10 @@ def _validate_item(node: Node) -> Iterator[Problem]:
     children = dict(_children(node))
     name = _text(children.get("kind"))
     if name not in KINDS:
-        nearest = difflib.get_close_matches(name, KINDS, n=1, cutoff=0.7) or [KIND]
-        yield Problem(_line(node), "kind", f"expected a {nearest[0]}, found {printable(name) or 'none'}")
+        wanted = _nearest_kind(name, 0.7) or f"{', '.join(KINDS)} or {noderollout.KIND}"
+        yield Problem(
+            _line(children.get("kind", node)), "kind", f"expected {wanted}, found {printable(name) or 'none'}"
+        )
         return
     version = _text(children.get("apiVersion"))
     kind = _SPECS[name].get(version)

@@ -174,13 +174,13 @@ def explain(phase: str, code: str, version: str) -> str:
 
 
 _MESSAGES: dict[str, str] = {
-    ABORTED: "the job was aborted before the upgrade began",
+    ABORTED: "the job was aborted before it changed the host",
     ALREADY_AT_VERSION: "already at {version}",
     REBOOT_NOT_ALLOWED: "its host does not allow reboots; set upgrader.allowReboot there",
     REBOOT_NOT_REQUIRED: "no reboot is pending",
     UNCHANGED: "it already has these settings",
     NEWER: "runs a newer version, and allowDowngrade is false",
-    REJECTED: "the host administrator rejected the upgrade",
+    REJECTED: "the host administrator rejected the job",
     NOT_FOUND: "the Node does not exist",
     NOT_AN_EDGE_NODE: "the node is not an edge node (label node-role.kubernetes.io/edge)",
     NO_SUCH_TARGET: "its host does not have the job's target",

@@ -163,7 +163,7 @@ def _end(job: NodeUpgradeJob) -> Iterator[str]:
         yield "It was aborted, which is final."
         return
     if status.reason == "Aborted":
-        yield "It was aborted, which is final: nodes that were already upgrading finished, and the rest are unchanged."
+        yield "It was aborted, which is final: nodes whose change had begun finished, and the rest are unchanged."
         return
     if status.reason == "NothingSelected":
         yield "No node was selected. Check the labels: kubectl get nodes --show-labels"

@@ -59,7 +59,7 @@ def select(job: NodeUpgradeJob, nodes: Mapping[str, Node], names: Sequence[str] 
         raise RejectedError(f"Job {job_name} is a rollback itself. To set its fields again, create a new job.")
     if not (ended(job) or job.spec.suspend or job.spec.abort):
         stop = f"rollout suspend {rollout}" if (rollout := owner_of(job.metadata)) else f"job abort {job_name}"
-        raise RejectedError(f"Job {job_name} is still upgrading nodes. Stop it first: beehive {stop}")
+        raise RejectedError(f"Job {job_name} is still changing nodes. Stop it first: beehive {stop}")
     entries = {entry.node_name: entry for entry in job.status.node_status or ()}
     selection = Selection({}, {})
     for name in names or [name for name, entry in entries.items() if _was_upgraded(entry)]:
@@ -81,7 +81,7 @@ def _previous_version(job: NodeUpgradeJob, entry: NodeEntry | None, node: Node |
     if entry is None:
         return "", f"it is not in job {job.metadata.name}"
     if not _was_upgraded(entry) and entry.phase != UNKNOWN:
-        return "", f"job {job.metadata.name} has not upgraded it ({entry.reason_code or entry.phase})"
+        return "", f"job {job.metadata.name} has not {kind_of(job).done} it ({entry.reason_code or entry.phase})"
     if node is None:
         return "", "its Node no longer exists"
     if upgrades_control_plane(job.spec, node):

@@ -222,7 +222,7 @@ def _confirmation(record: Record, decision: ConfirmationGiven, now: Moment, poli
         code="" if decision.confirmed else codes.REJECTED,
         reason=decision.reason
         if decision.confirmed
-        else decision.reason or "the host administrator rejected the upgrade",
+        else decision.reason or "the host administrator rejected the job",
     )
     return finished(record, done, now, policy)
 

@@ -76,7 +76,7 @@ def test_file_is_validated_with_lines():
         f"line 7: {TEMPLATE}.image: no such field; did you mean images?",
         f'line 7: {TEMPLATE}.images: "B" is not the name of an image; write one like nginx:1.27',
         'line 7: spec.updateFields.a.b: expected a text, found true; write it in quotes: "true"',
-        "line 1: kind: expected a ConfigUpdateJob, found ConfigUpdatJob",
+        "line 2: kind: expected ConfigUpdateJob, found ConfigUpdatJob",
     ]
 
 

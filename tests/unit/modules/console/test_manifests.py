@@ -19,6 +19,7 @@ EXAMPLES = sorted((TOP / "configs/examples").glob("*.yaml"))
 HEAD = "apiVersion: operations.kubeedge.io/v1alpha2\nkind: NodeUpgradeJob\nmetadata: {name: north}\n"
 """The header has three lines, so the spec starts on line 4."""
 SPEC = "spec:\n  version: v1.23.1\n  nodeNames: [edge-a]\n"
+ANY_KIND = "NodeUpgradeJob, ImagePrePullJob, ConfigUpdateJob, NodeRebootJob or NodeRollout"
 
 
 def said(text: str) -> list[tuple[int, str, str]]:
@@ -76,7 +77,7 @@ BAD: list[tuple[str, list[tuple[int, str, str]]]] = [
     (HEAD + SPEC + "  retry: 3\n", []),
     (HEAD.replace("v1alpha2", "v1"), [(1, "apiVersion",
      "write operations.kubeedge.io/v1alpha2 or operations.kubeedge.io/v1alpha1")]),
-    (HEAD.replace("NodeUpgradeJob", "Pod"), [(0, "", "it contains no NodeUpgradeJob")]),
+    (HEAD.replace("NodeUpgradeJob", "Pod"), [(0, "", "it contains no job or rollout")]),
     (HEAD.replace("north", "North") + SPEC,
      [(3, "metadata.name", '"North" is not a valid job name; write up to 200 of a-z, 0-9, - and .')]),
     (HEAD.replace("{name: north}", "{}") + SPEC, [(3, "metadata.name", "it is missing")]),
@@ -84,9 +85,9 @@ BAD: list[tuple[str, list[tuple[int, str, str]]]] = [
     (HEAD.replace("alpha2", "alpha1") + SPEC + "  imageDigestGatter: {value: x}\n",
      [(7, "spec.imageDigestGatter", f'"x" for {one} is not a digest; write sha256: and 64 digits of 0-9 and a-f')
       for one in ("amd64", "arm64")]),
-    ("", [(0, "", "it contains no NodeUpgradeJob")]),
-    ("---\n---\n", [(0, "", "it contains no NodeUpgradeJob")]),
-    ("7", [(1, "kind", "expected a NodeUpgradeJob, found none")]),
+    ("", [(0, "", "it contains no job or rollout")]),
+    ("---\n---\n", [(0, "", "it contains no job or rollout")]),
+    ("7", [(1, "kind", f"expected {ANY_KIND}, found none")]),
     ("a: [", [(1, "", "did not find expected node content")]),
     ("[" * 600, [(1, "", "it is nested too deeply (more than 100 levels)")]),
     (HEAD + SPEC + '  timeoutSeconds: "300"\n  suspend: "true"\n',
@@ -94,7 +95,7 @@ BAD: list[tuple[str, list[tuple[int, str, str]]]] = [
       (8, "spec.suspend", "expected true or false, found true; remove the quotes")]),
     (HEAD + "spec:\n  version: v1.2.3\n  labelSelector:\n    matchLabels:\n      canary:\n",
      [(8, "spec.labelSelector.matchLabels.canary", 'expected a text, found nothing; write it in quotes: ""')]),
-    ("a: !!python/object:os.system x\n", [(1, "kind", "expected a NodeUpgradeJob, found none")]),
+    ("a: !!python/object:os.system x\n", [(1, "kind", f"expected {ANY_KIND}, found none")]),
 ]  # fmt: skip
 
 
@@ -149,3 +150,52 @@ def test_valid_but_risky_job_gets_a_warning(spec: str, warning: str) -> None:
     found = validate_text(f"{HEAD}spec:\n  version: v1.23.0\n{spec}")
     assert not found.problems
     assert [warning in one.message for one in found.warnings] == [True]
+
+
+@pytest.mark.parametrize("kind", ANY_KIND.replace(" or", ",").split(", "))
+@pytest.mark.parametrize("misspell", [str.upper, str.lower, lambda name: name[:-1]])
+def test_misspelt_kind_is_answered_with_the_nearest_one(kind, misspell):
+    text = HEAD.replace("NodeUpgradeJob", misspell(kind)) + SPEC
+    assert said(text) == [(2, "kind", f"expected {kind}, found {misspell(kind)}")]
+
+
+def test_rollout_without_api_version_is_validated_as_a_rollout():
+    text = "kind: NodeRollout\nmetadata: {name: a}\nspec: {selector: {}, template: {version: v1.2.3}}\n"
+    assert said(text) == [(1, "apiVersion", "write beehive.kubeedge.io/v1alpha1")]
+
+
+def test_rollout_of_another_project_is_skipped():
+    assert said(f"apiVersion: argoproj.io/v1alpha1\nkind: Rollout\n---\n{HEAD}{SPEC}") == []
+
+
+@pytest.mark.parametrize(("character", "name"), [("\xa0", "no-break space"), ("\u200b", "zero width space")])
+def test_pasted_space_is_named_wherever_it_replaces_a_space(character, name):
+    text = HEAD + SPEC + "  checkItems:\n  - cpu\n  verify:\n    node: None\n"
+    for at in (at for at, one in enumerate(text) if one == " "):
+        ((line, _, message),) = said(text[:at] + character + text[at + 1 :])
+        assert (line, name in message) == (text.count("\n", 0, at) + 1, True), (at, message)
+
+
+@pytest.mark.parametrize(
+    ("text", "line", "cause"),
+    [
+        (f"```yaml\n{HEAD}{SPEC}```\n", 1, "Markdown fence"),
+        (f"{HEAD}{SPEC}```\n", 7, "Markdown fence"),
+        (f"~~~\n{HEAD}{SPEC}~~~\n", 1, "Markdown fence"),
+        (HEAD + SPEC + "  checkItems:\n  \u2013 cpu\n", 8, "en dash"),
+        (HEAD + SPEC.replace("v1.23.1", "v1.23.1\xa0"), 5, "no-break space"),
+        (HEAD + SPEC.replace("v1.23.1", "\u201cv1.23.1\u201d"), 5, "left double quotation mark"),
+        (HEAD.replace("Job", "Job\u200b") + SPEC, 2, "zero width space"),
+    ],
+)
+def test_other_remains_of_a_web_page_are_named(text, line, cause):
+    assert [(found, cause in message) for found, _, message in said(text)] == [(line, True)]
+
+
+@pytest.mark.parametrize(
+    "value", ["|\n      ```\n      a:\xa0b", '"a\n      \xa0b"', "a:\xa0b\n      c:\xa0d", "\u201ca\u201d # b:\xa0c"]
+)
+def test_such_characters_are_allowed_in_text_and_not_blamed_for_another_error(value):
+    text = HEAD.replace(" {name: north}", f"\n  name: north\n  annotations:\n    note: {value}") + SPEC
+    assert said(text) == []
+    assert [message for _, _, message in said(text + "a: [")] == ["did not find expected node content"]

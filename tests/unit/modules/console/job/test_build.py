@@ -71,12 +71,12 @@ def test_options_map_to_spec_fields() -> None:
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("", "it contains no NodeUpgradeJob"),
-        ("- a", "expected a NodeUpgradeJob"),
+        ("", "it contains no job"),
+        ("- a", "expected NodeUpgradeJob, ImagePrePullJob, "),
         ("a: [", "f.yaml is invalid:\n. line "),
-        ("!!python/object:os.system {}", "expected a NodeUpgradeJob"),
+        ("!!python/object:os.system {}", "expected NodeUpgradeJob, ImagePrePullJob, "),
         ("[" * 1000, "nested too deeply"),
-        ("kind: Pod\napiVersion: v1", "it contains no NodeUpgradeJob"),
+        ("kind: Pod\napiVersion: v1", "it contains no job"),
         (GOOD.replace("spec:", "spce:"), "did you mean spec"),
         (GOOD.replace("[a]", "[a], concurrency: " + "9" * 5000), "is too large"),
         (GOOD.replace("[a]", '["\\ud800"]'), "invalid Unicode character"),

@@ -53,7 +53,7 @@ def test_summary_line() -> None:
         (job_with(phase="Completed", reason="NothingSelected"),
          "No node was selected. Check the labels: kubectl get nodes --show-labels"),
         (job_with(an_entry("a", "Skipped"), phase="Failure", reason="Aborted"),
-         "It was aborted, which is final: nodes that were already upgrading finished, and the rest are unchanged."),
+         "It was aborted, which is final: nodes whose change had begun finished, and the rest are unchanged."),
         (job_with(phase="Failure", reason="Invalid", conditions=(REFUSED,)),
          "It is invalid: no version. Create a corrected job."),
         (a_job("a", created=NOW - 5), "It is new, and the controller has not reconciled it yet."),
