@@ -30,6 +30,12 @@ class NodeOffline(Event, frozen=True, kw_only=True, gc=False, tag="fleet.node-of
     epoch: int
 
 
+class NodesRefused(Event, frozen=True, kw_only=True, gc=False, tag="fleet.nodes-refused"):
+    """Published by cloudhub with the nodes that it had no room for. If it is lost, their next tries cause another."""
+
+    nodes: tuple[str, ...]
+
+
 class InventoryReported(Event, frozen=True, kw_only=True, gc=False, tag="fleet.inventory-reported"):
     """Published by cloudhub when an agent reports a new inventory. If it is lost, request ListOnline."""
 

@@ -18,6 +18,7 @@ from beehive.messages.fleet import (
     NodeMessage,
     NodeOffline,
     NodeOnline,
+    NodesRefused,
     PostResult,
     SendToNode,
     Session,
@@ -98,6 +99,7 @@ FromHub: TypeAlias = (
     NodeMessage
     | NodeOnline
     | NodeOffline
+    | NodesRefused
     | InventoryReported
     | SessionAlive
     | RecordEvent

@@ -19,6 +19,7 @@ from beehive.messages.fleet import (
     NodeMessage,
     NodeOffline,
     NodeOnline,
+    NodesRefused,
     Online,
     PostResult,
     PresenceChanged,
@@ -52,7 +53,7 @@ class ControllerBridge:
     """The module that connects the leader to the hubs. It is ready without them, so that the webhooks are served."""
 
     accepts: Kinds = (SendToNode, PostResult, ListOnline, LeadershipChanged, SecretChanged, Lagged)
-    sends: Kinds = (NodeMessage, NodeOnline, NodeOffline, InventoryReported, PresenceChanged, RecordEvent)
+    sends: Kinds = (NodeMessage, NodeOnline, NodeOffline, NodesRefused, InventoryReported, PresenceChanged, RecordEvent)
     asks: Kinds = get_args(codec.HubRequest)
 
     def __init__(self, config: Config, environment: Environment, access: Access) -> None:
@@ -277,6 +278,8 @@ class _Term:
                 self._roster.found(node)
             case NodeOffline():
                 directory.offline(hub, message.node, message.epoch)
+            case NodesRefused():
+                self._endpoint.publish(message)
             case InventoryReported():
                 directory.inventory(hub, message)
             case SessionAlive():

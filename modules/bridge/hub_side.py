@@ -14,7 +14,15 @@ from beehive.environment import Environment
 from beehive.errors import ConfigError, Problem
 from beehive.inbox import fail
 from beehive.message import Command, Envelope, Lagged, ModuleFailed
-from beehive.messages.fleet import InventoryReported, NodeMessage, NodeOffline, NodeOnline, PostResult, SendToNode
+from beehive.messages.fleet import (
+    InventoryReported,
+    NodeMessage,
+    NodeOffline,
+    NodeOnline,
+    NodesRefused,
+    PostResult,
+    SendToNode,
+)
 from beehive.messages.hubs import (
     EvictSession,
     HandOverNodes,
@@ -48,6 +56,7 @@ class HubBridge:
         NodeMessage,
         NodeOnline,
         NodeOffline,
+        NodesRefused,
         InventoryReported,
         SessionsListed,
         SessionAlive,

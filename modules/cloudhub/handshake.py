@@ -129,9 +129,7 @@ class HandshakeHandler:
             self._registry.counters["throttled"] += 1
             return _refusal(429, "this node has exceeded cloudhub.messagesPerSecond; connect again later")
         if 0 < self._max_nodes <= len(self._registry.sessions) and self._registry.peer(holder.node) is None:
-            self._registry.refused(
-                "refused_full", "full", "this hub refuses nodes; add hubs, or raise cloudhub.maxNodes and LimitNOFILE"
-            )
+            self._registry.refused_as_full(holder.node)
             return _refusal(503, "this hub has as many nodes as it can hold; connect to another")
         peer.begins, peer.ends = holder.begins, holder.ends
         own = {

@@ -18,6 +18,7 @@ from beehive.messages.fleet import (
     NodeMessage,
     NodeOffline,
     NodeOnline,
+    NodesRefused,
     Online,
     PostResult,
     PresenceChanged,
@@ -75,7 +76,7 @@ class CloudHub:
     """The module that owns the websocket and HTTPS ports for nodes."""
 
     accepts: Kinds = (SendToNode, PostResult, ListOnline, LeadershipChanged, SecretChanged, Lagged, Draining)
-    sends: Kinds = (NodeMessage, NodeOnline, NodeOffline, InventoryReported, PresenceChanged, RecordEvent)
+    sends: Kinds = (NodeMessage, NodeOnline, NodeOffline, NodesRefused, InventoryReported, PresenceChanged, RecordEvent)
     asks: Kinds = (GetSecret, PutSecret, ListNodes, ListJobs, ReviewPodToken, PatchObject)
 
     def __init__(self, config: Config, environment: Environment, journal: Journal) -> None:

@@ -18,7 +18,15 @@ from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import InboxFullError, RejectedError, UndeliverableError
 from beehive.messages import wire
-from beehive.messages.fleet import InventoryReported, NodeMessage, NodeOffline, NodeOnline, SendToNode, Session
+from beehive.messages.fleet import (
+    InventoryReported,
+    NodeMessage,
+    NodeOffline,
+    NodeOnline,
+    NodesRefused,
+    SendToNode,
+    Session,
+)
 from beehive.messages.hubs import EvictSession, ProbeSession
 from beehive.messages.kubernetes import RecordEvent
 from beehive.messages.tasks import RollBackTask, StartTask, required_features
@@ -91,6 +99,8 @@ class NodeRegistry:
         """Each disconnected node's remaining allowance and time of disconnect, so that reconnecting does not reset
         it.
         """
+        self._without_room: set[str] = set()
+        """The nodes that were refused since the last sweep, because the hub was full."""
         self._logged_at: dict[str, float] = {}
         self._edgecores: set[str] = set()
         """The nodes whose current session is from an upstream EdgeCore."""
@@ -251,6 +261,9 @@ class NodeRegistry:
             self._announce(self.sessions.set_duplicate(node, False))
         for command in self.duplicates.timed_out():
             self.send(command)
+        if self._without_room:
+            self._endpoint.publish(NodesRefused(nodes=tuple(self._without_room)))
+            self._without_room.clear()
         self._logged_at = {key: when for key, when in self._logged_at.items() if now - when < _MINUTE}
 
     def disconnect_all(self, why: str) -> None:
@@ -386,6 +399,13 @@ class NodeRegistry:
         """Count and log the rejection of a peer."""
         self.counters[counter] += 1
         self.warn(peer_name, text)
+
+    def refused_as_full(self, node: str) -> None:
+        """Record that there was no room for an authenticated node, so that the controller does not count it absent."""
+        self._without_room.add(node)
+        self.refused(
+            "refused_full", "full", "this hub refuses nodes; add hubs, or raise cloudhub.maxNodes and LimitNOFILE"
+        )
 
     def handshake_failed(self, address: str, why: str) -> None:
         """Count and log a failed TLS handshake."""

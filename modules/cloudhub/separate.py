@@ -5,7 +5,15 @@ import math
 
 from beehive.message import Envelope, Lagged
 from beehive.messages.accounts import ReviewPodToken
-from beehive.messages.fleet import InventoryReported, NodeMessage, NodeOffline, NodeOnline, PostResult, SendToNode
+from beehive.messages.fleet import (
+    InventoryReported,
+    NodeMessage,
+    NodeOffline,
+    NodeOnline,
+    NodesRefused,
+    PostResult,
+    SendToNode,
+)
 from beehive.messages.hubs import (
     EvictSession,
     HandOverNodes,
@@ -41,7 +49,16 @@ class SeparateHub(CloudHub):
         SecretChanged,
         Lagged,
     )
-    sends: Kinds = (NodeMessage, NodeOnline, NodeOffline, InventoryReported, SessionsListed, SessionAlive, RecordEvent)
+    sends: Kinds = (
+        NodeMessage,
+        NodeOnline,
+        NodeOffline,
+        NodesRefused,
+        InventoryReported,
+        SessionsListed,
+        SessionAlive,
+        RecordEvent,
+    )
     asks: Kinds = (GetSecret, PutSecret, NodeExists, ListGrants, ReviewPodToken, PatchObject)
     _running: "_SeparateRunning | None" = None
 

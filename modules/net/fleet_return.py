@@ -3,7 +3,8 @@
 A large fleet needs longer than `offlineAfter` for that. Meanwhile no node counts as offline, and no deadline passes.
 """
 
-_GROWTH = 1.01
+_MANY, _MANY_SHARE = 100, 0.01
+"""A loss of this many sessions, and of this share of all, is likely to have its cause on the cloud side."""
 _QUIET = 60.0
 """Seconds without growth after which the fleet has returned. An agent's backoff is at most half as long."""
 
@@ -11,7 +12,8 @@ _QUIET = 60.0
 class FleetReturn:
     """The time from which a node's absence counts. It advances for as long as the number of sessions keeps growing.
 
-    Each step needs a new maximum that is 1% higher, so nodes that come and go cannot postpone it for ever.
+    Each step needs a new maximum, so a few nodes that come and go cannot postpone it for ever. The loss of many
+    sessions begins another return, as when a hub hands its nodes over or a load balancer restarts.
     """
 
     def __init__(self, now: float, connected: int = 0) -> None:
@@ -20,7 +22,10 @@ class FleetReturn:
 
     def observe(self, connected: int, now: float) -> bool:
         """Take the current number of sessions into account, and return whether `since` has advanced."""
-        if connected <= self._most * _GROWTH or now - self.since > _QUIET:
-            return False
-        self.since, self._most = now, connected
-        return True
+        is_returning = connected > self._most and now - self.since <= _QUIET
+        has_lost_many = self._most - connected >= max(_MANY, _MANY_SHARE * self._most)
+        if is_returning or has_lost_many:
+            self.since, self._most = now, connected
+            return True
+        self._most = max(self._most, connected)
+        return False

@@ -37,6 +37,7 @@ class ClusterCache:
         self.open_since = 0.0
         self._watching_since = 0.0
         self._lost: dict[str, float] = {}
+        self._refused: dict[str, float] = {}
         self._config = config
 
     # ---- jobs --------------------------------------------------------------------------------------------------
@@ -77,6 +78,7 @@ class ClusterCache:
         known = self.nodes.get(name)
         if known is not None and uid in ("", known.metadata.uid):
             del self.nodes[name]
+            self._refused.pop(name, None)
             self.unavailable.discard(name)
             self.cordoned.pop(name, None)
 
@@ -107,6 +109,10 @@ class ClusterCache:
             del self.sessions[event.node], self._online[event.node], self._features[event.node]
             self._lost[event.node] = now
 
+    def were_refused(self, nodes: Iterable[str], now: float) -> None:
+        """Record that a full hub has refused these nodes."""
+        self._refused.update((node, now) for node in nodes if node in self.nodes and node not in self.sessions)
+
     def replace_sessions(self, online: Online, now: float) -> None:
         """Replace all sessions with a full list, at startup or after missed events. Missing nodes count as lost now."""
         found = {one.node: one for one in online.sessions}
@@ -129,7 +135,14 @@ class ClusterCache:
         """Return the sessions for the planner. No node counts as offline until this leader has watched for a while."""
         since = max(self.open_since, self._watching_since) if self.open_since else 0.0
         return Fleet(
-            self._online, self._lost, since, self._config.offline_after, self._duplicates, self._features, self.sessions
+            self._online,
+            self._lost,
+            since,
+            self._config.offline_after,
+            self._duplicates,
+            self._features,
+            self.sessions,
+            self._refused,
         )
 
     def in_flight(self) -> Iterator[tuple[JobState, NodeEntry]]:

@@ -21,6 +21,7 @@ from beehive.messages.fleet import (
     NodeMessage,
     NodeOffline,
     NodeOnline,
+    NodesRefused,
     PostResult,
     PresenceChanged,
     SendToNode,
@@ -72,6 +73,7 @@ class CloudTaskManager:
         LeadershipChanged,
         NodeOnline,
         NodeOffline,
+        NodesRefused,
         PresenceChanged,
         NodeMessage,
         QuorumEvaluated,
@@ -235,6 +237,8 @@ class CloudTaskManager:
                 cache.went_online(body, wall)
             case NodeOffline():
                 cache.went_offline(body, wall)
+            case NodesRefused(nodes=nodes):
+                cache.were_refused(nodes, wall)
             case PresenceChanged(open_since=open_since, relist=relist):
                 cache.set_open_since(open_since, wall)
                 self._sessions_are_stale |= relist

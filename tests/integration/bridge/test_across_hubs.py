@@ -13,7 +13,15 @@ from websockets.exceptions import InvalidStatus
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RejectedError
 from beehive.messages import wire
-from beehive.messages.fleet import NodeMessage, NodeOffline, NodeOnline, PostResult, PresenceChanged, SendToNode
+from beehive.messages.fleet import (
+    NodeMessage,
+    NodeOffline,
+    NodeOnline,
+    NodesRefused,
+    PostResult,
+    PresenceChanged,
+    SendToNode,
+)
 from beehive.messages.kubernetes import GetSecret, PatchObject, PutSecret, RecordEvent
 from beehive.messages.uplink import CloudReached
 from modules.bridge import codec, controller_side, hub_side, roster
@@ -240,6 +248,7 @@ async def test_full_hub_refuses_and_the_agent_tries_another(tmp_path):
         await both.connect(full, "edge-a")
         with pytest.raises(InvalidStatus, match="503"):
             await both.connect(full, "edge-b")
+        await until(lambda: NodesRefused(nodes=("edge-b",)) in both.peers.said, "the leader learns of it", LONG)
         await echo(await both.connect(full, "edge-a"))  # A node may replace its own session.
         async with edge(tmp_path / "edge-b", full.server, other.server) as (_, host):
             assert (await host.heard(CloudReached)).url == f"wss://{other.server}"

@@ -39,7 +39,7 @@ def expire(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
     """Time out the overdue entries, and schedule a reconcile for the deadlines of the others.
 
     Nothing times out until `offline_after` after CloudHub opened. Nodes could not report while there was no leader or
-    the hub was closed, and a false timeout could exhaust the failure budget irreversibly.
+    the hub was closed or full, and a false timeout could exhaust the failure budget irreversibly.
     """
     fleet = context.fleet
     if not fleet.open_since:
@@ -73,7 +73,7 @@ def _expired(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Nod
     being prepared, and otherwise at its deadline, in case it does not respond to the cancel. So is a node whose drain
     an abort has stopped, and one that etcd has come to need.
     """
-    name, at = entry.node_name, context.fleet.open_since + context.fleet.offline_after
+    name, at = entry.node_name, context.fleet.excused_until(entry.node_name)
     unprepared = context.updates.cordoned_at.get(name) == math.inf
     is_closed = not window_of(job, context.nodes.get(name), context.now).is_open
     is_needed = endangers_quorum(job, name, context.updates.quorum)

@@ -227,6 +227,8 @@ def offline(name: str, spec: NodeUpgradeJobSpec, context: PlanContext) -> tuple[
         at = gone + context.fleet.offline_after
         if context.now < at:
             return "", f"no session since {rfc3339(gone)}", at
+        if context.now < (until := context.fleet.excused_until(name)):
+            return "", "cannot connect, because the hub is full; add hubs, or raise their limit", until
         return codes.NOT_CONNECTED, f"not connected since {rfc3339(gone)}", at
     node = context.nodes.get(name)
     if node is not None and not is_ready(node) and not spec.starts_not_ready():

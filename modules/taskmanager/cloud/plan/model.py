@@ -30,6 +30,12 @@ class Fleet(Struct, frozen=True):
     features: Mapping[str, tuple[str, ...]] = {}
     """By connected node, the protocol features that its agent announced."""
     sessions: Mapping[str, Session] = {}
+    refused: Mapping[str, float] = {}
+    """By node, when a hub last refused it for lack of room, in seconds since the epoch."""
+
+    def excused_until(self, node: str) -> float:
+        """Return until when the cloud side may be the reason that nothing has been heard from the node."""
+        return max(self.open_since, self.refused.get(node, 0.0)) + self.offline_after
 
     def cannot_roll_back(self, node: str) -> bool:
         """Return whether the node is connected with an agent that is too old to roll back on request."""

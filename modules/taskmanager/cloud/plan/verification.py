@@ -179,7 +179,7 @@ def _await_rollback(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
     if not fleet.open_since:
         return entry
     seconds = (job.spec.timeout_seconds or DEFAULT_TIMEOUT) + entry.wait_seconds
-    until = max(after(since(entry), seconds, context.updates.outages), fleet.open_since + fleet.offline_after)
+    until = max(after(since(entry), seconds, context.updates.outages), fleet.excused_until(entry.node_name))
     if not _has_passed(until, context):
         return entry
     silence = "did not respond to the rollback request" if requested else "began to roll back, but sent no result"
