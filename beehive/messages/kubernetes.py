@@ -93,6 +93,8 @@ class RecordEvent(Command, frozen=True, kw_only=True, gc=False, tag="objects.rec
     """The Event's reason, in CamelCase."""
     note: str
     """The Event's message. At most 1 kB is kept."""
+    id: str = ""
+    """Hex digits that identify this occurrence. If set, it is stored only once, whichever leaders record it."""
 
 
 # ---- responses ------------------------------------------------------------------------------------------------------

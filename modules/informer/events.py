@@ -57,6 +57,8 @@ class EventAggregator:
     def record(self, event: RecordEvent, now: float) -> tuple[Key, AggregatedEvent]:
         """Count an occurrence. Return the key and the updated state of the Event that it belongs to."""
         note = fitted_note(event.note)
+        if event.id:
+            return (event.kind, event.uid, event.reason, event.warning, note), self.single(event, note, now)
         group = (event.kind, event.uid, event.reason, event.warning)
         combined = self._should_combine(group, note, now)
         key = (*group, "" if combined else note)
@@ -68,6 +70,10 @@ class EventAggregator:
         if len(self._entries) > _MAX_TRACKED:
             del self._entries[next(iter(self._entries))]
         return key, entry
+
+    def single(self, event: RecordEvent, note: str, now: float) -> AggregatedEvent:
+        """Return an Event that is merged with no other."""
+        return AggregatedEvent(event, fitted_note(note), now, now, 1, next(self._numbers))
 
     def _should_combine(self, group: _Group, note: str, now: float) -> bool:
         began, notes = self._groups.pop(group, (now, set()))

@@ -86,6 +86,16 @@ CONTESTED = Metric("beehive_jobs_contested", GAUGE, "Jobs whose status another c
 EVENTS_DROPPED = Metric(
     "beehive_kubernetes_events_dropped", COUNTER, "Kubernetes Events that could not be queued or written"
 )
+WARNINGS_DROPPED = Metric(
+    "beehive_kubernetes_warning_events_dropped",
+    COUNTER,
+    "Kubernetes Events of the type Warning that could not be queued or written",
+)
+EVENTS_SUMMED_UP = Metric(
+    "beehive_kubernetes_events_summed_up",
+    COUNTER,
+    "Normal Events of Nodes that were summed up, because too many were waiting to be written",
+)
 
 ALL = (
     LEASE,
@@ -104,6 +114,8 @@ ALL = (
     LATENCY,
     CONTESTED,
     EVENTS_DROPPED,
+    WARNINGS_DROPPED,
+    EVENTS_SUMMED_UP,
 )
 
 _JOB_PHASES = {NEW: "New", INIT: "Init", IN_PROGRESS: "InProgress", COMPLETED: "Completed", FAILURE: "Failure"}

@@ -60,6 +60,8 @@ class JobMonitor:
         client.on_response = lambda verb, seconds: self._metrics.observe(declared.LATENCY, seconds, verb)
         derived(declared.CONTESTED, lambda: float(len(self._foreign_writers.recent(self._environment.now()))))
         derived(declared.EVENTS_DROPPED, lambda: float(self._recorder.dropped))
+        derived(declared.WARNINGS_DROPPED, lambda: float(self._recorder.dropped_warnings))
+        derived(declared.EVENTS_SUMMED_UP, lambda: float(self._recorder.summed_up))
 
     def _once_listed(self, read: Callable[[tuple[NodeUpgradeJob, ...]], Values | float]) -> Values | float:
         jobs = self._jobs

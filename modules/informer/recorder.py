@@ -1,7 +1,8 @@
-"""Write Kubernetes Events in the background, at a lower priority than other writes.
+"""Write Kubernetes Events in the background.
 
-Events that do not fit in the queue are dropped and counted. Only the leader writes Events. Those still queued when
-leadership ends are written in this process's next term.
+Warnings and the few Events of jobs and rollouts are written at once. The Normal Events of Nodes give way to other
+writes, and those that do not fit in their queue are summed up in one Event for each reason. Only the leader writes
+Events. Those still queued when leadership ends are written in this process's next term.
 """
 
 import asyncio
@@ -13,23 +14,30 @@ from itertools import islice
 import anyio
 import msgspec
 
+from beehive.backoff import doubling
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import RecordEvent
-from modules.informer.events import NAMESPACE, AggregatedEvent, EventAggregator, Key, repeat_patch
+from modules.informer.events import NAMESPACE, AggregatedEvent, EventAggregator, repeat_patch
 from modules.kube.client import MERGE_PATCH, Client
 from modules.kube.deadline import LeaderUntil
 from modules.kube.responses import Reply, error_message, succeeded
 
 _PATH = f"/api/v1/namespaces/{NAMESPACE}/events"
 _MAX_QUEUED = 24_000
-"""The queue limit, which allows two Events per node for more than 10,000 nodes that are upgraded at once."""
+"""The limit for Normal Events of Nodes. It allows two each for more than 10,000 nodes that are upgraded at once."""
+_MAX_URGENT = 250_000
+"""The limit for all other Events. It allows two warnings for each node of the largest fleet."""
 _YIELD_INTERVAL, _MAX_YIELDS = 0.05, 20
 """The interval in seconds and the number of times that a batch waits for more urgent writes. It is then written
 regardless, so that Events still appear under load.
 """
 _BATCH_SIZE, _BUSY_BATCH_SIZE = 16, 8
-_MAX_ATTEMPTS = 3
+_FIRST_BACKOFF, _MAX_BACKOFF = 1.0, 15.0
+_MAX_AGE = 3600.0
+"""Seconds for which a write is repeated. By default, the API server keeps an Event no longer than that."""
+_Queue = dict[int, AggregatedEvent]
+"""The Events that have yet to be written, by their number."""
 _log = logging.getLogger("beehive.informer")
 
 
@@ -40,26 +48,51 @@ class Recorder:
         self, client: Client, environment: Environment, leader_until: LeaderUntil, busy: Callable[[], bool]
     ) -> None:
         """Create a recorder. `busy` returns whether more urgent writes are in flight."""
-        self.dropped = 0
+        self.dropped = self.dropped_warnings = self.summed_up = 0
         self._leader_until = leader_until
         self._busy = busy
         self._client = client
         self._environment = environment
         self._aggregator = EventAggregator("beehive", socket.gethostname())
-        self._waiting: dict[Key, AggregatedEvent] = {}
+        self._urgent: _Queue = {}
+        self._routine: _Queue = {}
+        self._sums: dict[str, tuple[int, RecordEvent]] = {}
+        """By reason, how many Events did not fit in `_routine`, and the last of them."""
         self._series = environment.new_id()[:14]
         self._wakeup = asyncio.Event()
 
     def record(self, event: RecordEvent) -> None:
-        """Queue an Event, or drop it if the queue is full."""
-        key, entry = self._aggregator.record(event, self._environment.now())
-        if key not in self._waiting and len(self._waiting) >= _MAX_QUEUED:
-            self.dropped += 1
-            if self.dropped == 1:
-                _log.warning("more than %d Events are queued; further Events are dropped", _MAX_QUEUED)
-            return
-        self._waiting[key] = entry
+        """Queue an Event."""
+        _, entry = self._aggregator.record(event, self._environment.now())
+        is_urgent = event.warning or event.kind != "Node"
+        queue, limit = (self._urgent, _MAX_URGENT) if is_urgent else (self._routine, _MAX_QUEUED)
+        if entry.number in queue or len(queue) < limit:
+            queue[entry.number] = entry
+        elif is_urgent:
+            self._drop(entry, "too many are queued")
+        else:
+            self._sum_up(event)
         self._wakeup.set()
+
+    def _sum_up(self, event: RecordEvent) -> None:
+        if not self._sums:
+            _log.warning("%d Normal Events of Nodes are queued, so further ones are summed up", _MAX_QUEUED)
+        count, _ = self._sums.get(event.reason, (0, event))
+        self._sums[event.reason] = count + 1, event
+        self.summed_up += 1
+
+    def _queue_sums(self) -> None:
+        for count, event in self._sums.values():
+            note = f"(the last of {count:,} such Events of Nodes that were summed up) {event.note}"
+            entry = self._aggregator.single(event, note, self._environment.now())
+            self._routine[entry.number] = entry
+        self._sums.clear()
+
+    def _drop(self, entry: AggregatedEvent, why: str) -> None:
+        event = entry.event
+        self.dropped += 1
+        self.dropped_warnings += event.warning
+        _log.info("an Event was not written: %s %s %s: %s", event.kind, event.name, event.reason, why)
 
     def wake(self) -> None:
         """Wake the write loop after a leadership change."""
@@ -70,53 +103,57 @@ class Recorder:
         while True:
             await self._wakeup.wait()
             self._wakeup.clear()
-            while self._waiting and self._is_leader():
-                await self._yield_to_other_writes()
-                await self._write_batch()
+            await self._write_all(gives_way=True)
 
     async def flush(self) -> None:
         """Write the queued Events now, if this process is the leader."""
-        while self._waiting and self._is_leader():
-            await self._write_batch()
+        await self._write_all(gives_way=False)
 
-    def _is_leader(self) -> bool:
-        return self._leader_until() > anyio.current_time()
+    async def _write_all(self, *, gives_way: bool) -> None:
+        delays = doubling(_FIRST_BACKOFF, _MAX_BACKOFF)
+        while (self._urgent or self._routine or self._sums) and self._leader_until() > anyio.current_time():
+            if gives_way:
+                await self._yield_to_other_writes()
+            if await self._write_batch():
+                delays = doubling(_FIRST_BACKOFF, _MAX_BACKOFF)
+            else:
+                await anyio.sleep(next(delays))
 
     async def _yield_to_other_writes(self) -> None:
         for _ in range(_MAX_YIELDS):
-            if not self._busy():
+            if self._urgent or not self._busy():
                 return
             await anyio.sleep(_YIELD_INTERVAL)
 
-    async def _write_batch(self) -> None:
-        if self._waiting:
-            size = _BUSY_BATCH_SIZE if self._busy() else _BATCH_SIZE
-            batch = [(key, self._waiting.pop(key)) for key in list(islice(self._waiting, size))]
-            async with anyio.create_task_group() as writes:
-                for key, entry in batch:
-                    writes.start_soon(self._write, key, entry)
+    async def _write_batch(self) -> bool:
+        """Write the next few Events, and return False if any must be tried again."""
+        if not self._routine:
+            self._queue_sums()
+        queue = self._urgent or self._routine
+        numbers = list(islice(queue, _BUSY_BATCH_SIZE if self._busy() else _BATCH_SIZE))
+        async with asyncio.TaskGroup() as group:
+            writes = [group.create_task(self._write(queue.pop(number), queue)) for number in numbers]
+        return all(write.result() for write in writes)
 
-    async def _write(self, key: Key, entry: AggregatedEvent) -> None:
-        reason = ""
-        for attempt in range(_MAX_ATTEMPTS):
-            try:
-                reply = await self._send(entry)
-            except UnavailableError as error:
-                if not self._is_leader():
-                    self._waiting.setdefault(key, entry)
-                    return
-                reason = error.reason
-                await anyio.sleep((attempt + 1) * (0.5 + self._environment.random()))
-                continue
-            if succeeded(reply) or reply.status == 409:  # 409: an earlier attempt succeeded, but its response was lost
-                return
-            reason = error_message(reply)
-            break
-        self.dropped += 1
-        _log.info("an Event was not written: %s %s %s: %s", key[0], entry.event.name, key[2], reason)
+    async def _write(self, entry: AggregatedEvent, queue: _Queue) -> bool:
+        """Write one Event. After a transient error, put it back into the queue and return False."""
+        try:
+            reply = await self._send(entry)
+        except UnavailableError as error:
+            why, is_transient = error.reason, True
+        else:
+            if succeeded(reply) or reply.status == 409:  # 409: an earlier attempt or an earlier leader has stored it
+                return True
+            why, is_transient = error_message(reply), reply.status in (401, 429) or reply.status >= 500
+        if is_transient and self._environment.now() - entry.last < _MAX_AGE:
+            queue.setdefault(entry.number, entry)
+            return False
+        self._drop(entry, why)
+        return True
 
     async def _send(self, entry: AggregatedEvent) -> Reply:
-        name = f"{entry.event.name[:200]}.{self._series}{entry.number:x}"
+        suffix = entry.event.id or f"{self._series}{entry.number:x}"
+        name = f"{entry.event.name[:200]}.{suffix}"
         if entry.count > 1:
             change = msgspec.json.encode(repeat_patch(entry))
             reply = await self._client.patch(f"{_PATH}/{name}", change, MERGE_PATCH, self._leader_until)

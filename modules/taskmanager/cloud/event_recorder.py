@@ -7,10 +7,10 @@ from collections.abc import Iterable, Iterator
 from itertools import chain, islice
 
 from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob
-from beehive.environment import Environment
+from beehive.environment import Environment, rfc3339
 from beehive.error_boundary import ErrorBoundary
 from modules.taskmanager.cloud.cache import ClusterCache
-from modules.taskmanager.cloud.plan.events import Line, events, log_lines
+from modules.taskmanager.cloud.plan.events import Line, events, log_lines, warnings_since
 from modules.taskmanager.cloud.requests import AsyncRequests
 
 log = logging.getLogger(__name__)
@@ -18,6 +18,8 @@ _LARGE_BATCH = 8
 """The number of newly assigned nodes whose Events would take the open connections away from the first cordons."""
 _LINES_PER_BATCH, _BATCH_DELAY = 128, 0.04
 """The log lines per batch, and the seconds before a large batch in which cordons and nodes get the CPU."""
+_INHERITED = 600.0
+"""The age in seconds up to which a new leader records warnings again."""
 
 
 class EventRecorder:
@@ -29,6 +31,12 @@ class EventRecorder:
         self._unlogged: deque[Iterator[Line]] = deque()
         self._in_order = asyncio.Lock()
 
+    def inherit(self, now: float) -> None:
+        """Record the recent warnings again, because the previous leader may have ended before it wrote them."""
+        for job in self._cache.jobs().values():
+            with self._boundary.guarding(job=job.metadata.name):
+                self._requests.record_events(warnings_since(rfc3339(now - _INHERITED), job, self._cache.nodes))
+
     def record(self, before: JobStatus, job: NodeUpgradeJob) -> None:
         """Record the change from the status `before` to the job's stored status. Writes are recorded in order."""
         self._requests.start(self._record_events(before, job))
@@ -37,8 +45,8 @@ class EventRecorder:
             self._requests.start(self._log_all())
 
     async def _record_events(self, before: JobStatus, job: NodeUpgradeJob) -> None:
-        """Emit the Events promptly, since the next leader will not. Only the first cordons of a large batch go
-        first.
+        """Emit the Events promptly, since the next leader repeats only warnings. Only the first cordons of a large
+        batch go first.
         """
         async with self._in_order:
             if job.status.in_progress - before.in_progress >= _LARGE_BATCH:

@@ -115,6 +115,7 @@ class Reconciler:
     async def inherit(self) -> None:
         """Take over the previous leader's work, which is known only from the job statuses and the Nodes."""
         self.dispatcher.inherit()
+        self._recorder.inherit(self._environment.now())
         newest: dict[str, tuple[JobState, NodeEntry]] = {}
         for state in self.cache.states.values():
             async for entry in self._yielder.between(state.job.status.node_status or ()):

@@ -17,7 +17,7 @@ from beehive.module import Endpoint
 
 R = TypeVar("R")
 _DELIVERY_TIMEOUT = 86400.0
-"""Seconds that a response waits for space in the controller's inbox. In practice it is never dropped."""
+"""Seconds that a response or an Event waits for space in an inbox. In practice it is never dropped."""
 
 
 class AsyncRequests:
@@ -35,7 +35,7 @@ class AsyncRequests:
         self.start(self._ask(request, then))
 
     def record_events(self, events: Iterable[RecordEvent]) -> None:
-        """Send Events to the informer in the background. If its inbox stays full, the remaining Events are dropped."""
+        """Send Events to the informer in the background."""
         if batch := tuple(events):
             self.start(self._record_events(batch))
 
@@ -73,7 +73,7 @@ class AsyncRequests:
     async def _record_events(self, events: tuple[RecordEvent, ...]) -> None:
         for event in events:
             try:
-                await self._endpoint.send(event)
+                await self._endpoint.send(event, _DELIVERY_TIMEOUT)
             except (InboxFullError, UndeliverableError):
                 return
 

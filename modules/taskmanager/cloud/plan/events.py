@@ -4,9 +4,11 @@ The job gets about a dozen Events regardless of its size. Each attempt of a node
 a third of each if the cloud requests a rollback.
 """
 
+import hashlib
 from collections.abc import Iterator, Mapping, Sequence
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from beehive.api.kinds import CONFIG_UPDATES, UPGRADES, JobKind, kind_of
 from beehive.api.node import Node
@@ -40,6 +42,28 @@ def events(before: JobStatus, job: NodeUpgradeJob, nodes: Mapping[str, Node]) ->
     summary, progress = tuple(_summary(before, job)), tuple(_progress(before, job, changed))
     ordered = (*progress, *summary) if job.status.phase in _ENDED else (*summary, *progress)
     return (*ordered, *_of_nodes(job, changed, nodes))
+
+
+def warnings_since(time: str, job: NodeUpgradeJob, nodes: Mapping[str, Node]) -> list[RecordEvent]:
+    """Return the warnings for the failures and the end that the job's status shows from this time on."""
+    status = job.status
+    entries = (
+        one
+        for one in status.node_status or ()
+        if one.phase in (FAILURE, UNKNOWN) or one.reason_code == codes.ROLLBACK_REQUESTED
+    )
+    found = list(_of_nodes(job, [(one, one) for one in entries if one.since >= time], nodes))
+    if status.phase in _ENDED and status.reason != codes.INVALID and (status.completion_time or "") >= time:
+        found.append(_end_event(job))
+    return [one for one in found if one.warning]
+
+
+def _identified(event: RecordEvent, job: NodeUpgradeJob, *occurrence: object) -> RecordEvent:
+    """Give a warning an ID that follows from the stored status, so that another leader can safely record it again."""
+    if not event.warning:
+        return event
+    parts = "/".join(map(str, (job.metadata.uid, event.uid, event.reason, *occurrence)))
+    return replace(event, id=hashlib.sha256(parts.encode()).hexdigest()[:20])
 
 
 def _changed(before: JobStatus, after: JobStatus) -> Iterator[tuple[NodeEntry | None, NodeEntry]]:
@@ -83,12 +107,17 @@ def _summary(before: JobStatus, job: NodeUpgradeJob) -> Iterator[RecordEvent]:
         text = f"{codes.nodes(status.total)}, {spec.concurrency} at a time, tolerance {spec.failure_tolerate or '0.1'}"
         yield _on_job(job, "Started", text)
     elif status.phase != before.phase and status.phase in _ENDED:
-        warning = status.phase == FAILURE or not status.successful
-        failed = status.failed + status.unknown
-        text = f"{status.successful} {_done(job)}, {failed} failed, {status.skipped} skipped"
-        yield _on_job(job, status.reason or status.phase, text, warning=warning)
+        yield _end_event(job)
     elif before.phase in _ENDED and status.phase == IN_PROGRESS:
         yield _on_job(job, "Retried", f"{codes.nodes(status.pending + status.in_progress)} to retry")
+
+
+def _end_event(job: NodeUpgradeJob) -> RecordEvent:
+    status = job.status
+    warning = status.phase == FAILURE or not status.successful
+    text = f"{status.successful} {_done(job)}, {status.failed + status.unknown} failed, {status.skipped} skipped"
+    event = _on_job(job, status.reason or status.phase, text, warning=warning)
+    return _identified(event, job, status.observed_retry)
 
 
 def _progress(
@@ -163,13 +192,15 @@ def _of_nodes(
             continue
         prefix = f"job {job.metadata.name}: "
         if entry.reason_code == codes.ROLLBACK_REQUESTED:
-            yield _on_node(node, codes.ROLLBACK_REQUESTED, f"{prefix}{entry.reason}", warning=True)
+            event = _on_node(node, codes.ROLLBACK_REQUESTED, f"{prefix}{entry.reason}", warning=True)
+            yield _identified(event, job, entry.attempt)
         elif entry.phase == IN_PROGRESS:
             yield _on_node(node, f"{kind.change}Started", f"{prefix}{_task(job, entry)}")
         elif entry.phase in _CLOSED:
             if job.spec.rollback is not None and (entry.reason or entry.phase != SUCCESSFUL):
                 prefix += f"{_task(job, entry)}: "
-            yield result_event(node, entry.phase, f"{prefix}{_message(entry, job)}", kind)
+            event = result_event(node, entry.phase, f"{prefix}{_message(entry, job)}", kind)
+            yield _identified(event, job, entry.attempt, entry.reason_code)
 
 
 def _task(job: NodeUpgradeJob, entry: NodeEntry) -> str:

@@ -7,8 +7,17 @@ from typing import Any
 import pytest
 
 from beehive.environment import Environment
-from beehive.messages.fleet import ListOnline, Online, PresenceChanged, Session
-from beehive.messages.kubernetes import JobChanged, Jobs, ListJobs, Nodes, PatchJobStatus, PatchNode, Rejected
+from beehive.messages.fleet import ListOnline, NodesRefused, Online, PresenceChanged, Session
+from beehive.messages.kubernetes import (
+    JobChanged,
+    Jobs,
+    ListJobs,
+    Nodes,
+    PatchJobStatus,
+    PatchNode,
+    RecordEvent,
+    Rejected,
+)
 from beehive.messages.tasks import CancelTask, StartTask, TaskReport
 from tests.support.fakes.jobs import NEW, OLD, phases, rolled_back, success
 from tests.support.taskmanager.controller import Cluster, Write, unreachable
@@ -388,6 +397,44 @@ async def test_no_node_is_skipped_while_the_fleet_returns(environment: Environme
             cluster.peers.publish(PresenceChanged(open_since=environment.now()))
         assert phases(cluster.status()) == {"a": "Pending"}
         await cluster.until(lambda: phases(cluster.status()) == {"a": "Skipped/NotConnected"}, "it is skipped", limit=5)
+
+
+async def test_nodes_that_a_full_hub_refuses_are_neither_skipped_nor_failed(environment: Environment) -> None:
+    cluster = Cluster(environment, "a", "b", "away")
+    cluster.open_since = environment.now()
+    cluster.connect("a")
+    async with cluster.planner():
+        cluster.apply("a", "b", "away", timeout_seconds=60, concurrency=3)
+        await cluster.until(cluster.started, "the first one starts")
+        cluster.disconnect("a")
+        for _ in range(100):
+            cluster.peers.publish(NodesRefused(nodes=("a", "b")))
+            await cluster.rest(1)
+        assert phases(cluster.status()) == {"a": "InProgress", "b": "Pending", "away": "Skipped/NotConnected"}
+        assert "the hub is full" in cluster.status().waiting
+        await cluster.rest(10)
+        assert set(phases(cluster.status()).values()) == {"Skipped/NotConnected"}, "they have stopped trying"
+
+
+async def test_new_leader_repeats_the_recent_warnings_under_their_ids(environment: Environment) -> None:
+    """The former leader may have died between the status write and the Events."""
+    cluster = Cluster(environment, "a")
+    cluster.connect("a")
+
+    def warnings() -> set[RecordEvent]:
+        return {one for one in cluster.peers.all_of(RecordEvent) if one.warning and one.id}
+
+    async with cluster.planner():
+        cluster.apply("a")
+        await cluster.until(cluster.started, "it starts")
+        await cluster.say("a", rolled_back(**MINE))
+        await cluster.rest(5)
+        first = warnings()
+    assert sorted(one.kind for one in first) == ["Node", "NodeUpgradeJob"]
+    for expected in (first, set()):
+        async with cluster.planner():
+            await cluster.rest(3600)
+            assert warnings() == expected
 
 
 async def test_nodes_of_an_unreachable_hub_are_neither_skipped_nor_failed(environment: Environment) -> None:
