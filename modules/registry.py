@@ -48,10 +48,12 @@ def arranged(settings: dict[str, Any]) -> Sequence[ModuleSpec]:
     """Return the modules for these settings.
 
     The informer watches only the hub's Secrets. With `bridge.servers`, the bridge takes the hub's place in the cloud.
+    Offline hosts are labelled only where the installer's DaemonSet is in use.
     """
     hub: cloudhub.Config = settings["cloudhub"]
     secrets = hub.secrets
     makers: dict[str, Make] = {"informer": functools.partial(informer.make, secrets=astuple(secrets))}
+    makers["inventory"] = functools.partial(inventory.make, labels_offline=bool(hub.agent_account))
     if settings["bridge"].servers:
         makers["cloudhub"] = cloudhub.make_lookups
         makers["bridge"] = functools.partial(

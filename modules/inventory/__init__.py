@@ -12,8 +12,8 @@ from modules.inventory.config import Config
 __all__ = ["Config", "make"]
 
 
-def make(config: Config, world: Environment, journal: Journal) -> Module:
+def make(config: Config, world: Environment, journal: Journal, *, labels_offline: bool = False) -> Module:
     """Create the inventory module. Its state is on the Nodes, so the journal is not used."""
     from modules.inventory.module import InventoryKeeper  # noqa: PLC0415 - needed only in the cloud process
 
-    return InventoryKeeper(config, world)
+    return InventoryKeeper(config, world, labels_offline=labels_offline)

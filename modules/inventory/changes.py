@@ -1,13 +1,14 @@
 """Pure functions that decide what must be written to a Node, given what the hub knows about its agent."""
 
 from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, is_connected
-from beehive.api.node import Node, NodeCondition
+from beehive.api.node import OFFLINE_LABEL, Node, NodeCondition
 from beehive.environment import rfc3339
 from beehive.messages.fleet import Session
 from beehive.messages.kubernetes import PatchNode, PatchNodeCondition, PatchOperation
 from beehive.messages.tasks import TARGETS_FEATURE
 
 _PATH = "/metadata/annotations/" + INVENTORY.replace("/", "~1")
+_LABEL_PATH = "/metadata/labels/" + OFFLINE_LABEL.replace("/", "~1")
 
 
 def inventory_patch(node: Node, session: Session | None) -> PatchNode | None:
@@ -29,6 +30,24 @@ def inventory_patch(node: Node, session: Session | None) -> PatchNode | None:
     if not operations:
         return None
     return PatchNode(name=meta.name, uid=meta.uid, resource_version=meta.resource_version, operations=operations)
+
+
+def label_patch(node: Node, *, may_add: bool) -> PatchNode | None:
+    """Return the patch that labels a host whose kubelet and agent are both silent, or removes an outdated label.
+
+    The DaemonSet controller counts every Pod that is not Ready against `maxUnavailable`, and a toleration cannot leave
+    out one taint. Only a label can therefore keep offline hosts from holding up a change for the others.
+    """
+    meta = node.metadata
+    is_silent = any(one.status == "Unknown" and one.type == "Ready" for one in node.status.conditions or ())
+    is_offline, has_label = is_silent and not is_connected(node), OFFLINE_LABEL in (meta.labels or {})
+    if has_label and not is_offline:
+        operation = PatchOperation("remove", _LABEL_PATH)
+    elif is_offline and not has_label and may_add and meta.labels:  # The DaemonSet selects no Node without labels.
+        operation = PatchOperation("add", _LABEL_PATH, "true")
+    else:
+        return None
+    return PatchNode(name=meta.name, uid=meta.uid, resource_version=meta.resource_version, operations=(operation,))
 
 
 def connected_patch(node: Node, session: Session) -> PatchNodeCondition | None:

@@ -39,7 +39,7 @@ from beehive.messages.kubernetes import (
 )
 from beehive.module import Endpoint
 from beehive.router import Kinds
-from modules.inventory.changes import connected_patch, disconnected_patch, inventory_patch
+from modules.inventory.changes import connected_patch, disconnected_patch, inventory_patch, label_patch
 from modules.inventory.config import Config
 
 log = logging.getLogger(__name__)
@@ -65,7 +65,8 @@ class InventoryKeeper:
     sends: Kinds = ()
     asks: Kinds = (ListNodes, ListOnline, PatchNode, PatchNodeCondition)
 
-    def __init__(self, config: Config, environment: Environment) -> None:
+    def __init__(self, config: Config, environment: Environment, *, labels_offline: bool = False) -> None:
+        self._labels_offline = labels_offline
         self._config, self._environment = config, environment
         self.counters: Counter[str] = Counter()
         self._until = 0.0
@@ -105,7 +106,7 @@ class _Term:
 
     def __init__(self, keeper: InventoryKeeper, endpoint: Endpoint) -> None:
         self._config, self._now, self._counters = keeper._config, keeper._environment.now, keeper.counters
-        self._endpoint = endpoint
+        self._endpoint, self._labels_offline = endpoint, keeper._labels_offline
         self._clock = asyncio.get_running_loop().time
         self._nodes: dict[str, Node] = {}
         self._sessions: dict[str, Session] = {}
@@ -247,7 +248,10 @@ class _Term:
             session = None
         if node is None or session or not is_connected(node):
             self._lost.pop(name, None)
-            return (inventory_patch(node, session) or connected_patch(node, session)) if node and session else None
+            if node is None:
+                return None
+            request = (inventory_patch(node, session) or connected_patch(node, session)) if session else None
+            return request or label_patch(node, may_add=self._labels_offline)
         at, since = self._lost.setdefault(name, (self._clock(), self._now()))
         at = max(at, self._known_at)
         if self._clock() < at + self._config.offline_after:

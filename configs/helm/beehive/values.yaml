@@ -81,7 +81,7 @@ agent:
   nodeSelector: {}
   # Tolerations of the Pods. The default tolerates every taint.
   tolerations: [{ operator: Exists }]
-  # How many hosts, or what percentage, get a change at once. Hosts that are offline count too.
+  # How many hosts, or what percentage, get a change at once. Hosts that are offline do not count.
   maxUnavailable: 3
   # Settings for the hosts, as in edge.yaml. A host's own edge.yaml outranks them. Whoever may read the Pods can read them.
   config: {}

@@ -113,6 +113,7 @@ TOKEN = {
 CLAIMS = {
     "Cordon and annotate Nodes, and set their conditions": merge(NODE, CORDON, HOLD)
     + merge(f"{NODE}/status", CONDITION),
+    "Label Nodes as offline": merge(NODE, meta(labels={"beehive/offline": "true"})),
     "Create upgrade jobs, and change or delete any job": [
         *new(UPGRADES),
         *annotate(*JOBS, *(f"{one}/status" for one in JOBS)),

@@ -104,6 +104,7 @@ def containerd(name: str) -> Published:
 KUBE_APISERVER = kubernetes("kube-apiserver", versions.API_SERVER)
 OLD_KUBE_APISERVER = kubernetes("kube-apiserver", versions.OLDEST_KUBERNETES)
 """The oldest API server that is tested."""
+KUBE_CONTROLLER_MANAGER = kubernetes("kube-controller-manager")
 KUBECTL = kubernetes("kubectl")
 HELM = Packaged("helm", "kubernetes-helm", versions.HELM[0])
 HELM_4 = Packaged("helm", "kubernetes-helm", versions.HELM[1])
@@ -118,7 +119,20 @@ TOXIPROXY = Program("toxiproxy", "v2.12.0", "toxiproxy", "github.com/Shopify/tox
 NATS = Program("nats-server", "v2.14.10", "nats", "github.com/nats-io/nats-server/v2")
 ZOT = Program("zot", "2024-10-20", "zot", "zotregistry.dev/zot/cmd/zot")
 """A registry with the referrers API. It takes minutes to build, so only the exhaustive tests that use it do that."""
-PROGRAMS = (ETCD, ETCDCTL, ETCDUTL, KUBECTL, KUBE_APISERVER, OLD_KUBE_APISERVER, HELM, HELM_4, COSIGN, TOXIPROXY, NATS)
+PROGRAMS = (
+    ETCD,
+    ETCDCTL,
+    ETCDUTL,
+    KUBECTL,
+    KUBE_APISERVER,
+    OLD_KUBE_APISERVER,
+    KUBE_CONTROLLER_MANAGER,
+    HELM,
+    HELM_4,
+    COSIGN,
+    TOXIPROXY,
+    NATS,
+)
 
 
 def cache_directory() -> Path:

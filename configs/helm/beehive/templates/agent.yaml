@@ -28,12 +28,18 @@ spec:
       enableServiceLinks: false
       {{- with .Values.agent.nodeSelector }}
       nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- else }}
+      {{- end }}
+      # The Pod of an offline host would count against maxUnavailable, and so would one that is still terminating.
+      terminationGracePeriodSeconds: 0
       affinity:
         nodeAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
-            nodeSelectorTerms: [{ matchExpressions: [{ key: node-role.kubernetes.io/edge, operator: Exists }] }]
-      {{- end }}
+            nodeSelectorTerms:
+              - matchExpressions:
+                  - { key: beehive/offline, operator: DoesNotExist }
+                  {{- if not .Values.agent.nodeSelector }}
+                  - { key: node-role.kubernetes.io/edge, operator: Exists }
+                  {{- end }}
       {{- with .Values.agent.tolerations }}
       tolerations: {{- toYaml . | nindent 8 }}
       {{- end }}

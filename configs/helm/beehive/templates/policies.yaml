@@ -44,13 +44,14 @@ beehive-crds:
     - {{ include "beehive.changesOnly" (list "spec.?conversion" "webhook") | quote }}
     - {{ include "beehive.changesOnly" (list "spec.?conversion.?webhook" "clientConfig") | quote }}
 
-# A label would bring the privileged installer to any Node. A write of the status can change labels too.
+# Another label would bring the privileged installer to any Node. A write of the status can change labels too.
 beehive-nodes:
   who: {{ $cloud }}
   rule: { apiGroups: [""], resources: [nodes, nodes/status], operations: [UPDATE] }
-  message: Beehive may only cordon a Node, annotate it and set its conditions
+  message: Beehive may only cordon a Node, annotate it and set its conditions and the label beehive/offline
   requires:
-    - {{ include "beehive.changesOnlyMetadata" (list "annotations") | quote }}
+    - {{ include "beehive.changesOnlyMetadata" (list "annotations" "labels") | quote }}
+    - {{ include "beehive.changesOnly" (list "metadata.?labels" "beehive/offline") | quote }}
     - {{ include "beehive.changesOnly" (list "spec" "unschedulable") | quote }}
     - {{ include "beehive.changesOnly" (list "status" "conditions") | quote }}
 

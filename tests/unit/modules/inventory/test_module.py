@@ -7,6 +7,7 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.api.inventory import INVENTORY, connection_of, is_connected
+from beehive.api.node import NodeCondition
 from beehive.config import Source, load
 from beehive.environment import rfc3339
 from beehive.message import Lagged
@@ -30,6 +31,7 @@ from beehive.messages.kubernetes import (
     Rejected,
 )
 from beehive.messages.tasks import FEATURES
+from modules.inventory.changes import label_patch
 from modules.inventory.config import Config, with_offline_after
 from modules.inventory.module import InventoryKeeper
 from tests.support.fakes.jobs import a_node
@@ -231,3 +233,26 @@ async def test_nodes_that_wait_for_their_write_have_no_task(environment):
         await asyncio.sleep(60)
     assert {fleet.state(name) for name in fleet.nodes} == {(FIRST, True)}
     assert max(tasks) < 100
+
+
+@pytest.mark.parametrize(
+    ("ready", "connected", "has_label", "may_add", "expected"),
+    [
+        ("Unknown", "False", False, True, "add"),
+        ("Unknown", "False", False, False, None),
+        ("Unknown", "False", True, False, None),
+        ("Unknown", "True", False, True, None),
+        ("Unknown", "True", True, True, "remove"),
+        ("True", "False", False, True, None),  # A bad value has cut the agent off, so the host must go on counting.
+        ("False", "False", False, True, None),
+        ("True", "False", True, False, "remove"),
+    ],
+)
+def test_host_is_labelled_only_while_kubelet_and_agent_are_silent(ready, connected, has_label, may_add, expected):
+    node = a_node("a", labels={"beehive/offline": "true"} if has_label else {})
+    conditions = (
+        NodeCondition(type="Ready", status=ready),
+        NodeCondition(type="BeehiveAgentConnected", status=connected),
+    )
+    patch = label_patch(replace(node, status=replace(node.status, conditions=conditions)), may_add=may_add)
+    assert (patch and patch.operations[0].op) == expected
