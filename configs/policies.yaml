@@ -112,9 +112,10 @@ spec:
       expression: "request.userInfo.username == 'system:serviceaccount:kubeedge:beehive'"
   validations:
     - reason: Forbidden
-      message: "Beehive may only cordon a Node, annotate it and set its conditions"
+      message: "Beehive may only cordon a Node, annotate it and set its conditions and the label beehive/offline"
       expression: |-
-        [[dyn(dyn(object).?metadata.orValue({})), dyn(dyn(oldObject).?metadata.orValue({}))]].all(pair, pair.all(side, side.all(key, key in ["generation","managedFields","resourceVersion","annotations"] || (key in pair[0] && key in pair[1] && pair[0][key] == pair[1][key])))) &&
+        [[dyn(dyn(object).?metadata.orValue({})), dyn(dyn(oldObject).?metadata.orValue({}))]].all(pair, pair.all(side, side.all(key, key in ["generation","managedFields","resourceVersion","annotations","labels"] || (key in pair[0] && key in pair[1] && pair[0][key] == pair[1][key])))) &&
+        [[dyn(dyn(object).?metadata.?labels.orValue({})), dyn(dyn(oldObject).?metadata.?labels.orValue({}))]].all(pair, pair.all(side, side.all(key, key in ["beehive/offline"] || (key in pair[0] && key in pair[1] && pair[0][key] == pair[1][key])))) &&
         [[dyn(dyn(object).?spec.orValue({})), dyn(dyn(oldObject).?spec.orValue({}))]].all(pair, pair.all(side, side.all(key, key in ["unschedulable"] || (key in pair[0] && key in pair[1] && pair[0][key] == pair[1][key])))) &&
         [[dyn(dyn(object).?status.orValue({})), dyn(dyn(oldObject).?status.orValue({}))]].all(pair, pair.all(side, side.all(key, key in ["conditions"] || (key in pair[0] && key in pair[1] && pair[0][key] == pair[1][key]))))
 ---

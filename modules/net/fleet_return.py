@@ -4,7 +4,7 @@ A large fleet needs longer than `offlineAfter` for that. Meanwhile no node count
 """
 
 _MANY, _MANY_SHARE = 100, 0.01
-"""A loss of this many sessions, and of this share of all, is likely to have its cause on the cloud side."""
+"""A loss of more sessions than this, and than this share of all, is likely to have its cause on the cloud side."""
 _QUIET = 60.0
 """Seconds without growth after which the fleet has returned. An agent's backoff is at most half as long."""
 
@@ -23,7 +23,7 @@ class FleetReturn:
     def observe(self, connected: int, now: float) -> bool:
         """Take the current number of sessions into account, and return whether `since` has advanced."""
         is_returning = connected > self._most and now - self.since <= _QUIET
-        has_lost_many = self._most - connected >= max(_MANY, _MANY_SHARE * self._most)
+        has_lost_many = self._most - connected > max(_MANY, _MANY_SHARE * self._most)
         if is_returning or has_lost_many:
             self.since, self._most = now, connected
             return True

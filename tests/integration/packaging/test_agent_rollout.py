@@ -88,6 +88,7 @@ def hosts(own_apiserver, tmp_path):
         field.end()
 
 
+@pytest.mark.exhaustive
 @pytest.mark.timeout(600)
 def test_offline_hosts_do_not_hold_up_a_change_and_a_bad_one_still_stops(hosts):
     nodes = hosts.field.nodes
