@@ -1,7 +1,8 @@
 """The rollout module's message loop, which tracks leadership and decides when the reconciler runs.
 
-Events carry no state here: each pass reads the informer's caches, so a lost event only needs another pass. A pass takes
-time in proportion to the fleet, so the pause before one that only updates counts grows with the fleet too.
+Each pass reads the rollouts and the jobs from the informer's caches, and `fleet.py` follows the Nodes and the sessions.
+A soak and a rollback visit all of their nodes, so the pause before a pass that only updates counts grows with the
+fleet.
 """
 
 import asyncio
@@ -15,7 +16,7 @@ from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, NodeUpgr
 from beehive.backoff import doubling
 from beehive.environment import Environment
 from beehive.message import Lagged, Message
-from beehive.messages.fleet import ListOnline, NodeOnline, PresenceChanged
+from beehive.messages.fleet import ListOnline, NodeOffline, NodeOnline, PresenceChanged
 from beehive.messages.kubernetes import (
     DeleteJob,
     JobChanged,
@@ -67,6 +68,7 @@ class RolloutModule:
         NodeChanged,
         NodeGone,
         NodeOnline,
+        NodeOffline,
         PresenceChanged,
         LeadershipChanged,
         StoreRestored,
@@ -94,6 +96,7 @@ class RolloutModule:
         self._due = math.inf
         """The time of the next pass, on the event loop's clock."""
         self._wakeup = asyncio.Event()
+        self._rollouts_changed = asyncio.Event()
         self._milestones: dict[str, _Milestones] = {}
         """By UID of a rollout's job, its last state."""
         self.metrics = ModuleMetrics(*declared.ALL)
@@ -118,23 +121,31 @@ class RolloutModule:
             self.metrics.derived(declared.NODES, lambda: declared.nodes(reconciler.rollouts))
             endpoint.ready()
             worker = group.create_task(self._work(reconciler))
-            async for envelope in endpoint.messages():
-                may_be_own = isinstance(envelope.body, RolloutsChanged) and self._leads()
-                if may_be_own and await reconciler.shows_only_own_progress():
-                    self._schedule(_routine_delay(reconciler))
-                else:
-                    self._handle(envelope.body, reconciler)
+            edits = group.create_task(self._notice_edits(reconciler))
+            async for envelope in endpoint.messages():  # It never waits, so no pass sees newer jobs than Nodes.
+                reconciler.fleet.handle(envelope.body)
+                self._handle(envelope.body, reconciler)
             worker.cancel()
+            edits.cancel()
             reconciler.stand_by()
+
+    async def _notice_edits(self, reconciler: Reconciler) -> None:
+        """Schedule a pass after each change of a rollout. It is urgent unless the change is this module's own."""
+        while await self._rollouts_changed.wait():
+            self._rollouts_changed.clear()
+            is_own = self._leads() and await reconciler.shows_only_own_progress()
+            self._schedule(_routine_delay(reconciler) if is_own else _URGENT_DELAY)
 
     def _handle(self, body: Message, reconciler: Reconciler) -> None:
         match body:
-            case NodeChanged() | NodeGone() | NodeOnline() | PresenceChanged():
+            case NodeChanged() | NodeGone() | NodeOnline() | NodeOffline() | PresenceChanged():
                 if reconciler.rollouts:
                     self._schedule(_routine_delay(reconciler))
             case JobChanged(job=job):
                 if UID_LABEL in (job.metadata.labels or {}):
                     self._schedule(_URGENT_DELAY if self._reached_milestone(job) else _routine_delay(reconciler))
+            case RolloutsChanged():
+                self._rollouts_changed.set()
             case JobGone(uid=uid):
                 self._milestones.pop(uid, None)
                 self._schedule(_routine_delay(reconciler))

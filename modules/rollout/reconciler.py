@@ -1,16 +1,14 @@
 """One pass over all rollouts: read the informer's caches, plan each rollout, store its status and then act.
 
 The caches include this module's own writes. After a write with an unknown outcome, and in each new leader term, the
-pass lists from the API server first. What was derived from a Node is reused until that Node or its entry is another
-object. A new leader's first pass over 100,000 Nodes takes seconds, so a large fleet is planned in a thread, and the
-Lease is renewed meanwhile.
+pass lists from the API server first. A new leader's first pass over 100,000 Nodes takes seconds, so a large fleet is
+planned in a thread, and the Lease is renewed meanwhile.
 """
 
 import asyncio
 import functools
 import logging
 from collections.abc import Sequence
-from typing import Any
 
 from msgspec.structs import replace
 
@@ -21,12 +19,10 @@ from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError, UndeliverableError
-from beehive.messages.fleet import ListOnline
 from beehive.messages.kubernetes import (
     Conflict,
     DeleteJob,
     ListJobs,
-    ListNodes,
     Patched,
     PatchJob,
     PatchOperation,
@@ -37,8 +33,10 @@ from beehive.messages.kubernetes import (
 from beehive.messages.rollouts import AnnotateRollout, CreateJob, ListRollouts, PutRolloutStatus
 from beehive.module import Endpoint
 from modules.rollout.checks import Checks
+from modules.rollout.fleet import FleetView
 from modules.rollout.plan import jobs as job_rules
-from modules.rollout.plan.claims import claims
+from modules.rollout.plan.claims import Claims
+from modules.rollout.plan.classify import Indexes
 from modules.rollout.plan.events import event, events
 from modules.rollout.plan.model import Claim, Decision, JobChange, Observed
 from modules.rollout.plan.planner import decide
@@ -61,8 +59,9 @@ class Reconciler:
         self._boundary = ErrorBoundary("a rollout", environment, _log)
         self._rejections: dict[str, str] = {}
         """By UID of a rollout, why the API server rejected its last new job."""
-        self._caches: dict[str, dict[str, Any]] = {}
-        """By UID of a rollout, its `Observed.cache`."""
+        self.fleet, self._claims = FleetView(), Claims()
+        self._indexes: dict[str, Indexes] = {}
+        """By UID of a rollout, what the earlier passes have derived from its nodes."""
         self._expected: dict[str, NodeRollout] = {}
         """By UID, each rollout of the last pass, with the progress that the pass has written to it."""
         self.fresh = True
@@ -79,8 +78,12 @@ class Reconciler:
     def stand_by(self) -> None:
         """Forget everything, because another process may lead now."""
         self.fresh, self.rollouts, self.error, self.wake_at, self._rejections = True, (), "", None, {}
-        self._caches, self._expected = {}, {}
+        self._expected = {}
+        self._forget_fleet()
         self._checks.keep(())
+
+    def _forget_fleet(self) -> None:
+        self.fleet, self._claims, self._indexes = FleetView(), Claims(), {}
 
     async def shows_only_own_progress(self) -> bool:
         """Return whether the rollouts differ from those of the last pass only by the progress that it has written."""
@@ -111,27 +114,35 @@ class Reconciler:
         self._checks.keep(uids)
         self._expected = _by_uid(listed.items)
         self._rejections = {uid: why for uid, why in self._rejections.items() if uid in uids}
-        self._caches = {uid: self._caches.get(uid, {}) for uid in uids}
         if not rollouts or listed.problem:  # a cached rollout may have been suspended or deleted since
+            self._forget_fleet()
             return [listed.problem] if rollouts else []
         self.fresh = False
         jobs = (await ask(ListJobs(fresh=fresh), _TIMEOUT)).items
-        nodes = {node.metadata.name: node for node in (await ask(ListNodes(), _TIMEOUT)).items}
-        online = {session.node for session in (await ask(ListOnline(), _TIMEOUT)).sessions}
-        self.node_count, claimed, errors = len(nodes), claims(rollouts, nodes, self._caches), []
+        claimed, errors = await self._follow_fleet(rollouts, fresh=fresh), []
         for rollout in rollouts:
             uid = rollout.metadata.uid
             observed = Observed(
                 now=self._environment.now(),
-                nodes=nodes,
-                online=online,
+                nodes=self.fleet.nodes,
+                online=self.fleet.online,
                 checks=self._checks.results(uid),
                 rejection=self._rejections.get(uid, ""),
-                cache=self._caches[uid],
             )
             if error := await self._reconcile_one(rollout, jobs, claimed[uid], observed):
                 errors.append(f"rollout {rollout.metadata.name}: {error}")
         return errors
+
+    async def _follow_fleet(self, rollouts: Sequence[NodeRollout], *, fresh: bool) -> dict[str, Claim]:
+        """Tell each rollout's indexes which nodes have changed, and return the claims by UID."""
+        if fresh:
+            self.fleet.relist()
+        changed = await self.fleet.refresh(self._endpoint, _TIMEOUT)
+        self.node_count = len(self.fleet.nodes)
+        self._indexes = {one.metadata.uid: self._indexes.get(one.metadata.uid) or Indexes() for one in rollouts}
+        for indexes in self._indexes.values():
+            indexes.facts.mark_changed(changed)
+        return self._claims.update(rollouts, self.fleet.nodes, changed)
 
     async def _reconcile_one(
         self, rollout: NodeRollout, jobs: Sequence[NodeUpgradeJob], claim: Claim, observed: Observed
@@ -142,9 +153,10 @@ class Reconciler:
             return ""
         decision = None
         with self._boundary.guarding(rollout=rollout.metadata.name) as guard:
-            plan = functools.partial(decide, rollout, jobs, claim, observed)
+            plan = functools.partial(decide, rollout, jobs, claim, observed, self._indexes[rollout.metadata.uid])
             decision = await asyncio.to_thread(plan) if self.node_count >= _LARGE_FLEET else plan()
         if decision is None:
+            del self._indexes[rollout.metadata.uid]
             return f"internal error {guard.incident}"
         if decision.wake_at is not None:
             self.wake_at = min(decision.wake_at, self.wake_at or decision.wake_at)

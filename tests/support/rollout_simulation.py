@@ -43,6 +43,8 @@ from tests.support.noderollouts import decoded, manifest
 from tests.support.rollout_hosts import BROKER, BY_HAND, BY_ROLLOUT, BY_UNDO, CURRENT, Host, Program
 
 try:
+    from modules.rollout.plan.claims import Claims
+    from modules.rollout.plan.classify import Indexes
     from modules.taskmanager.cloud.plan.rollout_nodes import record_patch
 except ImportError:
     record_patch = None
@@ -71,6 +73,9 @@ class Started(NamedTuple):
 class Simulation:
     """Nodes, hosts, rollouts and jobs. `rollout` is the rollout named north."""
 
+    checks_cache = os.environ.get("TESTS_RANDOM_EXAMPLES") == "1" and record_patch is not None
+    """Whether each decision is compared with one made without indexes. `make test-all` always does that."""
+
     def __init__(self, count: int = 0) -> None:
         self.now = START
         self.nodes: dict[str, Node] = {}
@@ -86,8 +91,6 @@ class Simulation:
         self.slow: set[str] = set()
         """The hosts that do not finish."""
         self.shows_versions = True
-        self.checks_cache = os.environ.get("TESTS_RANDOM_EXAMPLES") == "1" and record_patch is not None
-        """Whether each decision is compared with one made without the cache. `make test-all` always does that."""
         self.rollouts: dict[str, NodeRollout] = {}
         self.jobs: dict[str, NodeUpgradeJob] = {}
         self.prometheus: Callable[[str], CheckResult] = lambda _: CheckResult(self.now)
@@ -99,7 +102,9 @@ class Simulation:
         self._checks: dict[str, dict[str, CheckResult]] = {}
         self._reports: dict[str, dict[str, tuple[TaskReport, ...]]] = {}
         self._sessions: dict[str, Session] = {}
-        self._caches: dict[str, dict[str, Any]] = {}
+        self._claims = Claims() if record_patch else None
+        self._indexes: dict[str, Indexes] = {}
+        self._last_fleet: tuple[dict[str, Node], set[str]] = {}, set()
         self._uids = 0
         for number in range(count):
             self.add_node(f"edge-{number:02}")
@@ -261,23 +266,34 @@ class Simulation:
 
     def reconcile(self, writes: int = 1000, jobs: list[NodeUpgradeJob] | None = None) -> None:
         """Run the rollout planner on these jobs, by default the stored ones, and crash after so many writes."""
-        caches = {one.metadata.uid: self._caches.setdefault(one.metadata.uid, {}) for one in self.rollouts.values()}
-        claimed = claims(self.rollouts.values(), self.nodes, *([caches] if record_patch else []))
+        claimed = self._follow_fleet() if record_patch else claims(self.rollouts.values(), self.nodes)
         assert not self.checks_cache or claimed == claims(self.rollouts.values(), self.nodes)
         for name, rollout in list(self.rollouts.items()):
             checks = self._checks.pop(name, {})
             observed = Observed(now=self.now, nodes=self.nodes, online=self.online, checks=checks)
-            if record_patch:
-                observed = replace(observed, cache=caches[rollout.metadata.uid])
+            indexes = [self._indexes[rollout.metadata.uid]] if record_patch else []
             known = list(self.jobs.values()) if jobs is None else jobs
-            decision = decide(rollout, known, claimed[rollout.metadata.uid], observed)
+            decision = decide(rollout, known, claimed[rollout.metadata.uid], observed, *indexes)
             if self.checks_cache:
-                assert decision == decide(rollout, known, claimed[rollout.metadata.uid], replace(observed, cache={}))
+                empty = Indexes()
+                assert decision == decide(rollout, known, claimed[rollout.metadata.uid], observed, empty)
+                assert decision.status.phase == api.INVALID or indexes[0].states.nodes == empty.states.nodes
             effects = list(self._effects(rollout, decision))
             for effect in effects[:writes]:
                 effect()
             if writes >= len(effects):
                 self._checks[name] = {query: self.prometheus(query) for query in decision.queries}
+
+    def _follow_fleet(self) -> dict[str, Any]:
+        """Tell the indexes which nodes have changed, as the events do, and return the claims."""
+        (nodes, online), self._last_fleet = self._last_fleet, (dict(self.nodes), set(self.online))
+        changed = {name for name in nodes | self.nodes if nodes.get(name) is not self.nodes.get(name)}
+        changed |= online ^ self.online
+        uids = [one.metadata.uid for one in self.rollouts.values()]
+        self._indexes = {uid: self._indexes.get(uid) or Indexes() for uid in uids}
+        for indexes in self._indexes.values():
+            indexes.facts.mark_changed(changed)
+        return self._claims.update(self.rollouts.values(), self.nodes, changed)
 
     def _effects(self, rollout: NodeRollout, decision: Decision) -> Iterator[Callable[[], object]]:
         yield from (lambda change=change: self._change(change) for change in decision.changes)

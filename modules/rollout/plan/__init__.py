@@ -7,4 +7,8 @@
 3. `classify` gives each node one state.
 4. `allocation`, `stage`, `soak`, `catch_up` and `rollback` decide what must happen next.
 5. `jobs` and `next_job` turn that into jobs, and `summary` into the status.
+
+A node's claim, facts and state follow from that node alone. `Claims`, `FactIndex` and `StateIndex` keep them between
+passes and derive them again only for the nodes that have changed. Empty indexes derive everything and give the same
+decision, which `tests/support/rollout_simulation.py` checks.
 """

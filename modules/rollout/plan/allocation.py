@@ -2,85 +2,143 @@
 
 import math
 from collections import Counter
-from collections.abc import Iterable, Sequence
-from itertools import chain, islice
+from collections.abc import Iterable, Mapping
+from collections.abc import Set as AbstractSet
+from itertools import chain, groupby, islice
 from typing import NamedTuple
 
 from beehive.api import noderollout as api
-from beehive.api.node import Node
 from beehive.api.noderollout import Stage, StageStatus
 from beehive.api.noderollout_validate import RESERVED_STAGES, percentage
 from beehive.api.nodeupgradejob import IN_PROGRESS, SUCCESSFUL
-from beehive.api.selection import matches
-from modules.rollout.plan.classify import CHANGED, DUE, OFFLINE, QUEUED, RETURNED, STARTED_STATES, UPDATED, Snapshot
-from modules.rollout.plan.spread import Shuffle, spread
+from modules.rollout.plan import classify
+from modules.rollout.plan.classify import CHANGED, OFFLINE, QUEUED, RETURNED, STARTED_STATES, UPDATED, Snapshot
+from modules.rollout.plan.spread import Spread
+from modules.rollout.plan.state_index import Pool
 
 
 class Share(NamedTuple):
     """The nodes of one stage."""
 
     stage: Stage
-    members: list[str]
-    """The nodes that it has started or skipped."""
+    own: Mapping[str, AbstractSet[str]]
+    """By state, the nodes that it has started or skipped."""
+    adopted: Mapping[str, str]
+    """The state of each node that it has from a stage which no longer exists."""
     counts: Counter[str]
-    """The number of its members by state."""
-    queued: list[str]
-    """The nodes that wait in its jobs, as far as they still belong to it."""
-    candidates: list[str]
-    wanted: int
-    """How many of the candidates it has yet to put into a job."""
-    reached: int = 0
+    """The number of its members, which are those two kinds of node, by state."""
+    reached: int
     """The value for `StageStatus.reached`."""
+    queued: tuple[str, ...] = ()
+    """The nodes that wait in its jobs, as far as they still belong to it."""
+    pools: tuple[Pool, ...] = ()
+    """The pools of its candidates."""
+    excluded: frozenset[str] = frozenset()
+    """The nodes of those pools that are no candidates, because its own jobs or an earlier stage have them."""
+    wanted: int = 0
+    """How many of the candidates it has yet to put into a job."""
+
+    @property
+    def members(self) -> list[str]:
+        return self.find(*self.counts)
+
+    def find(self, *states: str) -> list[str]:
+        """Return the members that are in one of these states, by name."""
+        adopted = (name for name, state in self.adopted.items() if state in states)
+        return sorted(chain(adopted, *(self.own.get(state, ()) for state in states)))
+
+
+class _FreeNodes:
+    """The waiting nodes that the stages so far have left to the later ones."""
+
+    def __init__(self, snapshot: Snapshot) -> None:
+        self._nodes = snapshot.index.nodes
+        self.counts = {pool: len(nodes) for pool, nodes in snapshot.index.pools.items() if nodes}
+        self.taken: set[str] = set()
+
+    def take(self, names: Iterable[str]) -> None:
+        for name in names:
+            self.taken.add(name)
+            if pool := self._nodes[name].pool:
+                self.counts[pool] = max(0, self.counts[pool] - 1)
+
+    def take_any(self, pools: Iterable[Pool], count: int) -> None:
+        """Take this many nodes from the pools, without saying which."""
+        for pool in pools:
+            taken = min(count, self.counts[pool])
+            self.counts[pool] -= taken
+            count -= taken
 
 
 def allocate(snapshot: Snapshot, *, exact: bool = False) -> list[Share]:
     """Return the share of each stage, assuming that each takes its share in turn.
 
-    Unless `exact` is set, the candidates are not ordered, so the later stages' numbers are estimates. The nodes of a
+    Unless `exact` is set, the candidates are only counted, so the later stages' numbers are estimates. The nodes of a
     stage that was renamed or removed go to the first one that has room for them, so that the edit starts no more nodes.
     """
     stages, rows = snapshot.rollout.spec.all_stages(), snapshot.status.stages or ()
-    labels = {*RESERVED_STAGES, *(stage.name for stage in stages)}
-    homeless = [name for label, names in snapshot.by_stage.items() if label not in labels for name in names]
-    free = snapshot.find(QUEUED, DUE)
-    if snapshot.status.abandoned is not None:
-        free = [name for name in free if not snapshot.is_reverting(name)]
+    homeless, free = _find_homeless(snapshot), _FreeNodes(snapshot)
     shares, covered = [], 0
-    for index, (stage, row) in enumerate(zip(stages, rows, strict=True)):
-        later, members = stages[index + 1 :], snapshot.by_stage[stage.name]
-        size = _find_size(stage, len(snapshot.selected), covered) if later else None
-        counts = Counter(map(snapshot.states.__getitem__, members))
-        limit, used = len(snapshot.nodes) if size is None else size, sum(counts[state] for state in STARTED_STATES)
-        moved = _select(snapshot, snapshot.filter(homeless, *STARTED_STATES), stage, later)[: max(0, limit - used)]
-        members, used, homeless = [*members, *moved], used + len(moved), _without(homeless, moved)
-        counts.update(snapshot.states[name] for name in moved)
-        known = counts[UPDATED] + counts[CHANGED] + counts[RETURNED]
-        share = Share(stage, members, counts, [], [], 0, max(row.reached, known + _count_deleted(snapshot, stage)))
-        used += share.reached - known
+    for stage, row in zip(stages, rows, strict=True):
+        size = None if stage is stages[-1] else _find_size(stage, len(snapshot.selected), covered)
+        limit = len(snapshot.nodes) if size is None else size
+        share = _find_members(snapshot, stage, row, homeless, limit)
+        homeless = [name for name in homeless if name not in share.adopted]
+        used = share.reached + share.counts[classify.IN_PROGRESS] + share.counts[classify.FAILED]
         if row.phase != api.PASSED:
-            share = _fill(snapshot, share, row, _select(snapshot, free, stage, later), max(0, limit - used))
-            taken = choose(snapshot, share) if exact else share.candidates[: share.wanted]
-            free = _without(free, (*share.queued, *taken)) if later else []
+            share = _fill(snapshot, share, row, free, max(0, limit - used))
+            free.take(share.queued)
+            if exact:
+                free.take(choose(snapshot, share))
+            else:
+                free.take_any(share.pools, share.wanted)
         shares.append(share)
         covered += used + len(share.queued) + share.wanted
     return shares
 
 
+def _find_homeless(snapshot: Snapshot) -> list[str]:
+    """Return the nodes that were started by a stage which no longer exists."""
+    labels = {*RESERVED_STAGES, *(stage.name for stage in snapshot.rollout.spec.all_stages())}
+    removed = (by_state for label, by_state in snapshot.index.by_stage.items() if label not in labels)
+    return sorted(name for by_state in removed for state in STARTED_STATES for name in by_state[state])
+
+
+def _find_members(snapshot: Snapshot, stage: Stage, row: StageStatus, homeless: list[str], limit: int) -> Share:
+    own = snapshot.index.by_stage[stage.name]
+    counts = Counter({state: len(names) for state, names in own.items()})
+    room = max(0, limit - sum(counts[state] for state in STARTED_STATES))
+    fitting = (name for name in homeless if stage.name in snapshot.find_stages(name))
+    adopted = {name: snapshot.state_of(name) for name in islice(fitting, room)}
+    counts.update(adopted.values())
+    reached = counts[UPDATED] + counts[CHANGED] + counts[RETURNED] + _count_deleted(snapshot, stage)
+    return Share(stage, own, adopted, counts, max(row.reached, reached))
+
+
 def _count_deleted(snapshot: Snapshot, stage: Stage) -> int:
     """Count the nodes that the stage's jobs are upgrading or have upgraded, and whose Nodes no longer exist."""
-    statuses, nodes = (one.job.status for one in snapshot.jobs if one.stage == stage.name), snapshot.observed.nodes
-    gone = [entry for status in statuses for entry in status.node_status or () if entry.node_name not in nodes]
-    return sum(one.phase in (IN_PROGRESS, SUCCESSFUL) for one in gone)
+    wanted = snapshot.status.revision, snapshot.status.attempt, stage.name
+    return sum(
+        (owned.revision, owned.attempt, owned.stage) == wanted and entry.phase in (IN_PROGRESS, SUCCESSFUL)
+        for owned, entry in snapshot.facts.entries_of_deleted()
+    )
 
 
-def _fill(snapshot: Snapshot, share: Share, row: StageStatus, fitting: list[str], room: int) -> Share:
+def _fill(snapshot: Snapshot, share: Share, row: StageStatus, free: _FreeNodes, room: int) -> Share:
     """Give a stage as many nodes as it has room for. Those that wait in its jobs keep their place."""
-    in_jobs = {name for name in snapshot.find(QUEUED) if _queued_for(snapshot, name) == share.stage.name}
-    queued, candidates = [name for name in fitting if name in in_jobs], _without(fitting, in_jobs)
-    if row.soak_start_time or (share.stage.size is not None and share.counts[OFFLINE]):
-        candidates = list(filter(snapshot.is_available, candidates))  # Otherwise it would wait for them again.
-    wanted = min(len(candidates), max(0, room - len(in_jobs)))
-    return share._replace(queued=queued[:room], candidates=candidates, wanted=wanted)
+    stage, nodes = share.stage, snapshot.index.nodes
+    pools = {pool for pool in free.counts if stage.name in pool.stages}
+    in_jobs = [name for name in snapshot.find(QUEUED) if _queued_for(snapshot, name) == stage.name]
+    queued = [name for name in in_jobs if nodes[name].pool in pools and name not in free.taken]
+    if row.soak_start_time or (stage.size is not None and share.counts[OFFLINE]):
+        pools = {pool for pool in pools if pool.is_available}  # Otherwise it would wait for the others again.
+    candidates = sum(map(free.counts.__getitem__, pools)) - sum(nodes[name].pool in pools for name in queued)
+    return share._replace(
+        queued=tuple(queued[:room]),
+        pools=tuple(sorted(pools, key=lambda pool: (_priority(pool, stage), pool))),
+        excluded=frozenset(name for name in chain(free.taken, queued) if nodes[name].pool in pools),
+        wanted=max(0, min(candidates, room - len(in_jobs))),
+    )
 
 
 def _queued_for(snapshot: Snapshot, name: str) -> str:
@@ -88,56 +146,28 @@ def _queued_for(snapshot: Snapshot, name: str) -> str:
     return found.owned.stage if found else ""
 
 
+def _priority(pool: Pool, stage: Stage) -> tuple[bool, bool, bool]:
+    """Put kubeadm's control plane first, then the nodes that the stage had before, and Nodes not Ready last."""
+    return not pool.is_control_plane, pool.former_stage != stage.name, not pool.is_ready
+
+
+def is_candidate(snapshot: Snapshot, share: Share, name: str) -> bool:
+    """Return whether the stage may put the node into a job."""
+    found = snapshot.index.nodes.get(name)
+    return found is not None and found.pool in share.pools and name not in share.excluded
+
+
 def choose(snapshot: Snapshot, share: Share, limit: int | None = None) -> list[str]:
-    """Return the candidates that the stage takes, or the first `limit` of them, in the order in which they start.
-
-    kubeadm's control plane comes first, then the nodes that it had before, and Nodes that are not Ready last. The
-    stage's earlier nodes take part in the spreading, so the order is the same however many jobs it is split into.
-    """
-    budget, nodes, seen = snapshot.template.disruption_budget, snapshot.observed.nodes, snapshot.nodes
-    candidates = set(share.candidates)
-    group_by, salt = (budget.group_by if budget else None) or (), snapshot.rollout.metadata.name
-    special = {
-        name: one
-        for name, one in seen.items()
-        if not one.is_ready or one.is_control_plane or (one.record and name in candidates)
-    }
-    not_ready = {name for name, one in special.items() if not one.is_ready}
-    shuffle = snapshot.observed.cache.setdefault(f"shuffle {share.stage.name}", Shuffle(salt))
-    last = spread(Shuffle(salt)(candidates & not_ready), nodes, group_by, candidates)
-    ready = shuffle(candidates.union(share.members, share.queued) - not_ready)
-    taken: Iterable[str] = chain(spread(ready, nodes, group_by, candidates), last)
-    if former := {name for name in special if name in candidates and _was_in(snapshot, name, share.stage)}:
-        taken = sorted(taken, key=lambda name: name not in former)
-    if first := {name for name, one in special.items() if one.is_control_plane and name in candidates}:
-        taken = sorted(taken, key=lambda name: name not in first)
-    return list(islice(taken, share.wanted if limit is None else min(limit, share.wanted)))
-
-
-def _was_in(snapshot: Snapshot, name: str, stage: Stage) -> bool:
-    record = snapshot.nodes[name].record
-    return record is not None and record.stage == stage.name and snapshot.is_of_revision(record)
-
-
-def _select(snapshot: Snapshot, names: list[str], stage: Stage, later: Sequence[Stage]) -> list[str]:
-    """Return the nodes whose labels fit the stage. One without a selector leaves out the nodes of later selectors."""
-    nodes = snapshot.observed.nodes
-    if stage.selector is not None:
-        return [name for name in names if is_in_scope(nodes[name], stage)]
-    reserving = [one for one in later if one.selector is not None]
-    return (
-        [name for name in names if not any(is_in_scope(nodes[name], one) for one in reserving)] if reserving else names
-    )
-
-
-def is_in_scope(node: Node, stage: Stage) -> bool:
-    """Return whether the stage's selector, if it has one, matches the node."""
-    return stage.selector is None or matches(stage.selector, node.metadata.labels or {})
-
-
-def _without(names: list[str], others: Sequence[str] | set[str]) -> list[str]:
-    excluded = set(others)
-    return [name for name in names if name not in excluded] if excluded else names
+    """Return the candidates that the stage takes, or the first `limit` of them, in the order in which they start."""
+    index = snapshot.index
+    taken = index.places[share.stage.name].copy()
+    taken.update(index.nodes[name].place for name in chain(share.adopted, share.queued))
+    waiting = sum((index.pools[pool].by_architecture for pool in share.pools), Counter[str]())
+    waiting.subtract(index.nodes[name].place.architecture for name in share.excluded)
+    spread = Spread(taken, waiting, share.excluded)
+    by_priority = groupby(share.pools, lambda pool: _priority(pool, share.stage))
+    names = (name for _, pools in by_priority for name in spread.take(index.pools[pool] for pool in pools))
+    return list(islice(names, share.wanted if limit is None else min(limit, share.wanted)))
 
 
 def _find_size(stage: Stage, total: int, covered: int) -> int | None:

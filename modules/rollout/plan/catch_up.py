@@ -32,18 +32,19 @@ def revert(snapshot: Snapshot) -> Step | None:
     """
     if not snapshot.status.abandoned:
         return None
-    names = list(filter(snapshot.is_reverting, snapshot.find(IN_PROGRESS, QUEUED, DUE)))
+    names = sorted(snapshot.index.reverting)
     step = _continue(snapshot, names)
     if step is None or step.failure:
         return step
-    if not any(snapshot.states[name] != DUE or snapshot.is_available(name) for name in names):
+    if not any(snapshot.state_of(name) != DUE or snapshot.is_available(name) for name in names):
         return None
     return replace(step, is_reverting=True, waiting=f"returning nodes to {snapshot.status.version}: {step.waiting}")
 
 
 def advance(snapshot: Snapshot) -> Step:
     """Return the next step once all stages have passed."""
-    if (changed := snapshot.find(CHANGED)) and not snapshot.find(UPDATED, IN_PROGRESS):
+    counts = snapshot.count()
+    if not (counts[UPDATED] or counts[IN_PROGRESS]) and (changed := snapshot.find(CHANGED)):
         message = f"no node runs {snapshot.status.version} any more; these were changed by hand: {listed(changed)}"
         failure = Failure(stage=CATCH_UP_STAGE, reason=model.NODES_CHANGED, message=message)
         return Step(reason=failure.reason, failure=failure)
@@ -60,7 +61,7 @@ def _continue(snapshot: Snapshot, names: list[str]) -> Step | None:
     selected nodes, because a catch-up job often has a single node.
     """
     total = len(snapshot.selected)
-    failed = [name for name in snapshot.filter(snapshot.by_stage[CATCH_UP_STAGE], FAILED) if name in snapshot.selected]
+    failed = sorted(name for name in snapshot.index.by_stage[CATCH_UP_STAGE][FAILED] if name in snapshot.selected)
     tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(total)
     if failure := find_failure(snapshot, CATCH_UP_STAGE, failed, tolerated, total):
         return Step(reason=failure.reason, failure=failure)

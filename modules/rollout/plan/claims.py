@@ -1,62 +1,64 @@
 """Decide which rollout has each node. If several select a node for the same target, the oldest has it."""
 
-from collections.abc import Iterable, Mapping
-from typing import Any
+from collections.abc import Collection, Iterable, Mapping
 
 from beehive.api.inventory import target_of
 from beehive.api.node import Node
 from beehive.api.noderollout import NodeRollout
 from beehive.api.selection import selected
 from beehive.api.warnings import listed
-from modules.rollout.plan.changes import Version
 from modules.rollout.plan.model import Claim
 
 
-def claims(
-    rollouts: Iterable[NodeRollout], nodes: Mapping[str, Node], caches: Mapping[str, dict[str, Any]] | None = None
-) -> dict[str, Claim]:
-    """Return each rollout's claim by UID. A rollout keeps its nodes while it is suspended, failed or invalid.
-
-    `caches` has each rollout's `Observed.cache` by UID.
-    """
-    ordered, version = sorted(rollouts, key=age), Version(nodes)
-    holders: dict[tuple[str, str], str] = {}
-    result = {}
-    for rollout in ordered:
-        name, uid = rollout.metadata.name, rollout.metadata.uid
-        wanted, lost = _select(rollout, nodes, version, (caches or {}).get(uid, {})), {}
-        for node in wanted if len(ordered) > 1 else ():
-            holder = holders.setdefault((node, _target(rollout, nodes[node])), name)
-            if holder != name:
-                lost[node] = holder
-        result[uid] = Claim({node: wanted[node] for node in wanted if node not in lost} if lost else wanted, lost)
-    return result
+def claims(rollouts: Iterable[NodeRollout], nodes: Mapping[str, Node]) -> dict[str, Claim]:
+    """Return each rollout's claim by UID. A rollout keeps its nodes while it is suspended, failed or invalid."""
+    return Claims().update(rollouts, nodes, ())
 
 
-def _select(
-    rollout: NodeRollout, nodes: Mapping[str, Node], version: Version, cache: dict[str, Any]
-) -> dict[str, Node]:
-    """Return the selected nodes. They are those of the last pass, unless a changed Node has joined or left them."""
-    spec = rollout.spec.job_spec()
-    former_spec, former_version, former = cache.get("selection", (None, None, {}))
-    names = version.replaced_since(former_version) if spec == former_spec else None
-    changed = {name: nodes[name] for name in names or ()}
-    staying = changed.keys() & former.keys()
-    if names is not None and staying == set(selected(spec, changed)):
-        found: dict[str, Node] = former | {name: changed[name] for name in staying}
-    else:
-        found = {name: nodes[name] for name in selected(spec, nodes) if name in nodes}
-    cache["selection"] = spec, version, found
-    return found
+class Claims:
+    """The claims of all rollouts, kept up to date between passes."""
+
+    def __init__(self) -> None:
+        self._selections: list[tuple[object, ...]] = []
+        self._by_uid: dict[str, Claim] = {}
+
+    def update(
+        self, rollouts: Iterable[NodeRollout], nodes: Mapping[str, Node], changed: Collection[str]
+    ) -> dict[str, Claim]:
+        """Update the claims in place for the changed nodes. If what any rollout selects has changed, build new ones."""
+        ordered = sorted(rollouts, key=age)
+        selections = list(map(_selection, ordered))
+        if selections != self._selections:
+            self._selections, changed = selections, nodes
+            self._by_uid = {one.metadata.uid: Claim({}, {}) for one in ordered}
+        existing = {name: nodes[name] for name in changed if name in nodes}
+        holders: dict[tuple[str, str], str] = {}
+        for rollout in ordered:
+            claim, own = self._by_uid[rollout.metadata.uid], rollout.metadata.name
+            for name in changed:
+                claim.nodes.pop(name, None)
+                claim.lost.pop(name, None)
+            for name in filter(existing.__contains__, selected(rollout.spec.job_spec(), existing)):
+                holder = holders.setdefault((name, _target(rollout, nodes[name])), own) if len(ordered) > 1 else own
+                if holder == own:
+                    claim.nodes[name] = nodes[name]
+                else:
+                    claim.lost[name] = holder
+        return self._by_uid
+
+
+def _selection(rollout: NodeRollout) -> tuple[object, ...]:
+    template = rollout.spec.template
+    return rollout.metadata.uid, rollout.spec.selector, template.target, template.node_names
 
 
 def explain_conflict(claim: Claim) -> str:
     """Say which nodes older rollouts have, and how to take them over."""
     holders = sorted(set(claim.lost.values()))
     return (
-        f"left to the older rollout {listed(holders)}, which has the same target: {listed(list(claim.lost))}; to take "
-        f"them over, narrow its selector or run: beehive rollout delete {holders[0]}; to upgrade them with it instead, "
-        f"run: beehive rollout set {holders[0]} --version VERSION"
+        f"left to the older rollout {listed(holders)}, which has the same target: {listed(sorted(claim.lost))}; "
+        f"to take them over, narrow its selector or run: beehive rollout delete {holders[0]}; "
+        f"to upgrade them with it instead, run: beehive rollout set {holders[0]} --version VERSION"
     )
 
 

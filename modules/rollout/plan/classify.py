@@ -1,26 +1,29 @@
 """Give each observed node one state, from what it runs now and from today's spec and labels."""
 
-from collections import Counter, defaultdict
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterable, Sequence
+from collections.abc import Set as AbstractSet
 from functools import cache
-from typing import Any, NamedTuple
 
 from beehive.api import installation
 from beehive.api import noderollout as api
 from beehive.api import nodeupgradejob as job_api
 from beehive.api.installation import Installation
 from beehive.api.inventory import running_version
-from beehive.api.node import hold_of, is_ready, ready_changed_at
+from beehive.api.node import Node, hold_of, is_ready, ready_changed_at
 from beehive.api.noderollout import NodeRollout, RolloutStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_records import reason_of
+from beehive.api.selection import matches
 from beehive.api.version import is_newer, same
-from modules.rollout.plan.changes import Version
+from modules.rollout.plan.fact_index import FactIndex
 from modules.rollout.plan.jobs import OwnedJob
 from modules.rollout.plan.model import Claim, Observed
 from modules.rollout.plan.observe import JobEntry, ObservedNode
 from modules.rollout.plan.revision import as_revision, is_part_of, was_changed_by_hand
+from modules.rollout.plan.spread import place_of
+from modules.rollout.plan.state_index import Classified, Pool, StateIndex
 
 UPDATED, IN_PROGRESS, FAILED = "Updated", "InProgress", "Failed"
 DUE = "Due"
@@ -47,14 +50,14 @@ _PASSING_CODES = (ReasonCode.ABORTED, ReasonCode.BUDGET_EXCEEDED, ReasonCode.NOD
 """The codes of a skip that says nothing about the node's next turn."""
 
 
-class _Pass(NamedTuple):
-    """The states and the stages of an earlier pass, with what they follow from."""
+class Indexes:
+    """What the passes over one rollout have derived from its nodes. Discard it if a pass raises an exception."""
 
-    inputs: tuple[object, ...]
-    nodes: Version
-    selected: Version
-    states: dict[str, str]
-    stages: dict[str, str | None]
+    def __init__(self) -> None:
+        self.facts = FactIndex()
+        self.states = StateIndex()
+        self.reinstall: frozenset[str] = frozenset()
+        """The `status.reinstall` with which the nodes were classified."""
 
 
 class Snapshot:
@@ -64,73 +67,71 @@ class Snapshot:
         self,
         rollout: NodeRollout,
         status: RolloutStatus,
-        nodes: Mapping[str, ObservedNode],
         owned: Sequence[OwnedJob],
         other_jobs: Sequence[NodeUpgradeJob],
         claim: Claim,
         observed: Observed,
+        *,
+        indexes: Indexes,
+        changed: AbstractSet[str],
     ) -> None:
+        """Classify the nodes whose facts have `changed`, or all of them if the rollout has."""
         self.rollout, self.status, self.template = rollout, status, rollout.spec.template
-        self.nodes, self.owned, self.other_jobs, self.claim, self.observed = nodes, owned, other_jobs, claim, observed
-        self.selected = claim.nodes
+        self.owned, self.other_jobs, self.claim, self.observed = owned, other_jobs, claim, observed
+        self.nodes, self.selected = indexes.facts.nodes, claim.nodes
         self.is_paused = rollout.spec.suspend or status.held
         self.jobs = [one for one in owned if (one.revision, one.attempt) == (status.revision, status.attempt)]
         """The jobs of the current attempt."""
         self._revision, self._reinstall = as_revision(status), frozenset(status.reinstall or ())
         self._is_at_version = cache(lambda version: same(version, status.version))  # A fleet has few versions.
         self._is_newer = cache(lambda version: is_newer(version, status.version))
-        self.states: dict[str, str] = {}
-        self.by_state: dict[str, list[str]] = defaultdict(list)
-        """By state, the selected nodes."""
-        self.by_stage: dict[str, list[str]] = defaultdict(list)
-        """By the stage label of a job, the nodes that it has started or skipped, whether they are selected or not."""
-        self._classify_all()
-
-    def _classify_all(self) -> None:
-        """Fill the tables. A node keeps its state from the last pass unless its facts or the rollout have changed.
-
-        The facts of a node that waits in a job or was skipped by one are a new object in every pass.
-        """
-        status, selected = self.status, self.selected
-        former: Any = self.observed.cache.get("states")
+        self._stages = rollout.spec.all_stages()
+        budget = self.template.disruption_budget
+        self._group_by = (budget.group_by if budget else None) or ()
         inputs = (
-            self.rollout.metadata.uid,
             self.template,
+            self._stages,
             self._revision,
             status.attempt,
-            status.failure,
-            status.reinstall,
+            status.failure is not None and status.failure.roll_back,
+            status.abandoned,
         )
-        this = _Pass(inputs, Version(self.nodes), Version(selected), self.states, {})
-        is_comparable = former and former.inputs == inputs and this.selected.has_keys_of(former.selected)
-        changed = this.nodes.replaced_since(former.nodes) if is_comparable else None
-        if changed is not None:
-            this.states.update(former.states)
-            this.stages.update(former.stages)
-        for name in self.nodes if changed is None else changed:
-            this.states[name], this.stages[name] = self._classify(name, self.nodes[name])
-        self.observed.cache["states"], selects_all = this, len(selected) == len(self.nodes)
-        for name, state in this.states.items():
-            if selects_all or name in selected:
-                self.by_state[state].append(name)
-        for name, stage in this.stages.items():
-            if stage is not None:
-                self.by_stage[stage].append(name)
+        if inputs != indexes.states.inputs:
+            indexes.states, changed = StateIndex(inputs, rollout.metadata.name), self.nodes.keys()
+        self.facts, self.index = indexes.facts, indexes.states
+        for name in changed | (self._reinstall ^ indexes.reinstall):
+            self.index.put(name, self._describe(name) if name in self.nodes else None)
+        indexes.reinstall = self._reinstall
 
     # ---- questions about nodes --------------------------------------------------------------------------------------
 
-    def filter(self, names: Sequence[str], *states: str) -> list[str]:
+    def state_of(self, name: str) -> str:
+        return self.index.nodes[name].state
+
+    def filter(self, names: Iterable[str], *states: str) -> list[str]:
         """Return those of the nodes that are in one of these states."""
-        known = self.states
-        return [name for name in names if known[name] in states]
+        return [name for name in names if self.state_of(name) in states]
 
     def find(self, *states: str) -> list[str]:
-        """Return the selected nodes that are in one of these states."""
-        return [name for state in states for name in self.by_state[state]]
+        """Return the selected nodes that are in one of these states, by state and name."""
+        return [name for state in states for name in sorted(self.index.by_state[state])]
 
     def count(self) -> Counter[str]:
         """Count the selected nodes by state."""
-        return Counter({state: len(names) for state, names in self.by_state.items()})
+        return Counter({state: len(names) for state, names in self.index.by_state.items()})
+
+    def find_stages(self, name: str) -> tuple[str, ...]:
+        """Return the stages that the node's labels fit. One without a selector leaves out those of later selectors."""
+        node, found, is_reserved = self.nodes[name].node, [], False
+        for stage in reversed(self._stages):
+            if stage.selector is None:
+                fits = not is_reserved
+            else:
+                fits = is_in_scope(node, stage)
+                is_reserved = is_reserved or fits
+            if fits:
+                found.append(stage.name)
+        return tuple(found)
 
     def find_open_jobs(self, stage: str) -> list[OwnedJob]:
         return [one for one in self.jobs if one.stage == stage and one.is_open]
@@ -201,6 +202,16 @@ class Snapshot:
 
     # ---- the classification -----------------------------------------------------------------------------------------
 
+    def _describe(self, name: str) -> Classified:
+        seen, is_selected = self.nodes[name], name in self.selected
+        state, stage = self._classify(name, seen)
+        is_reverting = is_selected and state in (IN_PROGRESS, QUEUED, DUE) and self.is_reverting(name)
+        pool = None
+        if state in (QUEUED, DUE) and not is_reverting:
+            former = seen.record.stage if seen.record and self.is_of_revision(seen.record) else ""
+            pool = Pool(self.find_stages(name), self.is_available(name), seen.is_ready, seen.is_control_plane, former)
+        return Classified(state, stage, place_of(seen.node, self._group_by), pool, is_selected, is_reverting)
+
     def _classify(self, name: str, seen: ObservedNode) -> tuple[str, str | None]:
         """Return the node's state, and the stage in which it got that state."""
         record = seen.record
@@ -260,6 +271,11 @@ class Snapshot:
             ReasonCode.NO_SUCH_TARGET: False,
         }
         return DECLINED if lasts.get(code, code not in _PASSING_CODES) else DUE
+
+
+def is_in_scope(node: Node, stage: api.Stage) -> bool:
+    """Return whether the stage's selector, if it has one, matches the node."""
+    return stage.selector is None or matches(stage.selector, node.metadata.labels or {})
 
 
 def _has_recovered(seen: ObservedNode, record: Installation) -> bool:

@@ -2,7 +2,6 @@
 
 from collections.abc import Collection, Mapping
 from collections.abc import Set as AbstractSet
-from typing import Any
 
 from msgspec import Struct
 
@@ -47,16 +46,14 @@ class Observed(Struct, frozen=True, kw_only=True):
     """The latest result of each query in the rollout's previous `Decision.queries`."""
     rejection: str = ""
     """Why the API server rejected the rollout's last new job."""
-    cache: dict[str, Any] = {}
-    """Where the planner keeps what it has derived from each Node. It changes no result, and may be empty."""
 
 
 class Claim(Struct, frozen=True):
     """The nodes that a rollout selects."""
 
-    nodes: Mapping[str, Node]
+    nodes: dict[str, Node]
     """The nodes that it may upgrade."""
-    lost: Mapping[str, str] = {}
+    lost: dict[str, str] = {}
     """By node, the name of the older rollout that has it."""
 
 

@@ -5,8 +5,8 @@ loss of a job or of a Node changes nothing.
 """
 
 import math
-from collections.abc import Sequence
-from typing import Any, NamedTuple
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -21,9 +21,8 @@ from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeEntry
 from beehive.api.rollout_records import installation_key, installation_of, installation_on
 from beehive.api.version import is_newer, same
-from modules.rollout.plan.changes import Version
-from modules.rollout.plan.jobs import OwnedJob, list_entries, seconds
-from modules.rollout.plan.model import Claim, Observed
+from modules.rollout.plan.jobs import OwnedJob, seconds
+from modules.rollout.plan.model import Observed
 
 _REPORT_DELAY = 300.0
 """Seconds after an attempt in which an inventory that does not mention the attempt may still be from before it."""
@@ -57,138 +56,27 @@ class ObservedNode(Struct, frozen=True, kw_only=True, gc=False):
     is_in_progress: bool = False
     unstarted: JobEntry | None = None
     """Its entry in the newest job that has it, if that job has skipped it or has yet to start it."""
-    follows_presence: bool = False
-    """Whether these facts depend on whether its agent is connected."""
     recheck_at: float | None = None
     """When these facts are expected to change through time alone."""
     valid_until: float = math.inf
     """Until when they cannot change through time alone."""
 
 
-_Entries = dict[str, JobEntry]
+def observe_node(
+    rollout: NodeRollout, node: Node, entries: Iterable[JobEntry], observed: Observed, unrecorded: str
+) -> ObservedNode:
+    """Return a node's facts. `entries` are those that it has in the rollout's jobs.
 
-
-class _Observation(Struct, gc=False):
-    """A node's facts from an earlier pass, with what they were derived from apart from the Node."""
-
-    last: JobEntry | None
-    is_selected: bool
-    is_online: bool
-    seen: ObservedNode
-
-    def still_holds(self, node: Node, last: JobEntry | None, is_selected: bool, is_online: bool, now: float) -> bool:
-        """Return whether the same facts would follow from these inputs."""
-        return (
-            (self.seen.node is node or self.seen.node == node)
-            and (self.last is last or _is_same_entry(self.last, last))
-            and self.is_selected == is_selected
-            and (self.is_online == is_online or not self.seen.follows_presence)
-            and now < self.seen.valid_until
-        )
-
-
-class _Pass(NamedTuple):
-    """What an earlier pass observed, and from what."""
-
-    settings: tuple[str | None, str]
-    nodes: Version
-    selected: Version
-    online: frozenset[str]
-    observations: dict[str, _Observation]
-    seen: dict[str, ObservedNode]
-    expiring: dict[str, float]
-    """The finite values of `valid_until`."""
-
-
-def observe_nodes(
-    rollout: NodeRollout, owned: Sequence[OwnedJob], claim: Claim, observed: Observed, unrecorded: str
-) -> dict[str, ObservedNode]:
-    """Observe the selected nodes, and all others that the rollout has started or put into a job.
-
-    `unrecorded` is the status's `unrecordedVersion`.
+    `unrecorded` is the status's `unrecordedVersion` if the rollout selects the node, and otherwise empty.
     """
-    former: _Pass | None = observed.cache.pop("nodes", None)  # A pass that fails must leave nothing half updated.
-    started, unstarted, touched = _index_entries(owned, observed.cache)
-    nodes, selected, online, now = observed.nodes, claim.nodes, observed.online, observed.now
-    mention, settings = f'"rollout":"{rollout.metadata.name}"', (rollout.spec.template.target, unrecorded)
-
-    def matters(name: str) -> bool:
-        return name in selected or name in started or name in unstarted or _mentions(nodes[name], mention)
-
-    this = _Pass(settings, Version(nodes), Version(selected), frozenset(online), {}, {}, {})
-    cache = former.observations if former and former.settings == settings else {}
-    changed = _find_changed(this, former, touched, now) if former and cache else None
-    names = [name for name in changed or () if name in nodes]
-    if former and changed is not None and all(matters(name) == (name in cache) for name in names):
-        this = this._replace(observations=cache, seen=former.seen, expiring=former.expiring)
-    else:
-        names = list(nodes)
-    for name in filter(matters, names):
-        node, known = nodes[name], cache.get(name)
-        is_selected, last, is_online = name in selected, started.get(name), name in online
-        if known is None or not known.still_holds(node, last, is_selected, is_online, now):
-            seen = _observe_node(rollout, node, last, observed, unrecorded if is_selected else "")
-            known = _Observation(last, is_selected, is_online, seen)
-        known.last, this.observations[name], this.seen[name] = last, known, known.seen
-        this.expiring.pop(name, None)
-        if known.seen.valid_until < math.inf:
-            this.expiring[name] = known.seen.valid_until
-    observed.cache["nodes"] = this
-    return _add_unstarted(this.seen, unstarted)
-
-
-def _add_unstarted(seen: dict[str, ObservedNode], unstarted: _Entries) -> dict[str, ObservedNode]:
-    """Return a copy of the facts in which each node has its entry that has not started."""
-    found = dict(seen)
-    for name, waiting in unstarted.items():
-        if name in found and not _was_replaced(found[name].node, waiting.entry):
-            found[name] = replace(found[name], unstarted=waiting)
-    return found
-
-
-def _find_changed(this: _Pass, former: _Pass, touched: set[str], now: float) -> set[str] | None:
-    """Return the nodes whose facts may differ from those of the former pass, or None if any may."""
-    replaced = this.nodes.replaced_since(former.nodes)
-    if replaced is None or not this.selected.has_keys_of(former.selected):
-        return None
-    expired = (name for name, until in former.expiring.items() if until <= now)
-    return touched.union(replaced, this.online ^ former.online, expired)
-
-
-def _index_entries(owned: Sequence[OwnedJob], cache: dict[str, Any]) -> tuple[_Entries, _Entries, set[str]]:
-    """Return each node's entry in the newest job that has started it, and in any newer one that has not.
-
-    The third result names the nodes of the jobs that were created, changed or deleted since the last call.
-    """
-    started: _Entries = {}
-    unstarted: _Entries = {}
-    touched: set[str] = set()
-    former, cache["jobs"] = cache.get("jobs", {}), {}
-    for one in owned:
-        job, begun, waiting = former.pop(one.name, (None, {}, {}))
-        if job is not one.job:
-            touched.update(begun, waiting)
-            begun, waiting = {}, {}
-            for entry in list_entries(one.job):
-                has_started = entry.phase != job_api.PENDING and _has_started(entry)
-                (begun if has_started else waiting)[entry.node_name] = JobEntry(one, entry)
-            touched.update(begun, waiting)
-        cache["jobs"][one.name] = one.job, begun, waiting
-        started.update(begun)
-        for name in unstarted.keys() & begun.keys():
-            del unstarted[name]
-        unstarted.update(waiting)
-    for _, begun, waiting in former.values():
-        touched.update(begun, waiting)
-    return started, unstarted, touched
-
-
-def _mentions(node: Node, text: str) -> bool:
-    return any(text in value for value in (node.metadata.annotations or {}).values())
-
-
-def _is_same_entry(one: JobEntry | None, other: JobEntry | None) -> bool:
-    return one is not None and other is not None and (one.owned.name, one.entry) == (other.owned.name, other.entry)
+    started = unstarted = None
+    for one in sorted(entries, key=lambda one: (one.owned.revision, one.owned.sequence, one.owned.stage)):
+        if one.entry.phase != job_api.PENDING and _has_started(one.entry):
+            started, unstarted = one, None
+        else:
+            unstarted = one
+    seen = _observe_node(rollout, node, started, observed, unrecorded)
+    return replace(seen, unstarted=unstarted) if unstarted and not _was_replaced(node, unstarted.entry) else seen
 
 
 def _has_started(entry: NodeEntry) -> bool:
@@ -203,8 +91,6 @@ class _Freshness(NamedTuple):
     """Whether the inventory mentions that attempt, or there was none."""
     settles_at: float = 0.0
     """From when an inventory that does not mention the attempt counts as current."""
-    follows_presence: bool = False
-    """Whether it matters that the agent is connected."""
     is_settled: bool = False
     """Whether the agent is connected and has had the time to report."""
 
@@ -217,7 +103,7 @@ def _find_freshness(
     is_reported = target.installation is not None and target.installation.order >= record.order
     settles_at = 0.0 if is_reported else seconds(record.ended) + _REPORT_DELAY
     is_settled = node.metadata.name in observed.online and observed.now >= settles_at
-    return _Freshness(is_reported, settles_at, follows_presence=True, is_settled=is_settled)
+    return _Freshness(is_reported, settles_at, is_settled)
 
 
 def _observe_node(
@@ -253,7 +139,6 @@ def _observe_node(
         backups=target.backups if target and freshness.is_reported else None,
         withdrawn=_find_withdrawn(record, target, history, version),
         is_in_progress=started is not None and started.entry.phase == job_api.IN_PROGRESS,
-        follows_presence=freshness.follows_presence,
         recheck_at=freshness.settles_at if is_in_doubt and settles_later else None,
         valid_until=freshness.settles_at if settles_later else math.inf,
     )

@@ -13,11 +13,10 @@ from beehive.api.warnings import listed
 from beehive.environment import rfc3339
 from modules.rollout.plan import catch_up, model, rollback, stage, summary
 from modules.rollout.plan.allocation import Share, allocate
-from modules.rollout.plan.classify import RETURNED, Snapshot
+from modules.rollout.plan.classify import RETURNED, Indexes, Snapshot
 from modules.rollout.plan.jobs import change_of, is_outdated, owned_jobs
 from modules.rollout.plan.model import Claim, Decision, JobChange, Observed, Step
 from modules.rollout.plan.next_job import wait_for_jobs
-from modules.rollout.plan.observe import observe_nodes
 from modules.rollout.plan.prefetch import plan_prefetch
 from modules.rollout.plan.pruning import find_prunable
 from modules.rollout.plan.revision import find_unrecorded_version, update_status
@@ -26,13 +25,22 @@ _ROLLED_BACK_FOR = (model.TOO_MANY_FAILURES, model.NODES_UNHEALTHY, api.CHECK_FA
 """The failures that say something about the version, unlike what a person did to a job or to a node."""
 
 
-def decide(rollout: NodeRollout, jobs: Collection[NodeUpgradeJob], claim: Claim, observed: Observed) -> Decision:
-    """Return the rollout's next status and the changes to its jobs. `jobs` may include those of others."""
+def decide(
+    rollout: NodeRollout,
+    jobs: Collection[NodeUpgradeJob],
+    claim: Claim,
+    observed: Observed,
+    indexes: Indexes | None = None,
+) -> Decision:
+    """Return the rollout's next status and the changes to its jobs. `jobs` may include those of others.
+
+    `indexes` are those of the earlier passes. Without them, every node is observed and classified.
+    """
     if problems := rollout_problems(rollout.metadata.name, rollout.spec):
         changes = (change_of(one, close=False, suspend=True) for one in owned_jobs(rollout, jobs) if one.is_open)
         status = summary.summarise_invalid(rollout, problems, claim, observed.now)
         return Decision(status=status, changes=tuple(filter(None, changes)))
-    snapshot = take_snapshot(rollout, jobs, claim, observed)
+    snapshot = take_snapshot(rollout, jobs, claim, observed, indexes)
     shares = allocate(snapshot)
     status, step = snapshot.status, Step(reason="")
     if status.failure is None:
@@ -50,17 +58,25 @@ def decide(rollout: NodeRollout, jobs: Collection[NodeUpgradeJob], claim: Claim,
         prune=(*unneeded, *find_prunable(snapshot)),
         queries=step.queries,
         soak_end=step.soak_end,
-        wake_at=min(filter(None, (step.wake_at, *[one.recheck_at for one in snapshot.nodes.values()])), default=None),
+        wake_at=min(filter(None, (step.wake_at, snapshot.facts.recheck_at())), default=None),
     )
 
 
-def take_snapshot(rollout: NodeRollout, jobs: Collection[NodeUpgradeJob], claim: Claim, observed: Observed) -> Snapshot:
+def take_snapshot(
+    rollout: NodeRollout,
+    jobs: Collection[NodeUpgradeJob],
+    claim: Claim,
+    observed: Observed,
+    indexes: Indexes | None = None,
+) -> Snapshot:
     """Observe and classify the nodes of a valid rollout."""
     owned = owned_jobs(rollout, jobs)
     names = {one.name for one in owned}
-    nodes = observe_nodes(rollout, owned, claim, observed, find_unrecorded_version(rollout, owned))
+    indexes = indexes or Indexes()
+    changed = indexes.facts.update(rollout, owned, claim, observed, find_unrecorded_version(rollout, owned))
     others = [job for job in jobs if job.metadata.name not in names]
-    return Snapshot(rollout, update_status(rollout, owned, nodes), nodes, owned, others, claim, observed)
+    status = update_status(rollout, owned, indexes.facts.nodes)
+    return Snapshot(rollout, status, owned, others, claim, observed, indexes=indexes, changed=changed)
 
 
 # ---- deciding -------------------------------------------------------------------------------------------------------

@@ -13,9 +13,9 @@ from beehive.api import noderollout as api
 from beehive.api.meta import ObjectMeta
 from beehive.api.noderollout import RolloutStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob
-from modules.rollout.plan.allocation import Share, choose
+from modules.rollout.plan.allocation import Share, choose, is_candidate
 from modules.rollout.plan.classify import Snapshot
-from modules.rollout.plan.jobs import MAX_OPEN, has_template, prefetch_job_name
+from modules.rollout.plan.jobs import JOB_SIZE, MAX_OPEN, has_template, prefetch_job_name
 from modules.rollout.plan.next_job import annotate_job, build_upgrade_spec
 
 _replace = msgspec.structs.replace
@@ -62,7 +62,7 @@ def _build_next_job(
     snapshot: Snapshot, share: Share, current: list[NodeUpgradeJob], own: list[NodeUpgradeJob]
 ) -> NodeUpgradeJob | None:
     covered = {name for job in current for name in job.spec.node_names or ()}
-    if len(covered.intersection(share.candidates)) >= share.wanted:
+    if sum(is_candidate(snapshot, share, name) for name in covered) >= share.wanted:
         return None
     rollout, revision, taken = snapshot.rollout, snapshot.status.revision, {job.metadata.name for job in own}
     names = (prefetch_job_name(rollout, revision, number) for number in range(1, len(taken) + 2))
@@ -72,7 +72,9 @@ def _build_next_job(
         api.REVISION_LABEL: str(revision),
         api.PREFETCH_LABEL: share.stage.name,
     }
-    spec = build_upgrade_spec(snapshot, [name for name in choose(snapshot, share) if name not in covered])
+    spec = build_upgrade_spec(
+        snapshot, [name for name in choose(snapshot, share, len(covered) + JOB_SIZE) if name not in covered]
+    )
     return NodeUpgradeJob(
         metadata=ObjectMeta(
             name=next(name for name in names if name not in taken),

@@ -52,7 +52,7 @@ def advance(snapshot: Snapshot, *, is_undo: bool) -> Step:
     if reconnecting := [name for name in obstacles.get(_OFFLINE, ()) if is_connected(snapshot.nodes[name].node)]:
         return Step(reason=model.UPGRADING, waiting=f"waiting for these to connect: {listed(reconnecting)}")
     if silent := [name for name in snapshot.nodes if name not in versions and _is_silent(snapshot, name)]:
-        obstacles["offline, and it is not known which version their upgrade left"] = silent
+        obstacles["offline, and it is not known which version their upgrade left"] = sorted(silent)
     if obstacles:
         waiting = "; ".join(f"{listed(names)}: {why}" for why, names in obstacles.items())
         return Step(reason=model.ROLLBACK_INCOMPLETE, waiting=waiting)

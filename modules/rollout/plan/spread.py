@@ -4,70 +4,103 @@ import bisect
 import hashlib
 import heapq
 from collections import Counter, defaultdict
-from collections.abc import Collection, Container, Iterator, Mapping, Sequence
-from operator import attrgetter
+from collections.abc import Container, Iterable, Iterator, Mapping, Sequence
+from typing import NamedTuple
 
 from beehive.api.node import Node
 
-_Place = tuple[float, int, int, str]
-_architecture = attrgetter("status.node_info.architecture")
+_Group = tuple[str | None, ...]
+_Hashed = tuple[bytes, str]
 
 
-class Shuffle:
-    """Orders names by a hash, because nodes with similar names often share a rack. It remembers the order."""
+class Place(NamedTuple):
+    """A node's architecture and disruption group."""
+
+    architecture: str
+    group: _Group
+
+
+def place_of(node: Node, group_by: Sequence[str]) -> Place:
+    return Place(node.status.node_info.architecture, tuple(map((node.metadata.labels or {}).get, group_by)))
+
+
+class ShuffledNodes:
+    """Nodes by place, in the order of a hash of their names, because nodes with similar names often share a rack."""
 
     def __init__(self, salt: str) -> None:
         self._salt = salt
-        self._order: list[str] = []
+        self.by_place: dict[Place, list[_Hashed]] = {}
+        self.by_architecture: Counter[str] = Counter()
 
-    def __call__(self, names: Collection[str]) -> list[str]:
-        wanted = names if isinstance(names, set) else set(names)
-        found = list(filter(wanted.__contains__, self._order))
-        if len(found) == len(wanted):
-            return found
-        new = wanted.difference(found)
-        if len(new) > len(found) // 20 or len(self._order) > 2 * len(wanted):
-            self._order = sorted(wanted, key=self._hash)
-            return list(self._order)
-        for name in new:
-            bisect.insort(self._order, name, key=self._hash)
-        return self(wanted)
+    def __len__(self) -> int:
+        return self.by_architecture.total()
 
-    def _hash(self, name: str) -> bytes:
-        return hashlib.sha256(f"{self._salt}/{name}".encode()).digest()
+    def add(self, name: str, place: Place) -> None:
+        bisect.insort(self.by_place.setdefault(place, []), self._hashed(name))
+        self.by_architecture[place.architecture] += 1
+
+    def remove(self, name: str, place: Place) -> None:
+        nodes = self.by_place[place]
+        del nodes[bisect.bisect_left(nodes, self._hashed(name))]
+        if not nodes:
+            del self.by_place[place]
+        self.by_architecture[place.architecture] -= 1
+
+    def _hashed(self, name: str) -> _Hashed:
+        return hashlib.sha256(f"{self._salt}/{name}".encode()).digest(), name
 
 
-def spread(
-    shuffled: Sequence[str], nodes: Mapping[str, Node], group_by: Sequence[str], among: Container[str]
-) -> Iterator[str]:
-    """Yield those of the shuffled names that are in `among`, in an order that does not depend on `among`.
+class _Next(NamedTuple):
+    """The next node of one place. The smallest goes first."""
 
-    One node of each architecture comes first, and then each architecture has its share of any prefix. Within an
-    architecture, the first node of every group precedes the second node of any.
+    taken_of_group: int
+    node: _Hashed
+    group: _Group
+    rest: Iterator[_Hashed]
+
+
+class Spread:
+    """Takes nodes one by one: from the architecture that is furthest behind its share, and there from the group of
+    which the fewest nodes have been taken.
+
+    Only those numbers matter, so the order is the same however many jobs it is split into. `taken` counts the nodes
+    that the stage has already, and `waiting` its candidates by architecture. The `excluded` nodes are passed over.
     """
-    ranks: Sequence[int] = range(len(shuffled))
-    if group_by:
-        ranks = _rank_in_groups(shuffled, nodes, group_by)
-    by_architecture: dict[str, list[int]] = defaultdict(list)
-    architectures = list(map(_architecture, map(nodes.__getitem__, shuffled)))
-    for position in sorted(range(len(shuffled)), key=ranks.__getitem__) if group_by else ranks:
-        by_architecture[architectures[position]].append(position)
 
-    def places(positions: list[int]) -> Iterator[_Place]:
-        for index, position in enumerate(positions):
-            if shuffled[position] in among:
-                yield index / len(positions), ranks[position], position, shuffled[position]
+    def __init__(self, taken: Mapping[Place, int], waiting: Counter[str], excluded: Container[str]) -> None:
+        self._excluded = excluded
+        self._of_architecture: Counter[str] = Counter()
+        self._of_group: dict[_Group, int] = defaultdict(int)
+        for place, count in taken.items():
+            self._of_architecture[place.architecture] += count
+            self._of_group[place.group] += count
+        self._totals = self._of_architecture + waiting
 
-    for place in heapq.merge(*map(places, by_architecture.values())):
-        yield place[-1]
+    def take(self, pools: Iterable[ShuffledNodes]) -> Iterator[str]:
+        """Yield the nodes of these pools in order."""
+        heaps: dict[str, list[_Next]] = defaultdict(list)
+        for pool in pools:
+            for place, nodes in pool.by_place.items():
+                self._push(heaps[place.architecture], place.group, iter(nodes))
+        while choices := [(self._progress(key), self._peek(heap), key) for key, heap in heaps.items() if heap]:
+            _, chosen, architecture = min(choices)
+            heapq.heappop(heaps[architecture])
+            self._of_architecture[architecture] += 1
+            self._of_group[chosen.group] += 1
+            self._push(heaps[architecture], chosen.group, chosen.rest)
+            yield chosen.node[1]
 
+    def _progress(self, architecture: str) -> float:
+        return self._of_architecture[architecture] / self._totals[architecture]
 
-def _rank_in_groups(names: Sequence[str], nodes: Mapping[str, Node], group_by: Sequence[str]) -> list[int]:
-    """Return for each node how many of its group precede it."""
-    seen: Counter[tuple[str | None, ...]] = Counter()
-    ranks = []
-    for name in names:
-        group = tuple(map((nodes[name].metadata.labels or {}).get, group_by))
-        ranks.append(seen[group])
-        seen[group] += 1
-    return ranks
+    def _push(self, heap: list[_Next], group: _Group, nodes: Iterator[_Hashed]) -> None:
+        for node in nodes:
+            if node[1] not in self._excluded:
+                heapq.heappush(heap, _Next(self._of_group[group], node, group, nodes))
+                return
+
+    def _peek(self, heap: list[_Next]) -> _Next:
+        """Return the smallest item. A count is outdated if another place of the group has had a turn since."""
+        while heap[0].taken_of_group != (taken := self._of_group[heap[0].group]):
+            heapq.heapreplace(heap, heap[0]._replace(taken_of_group=taken))
+        return heap[0]

@@ -13,7 +13,7 @@ from beehive.api.tolerance import tolerance
 from beehive.api.warnings import listed
 from beehive.environment import rfc3339
 from modules.rollout.plan import model, soak
-from modules.rollout.plan.allocation import Share, choose, is_in_scope
+from modules.rollout.plan.allocation import Share, choose
 from modules.rollout.plan.claims import explain_conflict
 from modules.rollout.plan.classify import (
     CHANGED,
@@ -29,6 +29,7 @@ from modules.rollout.plan.classify import (
     RETURNED,
     UPDATED,
     Snapshot,
+    is_in_scope,
 )
 from modules.rollout.plan.jobs import JOB_SIZE, OwnedJob
 from modules.rollout.plan.model import Step
@@ -46,10 +47,10 @@ _UNPROVEN = (OFFLINE, FAILED, CHANGED)
 
 def count_nodes(snapshot: Snapshot, row: StageStatus, share: Share) -> StageStatus:
     """Return the row with the present state of the stage's nodes."""
-    members, counts = share.members, share.counts
+    counts = share.counts
     return replace(
         row,
-        total=len(members) + len(share.queued) + share.wanted,
+        total=counts.total() + len(share.queued) + share.wanted,
         upgraded=counts[UPDATED],
         failed=counts[FAILED],
         skipped=counts[OFFLINE] + counts[DECLINED],
@@ -65,7 +66,9 @@ def advance(snapshot: Snapshot, row: StageStatus, share: Share) -> Step:
     A stage that soaks still takes the nodes that join it, but they neither restart its soak nor hold it up.
     """
     stage, scope = share.stage, _hash_scope(share.stage)
-    watched = _find_watched(snapshot, row, share)
+    open_jobs, jobs = snapshot.find_open_jobs(stage.name), None
+    is_upgrading = not row.soak_start_time and bool(open_jobs or share.wanted)
+    watched = [] if is_upgrading else _find_watched(snapshot, row, share)
     was_extended = share.wanted > 0 and row.scope not in ("", scope)
     if not (row.soak_start_time and watched) or was_extended:
         row = StageStatus(
@@ -77,7 +80,6 @@ def advance(snapshot: Snapshot, row: StageStatus, share: Share) -> Step:
         failure = _fail_by_hand(snapshot, share)
     if failure:
         return Step(reason=failure.reason, row=row, failure=failure)
-    open_jobs, jobs = snapshot.find_open_jobs(stage.name), None
     if open_jobs or share.wanted:
         spec = (lambda: build_upgrade_spec(snapshot, choose(snapshot, share, JOB_SIZE))) if share.wanted else None
         jobs = continue_jobs(snapshot, stage.name, share.queued, tolerated - row.failed, spec)
@@ -105,7 +107,7 @@ def _merge_steps(step: Step, jobs: Step, open_jobs: list[OwnedJob], row: StageSt
 
 def check_failures(snapshot: Snapshot, row: StageStatus, share: Share) -> tuple[Failure | None, int]:
     """Return the failure that the stage's nodes or jobs amount to, if any, and how many nodes may fail."""
-    failed = snapshot.filter(share.members, FAILED) if row.failed else []
+    failed = share.find(FAILED) if row.failed else []
     tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(row.total)
     if any(snapshot.nodes[name].is_control_plane for name in failed):
         tolerated = 0
@@ -118,7 +120,7 @@ def check_passed(snapshot: Snapshot, share: Share) -> Failure | None:
 
 
 def _fail_by_hand(snapshot: Snapshot, share: Share) -> Failure | None:
-    changed = snapshot.filter(share.members, CHANGED)
+    changed = share.find(CHANGED)
     message = f"these no longer run {snapshot.status.version}, because they were changed by hand: {listed(changed)}"
     return Failure(stage=share.stage.name, reason=model.NODES_CHANGED, message=message) if changed else None
 
@@ -133,10 +135,10 @@ def _find_watched(snapshot: Snapshot, row: StageStatus, share: Share) -> list[st
     They are the nodes that the stage upgraded. If it has none that needs the upgrade, they are the nodes in its scope
     that had the version before, so that a canary which was upgraded by hand or by an earlier revision counts.
     """
-    upgraded = names = snapshot.filter(share.members, UPDATED)
+    upgraded = names = share.find(UPDATED)
     if names and not snapshot.template.starts_not_ready():
         return names
-    if not names and not any(name in snapshot.selected for name in snapshot.filter(share.members, *_UNPROVEN)):
+    if not names and not any(name in snapshot.selected for name in share.find(*_UNPROVEN)):
         names = _find_in_scope(snapshot, share.stage, UPDATED)
     nodes, start = snapshot.observed.nodes, row.start_time or rfc3339(snapshot.observed.now)
     return [name for name in names if is_ready(nodes[name]) or ready_changed_at(nodes[name]) > start] or upgraded
@@ -148,8 +150,9 @@ def _find_in_scope(snapshot: Snapshot, stage: Stage, state: str) -> list[str]:
 
 def _end_without_soak(snapshot: Snapshot, row: StageStatus, share: Share, watched: list[str]) -> Step | None:
     """Return the step of a stage whose jobs have ended, unless it has nodes to observe."""
-    if not share.members and all(map(snapshot.is_reverting, snapshot.find(DUE, QUEUED))):
-        if newer := find_unreturned(snapshot) or ([] if any(snapshot.by_stage.values()) else snapshot.find(NEWER)):
+    if not share.counts.total() and all(map(snapshot.is_reverting, snapshot.find(DUE, QUEUED))):
+        has_begun = any(any(by_state.values()) for by_state in snapshot.index.by_stage.values())
+        if newer := find_unreturned(snapshot) or ([] if has_begun else snapshot.find(NEWER)):
             return Step(reason=model.NO_NODE_UPGRADED, waiting=explain_newer(snapshot, newer))
         if snapshot.find(UPDATED):  # No node is left for this stage or a later one.
             passed = replace(row, phase=api.PASSED, completion_time=rfc3339(snapshot.observed.now))
@@ -157,7 +160,7 @@ def _end_without_soak(snapshot: Snapshot, row: StageStatus, share: Share, watche
     if watched:
         return None
     failure = _fail_by_hand(snapshot, share)
-    if failed := snapshot.filter(share.members, FAILED):
+    if failed := share.find(FAILED):
         message = f"no node was upgraded, and these failed: {describe_nodes(snapshot, failed)}"
         failure = Failure(stage=row.name, reason=model.TOO_MANY_FAILURES, message=message)
     if failure:
@@ -180,9 +183,9 @@ def explain_newer(snapshot: Snapshot, names: list[str]) -> str:
 
 def _explain_no_upgrade(snapshot: Snapshot, share: Share) -> str:
     stage, start = share.stage, "no node was upgraded"
-    if offline := snapshot.filter(share.members, OFFLINE):
+    if offline := share.find(OFFLINE):
         return f"{start}; waiting for an offline node to return: {listed(offline)}"
-    if declined := snapshot.filter(share.members, DECLINED):
+    if declined := share.find(DECLINED):
         return f"{start}; skipped: {describe_nodes(snapshot, declined)}"
     if share.reached and stage.size is not None:
         retry = f"beehive rollout retry {snapshot.rollout.metadata.name}"
@@ -197,7 +200,7 @@ def _explain_no_upgrade(snapshot: Snapshot, share: Share) -> str:
         if names := _find_in_scope(snapshot, stage, state):
             return f"{start}; these {why}: {listed(names)}"
     if scope := [name for name, node in snapshot.selected.items() if is_in_scope(node, stage)]:
-        return f"{start}; these are not Ready or belong to other stages: {listed(scope)}"
+        return f"{start}; these are not Ready or belong to other stages: {listed(sorted(scope))}"
     if not snapshot.selected and snapshot.claim.lost:
         return explain_conflict(snapshot.claim)
     return f"no node matches {'its selector' if snapshot.selected else 'spec.selector'}; label one, or edit the rollout"

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from beehive.config import Duration
 from beehive.errors import UnavailableError
-from beehive.messages.fleet import ListOnline, Online, Session
+from beehive.messages.fleet import ListOnline, NodeOffline, NodeOnline, Online, PresenceChanged, Session
 from beehive.messages.kubernetes import (
     Conflict,
     JobChanged,
@@ -18,8 +18,10 @@ from beehive.messages.kubernetes import (
     ListJobs,
     ListNodes,
     NodeChanged,
+    NodeGone,
     Nodes,
     Patched,
+    PatchJob,
     Rejected,
     Unreachable,
 )
@@ -163,11 +165,38 @@ async def test_own_progress_causes_no_urgent_pass_but_an_edit_does():
         sim.add_node("late")
         peers.publish(NodeChanged(node=sim.nodes["late"]))
         await asyncio.sleep(0.4)
-        assert (sim.status.total, len(peers.all_of(ListNodes))) == (3, 1)
+        assert (sim.status.total, len(peers.all_of(ListJobs))) == (3, 1)
         sim.edit(history_limit=3)
         peers.publish(RolloutsChanged())
         await asyncio.sleep(0.06)
-        assert len(peers.all_of(ListNodes)) == 2
+        assert len(peers.all_of(ListJobs)) == 2
+
+
+async def test_fleet_is_followed_from_events_and_listed_only_after_some_were_missed():
+    async with running() as harness:
+        await harness.lead()
+        peers, sim = harness.peers, harness.sim
+        peers.answer(PatchJob, lambda _: Patched())
+
+        async def lists_after(*events):
+            peers.said.clear()
+            for event in events:
+                peers.publish(event)
+            await asyncio.sleep(5)
+            fleet = harness.module._reconciler.fleet
+            assert (fleet.nodes, fleet.online, sim.status.total) == (sim.nodes, sim.online, len(sim.nodes))
+            return len(peers.all_of(ListNodes)), len(peers.all_of(ListOnline))
+
+        sim.add_node("late")
+        assert await lists_after(NodeChanged(node=sim.nodes["late"]), NodeOnline(node="late", epoch=1)) == (0, 0)
+        sim.online.remove("late")
+        gone = NodeGone(name="late", uid=sim.nodes.pop("late").metadata.uid)
+        assert await lists_after(gone, NodeOffline(node="late", epoch=1)) == (0, 0)
+        sim.online.remove("edge-00")
+        assert await lists_after(PresenceChanged(open_since=1.0, relist=True)) == (0, 1)
+        del sim.nodes["edge-00"]
+        sim.add_node("missed")
+        assert await lists_after(*[NodeOnline(node="edge-01", epoch=1)] * 5000) == (1, 1), "the inbox overflows"
 
 
 async def test_many_node_events_cause_one_pass_and_none_without_rollouts():
@@ -216,7 +245,7 @@ async def test_completed_job_causes_an_urgent_pass_only_if_no_other_has_nodes_le
             status = replace(job.status, phase=phase, pending=pending)
             harness.peers.publish(JobChanged(job=replace(job, metadata=replace(job.metadata, uid=uid), status=status)))
             await asyncio.sleep(0.06)
-            return len(harness.peers.all_of(ListNodes))
+            return len(harness.peers.all_of(ListJobs))
 
         own = job.metadata.uid
         steps = [(own, "InProgress", 1), ("next", "InProgress", 9), (own, "Completed", 0)]

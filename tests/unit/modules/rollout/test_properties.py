@@ -14,7 +14,7 @@ from beehive.api.tolerance import tolerance
 from beehive.errors import RejectedError
 from modules.console.rollout import actions, plan
 from modules.rollout.plan.jobs import ratio
-from modules.rollout.plan.spread import Shuffle, spread
+from modules.rollout.plan.spread import ShuffledNodes, Spread, place_of
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.noderollouts import REST, decoded, manifest
 from tests.support.rollout_simulation import Simulation, job_size
@@ -237,16 +237,24 @@ def test_stage_never_exceeds_its_tolerance_by_more_than_its_nodes_in_flight(node
 @given(NODES, st.randoms(use_true_random=False))
 def test_spread_is_deterministic_and_covers_architectures_and_groups_first(nodes, random):
     known = simulation(nodes).nodes
-    order = list(spread(Shuffle("north")(known), known, ["site"], known))
-    shuffle, some = Shuffle("north"), random.sample(list(known), len(known))
-    shuffle(some[1:])  # What it remembers changes nothing.
-    assert order == list(spread(shuffle(some), known, ["site"], known))
-    assert list(spread(shuffle(some), known, ["site"], some[::2])) == [name for name in order if name in some[::2]]
+    places = {name: place_of(node, ["site"]) for name, node in known.items()}
+
+    def spread(names, taken=()):
+        pool = ShuffledNodes("north")
+        for name in names:
+            pool.add(name, places[name])
+        for name in taken:
+            pool.remove(name, places[name])
+        return list(Spread(Counter(map(places.get, taken)), pool.by_architecture, ()).take([pool]))
+
+    order, cut = spread(known), random.randint(0, len(known))
+    assert order == spread(random.sample(list(known), len(known)))
+    assert spread(known, taken=order[:cut]) == order[cut:], "the split into jobs changes nothing"
     assert sorted(order) == sorted(known)
     architectures = [known[name].status.node_info.architecture for name in order]
     assert set(architectures[: len(set(architectures))]) == set(architectures)
     alike = [name for name in known if known[name].status.node_info.architecture == "amd64"]
-    sites = [known[name].metadata.labels["site"] for name in spread(shuffle(alike), known, ["site"], known)]
+    sites = [known[name].metadata.labels["site"] for name in spread(alike)]
     assert set(sites[: len(set(sites))]) == set(sites)
 
 

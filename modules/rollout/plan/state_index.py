@@ -1,0 +1,80 @@
+"""Keep a rollout's nodes grouped by state, stage and pool, so that a pass can count them without visiting them."""
+
+from collections import Counter, defaultdict
+from typing import NamedTuple
+
+from modules.rollout.plan.spread import Place, ShuffledNodes
+
+
+class Pool(NamedTuple):
+    """What decides which stage may take a node that waits for the version, and how early. A fleet has few pools."""
+
+    stages: tuple[str, ...]
+    """The stages that its labels fit."""
+    is_available: bool
+    is_ready: bool
+    is_control_plane: bool
+    former_stage: str
+    """The stage of this revision that had it before a retry, or an empty string."""
+
+
+class Classified(NamedTuple):
+    """Everything by which one node is indexed."""
+
+    state: str
+    stage: str | None
+    """The stage label of the job that has started or skipped it."""
+    place: Place
+    pool: Pool | None
+    """None unless a stage may take it."""
+    is_selected: bool
+    is_reverting: bool
+
+
+class StateIndex:
+    """The classified nodes. `inputs` is all that their classification depends on, apart from their own facts."""
+
+    def __init__(self, inputs: tuple[object, ...] = (), salt: str = "") -> None:
+        self.inputs = inputs
+        self.nodes: dict[str, Classified] = {}
+        self.by_state: dict[str, set[str]] = defaultdict(set)
+        """By state, the selected nodes."""
+        self.by_stage: dict[str, dict[str, set[str]]] = defaultdict(lambda: defaultdict(set))
+        """By stage and state, the nodes that the stage has started or skipped, whether they are selected or not."""
+        self.places: dict[str, Counter[Place]] = defaultdict(Counter)
+        """By stage, how many of those nodes each place has."""
+        self.pools: dict[Pool, ShuffledNodes] = defaultdict(lambda: ShuffledNodes(salt))
+        self.reverting: set[str] = set()
+        """The selected nodes that have yet to return from an abandoned release."""
+
+    def put(self, name: str, new: Classified | None) -> None:
+        """Move a node to its new groups, or with None remove it."""
+        old = self.nodes.get(name)
+        if old == new:
+            return
+        if old is not None:
+            self._remove(name, old)
+        if new is not None:
+            self._add(name, new)
+
+    def _add(self, name: str, one: Classified) -> None:
+        self.nodes[name] = one
+        if one.is_selected:
+            self.by_state[one.state].add(name)
+        if one.is_reverting:
+            self.reverting.add(name)
+        if one.stage is not None:
+            self.by_stage[one.stage][one.state].add(name)
+            self.places[one.stage][one.place] += 1
+        if one.pool is not None:
+            self.pools[one.pool].add(name, one.place)
+
+    def _remove(self, name: str, one: Classified) -> None:
+        del self.nodes[name]
+        self.by_state[one.state].discard(name)
+        self.reverting.discard(name)
+        if one.stage is not None:
+            self.by_stage[one.stage][one.state].remove(name)
+            self.places[one.stage][one.place] -= 1
+        if one.pool is not None:
+            self.pools[one.pool].remove(name, one.place)
