@@ -13,7 +13,7 @@ from beehive.messages.tasks import TaskReport
 from modules.taskmanager.cloud.job_state import JobState, is_older
 from modules.taskmanager.cloud.plan import Fleet
 from modules.taskmanager.cloud.plan.cordon import has_cordon
-from modules.taskmanager.cloud.plan.disruption import is_unavailable
+from modules.taskmanager.cloud.plan.node_index import NodeIndex
 from modules.taskmanager.config import CloudConfig
 
 
@@ -22,11 +22,12 @@ class ClusterCache:
 
     def __init__(self, config: CloudConfig) -> None:
         self.states: dict[str, JobState] = {}
+        self.unsettled: dict[str, JobState] = {}
+        """The jobs that had work left when the last reconcile began. A large rollout leaves hundreds that have none."""
         self.nodes: dict[str, Node] = {}
         self.cordoned: dict[str, None] = {}
         """The nodes that carry Beehive's cordon annotation, in the order in which the annotation was first observed."""
-        self.unavailable: set[str] = set()
-        """The nodes that use a disruption budget, so that no reconcile has to look at the whole fleet."""
+        self.index = NodeIndex()
         self.sessions: dict[str, Session] = {}
         self._online: dict[str, bool] = {}
         """Whether each connected node is an upstream KubeEdge peer, kept in the planner's format to avoid converting
@@ -51,6 +52,14 @@ class ClusterCache:
             state.adopt(job)
         return state
 
+    def find_unsettled(self) -> None:
+        """Bring `unsettled` up to date, at the start of a reconcile."""
+        self.unsettled = {uid: state for uid, state in self.states.items() if not state.is_settled}
+
+    def is_in_unsettled_job(self, node: str) -> bool:
+        """Return whether a job with work left has the node, or has yet to select its nodes."""
+        return any(not state.job.status.node_status or state.entry(node) for state in self.unsettled.values())
+
     def named(self, name: str) -> JobState | None:
         """Return the most recently created NodeUpgradeJob with this name."""
         found = [one for one in self.states.values() if (one.job.metadata.name, one.job.kind) == (name, KIND)]
@@ -67,7 +76,7 @@ class ClusterCache:
         if known is not None and known.metadata.uid == node.metadata.uid and is_older(node, known):
             return
         self.nodes[name] = node
-        self.unavailable.add(name) if is_unavailable(node) else self.unavailable.discard(name)
+        self.index.put(node)
         if has_cordon(node):
             self.cordoned.setdefault(name)
         else:
@@ -79,12 +88,12 @@ class ClusterCache:
         if known is not None and uid in ("", known.metadata.uid):
             del self.nodes[name]
             self._refused.pop(name, None)
-            self.unavailable.discard(name)
+            self.index.remove(name)
             self.cordoned.pop(name, None)
 
     def replace_nodes(self, nodes: Iterable[Node]) -> None:
         """Replace all nodes with a full list, at startup or after missed events. Keep any cached node that is newer."""
-        old, self.nodes, self.cordoned, self.unavailable = self.nodes, {}, {}, set()
+        old, self.nodes, self.cordoned, self.index = self.nodes, {}, {}, NodeIndex()
         for node in nodes:
             former = old.get(node.metadata.name)
             same = former is not None and former.metadata.uid == node.metadata.uid and is_older(node, former)
@@ -146,8 +155,8 @@ class ClusterCache:
         )
 
     def in_flight(self) -> Iterator[tuple[JobState, NodeEntry]]:
-        """Yield every stored InProgress entry with its job."""
-        for state in self.states.values():
+        """Yield every stored InProgress entry with its job. Call `find_unsettled` after a job has changed."""
+        for state in self.unsettled.values():
             for entry in state.in_flight():
                 yield state, entry
 

@@ -49,7 +49,9 @@ class DigestResolver:
 
     def reconcile(self) -> dict[str, Mapping[str, str] | str]:
         """Start the lookups that are due. Return the finished ones by job UID, each as digests or an error message."""
-        found = ((state, self._registry_of(state)) for state in self._cache.states.values() if not state.is_quarantined)
+        found = (
+            (state, self._registry_of(state)) for state in self._cache.unsettled.values() if not state.is_quarantined
+        )
         wanting = {state.uid: (state, registry) for state, registry in found if registry}
         self._lookups = {uid: self._lookups.get(uid) or _Lookup(self._config) for uid in wanting}
         for uid, lookup in self._lookups.items():

@@ -137,7 +137,7 @@ class Dispatcher:
         Return when the next one is due. Both times are on the event loop's clock.
         """
         former, self._rollbacks = self._rollbacks, {}
-        stored = [(state, entry) for state in self._cache.states.values() for entry in state.after_success()]
+        stored = [(state, entry) for state in self._cache.unsettled.values() for entry in state.after_success()]
         async for state, entry in self._yielder.between(stored):
             session = self._cache.sessions.get(entry.node_name)
             if entry.reason_code != ROLLBACK_REQUESTED or session is None or ROLLBACK_FEATURE not in session.features:

@@ -68,7 +68,7 @@ class Drainer:
 
     def check_access(self) -> Mapping[str, str]:
         """Check the permission for each new job that drains. Return the error or "" by UID, where known."""
-        uids = [uid for uid, state in self._cache.states.items() if needs_drain_access(state.job, self._cache.nodes)]
+        uids = [uid for uid, state in self._cache.unsettled.items() if needs_drain_access(state.job, self._cache.nodes)]
         self._check_at = {uid: self._check_at.get(uid, 0.0) for uid in uids}
         self._access = {uid: self._access[uid] for uid in uids if uid in self._access}
         for uid in uids:

@@ -40,7 +40,7 @@ class FinalizerWriter:
     def reconcile(self) -> None:
         """Add the finalizer to active jobs and remove it from deleted ones. Runs before the jobs are planned."""
         self._deletion_waits = False
-        for state in self._cache.states.values():
+        for state in self._cache.unsettled.values():
             if not state.writing:
                 self._reconcile_job(state)
 
@@ -49,7 +49,7 @@ class FinalizerWriter:
 
         Runs after the status writes were started, so that a rejected removal never blocks a late report.
         """
-        finished = [state for state in self._cache.states.values() if not state.active and not state.deleting]
+        finished = [state for state in self._cache.unsettled.values() if not state.active and not state.deleting]
         free = _MAX_RELEASES - sum(state.writing for state in finished)
         self._awaited = {}
         for state in finished:

@@ -121,6 +121,15 @@ class JobState:
         return self.open or is_retried(self.job)
 
     @property
+    def is_settled(self) -> bool:
+        """Whether the job has ended and needs nothing more, apart from its deletion after a TTL."""
+        if self.writing or self.pending or self.unanswered or self.error or self.releasing != self.released:
+            return False
+        if self.active or self.deleting or self.job.metadata.finalizers or self.is_quarantined:
+            return False
+        return self.job.status.observed_generation == self.job.metadata.generation and not self.after_success()
+
+    @property
     def is_foreign(self) -> bool:
         """Whether the job is running with a status that lacks Beehive's fields.
 

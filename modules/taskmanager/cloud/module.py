@@ -210,6 +210,12 @@ class CloudTaskManager:
                 self._reconciler.node_changed(node)
             case JobChanged(job=job) | OtherJobChanged(job=job):
                 self._reconciler.job_changed(job)
+            case NodeOnline():
+                self._reconciler.cache.went_online(body, self._environment.now())
+                self._reconciler.session_changed(body.node)
+            case NodeOffline():
+                self._reconciler.cache.went_offline(body, self._environment.now())
+                self._reconciler.session_changed(body.node)
             case Lagged():
                 self._list_at = self._loop.time()
                 self._reconciler.timer.soon()
@@ -233,10 +239,6 @@ class CloudTaskManager:
                     await self._reconciler.gone(cache.states[uid])
             case NodeGone(name=name, uid=uid):
                 cache.drop_node(name, uid)
-            case NodeOnline():
-                cache.went_online(body, wall)
-            case NodeOffline():
-                cache.went_offline(body, wall)
             case NodesRefused(nodes=nodes):
                 cache.were_refused(nodes, wall)
             case PresenceChanged(open_since=open_since, relist=relist):

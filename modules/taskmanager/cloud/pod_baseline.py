@@ -37,7 +37,7 @@ class PodBaseline:
 
     def check_access(self) -> dict[str, str]:
         """Check the permission for each new job that verifies Pods. Return the error or "" by UID, where known."""
-        uids = [uid for uid, state in self._cache.states.items() if needs_pod_access(state.job)]
+        uids = [uid for uid, state in self._cache.unsettled.items() if needs_pod_access(state.job)]
         self._forget([key for key in self._not_before if not key[1] and key[0] not in uids])
         access = {}
         for uid in uids:

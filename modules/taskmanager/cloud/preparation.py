@@ -51,7 +51,7 @@ class Preparations:
 
     def assign(self) -> None:
         """Recompute from the stored statuses which job and attempt owns each node."""
-        former, states, now = self.owners, self._cache.states, self._environment.now()
+        former, states, now = self.owners, self._cache.unsettled, self._environment.now()
         suspended = {
             uid
             for uid, state in states.items()

@@ -28,7 +28,7 @@ class PullLogins:
 
     def reconcile(self) -> dict[str, Logins]:
         """Start the reads that are due. Return, by job UID, why a job's logins are not available."""
-        jobs = (state.job for state in self._cache.states.values() if state.active and not state.stopped)
+        jobs = (state.job for state in self._cache.unsettled.values() if state.active and not state.stopped)
         wanted = {_key(job): request for job in jobs if (request := _request(job))}
         self._found = {key: self._found.get(key, _UNREAD) for key in wanted}
         self._due = {key: self._due.get(key, self._timer.now) for key in wanted}

@@ -114,6 +114,7 @@ class Reconciler:
 
     async def inherit(self) -> None:
         """Take over the previous leader's work, which is known only from the job statuses and the Nodes."""
+        self.cache.find_unsettled()
         self.dispatcher.inherit()
         self._recorder.inherit(self._environment.now())
         newest: dict[str, tuple[JobState, NodeEntry]] = {}
@@ -224,6 +225,11 @@ class Reconciler:
         else:
             self.timer.soon()
 
+    def session_changed(self, node: str) -> None:
+        """Schedule a reconcile if a job has the node. In a large fleet, some other node always comes or goes."""
+        if self.cache.is_in_unsettled_job(node):
+            self.timer.soon()
+
     async def _written(self, state: JobState, result: StatusWritten | JobWritten) -> None:
         lost: list[JobState] = []
         if isinstance(result, StatusWritten) and isinstance(result.answer, Patched):  # failures skew the latency
@@ -270,8 +276,9 @@ class Reconciler:
     async def reconcile(self) -> None:
         """Run one reconcile: plan the writable jobs, start their writes, and act on the stored statuses."""
         began = self.timer.began()
+        self.cache.find_unsettled()
         self.handler.list_jobs()
-        for state in [state for state in self.cache.states.values() if state.found()]:
+        for state in [state for state in self.cache.unsettled.values() if state.found()]:
             await self._after_write(Written(state, state.base, self.handler.take_stored(state)))
             self._preparations.assign()  # the planner must know that no overdue assignment was dispatched
         planned = await self._plan()
@@ -282,7 +289,7 @@ class Reconciler:
         for uid, status in planned.statuses.items():
             self.dispatcher.assume_started(self.cache.states[uid])
             self._writer.status(self.cache.states[uid], status)
-        for state in self.cache.states.values():
+        for state in self.cache.unsettled.values():
             if state.is_quarantined and not state.deleting and self._may_write(state):
                 self._writer.report_quarantine(state, self._environment.now())
         await self._acknowledge_repeated(planned)
@@ -297,7 +304,7 @@ class Reconciler:
         self._auto_suspend_jobs()
         self._finalizers.reconcile()
         digests = self._lookups.reconcile()
-        postponed = frozenset(uid for uid, state in cache.states.items() if self._is_postponed(state))
+        postponed = frozenset(uid for uid, state in cache.unsettled.items() if self._is_postponed(state))
         updates = PendingUpdates(
             reports=cache.reports(postponed),
             cordons=self._preparations.take_rejections(),
@@ -308,9 +315,9 @@ class Reconciler:
             etcd_idle_since=self.quorum.idle_since(self._environment.now()),
             digests=digests,
             missing_logins=self._logins.reconcile(),
-            unanswered={uid: tuple(state.unanswered) for uid, state in cache.states.items() if state.unanswered},
+            unanswered={uid: tuple(state.unanswered) for uid, state in cache.unsettled.items() if state.unanswered},
             postponed=postponed,
-            stuck=frozenset(uid for uid, state in cache.states.items() if state.is_stuck),
+            stuck=frozenset(uid for uid, state in cache.unsettled.items() if state.is_stuck),
             observations=self.verifier.reconcile(),
             outages=self.verifier.outages,
             pod_access=self._pods.check_access(),
@@ -319,7 +326,7 @@ class Reconciler:
             unneeded_reboots=self._reboot_queries.unneeded(),
             prefetches=self._prefetcher.results(),
             api_server_version=self._server_version.current(),
-            unavailable=cache.unavailable,
+            index=cache.index,
             skips_init=self.skips_init,
         )
         one = Planner(cache.jobs(), cache.nodes, cache.fleet(), updates, self._environment.now())
@@ -327,7 +334,7 @@ class Reconciler:
             with self._boundary.job(cache.states[job.metadata.uid]):
                 step(job)
             await self._yielder.after(len(updates.reports.get(job.metadata.uid, ())))
-        self._planned = {uid for uid, state in cache.states.items() if not state.is_quarantined} - updates.postponed
+        self._planned = {uid for uid, state in cache.unsettled.items() if not state.is_quarantined} - updates.postponed
         if not updates.postponed:  # otherwise an unplanned job still needs to know which nodes are free
             self.handler.free.clear()
         return one.result()
@@ -335,7 +342,7 @@ class Reconciler:
     def _auto_suspend_jobs(self) -> None:
         """Suspend old and restored jobs. That is the first write to such a job, and precedes any planning."""
         now = self._environment.now()
-        for state in self.cache.states.values():
+        for state in self.cache.unsettled.values():
             if needs_auto_suspension(state.job, now) and self._may_write(state):
                 self._writer.auto_suspend(state, now)
 
@@ -348,7 +355,7 @@ class Reconciler:
 
     async def _acknowledge_repeated(self, planned: Plan) -> None:
         """Acknowledge the reports that were planned but changed nothing, since an earlier write has stored them."""
-        for state in self.cache.states.values():
+        for state in self.cache.unsettled.values():
             if state.pending and state.uid in self._planned and state.uid not in planned.statuses:
                 await self._acknowledge(state, state.drop_pending())
 
@@ -396,7 +403,7 @@ class Reconciler:
         for one, reason in (withdrawn | dict.fromkeys(needed, "etcd needs this node for its quorum")).items():
             if (state := self.cache.states.get(one.uid)) and (entry := state.entry(one.node)):
                 await self.dispatcher.cancel(state, entry, reason)
-        for state in list(self.cache.states.values()):
+        for state in list(self.cache.unsettled.values()):
             if state.stopped:
                 why = "the job is being deleted" if state.deleting else "the job was aborted"
                 for entry in state.in_flight():

@@ -106,7 +106,7 @@ class Verifier:
         """Start the lookups that are due. Return the observations by job UID and node."""
         current = set()
         self.shows_versions &= self._cache.states.keys()
-        for state in self._cache.states.values():
+        for state in self._cache.unsettled.values():
             for entry in state.after_success():
                 if entry.reason_code == codes.VERIFYING and not state.deleting:
                     current.add((state.uid, entry.node_name))

@@ -52,7 +52,8 @@ def _attempt_of(job: NodeUpgradeJob) -> tuple[str | None, ...]:
 
 def _find_stored(job: NodeUpgradeJob, context: PlanContext) -> dict[str, Build]:
     """Return the builds that the job and its siblings have stored, or may have stored, by architecture."""
-    siblings = [one for one in context.by_rollout.get(rollout_of(job), (job,)) if _attempt_of(one) == _attempt_of(job)]
+    attempt = _attempt_of(job)
+    siblings = [one for one in context.by_rollout.get(rollout_of(job), (job,)) if _attempt_of(one) == attempt]
     found: dict[str, Build] = {}
     for one in siblings:
         statuses = (one.status, *context.updates.unanswered.get(one.metadata.uid, ()))

@@ -55,7 +55,9 @@ def control_plane_in_order(job: NodeUpgradeJob, entry: NodeEntry, context: PlanC
 
 
 def _observe(job: NodeUpgradeJob, context: PlanContext) -> _ControlPlane:
-    servers = {name: node for name, node in context.nodes.items() if upgrades_control_plane(job.spec, node)}
+    servers = {
+        name: node for name, node in sorted(context.index.servers.items()) if upgrades_control_plane(job.spec, node)
+    }
     targets = {name: target_of(node, job.spec.target) for name, node in servers.items()}
     entries = context.merged.get(job.metadata.uid, ())
     return _ControlPlane(

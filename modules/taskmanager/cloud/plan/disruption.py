@@ -3,31 +3,23 @@
 from collections import defaultdict
 from itertools import islice
 
-from beehive.api.node import Node, is_ready
+from beehive.api.node import is_ready
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
 from beehive.text import some
-from modules.taskmanager.cloud.plan.cordon import is_cordoned_by_others
 from modules.taskmanager.cloud.plan.model import ALLOW, Decision, PlanContext, Wait
+from modules.taskmanager.cloud.plan.node_index import Group, group_of
 
-Group = tuple[str | None, ...]
-"""A node's value for each label of `groupBy`, or None where it lacks the label."""
 _CORDONED = "cordoned"
 
 
 class _Unavailable:
     """The unavailable nodes by group during one planning pass, which only ever adds to `PlanContext.taken`."""
 
-    def __init__(self, keys: tuple[str, ...], context: PlanContext) -> None:
+    def __init__(self, keys: tuple[str, ...]) -> None:
         self._keys = keys
         self._groups: defaultdict[Group, dict[str, str]] = defaultdict(dict)
         self._taken = 0
-        known = context.updates.unavailable
-        for name in context.nodes if known is None else known:
-            node = context.nodes[name]
-            if not is_ready(node):
-                self._groups[group_of(node, keys)][name] = "not Ready"
-            elif is_cordoned_by_others(node):
-                self._groups[group_of(node, keys)][name] = _CORDONED
+        self._visited: set[Group] = set()
 
     def in_group(self, group: Group, context: PlanContext) -> dict[str, str]:
         """Return why each unavailable node of the group is unavailable, by name."""
@@ -35,17 +27,11 @@ class _Unavailable:
             if name in context.nodes and context.taken[name].disrupts:
                 self._groups[group_of(context.nodes[name], self._keys)][name] = "in progress"
         self._taken = len(context.taken)
+        if group not in self._visited:
+            self._visited.add(group)
+            for name in context.index.unavailable_in(self._keys, group):
+                self._groups[group].setdefault(name, _CORDONED if is_ready(context.nodes[name]) else "not Ready")
         return self._groups[group]
-
-
-def is_unavailable(node: Node) -> bool:
-    """Return whether the Node uses the budget of its group although no job has it."""
-    return not is_ready(node) or is_cordoned_by_others(node)
-
-
-def group_of(node: Node, keys: tuple[str, ...]) -> Group:
-    labels = node.metadata.labels or {}
-    return tuple(labels.get(key) for key in keys)
 
 
 def within_disruption_budget(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
@@ -60,7 +46,7 @@ def within_disruption_budget(job: NodeUpgradeJob, entry: NodeEntry, context: Pla
         return ALLOW
     keys = budget.group_by or ()
     group = group_of(node, keys)
-    unavailable = context.once((_Unavailable, keys), lambda: _Unavailable(keys, context)).in_group(group, context)
+    unavailable = context.once((_Unavailable, keys), lambda: _Unavailable(keys)).in_group(group, context)
     is_cordoned = unavailable.get(entry.node_name) == _CORDONED
     if is_cordoned:
         unavailable = {name: why for name, why in unavailable.items() if why != _CORDONED}

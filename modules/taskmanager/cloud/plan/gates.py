@@ -245,13 +245,17 @@ def eligibility_changed(before: Node, now: Node) -> bool:
 
 
 def only_version_changed(before: Node, now: Node) -> bool:
-    """Return whether nothing that affects the node's eligibility has changed, apart from the version that it shows."""
-    is_alike = before.metadata.labels == now.metadata.labels and _annotated_inputs(before) == _annotated_inputs(now)
+    """Return whether nothing that affects the node's eligibility has changed, apart from its version and inventory."""
+    is_alike = before.metadata.labels == now.metadata.labels and _operator_inputs(before) == _operator_inputs(now)
     return is_alike and (is_ready(before), ready_changed_at(before)) == (is_ready(now), ready_changed_at(now))
 
 
 def _annotated_inputs(node: Node) -> tuple[str | None, str | None, bool]:
-    return (node.metadata.annotations or {}).get(INVENTORY), hold_of(node), is_cordoned_by_others(node)
+    return (node.metadata.annotations or {}).get(INVENTORY), *_operator_inputs(node)
+
+
+def _operator_inputs(node: Node) -> tuple[str | None, bool]:
+    return hold_of(node), is_cordoned_by_others(node)
 
 
 def _eligibility_inputs(node: Node) -> tuple[bool, str, str]:

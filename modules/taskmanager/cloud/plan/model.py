@@ -1,6 +1,7 @@
 """The planner's input and output types."""
 
-from collections.abc import Callable, Collection, Hashable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Mapping, Sequence
+from functools import cached_property
 from typing import Any, TypeAlias, TypeVar, cast
 
 from msgspec import Struct
@@ -11,6 +12,7 @@ from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.fleet import Session
 from beehive.messages.logins import Logins
 from beehive.messages.tasks import ROLLBACK_FEATURE, TaskReport
+from modules.taskmanager.cloud.plan.node_index import NodeIndex
 
 T = TypeVar("T")
 
@@ -109,8 +111,8 @@ class PendingUpdates(Struct, frozen=True):
     """By job UID and node, why its last prefetch failed, or an empty string if it succeeded."""
     api_server_version: str | None = None
     """The API server's version, or None if it has not been read recently."""
-    unavailable: Collection[str] | None = None
-    """The Nodes that are not Ready or that others have cordoned, or None if the planner must look at every Node."""
+    index: NodeIndex | None = None
+    """The index of the Nodes, or None if the planner must build one."""
     skips_init: bool = False
     """Whether a new job is stored as InProgress at once, because CloudCore queues each job that it sees in Init."""
 
@@ -166,6 +168,10 @@ class PlanContext:
         self.needs_api_server_version = False
         """Whether a gate has used the API server's version, or is waiting for it."""
         self._computed: dict[Hashable, Any] = {}
+
+    @cached_property
+    def index(self) -> NodeIndex:
+        return self.updates.index or NodeIndex(self.nodes.values())
 
     def once(self, key: Hashable, compute: Callable[[], T]) -> T:
         """Return a value that is computed at most once in this pass, so that no gate scans the fleet per node."""

@@ -38,7 +38,8 @@ def limits_of(job: NodeUpgradeJob, context: PlanContext) -> Limits:
 
 def _failures_left(job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob]) -> float:
     most = (job.metadata.labels or {}).get(MAX_FAILURES_LABEL, "")
-    failed = sum(one.status.failed + one.status.unknown for one in others if _stage(one) == _stage(job))
+    stage = _stage(job)
+    failed = sum(one.status.failed + one.status.unknown for one in others if _stage(one) == stage)
     return int(most) - failed if most.isdecimal() else math.inf
 
 

@@ -13,16 +13,16 @@ from typing import NamedTuple
 
 from beehive.api.inventory import target_of
 from beehive.api.kubeadm import runs_kubeadm
-from beehive.api.node import CONTROL_PLANE_LABEL, ETCD_LABEL, Node, version_of
+from beehive.api.node import ETCD_LABEL, Node, version_of
 from beehive.api.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.version import is_distribution, numbers
 from beehive.text import some
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.entries import OPEN
 from modules.taskmanager.cloud.plan.model import ALLOW, Decision, End, PlanContext, Wait
+from modules.taskmanager.cloud.plan.node_index import API_SERVER_LABELS
 
-_API_SERVER_LABELS = (CONTROL_PLANE_LABEL, "node-role.kubernetes.io/master")
-_CONTROL_PLANE_LABELS = (*_API_SERVER_LABELS, ETCD_LABEL)
+_CONTROL_PLANE_LABELS = (*API_SERVER_LABELS, ETCD_LABEL)
 Minor = tuple[int, int]
 
 
@@ -39,9 +39,7 @@ def is_control_plane(node: Node) -> bool:
 
 def server_versions(nodes: Mapping[str, Node]) -> dict[str, str]:
     """Return the version of each Node that runs an API server."""
-    servers = (
-        node for node in nodes.values() if any(one in (node.metadata.labels or {}) for one in _API_SERVER_LABELS)
-    )
+    servers = (node for node in nodes.values() if any(one in (node.metadata.labels or {}) for one in API_SERVER_LABELS))
     return {node.metadata.name: version_of(node) for node in servers if _minor(version_of(node))}
 
 
@@ -98,9 +96,9 @@ def keeps_version_skew(job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
         first = context.once((Step, job.metadata.uid, goes_down), lambda: _going_first(job, goes_down, context))
         if first:
             return Wait(f"{'the other' if goes_down else 'the control-plane'} nodes go first: {some(first)}")
-    if step.new == step.old:  # Finding the servers takes a pass over the whole fleet.
+    if step.new == step.old:
         return ALLOW
-    servers = context.once(server_versions, lambda: server_versions(context.nodes))
+    servers = context.once(server_versions, lambda: server_versions(context.index.servers))
     if violation(job.spec, node, servers, None) is None:
         context.needs_api_server_version = True
     problem = violation(job.spec, node, servers, context.updates.api_server_version)
@@ -109,7 +107,7 @@ def keeps_version_skew(job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
     if not problem:
         return ALLOW
     others = (one for one in servers if context.taken_by_other(one, job) or context.wanted_by_older(one, job))
-    if not is_control_plane(node) and (busy := list(others)):
+    if not is_control_plane(node) and (busy := sorted(others)):
         return Wait(f"another job is upgrading the control plane: {some(busy)}")
     return End(SKIPPED, codes.VERSION_SKEW, codes.one_line(problem))
 

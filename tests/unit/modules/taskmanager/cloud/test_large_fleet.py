@@ -226,7 +226,7 @@ async def test_disruption_budget_follows_nodes_without_a_scan_of_the_fleet(envir
         cluster.report_node("b", OLD)
         cluster.peers.publish(NodeGone(name="c", uid=cluster.store.nodes.pop("c").metadata.uid))
         await cluster.until(cluster.started, "the budget is free")
-        assert cluster.manager._reconciler.cache.unavailable == set()
+        assert cluster.manager._reconciler.cache.index.unavailable == {}
 
 
 async def test_finished_job_is_not_planned_with_the_next_one(environment, monkeypatch):
@@ -239,3 +239,21 @@ async def test_finished_job_is_not_planned_with_the_next_one(environment, monkey
         cluster.apply("a", name="south")
         await cluster.rest(5)
     assert {job.metadata.name for job in planned} == {"south"}
+
+
+@pytest.mark.virtual_time
+async def test_sessions_of_nodes_outside_the_open_jobs_cause_no_reconcile(environment, monkeypatch):
+    cluster, planned, plain = Cluster(environment, "a", "b"), [], planner.next_status
+    cluster.connect("a", "b")
+    async with cluster.planner():
+        cluster.apply("a")
+        await cluster.until(cluster.started, "the first job starts")
+        await cluster.say("a", success(uid="uid-of-north"))
+        cluster.apply("b", name="south")
+        await cluster.rest(30)
+        monkeypatch.setattr(planner, "next_status", lambda *arguments: planned.append(1) or plain(*arguments))
+        for node, expected in (("a", False), ("b", True)):
+            cluster.disconnect(node)
+            cluster.connect(node)
+            await cluster.rest(1)
+            assert bool(planned) == expected
