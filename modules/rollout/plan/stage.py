@@ -69,12 +69,7 @@ def advance(snapshot: Snapshot, row: StageStatus, share: Share) -> Step:
     open_jobs, jobs = snapshot.find_open_jobs(stage.name), None
     is_upgrading = not row.soak_start_time and bool(open_jobs or share.wanted)
     watched = [] if is_upgrading else _find_watched(snapshot, row, share)
-    was_extended = share.wanted > 0 and row.scope not in ("", scope)
-    if not (row.soak_start_time and watched) or was_extended:
-        row = StageStatus(
-            name=row.name, phase=api.UPGRADING, start_time=row.start_time or rfc3339(snapshot.observed.now)
-        )
-    row = count_nodes(snapshot, row, share)
+    row = count_nodes(snapshot, _begin_unless_soaking(snapshot, row, share, watched), share)
     failure, tolerated = check_failures(snapshot, row, share)
     if failure is None and row.failed + row.rolled_back > tolerated:
         failure = _fail_by_hand(snapshot, share)
@@ -92,6 +87,14 @@ def advance(snapshot: Snapshot, row: StageStatus, share: Share) -> Step:
     if jobs is None or step.failure:
         return step
     return _merge_steps(step, jobs, open_jobs, row)
+
+
+def _begin_unless_soaking(snapshot: Snapshot, row: StageStatus, share: Share, watched: list[str]) -> StageStatus:
+    """Return the row as Upgrading, unless its soak has begun, has nodes to observe, and was not extended by an edit."""
+    was_extended = share.wanted > 0 and row.scope not in ("", _hash_scope(share.stage))
+    if row.soak_start_time and watched and not was_extended:
+        return row
+    return StageStatus(name=row.name, phase=api.UPGRADING, start_time=row.start_time or rfc3339(snapshot.observed.now))
 
 
 def _merge_steps(step: Step, jobs: Step, open_jobs: list[OwnedJob], row: StageStatus) -> Step:
