@@ -58,7 +58,7 @@ from modules.informer.leader_election import LeaderElector
 from modules.informer.leader_label import LeaderLabel
 from modules.informer.monitor import JobMonitor
 from modules.informer.node_lookups import get_lease_renewal, get_node_lease, list_pods
-from modules.informer.node_metrics import by_version
+from modules.informer.node_metrics import VersionCount
 from modules.informer.patcher import Patcher
 from modules.informer.pull_secrets import read_logins
 from modules.informer.recorder import Recorder
@@ -202,7 +202,8 @@ class _Run:
             metrics, foreign_writers, self._recorder, environment, lambda: leader_until() > anyio.current_time()
         )
         self._monitor.derive(client)
-        metrics.derived(declared.VERSIONS, lambda: by_version(self._nodes.cache.objects()))
+        self._versions = VersionCount()
+        metrics.derived(declared.VERSIONS, self._versions.series)
         self._rollouts = RolloutStore(client, config, environment, leader_until, self._publish_rollouts)
         self._handlers = self._request_handlers(config, nodes, UncachedObjects(client, config.namespace))
         self._cloudcore = CloudCoreDetector(client, lambda found: endpoint.publish(CloudCoreDetected(present=found)))
@@ -346,6 +347,7 @@ class _Run:
         self._endpoint.publish(RolloutsChanged())
 
     def _publish_nodes(self, changes: list[Change[Node]]) -> None:
+        self._versions.update(changes)
         self._publish(changes, lambda node: NodeChanged(node=node), NodeGone)
 
     def _on_restored(self) -> None:

@@ -2,21 +2,53 @@
 
 from collections import Counter
 from collections.abc import Iterable
+from functools import lru_cache
 
 from beehive.api.inventory import inventory_of, running_version
 from beehive.api.node import Node, is_edge, version_of
 from beehive.module_metrics import Labels
+from modules.kube.cache import Change, Gone
 
 MAX_SERIES = 100
 
 
-def by_version(nodes: Iterable[Node]) -> dict[Labels, float]:
-    """Count the most common pairs of target and version, and the rest together as `other`."""
-    counted = Counter(pair for node in nodes for pair in _versions(node))
-    common: dict[Labels, float] = dict(counted.most_common(MAX_SERIES))
-    if rest := counted.total() - sum(common.values()):
-        common["other", "other"] = common.get(("other", "other"), 0) + rest
-    return common
+class VersionCount:
+    """Follows the changes of the Nodes, so that a scrape need not decode every inventory."""
+
+    def __init__(self) -> None:
+        self._by_node: dict[str, tuple[Labels, ...]] = {}
+        self._counts: Counter[Labels] = Counter()
+
+    def update(self, changes: Iterable[Change[Node]]) -> None:
+        for change in changes:
+            if isinstance(change, Gone):
+                self._move(self._by_node.pop(change.name, ()), ())
+                continue
+            name, new = change.object.metadata.name, tuple(_versions(change.object))
+            if new != (old := self._by_node.get(name, ())):
+                self._by_node[name] = _shared(new)
+                self._move(old, new)
+
+    def _move(self, old: Iterable[Labels], new: Iterable[Labels]) -> None:
+        self._counts.update(new)
+        for pair in old:
+            self._counts[pair] -= 1
+            if not self._counts[pair]:
+                del self._counts[pair]
+
+    def series(self) -> dict[Labels, float]:
+        """Return the most common pairs of target and version, and the rest together as `other`."""
+        counted = self._counts.copy()  # A scrape calls this from another thread.
+        common: dict[Labels, float] = dict(counted.most_common(MAX_SERIES))
+        if rest := counted.total() - sum(common.values()):
+            common["other", "other"] = common.get(("other", "other"), 0) + rest
+        return common
+
+
+@lru_cache(maxsize=MAX_SERIES)
+def _shared(versions: tuple[Labels, ...]) -> tuple[Labels, ...]:
+    """Return one copy for all Nodes that have the same versions."""
+    return versions
 
 
 def _versions(node: Node) -> list[Labels]:

@@ -8,8 +8,9 @@ from beehive.module_metrics import ModuleMetrics
 from modules.informer import Config, metrics
 from modules.informer.foreign_writers import ForeignWriters, warning
 from modules.informer.monitor import JobMonitor
-from modules.informer.node_metrics import MAX_SERIES, by_version
+from modules.informer.node_metrics import MAX_SERIES, VersionCount
 from modules.informer.recorder import Recorder
+from modules.kube.cache import Changed, Gone
 from modules.kube.client import Client
 from modules.kube.connection import Connection
 from modules.kube.kinds import JOBS
@@ -151,6 +152,10 @@ def test_foreign_writer_warning_names_manager_and_docs() -> None:
 def test_versions_are_counted_in_a_bounded_number_of_series() -> None:
     common = [a_node(f"a{number}", "v1.22.0") for number in range(3)]
     rare = [a_node(f"b{number}", f"v9.0.{number}") for number in range(2 * MAX_SERIES)]
-    counted = by_version([*common, *rare, a_node("server", edge=False)])
+    versions = VersionCount()
+    versions.update(map(Changed, [*common, *rare, a_node("server", edge=False)]))
+    counted = versions.series()
     assert (len(counted), counted["unknown", "v1.22.0"]) == (MAX_SERIES + 1, 3)
     assert sum(counted.values()) == len(common) + len(rare)
+    versions.update([Changed(a_node("a0", "v1.23.0")), *(Gone(one.metadata.name, "") for one in rare)])
+    assert versions.series() == {("unknown", "v1.22.0"): 2, ("unknown", "v1.23.0"): 1}
