@@ -13,6 +13,8 @@ class FleetView:
     def __init__(self) -> None:
         self.nodes: dict[str, Node] = {}
         self.online: set[str] = set()
+        self.has_all_sessions = False
+        """Whether every hub had reported its sessions when they were last listed."""
         self._node_events: dict[str, Node | None] | None = None
         """By name, the latest state of each changed Node. It is None if the Nodes must be listed."""
         self._session_events: dict[str, bool] | None = None
@@ -27,7 +29,7 @@ class FleetView:
                 self._node_events[name] = None
             case NodeOnline(node=name) | NodeOffline(node=name) if self._session_events is not None:
                 self._session_events[name] = isinstance(event, NodeOnline)
-            case PresenceChanged() if event.relist or not event.open_since:
+            case PresenceChanged() if event.relist or not (event.open_since and self.has_all_sessions):
                 self._session_events = None
             case Lagged() | StoreRestored():
                 self.relist()
@@ -49,7 +51,8 @@ class FleetView:
             nodes = dict.fromkeys(self.nodes) | {node.metadata.name: node for node in listed.items}
         if self._session_events is None:
             self._session_events = {}
-            online = {one.node for one in (await endpoint.ask(ListOnline(), timeout)).sessions}
+            found = await endpoint.ask(ListOnline(), timeout)
+            online, self.has_all_sessions = {one.node for one in found.sessions}, bool(found.open_since)
             sessions = {name: name in online for name in online ^ self.online}
         if self._node_events:
             nodes, self._node_events = nodes | self._node_events, {}

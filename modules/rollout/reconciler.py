@@ -46,6 +46,8 @@ _TIMEOUT = 70.0
 _CACHE_TIMEOUT = 1.0
 _LARGE_FLEET = 20_000
 """The number of Nodes from which a rollout is planned in a thread, so that the event loop can still renew the Lease."""
+_WAITS_FOR_HUBS = 10
+"""How many times a new leader of a large fleet postpones its first pass by a second."""
 _PEER_ERRORS = (RequestTimeoutError, PeerFailedError, UndeliverableError, InboxFullError)
 _STOPPED = "/metadata/labels/" + api.STOPPED_LABEL.replace("/", "~1")
 _log = logging.getLogger("beehive.rollout")
@@ -68,6 +70,7 @@ class Reconciler:
         """Whether the next pass must list from the API server, because the caches may lack a write."""
         self.rollouts: Sequence[NodeRollout] = ()
         self.node_count = 0
+        self._waits_left = _WAITS_FOR_HUBS
         self.problem = ""
         """Why rollouts cannot be watched."""
         self.error = ""
@@ -78,7 +81,7 @@ class Reconciler:
     def stand_by(self) -> None:
         """Forget everything, because another process may lead now."""
         self.fresh, self.rollouts, self.error, self.wake_at, self._rejections = True, (), "", None, {}
-        self._expected = {}
+        self._expected, self._waits_left = {}, _WAITS_FOR_HUBS
         self._forget_fleet()
         self._checks.keep(())
 
@@ -120,6 +123,9 @@ class Reconciler:
         self.fresh = False
         jobs = (await ask(ListJobs(fresh=fresh), _TIMEOUT)).items
         claimed, errors = await self._follow_fleet(rollouts, fresh=fresh), []
+        if self._waits_for_hubs():
+            self.wake_at = self._environment.now() + 1.0
+            return []
         for rollout in rollouts:
             uid = rollout.metadata.uid
             observed = Observed(
@@ -132,6 +138,14 @@ class Reconciler:
             if error := await self._reconcile_one(rollout, jobs, claimed[uid], observed):
                 errors.append(f"rollout {rollout.metadata.name}: {error}")
         return errors
+
+    def _waits_for_hubs(self) -> bool:
+        """Return whether to postpone the first pass. It would slow down the hubs' links, which the open jobs need to
+        continue, and would have to be repeated for every session that they report.
+        """
+        waits = self._waits_left > 0 and self.node_count >= _LARGE_FLEET and not self.fleet.has_all_sessions
+        self._waits_left = self._waits_left - 1 if waits else 0
+        return waits
 
     async def _follow_fleet(self, rollouts: Sequence[NodeRollout], *, fresh: bool) -> dict[str, Claim]:
         """Tell each rollout's indexes which nodes have changed, and return the claims by UID."""

@@ -274,3 +274,21 @@ def test_event_loop_runs_while_a_large_fleet_is_planned(monkeypatch):
     monkeypatch.setattr(reconciler, "_LARGE_FLEET", 2)
     asyncio.run(run())
     assert set(responded) == {True}
+
+
+@pytest.mark.parametrize("hubs_link", [True, False])
+async def test_first_pass_over_a_large_fleet_waits_briefly_for_the_hubs(monkeypatch, hubs_link):
+    monkeypatch.setattr(reconciler, "_LARGE_FLEET", 2)
+    monkeypatch.setattr(
+        asyncio, "to_thread", lambda plan: asyncio.sleep(0, plan())
+    )  # Virtual time waits for no thread.
+    async with running() as harness:
+        harness.peers.answer(ListOnline, lambda _: Online((), 0.0))
+        await harness.lead()
+        await asyncio.sleep(3)
+        assert not harness.sim.jobs
+        if hubs_link:
+            harness.peers.answer(ListOnline, lambda _: Online((), 1.0))
+            harness.peers.publish(PresenceChanged(open_since=1.0))
+        await asyncio.sleep(1 if hubs_link else 8)
+        assert harness.sim.jobs
