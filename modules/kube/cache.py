@@ -50,7 +50,8 @@ class _Entry(Struct, Generic[T], gc=False):
 class Cache(Generic[T]):
     """All objects of one kind, by name."""
 
-    def __init__(self, equivalent: Callable[[T, T], bool]) -> None:
+    def __init__(self, equivalent: Callable[[T, T], bool], share: Callable[[T, T], T] | None = None) -> None:
+        self._share = share
         self._equivalent = equivalent
         """Returns whether two states of an object are equal in all fields that the controllers use."""
         self._entries: dict[str, _Entry[T]] = {}
@@ -158,7 +159,8 @@ class Cache(Generic[T]):
         old = entry.object
         recreated = old.metadata.uid != one.metadata.uid
         same = not recreated and self._equivalent(old, one)
-        entry.object, entry.version = one, version
+        entry.object = self._share(old, one) if same and self._share else one
+        entry.version = version
         if same and not force:
             return []
         entry.since = version

@@ -7,7 +7,7 @@ from urllib.parse import urlencode
 
 import msgspec
 from msgspec import Struct
-from msgspec.structs import force_setattr
+from msgspec.structs import force_setattr, replace
 
 from beehive.api import noderollout
 from beehive.api.kinds import UPGRADES, JobKind, decode_job
@@ -74,6 +74,8 @@ class Kind(Struct, Generic[T], frozen=True):
     """The number of objects to request per page."""
     absent: str = ""
     """The advice to show when the API server does not serve this kind."""
+    share: Callable[[T, T], T] | None = None
+    """Given an old state and an equivalent new one, returns the new one built from the parts of the old."""
 
 
 def header(raw: bytes | msgspec.Raw) -> ObjectMeta:
@@ -96,6 +98,17 @@ def same_node(one: Node, other: Node) -> bool:
         and one.spec == other.spec
         and one.status.node_info == other.status.node_info
         and _condition_states(one) == _condition_states(other)
+    )
+
+
+def _after_heartbeat(old: Node, new: Node) -> Node:
+    """Share the memory of the old state, which the controllers keep because they are not told of a heartbeat."""
+    pairs = zip(old.status.conditions or (), new.status.conditions or (), strict=True)
+    conditions = tuple(replace(before, last_heartbeat_time=now.last_heartbeat_time) for before, now in pairs)
+    return replace(
+        old,
+        metadata=replace(old.metadata, resource_version=new.metadata.resource_version),
+        status=replace(old.status, conditions=conditions or new.status.conditions),
     )
 
 
@@ -174,6 +187,7 @@ NODES: Kind[Node] = Kind(
     path="/api/v1/nodes",
     read=lambda raw: _numbered(_node(raw)),
     equivalent=same_node,
+    share=_after_heartbeat,
     page=500,
 )
 ROLLOUTS: Kind[NodeRollout] = Kind(

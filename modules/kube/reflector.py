@@ -42,7 +42,7 @@ class Reflector(Generic[T]):
         on_restored: Callable[[], object] = lambda: None,
     ) -> None:
         self.kind = kind
-        self.cache: Cache[T] = Cache(kind.equivalent)
+        self.cache: Cache[T] = Cache(kind.equivalent, kind.share)
         self.synced = asyncio.Event()
         self.last_error = ""
         self._client = client

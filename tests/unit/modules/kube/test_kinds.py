@@ -4,8 +4,11 @@ import msgspec
 import pytest
 
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry
+from modules.kube import kinds
+from modules.kube.cache import Cache
 from modules.kube.kinds import JOBS, NODES, header, secrets_in
 from modules.kube.uncached import is_api_path
+from tests.support.fakes.edges import edge_node
 from tests.support.fakes.jobs import a_job, with_status
 
 
@@ -69,3 +72,14 @@ def test_finished_job_deduplicates_strings(phase: str, copies: int) -> None:
     assert len({id(one.phase) for one in found}) == len({id(one.since) for one in found}) == copies
     named = {id(name) for name in read.spec.node_names or ()}
     assert ({id(one.node_name) for one in found} == named) == (copies == 1)
+
+
+def test_node_after_a_heartbeat_is_current_and_shares_the_memory_of_the_old_state():
+    cache, states, item = Cache(kinds.NODES.equivalent, kinds.NODES.share), [], edge_node("a")
+    for version in "12":
+        item["metadata"]["resourceVersion"] = version
+        item["status"]["conditions"][0]["lastHeartbeatTime"] = f"2026-01-01T00:00:0{version}Z"
+        states.append(kinds.NODES.read(msgspec.json.encode(item)))
+        cache.put(states[-1])
+    assert cache.get("a") == states[1]
+    assert cache.get("a").metadata.labels is states[0].metadata.labels
