@@ -123,13 +123,13 @@ class ReasonCode(StrEnum):
     REJECTED = (
         "Rejected",
         SKIPPED,
-        "The host administrator rejected the upgrade with `beehive edge reject`.",
+        "The host administrator rejected the job with `beehive edge reject`.",
         "Contact the administrator, then create a new job for this node.",
     )
     ABORTED = (
         "Aborted",
         SKIPPED,
-        "The job was aborted before the node began to replace its program.",
+        "The job was aborted before the node began to change its host.",
         "Create a new job for the remaining nodes. An aborted job cannot be retried.",
     )
     BUDGET_EXCEEDED = (
@@ -150,7 +150,7 @@ class ReasonCode(StrEnum):
         "NotReady",
         SKIPPED,
         "The Node was not Ready when it was due to start (Failure if onOffline is Fail).",
-        f"Run `kubectl describe node {{node}}` and fix the cause, then {_RETRY} To upgrade it as it is, create a job "
+        f"Run `kubectl describe node {{node}}` and fix the cause, then {_RETRY} To start it as it is, create a job "
         "with `allowNotReady: true`.",
     )
     NO_LONGER_SELECTED = (
@@ -236,7 +236,7 @@ class ReasonCode(StrEnum):
     UPGRADE_FAILED = (
         "UpgradeFailed",
         FAILURE,
-        "The upgrade could not start, or it failed. currentVersion shows the running version.",
+        "The change could not start, or it failed. currentVersion shows the running version.",
         f"Read `beehive edge logs` on the host, then {_RETRY}",
     )
     INTERRUPTED = (
@@ -248,16 +248,16 @@ class ReasonCode(StrEnum):
     ROLLED_BACK = (
         "RolledBack",
         FAILURE,
-        "The new version exited or was found unhealthy, and the previous version runs again.",
+        "The service exited or was found unhealthy, and the previous version or configuration runs again.",
         "For the program's last log lines, run `beehive job logs {job} --node {node}`. If the release is at fault, "
         f"create a job for a corrected one. If the host is, fix it and {_RETRY}",
     )
     ROLLBACK_FAILED = (
         "RollbackFailed",
         FAILURE,
-        "The upgrade failed, and the previous version could not be restored. The host needs attention now.",
+        "The change failed, and the previous state could not be restored. The host needs attention now.",
         "On the host, read `beehive edge logs`, then run the command that the node's message gives. Another command "
-        "may restore older data. The backups are in /etc/kubeedge/backup.",
+        "may restore older data. Backups of programs are below /etc/kubeedge.",
     )
     UNEXPLAINED = (
         "Unexplained",
@@ -275,7 +275,7 @@ class ReasonCode(StrEnum):
     DRAIN_FAILED = (
         "DrainFailed",
         FAILURE,
-        "Pods were still on the node after drain.timeoutSeconds. It was not upgraded, and is uncordoned.",
+        "Pods were still on the node after drain.timeoutSeconds. It was not changed, and is uncordoned.",
         f"The message names the Pod and what held it. Fix that, then {_RETRY}",
     )
     TIMED_OUT = (

@@ -23,6 +23,7 @@ _ROLLOUT_INTRODUCTION = """\
 A NodeRollout (`beehive.kubeedge.io/v1alpha1`, short name `nro`) is cluster-scoped. [Rollouts](rollouts.md) explains how
 one runs. `template` has the fields of a [job's spec](nodeupgradejob.md), except
 {excluded}.
+Selectors, conditions and builds have the same fields as in a job.
 `make docs` generates this page from the CRD.
 """
 
@@ -49,9 +50,12 @@ def _other_kinds() -> Iterator[str]:
 
 
 def rollout_page() -> str:
-    """Return the page for rollouts, which leaves the template's fields to the page for jobs."""
-    whole = rollout_schema()
-    del whole["properties"]["spec"]["properties"]["template"]["properties"]
+    """Return the page for rollouts, which leaves out the fields that the page for jobs describes."""
+    whole = json.loads(json.dumps(rollout_schema()))
+    spec, status = (whole["properties"][part]["properties"] for part in ("spec", "status"))
+    selectors = (spec["selector"], spec["stages"]["items"]["properties"]["selector"])
+    for shared in (spec["template"], *selectors, status["conditions"]["items"], status["builds"]["items"]):
+        del shared["properties"]
     return _page(_ROLLOUT_INTRODUCTION.format(excluded=", ".join(f"`{name}`" for name in NOT_IN_TEMPLATE)), whole)
 
 
@@ -69,7 +73,10 @@ def _rows(parent: Schema, prefix: str) -> Iterator[str]:
         default = f"`{json.dumps(field['default'])}`" if "default" in field else ""
         if name in parent.get("required", ()):
             default = "required"
-        yield f"| `{prefix}{name}` | {_type(field)} | {default} | {field['description']} |"
+        text = field["description"]
+        if "default" in field:
+            text = text.removesuffix(" Default " + default.strip('`"') + ".")
+        yield f"| `{prefix}{name}` | {_type(field)} | {default} | {text} |"
         yield from _rows(field, f"{prefix}{name}.")
         yield from _rows(field.get("items", {}), f"{prefix}{name}[].")
 

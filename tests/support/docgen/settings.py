@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.api.openapi import explained
-from beehive.config import Duration, environment_names, former_paths
+from beehive.config import Duration, former_paths
 from beehive.settings import is_struct
 
 _INTRODUCTION = """\
@@ -23,7 +23,8 @@ settings are merged key by key, and a list replaces a list. Releases before 0.3.
 
 `cloudhub.websocket.port` is written as `cloudhub: {websocket: {port: 10000}}` in a file, as
 `BEEHIVE_CLOUDHUB_WEBSOCKET_PORT=10000` in the environment, and as `--set cloudhub.websocket.port=10000` on the command
-line. Durations need a unit: `250ms`, `30s`, `5m`, `1h`, `7d`. A file may hold the sections of both modes; each process
+line. Every variable is named in this way: the path in capitals, with an underscore for each dot.
+Durations need a unit: `250ms`, `30s`, `5m`, `1h`, `7d`. A file may hold the sections of all modes; each process
 validates all of them and uses those of its own modules. The variables that Kubernetes injects for Services
 (`BEEHIVE_…_SERVICE_HOST`, `BEEHIVE_…_PORT=tcp://…`) are ignored. Any other unknown variable is rejected if it has a
 section's prefix or closely resembles a setting.
@@ -56,15 +57,13 @@ the former names, so keep them in the file of a host whose agent may still be ro
 def page(sections: Mapping[str, type[Struct]]) -> str:
     """Return the text of the page. Raise KeyError with the setting's name if one has no docstring."""
     parts = [_INTRODUCTION, "## Common settings\n\nMost installations change no others."]
-    known = {path: rest for name, kind in sections.items() for path, *rest in _leaves(kind, name)}
+    section_of = {path: name for name, kind in sections.items() for path, *_ in _leaves(kind, name)}
     for place, paths in _COMMON.items():
-        parts += [f"\n{place}:\n", "| Setting | Default | Meaning |", "|---|---|---|"]
-        parts += [f"| `{path}` | {' | '.join(known[path])} |" for path in paths]
+        parts += [f"\n{place}:\n", *(f"* [`{path}`](#{section_of[path]})" for path in paths)]
     for name, kind in sections.items():
-        names = {path: variable for variable, path in environment_names(kind, name).items()}
-        rows = [f"| `{path}` | `{names[path]}` | {default} | {text} |" for path, default, text in _leaves(kind, name)]
+        rows = [f"| `{path}` | {default} | {text} |" for path, default, text in _leaves(kind, name)]
         if rows:
-            parts += [f"\n## {name}\n", "| Setting | Environment | Default | Meaning |", "|---|---|---|---|", *rows]
+            parts += [f"\n## {name}\n", "| Setting | Default | Meaning |", "|---|---|---|", *rows]
     parts.append(_FORMER)
     for name, kind in sections.items():
         parts += [f"| `{former}` | `{current}` |" for former, current in former_paths(kind, name).items()]

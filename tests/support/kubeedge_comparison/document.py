@@ -253,14 +253,17 @@ def page() -> str:
     ]
     for title, source, rows in TABLES:
         text += ["", f"## {title}", "", f"`{source}`", "", "| Case | KubeEdge | Beehive | Reason for the difference |",
-                 "|---|---|---|---|", *(_line(row) for row in rows())]  # fmt: skip
+                 "|---|---|---|---|", *_lines(rows())]  # fmt: skip
     return "\n".join(text) + "\n"
 
 
-def _line(row: Row) -> str:
-    case = f"`{json.dumps(row.case, ensure_ascii=False)[1:-1] or ' '}`".replace("|", "\\|")
-    ours = "the same" if row.ours == row.theirs else row.ours
-    return f"| {case} | {_cell(row.theirs)} | {_cell(ours)} | {_cell(row.why)} |"
+def _lines(rows: list[Row]) -> list[str]:
+    """Return one line for all cases that have the same results."""
+    cases: dict[tuple[str, ...], list[str]] = {}
+    for row in rows:
+        results = (row.theirs, "the same" if row.ours == row.theirs else row.ours, row.why)
+        cases.setdefault(results, []).append(f"`{json.dumps(row.case, ensure_ascii=False)[1:-1] or ' '}`")
+    return [f"| {' | '.join(map(_cell, ('; '.join(names), *results)))} |" for results, names in cases.items()]
 
 
 def _cell(text: str) -> str:

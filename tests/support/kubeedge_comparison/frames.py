@@ -26,7 +26,7 @@ def down() -> list[Row]:
     """Compare the frames from a cloud: how the agent handles each, and what Beehive's cloud sends in its place."""
     names = sorted(path.stem for path in KUBEEDGE.glob("ws_downstream_*.json"))
     theirs = {name: _describe_request(vector(name)) for name in names}
-    no_job = "the agent supports only v1alpha2 NodeUpgradeJobs, and reports a failure for other tasks"
+    no_job = "from CloudCore, the agent takes only v1alpha2 NodeUpgradeJobs"
     reasons = {name: no_job for name in names if "nodeupgradejob" not in name}
     reasons["ws_downstream_ack_mode_pod_update"] = "Beehive runs no pods"
     reasons["ws_downstream_v1alpha2_nodeupgradejob_check_full_spec"] = reasons[
