@@ -10,16 +10,25 @@ from tests import TOP
 from tests.support.servers.build import KUBECTL
 
 _BLOCK = re.compile(r"^```console\n(.*?)^```", re.MULTILINE | re.DOTALL)
-_VARYING = re.compile(r"(?<![\w.-])(?:[0-9.]+[smh])+\b|(?<=-)[0-9a-f]{5}\b")
-"""Durations, and the hash in a job's name."""
+_VARYING = re.compile(r"(?<![\w.-])(?:[0-9.]+[smh])+\b|(?<=-)[0-9a-f]{5}\b|(?<=sha256:)\w+")
+"""Durations, the hash in a job's name, and digests."""
 
 
 def _comparable(text):
     return [" ".join(_VARYING.sub("?", line).split()) for line in text.strip().splitlines()]
 
 
-def type_guide(name, directory, kubeconfig, *, rewrite=False):
-    """Run each command in `directory`. With `rewrite`, put the output into the guide instead of comparing it."""
+def fenced(name, language):
+    """Return the guide's only code block in this language."""
+    (block,) = re.findall(rf"```{language}\n(.*?)```", (TOP / "docs/guides" / name).read_text(), re.DOTALL)
+    return block
+
+
+def type_guide(name, directory, kubeconfig, *, rewrite=False, push_to=None):
+    """Run each command in `directory`. With `rewrite`, put the output into the guide instead of comparing it.
+
+    `push_to` is the address of a registry without TLS, to which `image build` publishes instead of registry.example.
+    """
     page = TOP / "docs/guides" / name
     path = f"{KUBECTL.path().parent}:{Path(sys.executable).parent}:/usr/bin:/bin"
     environment = {**os.environ, "PATH": path, "KUBECONFIG": str(kubeconfig), "HOME": str(directory)}
@@ -27,10 +36,13 @@ def type_guide(name, directory, kubeconfig, *, rewrite=False):
     def type_block(block):
         typed = ""
         for command, shown in re.findall(r"^\$ (.*)\n((?:(?!\$ ).*\n)*)", block[1], re.MULTILINE):
+            local = command.replace("build --image registry.example", f"build --plain-http --image {push_to}")
             done = subprocess.run(
-                ["bash", "-o", "pipefail", "-c", command], cwd=directory, env=environment, stdin=subprocess.DEVNULL,
+                ["bash", "-o", "pipefail", "-c", local], cwd=directory, env=environment, stdin=subprocess.DEVNULL,
                 stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, timeout=400, check=False,
             )  # fmt: skip
+            if push_to:
+                done.stdout = done.stdout.replace(push_to, "registry.example")
             assert done.returncode == 0, f"{command}\n{done.stdout}"
             assert rewrite or _comparable(done.stdout) == _comparable(shown), f"{command}\n{done.stdout}"
             typed += f"$ {command}\n{done.stdout}"

@@ -11,6 +11,7 @@ from beehive.runtime import sections
 from modules.registry import MODULES
 from shipping.manifests import render
 from tests import TOP
+from tests.support.guides import fenced
 from tests.support.servers.build import HELM
 
 ENABLED = ("--set=agent.enabled=true", "--set=hub.advertise={hub.example}")
@@ -65,3 +66,11 @@ def test_daemon_set_is_off_by_default_and_one_value_uninstalls():
     pod = templates("--set=agent.uninstall=true")["beehive-agent"]
     assert json.loads(pod["metadata"]["annotations"]["beehive/request"]) == {"uninstall": True}
     assert "configMap" not in str(pod["spec"]["volumes"]), "it must start without a hub"
+
+
+def test_values_of_the_k3s_guide_need_no_edge_label_and_observe_etcd(tmp_path):
+    (tmp_path / "values.yaml").write_text(fenced("k3s.md", "yaml"))
+    pods = templates(*ENABLED, f"--values={tmp_path / 'values.yaml'}")
+    assert pods["beehive-agent"]["spec"]["nodeSelector"] == {"kubernetes.io/os": "linux"}
+    assert "node-role.kubernetes.io/edge" not in str(pods["beehive-agent"])
+    assert "/var/lib/rancher/k3s" in str(pods["beehive-etcd"])

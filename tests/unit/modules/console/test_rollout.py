@@ -87,8 +87,13 @@ def test_wrong_file_is_explained(text, message):
 
 def test_example_in_the_manual_is_valid():
     example = re.findall(r"```yaml\n(.*?)```", (TOP / "docs/rollouts.md").read_text(), re.DOTALL)[0]
-    stages = build.rollout_of(build.from_text(example, "the manual")).spec.stages
-    assert [stage.name for stage in stages] == ["canary", "early", "rest"]
+    rollout = build.rollout_of(build.from_text(example, "the manual"))
+    assert [stage.name for stage in rollout.spec.stages] == ["canary", "early", "rest"]
+    sim = Simulation()
+    for number in range(1000):
+        sim.add_node(f"n{number}", region="north", canary=str(number < 2).lower())
+    text = "\n".join(plan.lines(plan.preview(rollout, cluster(sim), sim.now)))
+    assert re.search(r"canary +2 +0 .*\nearly +48 +0 .*\nrest +950 +19 ", text), "the numbers that the page explains"
 
 
 # ---- plan -----------------------------------------------------------------------------------------------------------

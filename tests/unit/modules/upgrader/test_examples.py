@@ -1,4 +1,4 @@
-"""Tests that the example settings in docs/host.md and docs/targets.md load, and that the presets are as described."""
+"""Tests that the example settings for hosts load, and that the presets are as described."""
 
 import re
 from typing import Any
@@ -13,7 +13,9 @@ from modules.upgrader.targets import Targets
 from tests import TOP
 
 DOCS = TOP / "docs"
-PAGES = [(DOCS / page).read_text(encoding="utf-8") for page in ("host.md", "targets.md")]
+PAGES = [
+    (DOCS / page).read_text(encoding="utf-8") for page in ("host.md", "targets.md", "upgrade-steps.md", "registries.md")
+]
 BLOCKS = [block for page in PAGES for block in re.findall(r"```yaml\n(.*?)```", page, re.DOTALL)]
 
 

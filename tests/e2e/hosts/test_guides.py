@@ -1,0 +1,133 @@
+"""The guides for your own service and for K3s, typed with the single file on booted hosts.
+
+The programs are stand-ins, and a local registry mirrors the guides' registries. `--rewrite` updates the guides' output.
+"""
+
+import contextlib
+import json
+import shutil
+import subprocess
+
+import pytest
+
+from tests.support.guides import fenced, type_guide
+from tests.support.hosts.cloud import cloud_at
+from tests.support.hosts.database import make_database
+from tests.support.hosts.machine import wait_until
+from tests.support.hosts.shipped import AGENT, Bare
+from tests.support.servers.build import KUBECTL
+from tests.support.servers.registry import Registry
+from tests.support.servers.shipped import edge_file
+from tests.support.servers.standins import Variant, standin
+
+pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(900)]
+ADDRESS = "127.77.0.23"
+OLD, NEW, DATA = "v1.30.3+k3s1", "v1.30.4+k3s1", "/var/lib/rancher/k3s"
+
+
+@pytest.fixture
+def cluster(tmp_path_factory):
+    with cloud_at(tmp_path_factory.mktemp("cluster"), ADDRESS, ADDRESS) as made:
+        yield made
+
+
+@pytest.fixture
+def registry(tmp_path_factory):
+    server = Registry.started(tmp_path_factory.mktemp("registry"))
+    yield server
+    server.remove()
+
+
+@pytest.fixture
+def add_host(forge, cluster, registry):
+    """Return a function that boots a host with one service, installs the agent and registers the Node."""
+
+    def add(name, unit, command, files, **settings):
+        host = Bare(forge.machine(), None, edge_file())
+        hosts.callback(host.machine.remove)
+        service = f"[Service]\nType=notify\nExecStart={command}\n[Install]\nWantedBy=multi-user.target\n"
+        own = {f"/etc/systemd/system/{unit}.service": service, "/root/join.token": cluster.cloud.join_token()}
+        for path, content in (files | own).items():
+            put(host.machine.path(path), content)
+        host.enable(f"{unit}.service")
+        for port in (10000, 10002):
+            host.network.forward(f"{ADDRESS}:{port}")
+        host.machine.boot()
+        register(cluster, name)
+        join = f"--cloud https://{ADDRESS}:10002 --token-file join.token --node {name}"
+        type_on(host, f"./beehive-edge-* edge install {join}")
+        images = {"mirrors": [{"host": registry.address}], "insecureHosts": [registry.address], "registry": False}
+        host.owner_allows({"images": images, **settings})
+        return host
+
+    with contextlib.ExitStack() as hosts:
+        yield add
+
+
+def register(cluster, name):
+    """Create a Ready Node that has no edge label."""
+    status = {"conditions": [{"type": "Ready", "status": "True"}], "nodeInfo": {"kubeletVersion": OLD}}
+    node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}, "status": status}
+    command = (KUBECTL.path(), "--kubeconfig", cluster.directory / "kubeconfig", "create", "-f", "-")
+    subprocess.run(command, input=json.dumps(node), text=True, check=True)
+
+
+def put(path, content):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    if isinstance(content, str):
+        path.write_text(content)
+    else:
+        shutil.copy(content, path)
+
+
+def type_on(host, script):
+    code, said = host.say_to_shell(f"set -e; {script}")
+    assert code == 0, f"{script}\n{said}"
+    return said
+
+
+def running_version(host, unit):
+    return type_on(host, f"/proc/$(systemctl show --value -p MainPID {unit})/exe --version").split()[-1]
+
+
+def await_target(cluster, name, target):
+    def is_reported():
+        node = cluster.node(name)
+        inventory = node["metadata"].get("annotations", {}).get("beehive/inventory", "")
+        return f'"{target}"' in inventory and "BeehiveAgentConnected" in str(node["status"])
+
+    wait_until(is_reported, f"{name} reports {target}", 120, lambda: str(cluster.node(name)))
+
+
+def test_own_service(add_host, cluster, registry, tmp_path, pytestconfig):
+    files = {
+        "/opt/broker/broker": standin("v1.0.0", Variant.LISTENING),
+        "/etc/broker.conf": "",
+        "/var/lib/broker/listen": "127.0.0.1:1883",
+    }
+    host = add_host("edge-7", "broker", "/opt/broker/broker --state=/var/lib/broker", files)
+    put(tmp_path / "release/broker", standin("v1.1.0", Variant.LISTENING))
+    put(tmp_path / "broken/broker", standin("v1.2.0", Variant.CRASHING))
+    type_on(host, fenced("own-service.md", "sh"))
+    await_target(cluster, "edge-7", "broker")
+    kubeconfig, rewrite = cluster.directory / "kubeconfig", pytestconfig.getoption("--rewrite")
+    type_guide("own-service.md", tmp_path, kubeconfig, rewrite=rewrite, push_to=registry.address)
+    assert running_version(host, "broker") == "v1.1.0"
+    assert "panic: runtime error" in " ".join(cluster.job("bad").status.logs[0].lines)
+
+
+def test_k3s(add_host, cluster, registry, tmp_path, pytestconfig):
+    registry.push("rancher/k3s-upgrade", NEW.replace("+", "-"), [{"/opt/k3s": standin(NEW, Variant.UNPACKING)}])
+    files, hosts = {"/usr/local/bin/k3s": standin(OLD, Variant.UNPACKING)}, {}
+    for role, unit in (("server", "k3s"), ("agent", "k3s-agent")):
+        command = f"/usr/local/bin/k3s {role} --state={DATA}"
+        hosts[unit] = add_host(f"{role}-1", unit, command, files, targets={unit: {"probes": []}})
+        type_on(hosts[unit], f"systemctl restart {AGENT}")
+        wait_until(hosts[unit].is_connected, "the agent has its session", 60, hosts[unit].explain)
+        await_target(cluster, f"{role}-1", unit)
+    cluster.label("server-1", {"node-role.kubernetes.io/control-plane": "true"})
+    make_database(hosts["k3s"].machine.path(f"{DATA}/server/db/state.db"))
+    type_guide("k3s.md", tmp_path, cluster.directory / "kubeconfig", rewrite=pytestconfig.getoption("--rewrite"))
+    assert [running_version(host, unit) for unit, host in hosts.items()] == [NEW, NEW]
+    assert hosts["k3s"].machine.path(f"{DATA}/server/db/snapshots/pre-upgrade-state.db").exists()
+    assert "pre-upgrade-state.db" in cluster.job("servers").status.node_status[0].action_flow[-1].reason
