@@ -205,13 +205,13 @@ class RolloutEnvironment:
 class EdgeProcess:
     """The process of scripted edges."""
 
-    def __init__(self, directory: Path, settings: Settings) -> None:
+    def __init__(self, directory: Path, settings: Settings, module: str = "tests.support.fakes.edges") -> None:
         self._records, self._linger = Path(settings.records), settings.linger
         path = directory / "edges.json"
         path.write_bytes(msgspec.json.encode(settings))
         with (directory / "edges.log").open("ab") as log:
             self._process = subprocess.Popen(
-                (sys.executable, "-m", "tests.support.fakes.edges", str(path)),
+                (sys.executable, "-m", module, str(path)),
                 stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, cwd=TOP,
             )  # fmt: skip
 

@@ -220,9 +220,7 @@ def _confirmation(record: Record, decision: ConfirmationGiven, now: Moment, poli
         step=WAITING_CONFIRMATION,
         ok=decision.confirmed,
         code="" if decision.confirmed else codes.REJECTED,
-        reason=decision.reason
-        if decision.confirmed
-        else decision.reason or "the host administrator rejected the job",
+        reason=decision.reason if decision.confirmed else decision.reason or "the host administrator rejected the job",
     )
     return finished(record, done, now, policy)
 

@@ -66,6 +66,12 @@ class Settings(Struct, frozen=True):
     """The path to which the records are written."""
     api_server: tuple[str, str, str] | None = None
     """The URL, CA file and token file with which a node that takes `steps` writes its new version to its Node."""
+    upgraded: tuple[str, ...] = ()
+    """For `benchmarks/hosts.py`, the nodes that have the new version from the start."""
+    heartbeats: float = 0.0
+    """For `benchmarks/hosts.py`, how many kubelets renew their Lease and write their status each second."""
+    bridge: dict[str, Any] | None = None
+    """For `benchmarks/hosts.py`, the `bridge` settings with which the process stands in for a hub too."""
 
 
 class ReceivedCommand(Struct, frozen=True):
@@ -149,14 +155,18 @@ class Edges:
 
     async def run(self) -> None:
         """Run all nodes until cancelled."""
-        async with contextlib.AsyncExitStack() as stack, asyncio.TaskGroup() as group:
+        async with contextlib.AsyncExitStack() as stack:
             if self.settings.api_server:
                 url, ca_file, token_file = self.settings.api_server
                 headers = {"Authorization": f"Bearer {Path(token_file).read_text()}"}
                 connector = aiohttp.TCPConnector(ssl=ssl.create_default_context(cafile=ca_file), limit=_DIALS)
                 session = aiohttp.ClientSession(url, headers=headers, connector=connector)
                 self.kubelets = await stack.enter_async_context(session)
-            for node in self.settings.nodes:
+            await self._connect_all(self.settings.nodes)
+
+    async def _connect_all(self, nodes: Sequence[str]) -> None:
+        async with asyncio.TaskGroup() as group:
+            for node in nodes:
                 group.create_task(self._live(node))
 
     async def all_online(self) -> None:
@@ -196,7 +206,7 @@ class Edges:
         speaking = asyncio.create_task(self._speak(node, link))
         try:
             async for frame in link.frames():
-                self._hear(node, server, frame)
+                self._hear(node, server, wire.from_cloud(frame).body)
         finally:
             speaking.cancel()
             self.online.discard(node)
@@ -227,8 +237,7 @@ class Edges:
                 wire.to_cloud(report, node, self._environment.new_id(), self._environment.now())
             )
 
-    def _hear(self, node: str, server: str, frame: bytes) -> None:
-        body = wire.from_cloud(frame).body
+    def _hear(self, node: str, server: str, body: object) -> None:
         if not isinstance(body, StartTask | CancelTask | ReportAck):
             return
         key = (node, body.uid, body.attempt)
@@ -321,10 +330,12 @@ def names(count: int) -> tuple[str, ...]:
     return tuple(f"edge-{number:04}" for number in range(count))
 
 
-async def _main(path: Path) -> None:
+async def serve(path: Path, make: Callable[[Settings], Edges] = Edges) -> None:
+    """Run the nodes of a `Settings` file until stdin closes."""
     settings = msgspec.json.decode(path.read_bytes(), type=Settings)
-    edges = Edges(settings)
+    edges = make(settings)
     running = asyncio.create_task(edges.run())
+    running.add_done_callback(lambda task: task.cancelled() or task.result())  # The loop logs an error at once.
     await edges.all_online()
     sys.stdout.write("ready\n")
     sys.stdout.flush()
@@ -339,4 +350,4 @@ async def _main(path: Path) -> None:
 if __name__ == "__main__":
     import uvloop
 
-    uvloop.run(_main(Path(sys.argv[1])))
+    uvloop.run(serve(Path(sys.argv[1])))

@@ -1,0 +1,163 @@
+"""A fleet that looks real: Nodes as kubelets register them, at sites, with inventories and several versions.
+
+Everything about a host follows from its name, so all processes agree on it. Of 100 hosts, two are offline, one keeps
+losing its connection and one fails its upgrade. `hosts.py` runs them.
+"""
+
+import asyncio
+import hashlib
+import json
+import uuid
+from collections.abc import Container, Sequence
+from typing import Any, NamedTuple
+
+from beehive.api.installation import Installation
+from beehive.api.inventory import AGENT_CONNECTED, AGENT_TARGET, INVENTORY, Inventory, TargetInfo, encoded
+from beehive.api.node import EDGE_LABEL, HISTORY
+from beehive.messages.tasks import FEATURES
+from tests.support.fakes.jobs import NEW, OLD
+from tests.support.rollout import RolloutEnvironment
+
+HEALTHY, OFFLINE, FLAPPING, FAILING = "healthy", "offline", "flapping", "failing"
+SITE = "topology.kubernetes.io/zone"
+TEMPLATE = {"failureTolerate": "20%", "disruptionBudget": {"maxUnavailable": 25, "groupBy": [SITE]}}
+"""What a rollout's template needs for this fleet."""
+_FATES = (OFFLINE, OFFLINE, FLAPPING, FAILING, *[HEALTHY] * 96)
+_VERSIONS = (OLD, OLD, "v1.22.1", "v1.21.2")
+_SITE_SIZE, _IMAGES, _CREATED_AT_ONCE = 50, 15, 1000
+_LONG_AGO = "2026-01-01T00:00:00Z"
+KUBELET_CONDITIONS = (
+    ("MemoryPressure", "False", "KubeletHasSufficientMemory", "kubelet has sufficient memory available"),
+    ("DiskPressure", "False", "KubeletHasNoDiskPressure", "kubelet has no disk pressure"),
+    ("PIDPressure", "False", "KubeletHasSufficientPID", "kubelet has sufficient PID available"),
+    ("Ready", "True", "KubeletReady", "kubelet is posting ready status"),
+)
+
+
+class Host(NamedTuple):
+    """One host before the rollout."""
+
+    name: str
+    number: int
+    architecture: str
+    version: str
+    fate: str
+
+
+def host(name: str) -> Host:
+    """Return the host with a name like `edge-0042`."""
+    number, chance = int(name.rpartition("-")[2]), hashlib.sha256(name.encode()).digest()
+    fate = _FATES[int.from_bytes(chance[:4]) % len(_FATES)]
+    return Host(name, number, "amd64" if chance[4] % 3 else "arm64", _VERSIONS[chance[5] % len(_VERSIONS)], fate)
+
+
+def with_fate(names: Sequence[str], *fates: str) -> tuple[str, ...]:
+    return tuple(name for name in names if host(name).fate in fates)
+
+
+def inventory(one: Host, version: str, installation: Installation | None = None) -> Inventory:
+    """Return what the host's agent reports while the host runs this version."""
+    backups = ("v1.20.0",) if version == one.version else (one.version, "v1.20.0")
+    return Inventory(
+        agent_version="v0.4.0",
+        architecture=one.architecture,
+        os="Debian GNU/Linux 12 (bookworm)",
+        capabilities=FEATURES,
+        targets=(
+            TargetInfo(
+                name="edgecore", version=version, shown_by_node=True, backups=backups, installation=installation
+            ),
+            TargetInfo(name=AGENT_TARGET, version="v0.4.0", agent=True, backups=("v0.3.0",)),
+        ),
+        default_target="edgecore",
+        trusted_cas=(_digest("ca"),),
+        certificate_ends=f"2030-01-01T{one.number // 3600 % 24:02}:{one.number // 60 % 60:02}:{one.number % 60:02}Z",
+        kernel=f"6.1.0-28-{one.architecture}",
+    )
+
+
+def create_nodes(field: RolloutEnvironment, names: Sequence[str], upgraded: Container[str] = ()) -> None:
+    """Create the Nodes as they are once their agents have reported. The `upgraded` ones have the new version."""
+    field.nodes = tuple(names)
+    for at in range(0, len(names), _CREATED_AT_ONCE):
+        hosts = map(host, names[at : at + _CREATED_AT_ONCE])
+        nodes = (_node(one, NEW if one.name in upgraded else one.version) for one in hosts)
+        asyncio.run(field.each([("POST", "/api/v1/nodes", node) for node in nodes]))
+
+
+def _node(one: Host, version: str) -> dict[str, Any]:
+    site, subnet = one.number // _SITE_SIZE, f"{10 + one.number // 65536}.{one.number // 256 % 256}.{one.number % 256}"
+    labels = {
+        EDGE_LABEL: "",
+        "node-role.kubernetes.io/agent": "",
+        "kubernetes.io/hostname": one.name,
+        "kubernetes.io/arch": one.architecture,
+        "kubernetes.io/os": "linux",
+        "beta.kubernetes.io/arch": one.architecture,
+        "beta.kubernetes.io/os": "linux",
+        "node.kubernetes.io/instance-type": f"gateway-{one.architecture}",
+        "topology.kubernetes.io/region": f"region-{site % 12}",
+        SITE: f"site-{site}",
+    }
+    annotations = {
+        "node.alpha.kubernetes.io/ttl": "60",
+        "volumes.kubernetes.io/controller-managed-attach-detach": "true",
+        "csi.volume.kubernetes.io/nodeid": json.dumps({"local.csi.example": one.name}),
+        INVENTORY: encoded(inventory(one, version)),
+        HISTORY: f"v1.20.0->{one.version}" + ("" if version == one.version else f";{one.version}->{version}"),
+    }
+    resources = {
+        "cpu": "4",
+        "ephemeral-storage": "61202244Ki",
+        "hugepages-2Mi": "0",
+        "memory": "8039412Ki",
+        "pods": "110",
+    }
+    return {
+        "apiVersion": "v1",
+        "kind": "Node",
+        "metadata": {"name": one.name, "labels": labels, "annotations": annotations},
+        "spec": {"podCIDR": f"{subnet}.0/24"},
+        "status": {
+            "addresses": [{"type": "InternalIP", "address": f"{subnet}.1"}, {"type": "Hostname", "address": one.name}],
+            "capacity": resources,
+            "allocatable": resources,
+            "conditions": _conditions(one),
+            "daemonEndpoints": {"kubeletEndpoint": {"Port": 10350}},
+            "images": [_image(f"registry.example/shop/service-{number}") for number in range(_IMAGES)],
+            "nodeInfo": _node_info(one, version),
+        },
+    }
+
+
+def _conditions(one: Host) -> list[dict[str, str]]:
+    rows = [*KUBELET_CONDITIONS, (AGENT_CONNECTED, "True", "Connected", "Beehive's agent has a session with the hub")]
+    if one.fate == OFFLINE:
+        rows = [(row[0], "Unknown", "NodeStatusUnknown", "Kubelet stopped posting node status.") for row in rows[:-1]]
+        rows.append((AGENT_CONNECTED, "False", "NotConnected", "Beehive's agent has no session with the hub"))
+    keys = ("type", "status", "reason", "message", "lastHeartbeatTime", "lastTransitionTime")
+    return [dict(zip(keys, (*row, _LONG_AGO, _LONG_AGO), strict=True)) for row in rows]
+
+
+def _node_info(one: Host, version: str) -> dict[str, str]:
+    identity = uuid.uuid5(uuid.NAMESPACE_DNS, one.name)
+    return {
+        "architecture": one.architecture,
+        "bootID": str(uuid.uuid5(identity, "boot")),
+        "containerRuntimeVersion": "containerd://1.7.24",
+        "kernelVersion": f"6.1.0-28-{one.architecture}",
+        "kubeProxyVersion": "",
+        "kubeletVersion": f"v1.30.7-kubeedge-{version}",
+        "machineID": identity.hex,
+        "operatingSystem": "linux",
+        "osImage": "Debian GNU/Linux 12 (bookworm)",
+        "systemUUID": str(identity),
+    }
+
+
+def _image(repository: str) -> dict[str, Any]:
+    return {"names": [f"{repository}@sha256:{_digest(repository)}", f"{repository}:v2.4.1"], "sizeBytes": 48_213_977}
+
+
+def _digest(text: str) -> str:
+    return hashlib.sha256(text.encode()).hexdigest()
