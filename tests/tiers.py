@@ -150,6 +150,16 @@ TIERS = {
         ordered=True,
         variables=("KUBEEDGE_BIN", "KUBEEDGE_CRDS"),
     ),
+    "vm": Tier(
+        ("tests/e2e/vm",),
+        workers=0,
+        programs={**_HOST_PROGRAMS, "qemu-system-x86_64": "qemu-system-x86"},
+        servers=True,
+        root=True,
+        artifacts=True,
+        ordered=True,
+        only_exhaustive=True,
+    ),
 }
 TIERS["platforms"] = replace(
     TIERS["integration"], directories=("tests/e2e/platforms",), workers=0, root=True, only_exhaustive=True

@@ -26,6 +26,8 @@ LIMIT = 40 * 60
 _UNMEASURED = {
     "tests/e2e/kubeadm/test_three": 1050,
     "tests/e2e/kubeadm/": 240,
+    "tests/e2e/platforms/test_kubernetes": 1100,
+    "tests/e2e/platforms/": 300,
     "tests/e2e/": 150,
     "tests/integration/": 20,
     "": 5,

@@ -11,9 +11,12 @@ ETCD = ("3.6.16", "3.7.5")
 CONTAINERD = "2.4.3"
 """The version that runs beside the one of the distribution."""
 HELM = ("3.19.0", "4.2.0")
+PYTHON = ("3.11", "3.14")
+VIRTUAL_MACHINE = "trixie"
 
 API_SERVER = os.environ.get("TESTS_KUBERNETES") or KUBERNETES
 """The version of the API servers in this run."""
+ETCD_SERVER = os.environ.get("TESTS_ETCD") or ETCD[0]
 
 
 def numbers(version: str) -> tuple[int, ...]:

@@ -33,10 +33,14 @@ class Cluster:
         """Start the control plane."""
         self.api.start()
 
+    def add_disk(self, image: Path) -> Machine:
+        """Return a host with a copy of this image, which `close` removes."""
+        self._machines.append(self._forge.machine(base=image))
+        return self._machines[-1]
+
     def add_node(self, name: str, kubelet: str = "") -> Node:
         """Boot a host. With a version in `kubelet` it joins the cluster; without one it only runs containerd."""
-        machine = self._forge.machine(base=base_image(PACKAGES, DISK_SIZE))
-        self._machines.append(machine)
+        machine = self.add_disk(base_image(PACKAGES, DISK_SIZE))
         node = self.nodes[name] = Node(name, machine, *self.network.add_host(name), self.registry.ca_file)
         if len(self.nodes) == 1:
             self.registry.push(PAUSE.partition("/")[2], [self.busybox()], SLEEP)
@@ -61,6 +65,8 @@ class Cluster:
         try:
             wait_until(ready, 240, f"Node {name} is Ready at {version}", pause=1)
         except AssertionError as error:
+            if name not in self.nodes:
+                raise
             raise AssertionError(f"{error}\n{self.nodes[name].machine.journal('-n', '30')}") from None
 
     def entries(self, job: str) -> dict[str, dict[str, Any]]:
