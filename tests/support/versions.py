@@ -1,12 +1,17 @@
 """The versions of the other programs that the tests run with."""
 
 import os
+from pathlib import Path
 
 KUBERNETES = "1.34.3"
 """The version of `make test`. It is the newest that conda-forge has, and later ones are compiled."""
 OLDEST_KUBERNETES = "1.29.4"
-NEWEST_KUBERNETES = KUBERNETES
-"""The newest version that has been run. `beehive doctor` warns of later ones."""
+KUBEADM_GUIDE = ("1.33.4", KUBERNETES)
+"""The upgrade that docs/kubeadm.md shows."""
+KUBEADM_STEPS = ((KUBERNETES, "1.35.12"), ("1.36.8", "1.37.3"))
+"""The further upgrades that are run. To try the next Kubernetes, add its step."""
+NEWEST_KUBERNETES = KUBEADM_STEPS[-1][1]
+"""`beehive doctor` warns of later versions."""
 ETCD = ("3.6.16", "3.7.5")
 CONTAINERD = "2.4.3"
 """The version that runs beside the one of the distribution."""
@@ -16,7 +21,8 @@ VIRTUAL_MACHINE = "trixie"
 
 API_SERVER = os.environ.get("TESTS_KUBERNETES") or KUBERNETES
 """The version of the API servers in this run."""
-ETCD_SERVER = os.environ.get("TESTS_ETCD") or ETCD[0]
+HAS_CGROUP_V2 = Path("/sys/fs/cgroup/cgroup.controllers").exists()
+"""The booted hosts share this machine's kernel."""
 
 
 def numbers(version: str) -> tuple[int, ...]:

@@ -25,7 +25,7 @@ WEBHOOKS = tuple(
     f"/apis/admissionregistration.k8s.io/v1/{one}webhookconfigurations" for one in ("validating", "mutating")
 )
 _OLDEST = (1, 27, 0)
-_NEWEST_TESTED = (1, 34)
+_NEWEST_TESTED = (1, 37)
 
 
 async def kubernetes(cluster: Cluster, check: Check) -> list[Finding]:

@@ -13,6 +13,7 @@ from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.service import COMMAND_ENVIRONMENT
 
 ETC, FLAGS = "/etc/kubernetes", "/var/lib/kubelet/kubeadm-flags.env"
+KUBELET_CONFIG = "/var/lib/kubelet/config.yaml"
 API_SERVER, ETCD = "kube-apiserver", "etcd"
 COMPONENTS = (API_SERVER, "kube-controller-manager", "kube-scheduler")
 """The static Pods that have the version of Kubernetes."""

@@ -14,7 +14,6 @@ from modules.upgrader import presets
 from modules.upgrader.host import kubeadm
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.service import Unit
-from modules.upgrader.host.version_probe import rejected_flag
 
 _EXEC_TIMEOUT = 2.0
 """How long a process that has just started may take to execute the program, from a fork or a wrapper."""
@@ -38,25 +37,14 @@ def check_service(host: Host) -> None:
         )
 
 
-def check_flags(host: Host, program: Path) -> None:
-    """Require that a new kubelet accepts the flags of the running one, apart from those that kubeadm will remove."""
-    if not _is_kubelet(host):
-        return
-    flags = [word for word in host.command_line(host.services.status(host.service))[1:] if word]
-    if host.layout.runs_kubeadm:
-        flags = kubeadm.without_removed_flags(host.layout, flags)
-    if flags and (complaint := rejected_flag(program, flags, host.config.version_timeout)):
-        advice = kubeadm_advice(host) or f"correct that in {host.service.name}.service or its environment files"
-        raise RejectedError(f"the new kubelet would not start: {complaint}; {advice}")
-
-
 def kubeadm_advice(host: Host) -> str:
     """Return a warning if the target is only the kubelet of a node that kubeadm manages, or else an empty string."""
-    is_partial = _is_kubelet(host) and not host.layout.runs_kubeadm and kubeadm.is_managed(host.layout)
+    is_partial = is_kubelet(host) and not host.layout.runs_kubeadm and kubeadm.is_managed(host.layout)
     return "kubeadm manages this node: use the target kubernetes, which runs kubeadm upgrade" if is_partial else ""
 
 
-def _is_kubelet(host: Host) -> bool:
+def is_kubelet(host: Host) -> bool:
+    """Return whether the target's service is a kubelet."""
     return presets.preset_of(host.config.target) in presets.KUBELETS
 
 

@@ -40,6 +40,8 @@ class _Query(NamedTuple):
     pattern: re.Pattern[str]
     config: bytes = b""
     """Content of a read-only file that is passed as `--config`."""
+    descriptors: tuple[int, ...] = ()
+    """Open files that the arguments name."""
 
 
 _VERSION_FLAG = _Query(("--version",), re.compile(r".+", re.DOTALL))
@@ -62,9 +64,6 @@ _QUERIES = {
     "k8s.io/kubernetes/cmd/kubeadm": _Query(("version", "--output=short"), re.compile(r"^v.*", re.MULTILINE)),
     "k8s.io/kubernetes/cmd/kubectl": _Query(("version", "--client"), re.compile(r"Client Version: .*")),
 }
-_REJECTED_FLAG = re.compile(
-    r"unknown (?:shorthand )?flag: [^\s\"]+|invalid argument (?:(?!invalid argument ).)* for \S+ flag"
-)
 
 
 def version_in(output: str) -> str:
@@ -97,12 +96,11 @@ def version_of_running(pid: int, target: Target, executable: Path, timeout: floa
     return _version(descriptor, executable.name, timeout)
 
 
-def rejected_flag(program: Path, flags: Sequence[str], timeout: float) -> str:
-    """Return a kubelet's complaint about these flags, or "". It parses them all before it prints its version."""
+def sandboxed_output(program: Path, arguments: Sequence[str], timeout: float, descriptors: Sequence[int] = ()) -> str:
+    """Run a program in the sandbox with these open files, and return all that it prints."""
     with program.open("rb") as file:
-        query = _VERSION_FLAG._replace(arguments=("--version", *flags))
-        found = _REJECTED_FLAG.search(_output(file.fileno(), program.name, query, timeout)[0])
-    return found[0] if found else ""
+        query = _VERSION_FLAG._replace(arguments=tuple(arguments), descriptors=tuple(descriptors))
+        return _output(file.fileno(), program.name, query, timeout)[0]
 
 
 def runs_from(pid: int, target: Target, executable: Path, copies: Sequence[str] = ()) -> bool:
@@ -155,10 +153,10 @@ def _output(descriptor: int, name: str, query: _Query, timeout: float) -> tuple[
     from modules.upgrader.host.sandbox import confinement  # noqa: PLC0415 - a release of EdgeCore needs no ctypes
 
     user, command = _PROBE_UID if os.geteuid() == 0 else None, f"{name} {query.arguments[0]}"
-    argv, descriptors = [name, *query.arguments], [descriptor]
+    argv, descriptors = [name, *query.arguments], [descriptor, *query.descriptors]
     with confinement() as confine, contextlib.ExitStack() as opened:
         if query.config:
-            descriptors.append(opened.enter_context(_sealed_file(query.config)))
+            descriptors.append(opened.enter_context(sealed_file(query.config)))
             argv += ["--config", f"/proc/self/fd/{descriptors[-1]}"]
         child = _start_child(descriptors, argv, timeout, user, confine)
     try:
@@ -169,7 +167,7 @@ def _output(descriptor: int, name: str, query: _Query, timeout: float) -> tuple[
 
 
 @contextlib.contextmanager
-def _sealed_file(content: bytes) -> Iterator[int]:
+def sealed_file(content: bytes) -> Iterator[int]:
     """Yield the descriptor of a file in memory that every user can read and none can change."""
     with os.fdopen(syscalls.memory_file("config"), "wb", buffering=0) as file:
         file.write(content)

@@ -13,6 +13,7 @@ from modules.upgrader.host.backup import load_backup, size_of_installed
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Busy, current_holder
+from modules.upgrader.host.new_kubelet import check_kubelet
 from modules.upgrader.host.ownership import ownership_note
 from modules.upgrader.kinds.table import installer_of
 from modules.upgrader.staging import further_images, stager
@@ -75,7 +76,7 @@ def _describe_staging(host: Host, version: str, image: str, pin: str) -> tuple[l
     found = asyncio.run(stager.find(host, request))
     if isinstance(found, stager.Extracted):
         if not host.layout.packages:
-            preflight.check_flags(host, host.layout.started(version))
+            check_kubelet(host, host.layout.started(version))
         return [f"use the program already staged from {found.image}"], 0
     return [f"fetch {found.reference} from {found.source}: {found.size / _MB:.1f} MB"], found.size
 

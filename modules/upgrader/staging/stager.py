@@ -14,13 +14,14 @@ from beehive.api.nodeupgradejob import DEFAULT_IMAGE, Build
 from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.config import Config, Images
-from modules.upgrader.host import kubeadm, preflight, resources
+from modules.upgrader.host import kubeadm, resources
 from modules.upgrader.host.backup import size_of_data, size_of_installed
 from modules.upgrader.host.checks import CheckFailure, DiskSpace, check_disk_space
 from modules.upgrader.host.files import Files, digest_of, read_json
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.keadm import is_upstream_keadm
 from modules.upgrader.host.layout import KEADM, MANIFEST, Layout
+from modules.upgrader.host.new_kubelet import check_kubelet
 from modules.upgrader.host.sequence import next_number
 from modules.upgrader.host.tree import digest_of_tree, walk
 from modules.upgrader.host.version_probe import version_of
@@ -255,7 +256,7 @@ def check_program(host: Host, version: str) -> None:
     for name in _companions(host.layout):
         if not same(output := version_of(host.layout.upgrade(version) / name, host.config.version_timeout), version):
             raise RejectedError(f"The {name} in the image reports version {output}, not {version}")
-    preflight.check_flags(host, host.layout.started(version))
+    check_kubelet(host, host.layout.started(version))
 
 
 def check_signature(images: Images, image: str, staged: Extracted) -> None:

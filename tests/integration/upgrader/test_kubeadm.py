@@ -12,8 +12,9 @@ from beehive.errors import RejectedError
 from modules.upgrader.agent.inventory import Describer
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.config import Hook, Hooks, NamedTarget
-from modules.upgrader.host import preflight
+from modules.upgrader.host import new_kubelet
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.invocation import Invocation
 from modules.upgrader.host.version_probe import version_of
 from modules.upgrader.keadm import dry_run, enabling
 from modules.upgrader.kinds.kubeadm.check import version_problem
@@ -148,8 +149,8 @@ def of_kubelet(host):
 
 def test_real_kubelet_names_the_flag_that_it_rejects(worker, monkeypatch):
     def check(host, *flags):
-        monkeypatch.setattr(host, "command_line", lambda _: ("kubelet", "--config=/missing", *flags, ""))
-        preflight.check_flags(host, build(kubernetes("kubelet")))
+        monkeypatch.setattr(new_kubelet, "next_invocation", lambda _: Invocation(("--config=/missing", *flags)))
+        new_kubelet.check_kubelet(host, build(kubernetes("kubelet")))
 
     check(worker.host, "--v=2")
     with pytest.raises(

@@ -14,6 +14,7 @@ from modules.upgrader.host import kubeadm, preflight, resources
 from modules.upgrader.host.checks import KEADM, DiskSpace, require_disk_space
 from modules.upgrader.host.cri import Cri
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.new_kubelet import check_kubelet
 from modules.upgrader.kinds.kubeadm import etcd
 from modules.upgrader.kinds.kubeadm.commands import API_TIMEOUT, UPGRADE_TIMEOUT, Kubeadm, run
 from modules.upgrader.kinds.kubeadm.edits import check_edits
@@ -44,7 +45,8 @@ def check_upgrade(tool: Kubeadm, report: Callable[[str], None] = lambda _: None)
     running = kubeadm.version_in_manifest(tool.layout, kubeadm.API_SERVER) if tool.is_control_plane else ""
     if problem := version_problem(tool.version, tool.cluster_version, running):
         raise RejectedError(problem)
-    check_edits(tool)
+    kubelet_file = check_edits(tool)
+    check_kubelet(tool.host, tool.kubelet, kubelet_file)
     if tool.is_control_plane:
         _check_control_plane(tool, report)
     report("running kubeadm's preflight checks")

@@ -72,6 +72,7 @@ class Kubeadm:
     def __init__(self, host: Host, version: str, programs: Path) -> None:
         self.host, self.layout, self.version = host, host.layout, canonical(version)
         self.program, self._kubectl = programs / "kubeadm", programs / "kubectl"
+        self.kubelet = programs / "kubelet" if self.layout.packages else self.layout.started(version)
         self.is_control_plane = kubeadm.is_control_plane(self.layout)
         name = "admin.conf" if self.is_control_plane else "kubelet.conf"
         self._kubeconfig = f"--kubeconfig={self.layout.below(kubeadm.ETC) / name}"

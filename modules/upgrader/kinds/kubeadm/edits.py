@@ -21,7 +21,7 @@ from modules.upgrader.host.version_probe import version_of
 from modules.upgrader.kinds.kubeadm.commands import Kubeadm, run
 from modules.upgrader.kinds.kubeadm.differences import Difference, differences
 
-_KUBELET, _INSTANCE = "/var/lib/kubelet/config.yaml", "/var/lib/kubelet/instance-config.yaml"
+_INSTANCE = "/var/lib/kubelet/instance-config.yaml"
 _RUNTIME = "containerRuntimeEndpoint"
 _ZERO: tuple[object, ...] = (None, "", "0s", "0", 0)
 _BOOTSTRAP_FLAGS = ("--initial-cluster", "--initial-cluster-state")
@@ -32,19 +32,25 @@ _ENDPOINT = "kubeadm.kubernetes.io/kube-apiserver.advertise-address.endpoint"
 _ANY_ADDRESS = "192.0.2.1"
 
 
-def check_edits(tool: Kubeadm) -> None:
-    """Raise ExplainedError with the settings that would be lost, or RejectedError if kubeadm cannot tell."""
-    found = [*_of_manifests(tool), *_of_kubelet(tool)]
+def check_edits(tool: Kubeadm) -> bytes:
+    """Return the kubelet's file that the upgrade will write, provided that no edit is lost.
+
+    Raises ExplainedError with the settings that would be lost, or RejectedError if kubeadm cannot tell.
+    """
+    instance = tool.layout.below(_INSTANCE)
+    own = _load(instance) if instance.exists() else {}
+    generated = _kubelet_file(tool, tool.config_map("kubelet-config", "kubelet"), tool.patches) | own
+    found = [*_of_manifests(tool), *_of_kubelet(tool, generated, own)]
     if found:
         more = f" and {len(found) - 1} more" if len(found) > 1 else ""
         advice = "kubeadm would overwrite an edit; undo it, or put it into kubeadm's ConfigMap or patches"
         raise ExplainedError(f"{advice}: {found[0]}{more}", found)
+    return yaml.safe_dump(generated).encode()
 
 
-def _of_kubelet(tool: Kubeadm) -> Iterator[str]:
-    path, instance = tool.layout.below(_KUBELET), tool.layout.below(_INSTANCE)
-    actual, own = _load(path), _load(instance) if instance.exists() else {}
-    generated = _kubelet_file(tool, tool.config_map("kubelet-config", "kubelet"), tool.patches) | own
+def _of_kubelet(tool: Kubeadm, generated: dict[str, Any], own: dict[str, Any]) -> Iterator[str]:
+    path = tool.layout.below(kubeadm.KUBELET_CONFIG)
+    actual = _load(path)
     found = differences(actual, generated)
     if not (own.get(_RUNTIME) and actual.get(_RUNTIME)):  # Before 1.34, a flag of the kubelet names the runtime.
         found = [one for one in found if one.path != _RUNTIME]
@@ -70,7 +76,7 @@ def _kubelet_file(tool: Kubeadm, settings: dict[str, Any], patches: Path | None)
     # kubeadm would take a worker's CA certificate, which has no key, for an incomplete external CA.
     cluster = tool.cluster | {"kubernetesVersion": tool.version, "certificatesDir": "/nonexistent"}
     generated = _generate(tool, tool.program, [("kubelet-start",)], patches, cluster, settings)
-    return _generated_for(tool.layout.below(_KUBELET), generated)
+    return _generated_for(tool.layout.below(kubeadm.KUBELET_CONFIG), generated)
 
 
 def _of_manifests(tool: Kubeadm) -> Iterator[str]:

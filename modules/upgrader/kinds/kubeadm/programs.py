@@ -9,11 +9,10 @@ from pathlib import Path
 
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.executor import Part
-from modules.upgrader.host import kubeadm, preflight
+from modules.upgrader.host import kubeadm
 from modules.upgrader.host.host import Host
-from modules.upgrader.kinds.packages.archive import extract_programs
-from modules.upgrader.kinds.packages.store import Store
-from modules.upgrader.kinds.packages.target import transaction_name
+from modules.upgrader.host.new_kubelet import check_kubelet
+from modules.upgrader.kinds.packages.programs import copy_programs, programs_directory
 from modules.upgrader.staging.stager import load_extracted
 
 _PROGRAMS = ("kubelet", *kubeadm.COMPANIONS)
@@ -21,21 +20,11 @@ _PROGRAMS = ("kubelet", *kubeadm.COMPANIONS)
 
 def unpack(host: Host, old: str, new: str) -> Path:
     """Copy the programs out of the downloaded packages, and return their directory. Raises RejectedError or OSError."""
-    store, directory = Store(host.files, host.layout.package_store), _directory(host)
-    transaction = store.load(transaction_name(host, old, new))
-    host.files.remove_tree(directory)
-    host.files.directory(directory)
-    for stored in transaction.install if transaction else ():
-        if stored.package.name in host.layout.packages and store.is_intact(stored):
-            extract_programs(store.path(stored), _PROGRAMS, directory)
+    directory = copy_programs(host, old, new, _PROGRAMS)
     if missing := [name for name in _PROGRAMS if not (directory / name).is_file()]:
         raise RejectedError(f"the downloaded packages of {new} have no {missing[0]}; add it to the target's `packages`")
-    preflight.check_flags(host, directory / "kubelet")
+    check_kubelet(host, directory / "kubelet")
     return directory
-
-
-def _directory(host: Host) -> Path:
-    return host.layout.home / "unpacked"
 
 
 class StagedPrograms(Part):
@@ -63,7 +52,7 @@ class PackagedPrograms(Part):
     """The kubeadm and kubectl of the downloaded packages. The methods are those of `StagedPrograms`."""
 
     def directory(self) -> Path:
-        return _directory(self.host)
+        return programs_directory(self.host)
 
     def provide(self) -> None:
         unpack(self.host, self.plan.from_version, self.plan.to_version)

@@ -18,6 +18,7 @@ from modules.upgrader.host.checks import KEADM
 from modules.upgrader.host.host import Host
 from modules.upgrader.kinds.packages import target
 from modules.upgrader.kinds.packages.change import PackageChange
+from modules.upgrader.kinds.packages.programs import check_packaged_kubelet
 from modules.upgrader.kinds.packages.transactions import Packages
 from modules.upgrader.staging import stager
 from modules.upgrader.staging.images import ImageRequest
@@ -39,9 +40,9 @@ async def _fetch(step: Step, current: str) -> str:
         packages = target.check_target(host, spec.timeout_seconds, anyio.from_thread.check_cancelled)
         if spec.rollback:
             return target.rollback_warning(target.fetch_rollback(host, packages, current or spec.version, spec.version))
-        return target.rollback_warning(
-            target.fetch_upgrade(host, packages, current, spec.version, from_image=from_image)
-        )
+        transaction = target.fetch_upgrade(host, packages, current, spec.version, from_image=from_image)
+        check_packaged_kubelet(host, current, spec.version)
+        return target.rollback_warning(transaction)
 
     return await anyio.to_thread.run_sync(download)
 
@@ -49,6 +50,7 @@ async def _fetch(step: Step, current: str) -> str:
 def _fetch_by_hand(host: Host, installed: str, version: str, digest: str) -> str:
     packages = target.check_target(host, MANUAL_LIMIT)
     transaction = target.fetch_upgrade(host, packages, installed, version, from_image=bool(digest))
+    check_packaged_kubelet(host, installed, version)
     print(f"Downloaded {', '.join(str(one.package) for one in transaction.install) or 'no package'}.")
     if note := target.rollback_warning(transaction):
         print(f"Warning: {note}.", file=sys.stderr)
