@@ -1,4 +1,4 @@
-"""The integration tier with the oldest and the newest programs."""
+"""The integration tier with the oldest and the newest API server."""
 
 import pytest
 
@@ -9,9 +9,6 @@ pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(5400)]
 TIER = ("tests/integration", "-m", "not exhaustive", "-n", "4", "--dist", "loadfile")
 
 
-def test_oldest_kubernetes(tmp_path):
-    run_again(tmp_path, *TIER, TESTS_KUBERNETES=versions.OLDEST_KUBERNETES)
-
-
-def test_newest_kubernetes_and_etcd(tmp_path):
-    run_again(tmp_path, *TIER, TESTS_KUBERNETES=versions.NEWEST_KUBERNETES, TESTS_ETCD=versions.ETCD[1])
+@pytest.mark.parametrize("version", [versions.OLDEST_KUBERNETES, versions.NEWEST_KUBERNETES])
+def test_integration_tier_passes(tmp_path, version):
+    run_again(tmp_path, *TIER, TESTS_KUBERNETES=version)

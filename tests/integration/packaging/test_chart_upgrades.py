@@ -159,3 +159,28 @@ def test_address_from_the_settings_survives_an_upgrade(site):
     registered = site.webhooks()
     site.helm(*UPGRADE)
     assert site.webhooks() == registered
+
+
+@EXHAUSTIVE
+@pytest.mark.parametrize("installer", [HELM, HELM_4], ids=["from3", "from4"])
+def test_either_helm_upgrades_and_uninstalls_what_either_has_installed(site, installer, tmp_path):
+    def installed():
+        kinds = ",".join(
+            (*HOOKS, "deploy,service,clusterrole,role,validatingadmissionpolicy,validatingadmissionpolicybinding")
+        )
+        return {(one["kind"], one["metadata"]["name"]) for one in site.get(kinds)["items"]}
+
+    before, old = installed(), Released(LATER[-1], tmp_path / "released")
+    helm_install(site.server, tmp_path, chart=old.directory / "configs/helm/beehive", program=installer)
+    site.serves(first := site.start("old", old.beehive))
+    released = installed()
+    site.server.kubectl("apply", "--server-side", "--force-conflicts", "-f", str(TOP / "configs/crd"))
+    site.helm(*UPGRADE)
+    first.end()
+    site.serves(new := site.start("new"))
+    new.end()
+    site.helm("rollback", "beehive")
+    assert installed() == released != before
+    site.helm(*UPGRADE)
+    site.helm("uninstall", "beehive")
+    assert installed() == before

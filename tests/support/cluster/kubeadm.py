@@ -1,6 +1,6 @@
 """A cluster made by the real `kubeadm init` and `join`, whose control plane runs in static Pods.
 
-It has no CoreDNS, and kube-proxy is a service of each host. One build of etcd stands behind both of etcd's tags.
+It has no CoreDNS, and kube-proxy is a service of each host. etcd's tags up to 3.6 all have the same program.
 """
 
 import json
@@ -13,9 +13,11 @@ from typing import Any
 from tests.support.cluster.cluster import SLEEP, Cluster
 from tests.support.cluster.network import GATEWAY, SERVICES
 from tests.support.cluster.node import KUBELET_SETTINGS, PROXY_FLAGS, Node
-from tests.support.servers.build import ETCD, build, kubernetes
+from tests.support.servers.build import ETCD, NEW_ETCD, build, kubernetes
+from tests.support.versions import KUBEADM_GUIDE, numbers
 
-OLD, NEW = "1.33.4", "1.34.3"
+OLD, NEW = KUBEADM_GUIDE
+REFUSES_CGROUP_V1 = (1, 35)
 PROGRAMS = ("kubeadm", "kubelet", "kubectl")
 COMPONENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler")
 PATCHES = "/etc/kubernetes/patches"
@@ -37,15 +39,15 @@ _WITHOUT_ELECTION = {"extraArgs": [{"name": "leader-elect", "value": "false"}]}
 class KubeadmCluster(Cluster):
     """`create` boots the hosts and runs kubeadm on them. `api` then reaches the API servers through a balancer."""
 
-    def create(self, servers: tuple[str, ...], workers: tuple[str, ...]) -> None:
-        """Make a cluster at the old version."""
+    def create(self, servers: tuple[str, ...], workers: tuple[str, ...], version: str) -> None:
+        """Make a cluster at this version."""
         for name in (*servers, *workers):
-            self._install(self.add_node(name))
+            self._install(self.add_node(name), version)
         balancer = Path(__file__).with_name("balancer.py")
         self.network.start("balancer", sys.executable, balancer, GATEWAY, *(self.nodes[one].address for one in servers))
-        self.publish_images(OLD)
+        self.publish_images(version)
         first = self.nodes[servers[0]]
-        self._init(first, alone=len(servers) == 1)
+        self._init(first, version, alone=len(servers) == 1)
         shutil.copy(first.machine.path("/etc/kubernetes/admin.conf"), self.api.kubeconfig)
         for name in (*servers[1:], *workers):
             self._join(self.nodes[name], is_server=name in servers)
@@ -55,11 +57,11 @@ class KubeadmCluster(Cluster):
             node.add_service("kube-proxy", PROXY_FLAGS)
             node.type("systemctl daemon-reload; systemctl start kube-proxy")
         for name in self.nodes:
-            self.wait_for_node(name, OLD)
+            self.wait_for_node(name, version)
 
-    def _install(self, node: Node) -> None:
-        for name in (*PROGRAMS, "kube-proxy"):
-            shutil.copy(build(kubernetes(name, OLD)), node.machine.path("/usr/bin"))
+    def _install(self, node: Node, version: str) -> None:
+        for program in (*(kubernetes(name, version) for name in PROGRAMS), kubernetes("kube-proxy")):
+            shutil.copy(build(program), node.machine.path("/usr/bin"))
         node.add_service("kubelet", _KUBELET_FLAGS, _KUBELET_UNIT)
         node.write(f"{PATCHES}/kube-apiserver.json", json.dumps(_PATCH))
         node.type("systemctl daemon-reload")
@@ -70,7 +72,8 @@ class KubeadmCluster(Cluster):
             build(kubernetes("kubeadm", version)), "config", "images", "list", f"--kubernetes-version=v{version}"
         )
         tags = dict(line.rpartition("/")[2].split(":") for line in listed.stdout.split())
-        programs = {"etcd": build(ETCD), **{name: build(kubernetes(name, version)) for name in COMPONENTS}}
+        etcd = NEW_ETCD if numbers(tags["etcd"].partition("-")[0])[:2] >= numbers(NEW_ETCD.version)[:2] else ETCD
+        programs = {"etcd": build(etcd), **{name: build(kubernetes(name, version)) for name in COMPONENTS}}
         # The programs of 1.33.4 need no library, but they name the dynamic loader.
         loader = {path: Path(path) for path in re.findall(r"/\S*/ld-\S+", self.network.run("ldd", "/bin/sh").stdout)}
         for name, program in programs.items():
@@ -78,12 +81,12 @@ class KubeadmCluster(Cluster):
         # kubeadm's health check gives this image the argument -v, which is the command where there is no entry point.
         self.registry.push(f"k8s/pause:{tags['pause']}", [{**self.busybox(), "/bin/-v": b"#!/bin/sh\n"}], SLEEP)
 
-    def _init(self, node: Node, *, alone: bool) -> None:
+    def _init(self, node: Node, version: str, *, alone: bool) -> None:
         init = {"kind": "InitConfiguration", "bootstrapTokens": [{"token": _TOKEN}], "certificateKey": _CERTIFICATE_KEY}
         cluster = {
             "apiVersion": _API,
             "kind": "ClusterConfiguration",
-            "kubernetesVersion": f"v{OLD}",
+            "kubernetesVersion": f"v{version}",
             "controlPlaneEndpoint": f"{GATEWAY}:6443",
             "imageRepository": "registry.example/k8s",
             "networking": {"serviceSubnet": SERVICES},
@@ -92,7 +95,10 @@ class KubeadmCluster(Cluster):
             "proxy": {"disabled": True},
             **({"controllerManager": _WITHOUT_ELECTION, "scheduler": _WITHOUT_ELECTION} if alone else {}),
         }
-        self._kubeadm(node, "init --upload-certs", init, cluster, {**KUBELET_SETTINGS, "cgroupDriver": "cgroupfs"})
+        kubelet = {**KUBELET_SETTINGS, "cgroupDriver": "cgroupfs"}
+        if numbers(version) < REFUSES_CGROUP_V1:
+            del kubelet["failCgroupV1"]
+        self._kubeadm(node, "init --upload-certs", init, cluster, kubelet)
 
     def _join(self, node: Node, *, is_server: bool) -> None:
         token = {"token": _TOKEN, "apiServerEndpoint": f"{GATEWAY}:6443", "unsafeSkipCAVerification": True}

@@ -1,6 +1,7 @@
 """The steps of docs/kubeadm.md, typed as they stand there, and what the tests observe of their effect."""
 
 import contextlib
+import itertools
 import json
 import shutil
 from collections.abc import Iterator
@@ -9,7 +10,7 @@ from typing import Any
 
 import yaml
 
-from tests.support.cluster.kubeadm import COMPONENTS, NEW, PROGRAMS, KubeadmCluster
+from tests.support.cluster.kubeadm import COMPONENTS, NEW, OLD, PROGRAMS, KubeadmCluster
 from tests.support.cluster.node import PAUSE, Node
 from tests.support.cluster.quickstart import build_and_publish, versions
 from tests.support.cluster.workstation import Workstation
@@ -25,9 +26,9 @@ HOME = "/etc/kubeedge/targets/kubernetes"
 class Guide:
     """A kubeadm cluster with Beehive inside it, and its operator."""
 
-    def __init__(self, cluster: KubeadmCluster, workstation: Workstation) -> None:
+    def __init__(self, cluster: KubeadmCluster, workstation: Workstation, version: str) -> None:
         self.cluster, self.api, self.type = cluster, cluster.api, workstation.type
-        self._workstation = workstation
+        self._workstation, self.version = workstation, version
 
     def install(self) -> None:
         """Install Beehive, and publish the new version's programs and images."""
@@ -35,15 +36,15 @@ class Guide:
         self.type(*blocks(PAGE, "Install"))
         (release := self._workstation.clone / "release").mkdir()
         for name in PROGRAMS:
-            shutil.copy(build(kubernetes(name, NEW)), release)
-        self.type(blocks(PAGE, "Upgrade")[0])
-        self.cluster.publish_images(NEW)
+            shutil.copy(build(kubernetes(name, self.version)), release)
+        self.type(blocks(PAGE, "Upgrade")[0].replace(NEW, self.version))
+        self.cluster.publish_images(self.version)
         for name in self.cluster.nodes:
             wait_until(lambda name=name: "kubernetes" in versions(self.cluster, name), 300, "the inventory", pause=2)
 
     def create_rollout(self) -> None:
         """Create the rollout."""
-        self.type(blocks(PAGE, "Upgrade")[2])
+        self.type(blocks(PAGE, "Upgrade")[2].replace(NEW, self.version))
 
     def run_workload(self) -> None:
         """Run two Pods that may go anywhere, of which a PodDisruptionBudget keeps one."""
@@ -96,13 +97,19 @@ class Guide:
 
 @contextlib.contextmanager
 def installed(
-    directory: Path, forge: HostFactory, servers: tuple[str, ...], workers: tuple[str, ...]
+    directory: Path,
+    forge: HostFactory,
+    servers: tuple[str, ...],
+    workers: tuple[str, ...],
+    step: tuple[str, str] = (OLD, NEW),
 ) -> Iterator[Guide]:
     """Yield a cluster at the old version that is ready for the rollout."""
+    for name, version in itertools.product((*COMPONENTS, *PROGRAMS), step):
+        build(kubernetes(name, version))  # A running cluster would slow the compiler down.
     with contextlib.closing(KubeadmCluster(directory, forge)) as cluster:
-        cluster.create(servers, workers)
+        cluster.create(servers, workers, step[0])
         with contextlib.closing(Workstation(cluster)) as workstation:
-            guide = Guide(cluster, workstation)
+            guide = Guide(cluster, workstation, step[1])
             guide.install()
             yield guide
 

@@ -13,7 +13,7 @@ from beehive.metrics import CORE_METRICS
 from beehive.module import ModuleSpec
 from beehive.module_metrics import COUNTER, HISTOGRAM, Metric
 from beehive.runtime import sections
-from tests.support.docgen import crd_reference, settings
+from tests.support.docgen import crd_reference, platforms, settings
 
 _METRICS = """\
 # Metrics
@@ -100,6 +100,7 @@ def pages(registry: Sequence[ModuleSpec]) -> dict[str, str]:
         "nodeupgradejob.md": crd_reference.page(),
         "noderollout.md": crd_reference.rollout_page(),
         "metrics.md": metrics(registry),
+        "platforms.md": platforms.page(),
         "reasons.md": reasons(),
         "settings.md": settings.page(sections(registry)),
     }

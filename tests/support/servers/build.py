@@ -20,7 +20,7 @@ import tempfile
 import time
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from pathlib import Path
 
 from tests.support import versions
@@ -115,8 +115,6 @@ ETCD = Program("etcd", f"v{versions.ETCD[0]}", "etcd", "go.etcd.io/etcd/server/v
 ETCDCTL = Program("etcdctl", f"v{versions.ETCD[0]}", "etcd", "go.etcd.io/etcd/etcdctl/v3")
 ETCDUTL = Program("etcdutl", f"v{versions.ETCD[0]}", "etcd", "go.etcd.io/etcd/etcdutl/v3")
 NEW_ETCD = Published("etcd", versions.ETCD[1], "go.etcd.io/etcd/server/v3", "go.etcd.io/etcd/server/v3")
-if versions.ETCD[0] != versions.ETCD_SERVER:
-    ETCD = replace(NEW_ETCD, version=versions.ETCD_SERVER)
 TOXIPROXY = Program("toxiproxy", "v2.12.0", "toxiproxy", "github.com/Shopify/toxiproxy/v2/cmd/server")
 NATS = Program("nats-server", "v2.14.10", "nats", "github.com/nats-io/nats-server/v2")
 ZOT = Program("zot", "2024-10-20", "zot", "zotregistry.dev/zot/cmd/zot")
