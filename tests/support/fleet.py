@@ -13,6 +13,7 @@ from modules.demo.children import COMMAND, wait_until
 from modules.demo.cloud import Cloud
 from modules.demo.hosts import Host
 from tests import TOP
+from tests.support import versions
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.images import installation_package
 from tests.support.servers.registry import Registry
@@ -38,7 +39,7 @@ class Fleet:
         self.hosts: dict[str, Host] = {}
         server.kubectl("apply", "-f", str(TOP / "configs/crd/nodeupgradejobs.yaml"))
         server.kubectl("wait", "--for=condition=Established", "crd/nodeupgradejobs.operations.kubeedge.io")
-        rights = TOP / "configs/rbac.yaml", TOP / "configs/policies.yaml"
+        rights = TOP / "configs/rbac.yaml", *([TOP / "configs/policies.yaml"] if versions.HAS_POLICIES else [])
         token = server.service_account_token("beehive", "kubeedge", *rights)
         (directory / "token").write_text(token)
         informer = {

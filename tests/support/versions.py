@@ -27,3 +27,7 @@ HAS_CGROUP_V2 = Path("/sys/fs/cgroup/cgroup.controllers").exists()
 
 def numbers(version: str) -> tuple[int, ...]:
     return tuple(map(int, version.split(".")))
+
+
+HAS_POLICIES = numbers(API_SERVER) >= (1, 30)
+"""Whether the API servers have admission policies. Otherwise the tests leave those out, as docs/install.md says."""

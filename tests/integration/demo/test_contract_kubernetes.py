@@ -13,14 +13,19 @@ from tests.support.contracts.kubernetes import KubernetesContract
 from tests.support.contracts.kubernetes_jobs import JOBS
 from tests.support.contracts.rollout import CRD, ROLLOUTS
 from tests.support.servers.apiserver import ApiServer, remove_directory
+from tests.support.servers.build import build, kubernetes
 from tests.support.servers.processes import wait_until
+
+IMITATED = kubernetes("kube-apiserver")
+"""The embedded server has the very messages of this version, whichever one the other tests run with."""
 
 
 @pytest.fixture(scope="module")
 def real(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
     """A kube-apiserver with the contract's CRD. It is private to this module, because tests compact its history."""
     directory = tmp_path_factory.mktemp("contract-apiserver")
-    server = ApiServer.started(directory)
+    build(IMITATED)
+    server = ApiServer.started(directory, IMITATED)
     installed(server, CRD)
     installed(server, crd())
     yield server

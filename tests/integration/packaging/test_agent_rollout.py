@@ -10,6 +10,7 @@ import yaml
 
 from shipping.manifests import render
 from tests import TOP
+from tests.support import versions
 from tests.support.fakes.edges import names
 from tests.support.rollout import RolloutEnvironment
 from tests.support.servers.build import HELM, KUBE_CONTROLLER_MANAGER
@@ -70,7 +71,8 @@ class Hosts:
 @pytest.fixture
 def hosts(own_apiserver, tmp_path):
     field = RolloutEnvironment(own_apiserver, tmp_path, names(10))
-    own_apiserver.kubectl("apply", "-f", str(TOP / "configs/policies.yaml"))
+    if versions.HAS_POLICIES:
+        own_apiserver.kubectl("apply", "-f", str(TOP / "configs/policies.yaml"))
     cloud = field.add_cloud(lease={})
     settings = json.loads(cloud.config.read_text())
     settings["cloudhub"]["agentAccount"] = "kubeedge/beehive-agent"

@@ -16,7 +16,7 @@ from modules.demo.children import COMMAND
 from shipping.manifests import INSTALL
 from tests.support.installed_chart import OWN, add_pod, cloud_with_the_charts_permissions, helm_install
 from tests.support.servers.apiserver import ApiServer
-from tests.support.servers.build import KUBECTL, OLD_KUBE_APISERVER
+from tests.support.servers.build import KUBECTL, OLD_KUBE_APISERVER, POLICY_APISERVER
 from tests.support.servers.processes import wait_until
 
 JOB = {"apiVersion": "operations.kubeedge.io/v1alpha2", "kind": "NodeUpgradeJob"}
@@ -102,7 +102,7 @@ def test_cluster_before_an_installation(own_apiserver, doctor):
 def installed(tmp_path_factory):
     directory = tmp_path_factory.mktemp("doctor")
     with contextlib.ExitStack() as cleanup:
-        server = ApiServer.started(directory)
+        server = ApiServer.started(directory, POLICY_APISERVER)
         cleanup.callback(server.remove)
         helm_install(server, directory)
         cloud = cloud_with_the_charts_permissions(server, directory)

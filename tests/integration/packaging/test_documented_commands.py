@@ -13,6 +13,7 @@ import pytest
 
 from beehive.api.crd import NAME as CRD
 from tests import VERSION
+from tests.support import versions
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import HELM, KUBECTL
 from tests.support.servers.shipped import TOP
@@ -50,6 +51,8 @@ def shell(own_apiserver: ApiServer, tmp_path: Path) -> Shell:
 
 def test_plain_manifest_applies_as_documented(shell: Shell) -> None:
     _, plain = blocks("install.md", "The cloud side")
+    if not versions.HAS_POLICIES:
+        plain = plain.rstrip().rpartition("\n")[0]
     assert "serverside-applied" in shell.types(plain)
     assert shell.has("deployment", "beehive")
     assert shell.has("crd", "nodeupgradejobs.operations.kubeedge.io")

@@ -21,6 +21,7 @@ from modules.etcdmanager.distributions import DISTRIBUTIONS
 from modules.informer.leader_label import LABEL, LEADER
 from modules.registry import MODULES
 from shipping.manifests import CHART, INSTALL, POLICIES, install, policies, render
+from tests.support import versions
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import HELM
 from tests.support.servers.processes import wait_until
@@ -102,7 +103,7 @@ def test_chart_passes_helm_lint(helm: Path) -> None:
 def test_kube_apiserver_accepts_every_document(
     cluster: ApiServer, rendered: Callable[..., list[Object]], name: str
 ) -> None:
-    documents = rendered(VALUES[name])
+    documents = rendered(VALUES[name], "--kube-version", versions.API_SERVER)
     assert len(documents) >= 10
     text = yaml.safe_dump_all(documents)
     said = cluster.kubectl("apply", "--dry-run=server", "--validate=strict", "-f", "-", stdin=text)

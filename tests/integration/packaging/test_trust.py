@@ -12,6 +12,7 @@ from modules.kube.client import JSON, JSON_PATCH, MERGE_PATCH
 from tests import TOP
 from tests.support.installed_chart import OWN, add_pod, helm_install
 from tests.support.servers.apiserver import ApiServer
+from tests.support.servers.build import POLICY_APISERVER
 from tests.support.servers.processes import wait_until
 
 
@@ -302,7 +303,7 @@ class Site:
 
 @pytest.fixture(scope="module")
 def server(_programs, tmp_path_factory):
-    started = ApiServer.started(tmp_path_factory.mktemp("trust"))
+    started = ApiServer.started(tmp_path_factory.mktemp("trust"), POLICY_APISERVER)
     yield started
     started.remove()
 

@@ -105,6 +105,8 @@ KUBE_APISERVER = kubernetes("kube-apiserver", versions.API_SERVER)
 OLD_KUBE_APISERVER = kubernetes("kube-apiserver", versions.OLDEST_KUBERNETES)
 """The oldest API server that is tested."""
 KUBE_CONTROLLER_MANAGER = kubernetes("kube-controller-manager")
+POLICY_APISERVER = KUBE_APISERVER if versions.HAS_POLICIES else kubernetes("kube-apiserver")
+"""The API server for the tests of the admission policies themselves."""
 KUBECTL = kubernetes("kubectl")
 HELM = Packaged("helm", "kubernetes-helm", versions.HELM[0])
 HELM_4 = Packaged("helm", "kubernetes-helm", versions.HELM[1])
@@ -126,6 +128,7 @@ PROGRAMS = (
     KUBECTL,
     KUBE_APISERVER,
     OLD_KUBE_APISERVER,
+    POLICY_APISERVER,
     KUBE_CONTROLLER_MANAGER,
     HELM,
     HELM_4,
