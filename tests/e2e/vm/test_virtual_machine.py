@@ -32,11 +32,14 @@ RestartSec=10
 [Install]
 WantedBy=multi-user.target
 """
-PAUSING = "if [ -e /srv/pause ]; then rm /srv/pause; sync; touch /run/paused; sleep 900; fi"
+PAUSING = "if [ -e /srv/pause ]; then rm /srv/pause; sync; echo '<0>dpkg has paused' > /dev/kmsg; sleep 900; fi"
 SETTINGS = (
-    *("allowReboot=true", "targets.kubelet.install=package", "targets.kubelet.startTimeout=2m"),
+    *("allowReboot=true", "targets.kubelet.install=package"),
+    *("startTimeout=3m", "versionTimeout=1m"),  # An emulated CPU is many times slower than the slowest real one.
     *("targets.containerd.executable=/usr/bin/containerd", "targets.containerd.allow={registry.example/containerd}"),
 )
+RARE_PROBE = '[{"op": "add", "path": "/spec/template/spec/containers/0/readinessProbe/periodSeconds", "value": 60}]'
+"""Starting runc every five seconds would take half of the emulated CPU."""
 WORKLOAD = "pgrep -xf 'sleep 2000000000' | while read p; do grep -qz ^KUBERNETES /proc/$p/environ && echo $p; done; :"
 
 
@@ -52,11 +55,13 @@ def host(cluster, workstation):
     made.write("etc/systemd/system/kubelet.service", UNIT)
     made.prepare(f"apt-get update; apt-get install -y kubelet={OLD}-1; apt-mark hold kubelet; systemctl enable kubelet")
     quickstart.build_and_publish(workstation)
+    values = "".join(f" --set 'agent.config.upgrader.{one}'" for one in SETTINGS)
+    label, _, install = blocks(quickstart.PAGE, "2. Install")[0].partition("\n")
+    workstation.type(install.replace("--create-namespace", f"--create-namespace{values}"))
+    cluster.api.kubectl("patch", "-n", "kubeedge", "daemonset/beehive-agent", "--type=json", "-p", RARE_PROBE)
     made.boot()
     cluster.wait_for_node(NAME, OLD)
-    values = "".join(f" --set 'agent.config.upgrader.{one}'" for one in SETTINGS)
-    install = blocks(quickstart.PAGE, "2. Install")[0]
-    workstation.type(install.replace("--create-namespace", f"--create-namespace{values}"))
+    workstation.type(label)
     cluster.run_pod("workload", NAME)
     wait_for_agent(cluster)
     return made
@@ -90,7 +95,12 @@ def test_daemonset_installs_the_agent_on_a_current_host(cluster, host):
 def test_power_cut_while_dpkg_runs_is_rolled_back_at_boot(cluster, host):
     host.type("touch /srv/pause")
     upgrade(cluster, "cut", f"v{NEW}")
-    host.wait_for("test -e /run/paused")
+
+    def has_paused():
+        assert (entry := cluster.entries("cut").get(NAME, {})).get("phase") not in ("Failure", "Skipped"), entry
+        return "dpkg has paused" in host.console()
+
+    wait_until(has_paused, 900, "dpkg configures the package", pause=5)
     host.pull_the_plug()
     host.boot()
     cluster.wait_for_job("cut", "Failure")
@@ -110,10 +120,26 @@ def test_bad_release_is_rolled_back(cluster, host):
     upgrade(cluster, "bad", FAULTY)
     cluster.wait_for_job("bad", "Failure")
     assert cluster.entries("bad")[NAME]["reasonCode"] == "RolledBack"
+    assert f"installed kubelet:amd64 {FAULTY[1:]}-1" in host.type("cat /var/log/dpkg.log")
     assert_installed(cluster, host, NEW)
 
 
-def test_containerd_is_upgraded_while_the_pods_keep_running(cluster, workstation, host):
+def test_reboot_lets_the_kubelet_stop_its_pods(cluster, workstation, host):
+    assert "kubelet" in host.type("systemd-inhibit --list")
+    boot = host.type("cat /proc/sys/kernel/random/boot_id")
+    workstation.type(f"beehive node reboot --nodes {NAME} --timeout 15m --yes")
+
+    def status():
+        return cluster.api.get("noderebootjobs")["items"][0].get("status", {})
+
+    wait_until(lambda: status().get("phase") in ("Completed", "Failure"), 1200, "the job ends", pause=5)
+    assert status()["phase"] == "Completed", status()
+    assert host.type("cat /proc/sys/kernel/random/boot_id") != boot
+    assert "imminent node shutdown" in json.dumps(cluster.api.get("pod", "workload")["status"])
+
+
+def test_containerd_is_upgraded_while_the_pods_keep_running(cluster, host):
+    cluster.run_pod("earlier", NAME)
     version, image, before = f"v{versions.CONTAINERD}", "registry.example/containerd", host.type(WORKLOAD)
     cluster.registry.push(
         f"containerd:{version}", [{"/usr/bin/containerd": build(containerd("containerd"))}], ("true",)
@@ -123,17 +149,3 @@ def test_containerd_is_upgraded_while_the_pods_keep_running(cluster, workstation
     assert version in host.type("ctr version")
     assert host.type(WORKLOAD) == before != ""
     cluster.run_pod("later", NAME)
-
-
-def test_reboot_lets_the_kubelet_stop_its_pods(cluster, workstation, host):
-    host.wait_for("systemd-inhibit --list | grep kubelet")
-    boot = host.type("cat /proc/sys/kernel/random/boot_id")
-    workstation.type(f"beehive node reboot {NAME} --yes")
-
-    def status():
-        return cluster.api.get("noderebootjobs")["items"][0].get("status", {})
-
-    wait_until(lambda: status().get("phase") in ("Completed", "Failure"), 1200, "the job ends", pause=5)
-    assert status()["phase"] == "Completed", status()
-    assert host.type("cat /proc/sys/kernel/random/boot_id") != boot
-    assert "imminent node shutdown" in json.dumps(cluster.api.get("pod", "workload")["status"])

@@ -85,7 +85,7 @@ class Cluster:
         def status() -> dict[str, Any]:
             return self.api.get("nodeupgradejob", name).get("status", {})
 
-        wait_until(lambda: status().get("phase") in ("Completed", "Failure"), 600, f"job {name} ends", pause=1)
+        wait_until(lambda: status().get("phase") in ("Completed", "Failure"), 900, f"job {name} ends", pause=1)
         assert status()["phase"] == phase, status()
 
     def run_pod(self, name: str, node: str, image: str = PAUSE) -> None:

@@ -10,7 +10,6 @@ from tests.support.cluster.network import GATEWAY
 from tests.support.cluster.node import PAUSE
 from tests.support.cluster.registry import HOSTS_FILE
 from tests.support.hosts.root import base_image
-from tests.support.servers.processes import wait_until
 
 ADDRESS, REPOSITORY = "192.0.2.100", "/srv/repository"
 _PACKAGES = (
@@ -51,7 +50,7 @@ class VirtualNode:
         (self.root / "opt/cni/bin").symlink_to("/usr/lib/cni")
         self.prepare("systemctl enable shell.socket systemd-networkd.service")
         cluster.network.shell(
-            f"ip tuntap add vm mode tap; ip link set vm master lan up;ip route add 10.244.100.0/24 via {ADDRESS}"
+            f"ip tuntap add vm mode tap; ip link set vm master lan up; ip route add 10.244.100.0/24 via {ADDRESS}"
         )
 
     def write(self, place, content):
@@ -69,15 +68,20 @@ class VirtualNode:
         assert done.returncode == 0, done.stdout + done.stderr
 
     def boot(self):
+        """Without random addresses, qemu can reuse its translation of a program, which more than doubles its speed."""
         self._disk.unmount()
         self._qemu = self._cluster.network.start(
             self.name, "qemu-system-x86_64", "-accel", "tcg", "-cpu", "Westmere", "-m", "3G", "-nodefaults",
             "-display", "none", "-serial", "stdio", "-kernel", self._kernel, "-initrd", self._initrd,
-            "-append", "root=/dev/vda rw console=ttyS0 net.ifnames=0 mitigations=off quiet",
+            "-append", "root=/dev/vda rw console=ttyS0 net.ifnames=0 mitigations=off norandmaps quiet",
             "-drive", f"file={self._disk.disk},format=raw,if=virtio",
             "-netdev", "tap,id=lan,ifname=vm,script=no,downscript=no", "-device", "virtio-net-pci,netdev=lan,romfile=",
         )  # fmt: skip
         self._qemu.wait_ready(lambda: self.succeeds("true"), 600)
+
+    def console(self):
+        """Return what the console has shown. Unlike a command, this costs the machine nothing."""
+        return (self._cluster.directory / f"{self.name}.log").read_text(errors="replace")
 
     def pull_the_plug(self):
         self._qemu.kill()
@@ -99,9 +103,6 @@ class VirtualNode:
         succeeded, printed = self._run(script, 600)
         assert succeeded, f"{script}\n{printed}"
         return printed.strip()
-
-    def wait_for(self, script):
-        wait_until(lambda: self.succeeds(script), 900, script, pause=3)
 
     def add_package(self, name, version, programs, postinst=""):
         """Put a deb with these programs into the machine's repository."""
