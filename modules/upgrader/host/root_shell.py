@@ -179,7 +179,7 @@ class RootShell:
             meanwhile()
             if time.monotonic() > asked + _STATUS_INTERVAL:
                 with contextlib.suppress(UnavailableError):  # The command may be upgrading systemd.
-                    status = self._host.services.status(unit)
+                    status = systemd.status_of(unit)  # At boot, the host's manager calls every service stopped.
                     is_gone = not (status.active or status.starting)
                 asked = time.monotonic()
         text = printed.decode("utf-8", "replace")

@@ -102,7 +102,7 @@ class SystemdServices:
         return status
 
     def status(self, service: Service) -> Status:
-        return read_status(_show(_STATUS_PROPERTIES, service))
+        return status_of(service)
 
     def log_tail(self, service: Service, lines: int) -> list[str]:
         return without_given_values(service, self._last_lines(service, lines))
@@ -292,6 +292,11 @@ def launch_transient(service: Service, properties: Sequence[str], argv: Sequence
         _run(("systemd-run", *options, *(f"--property={one}" for one in properties), "--", *argv), _COMMAND_TIMEOUT)
     except UnavailableError as error:
         raise UnavailableError(f"systemd-run {error.reason.rpartition(argv[-1])[2].strip()}") from error
+
+
+def status_of(service: Service) -> Status:
+    """Return a unit's status. Raises UnavailableError."""
+    return read_status(_show(_STATUS_PROPERTIES, service))
 
 
 def activating_units(pattern: str) -> list[Service]:

@@ -26,6 +26,7 @@ from tests.support.hosts.packages import (
     PROGRAM,
     REPOSITORY,
     SCRIPTS_LOG,
+    SLOW,
     DebHost,
     RpmHost,
 )
@@ -87,6 +88,8 @@ def test_held_packages_survive_a_power_cut_an_upgrade_and_a_bad_version(host):
     host.wait_until_paused()
     assert NEW in host.machine.run(PROGRAM, "--version"), "the package manager is between the versions"
     host.machine.pull_the_plug()
+    host.machine.mount()
+    host.machine.path(SLOW).touch()  # A rollback at boot must also wait for a package of a real size.
     host.machine.boot()
     host.machine.run("systemctl", "start", "--no-block", AGENT)
     assert results(host)["RollBack"].status == "True", host.explain()

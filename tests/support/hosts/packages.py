@@ -20,6 +20,8 @@ PROGRAM, CONFIG, LIBRARY = "/usr/bin/broker", "/etc/broker.conf", "/usr/share/li
 REPOSITORY, IMAGES = "/srv/repository", "/var/lib/beehive/images"
 PAUSE, PAUSED = "/srv/pause", "/run/paused"
 """If the first file exists, a package's script removes it, creates the second, and waits until that is gone."""
+SLOW = "/srv/slow"
+"""If this file exists, a package's script removes it and takes five seconds."""
 FAIL = "/srv/fail"
 """If this file exists, a package's script removes it and fails."""
 MOVED = "/usr/share/broker/moved"
@@ -37,6 +39,7 @@ _WAIT = (
 _FAIL = f"if [ -e {FAIL} ]; then rm {FAIL}; echo 'the script refuses'; exit 1; fi\n"
 _KEY, _URL = "/etc/repository.asc", "http://127.0.0.1:8080"
 _START = (
+    f"if [ -e {SLOW} ]; then rm {SLOW}; sleep 5; fi\n"
     f'echo "$(umask) $(grep NoNewPrivs /proc/self/status | cut -f2)" >> {SCRIPTS_LOG}\n'
     "systemctl daemon-reload\nsystemctl enable --quiet broker\nsystemctl restart broker\n"
 )
