@@ -18,6 +18,7 @@ from modules.upgrader.host.invocation import Invocation
 from modules.upgrader.host.version_probe import version_of
 from modules.upgrader.keadm import dry_run, enabling
 from modules.upgrader.kinds.kubeadm.check import version_problem
+from modules.upgrader.kinds.kubeadm.commands import run
 from modules.upgrader.kinds.kubeadm.etcd import write_snapshot
 from modules.upgrader.targets import Targets, enabled_file, load_enabled
 from tests.support.fakes.peers import alone
@@ -140,6 +141,12 @@ async def test_hook_that_refuses_the_repetition_of_an_interrupted_kubeadm_rolls_
         assert "nothing was changed" not in ended.reason
     finally:
         worker.end()
+
+
+def test_error_that_only_introduces_a_list_is_explained_by_its_first_item():
+    printed = "error: the version argument is invalid due to these errors:\n\n\t- Unable to fetch\n\nCan be bypassed"
+    with pytest.raises(RejectedError, match='"Unable to fetch"'):
+        run(("sh", "-c", 'echo "$1"; exit 1', "kubeadm", printed))
 
 
 def of_kubelet(host):

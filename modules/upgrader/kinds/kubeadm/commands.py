@@ -63,6 +63,8 @@ def _name(argv: Sequence[str | Path]) -> str:
 def _explained(problem: str, output: str) -> ExplainedError:
     lines = [line for line in output.splitlines() if line.strip() and not line.startswith(_NO_CAUSE)]
     causes = [line for line in lines if "[ERROR " in line] or [line for line in lines if line.startswith("error")]
+    if causes and causes[0].endswith("errors:"):
+        causes = [line.removeprefix("\t- ") for line in lines[lines.index(causes[0]) + 1 :]]
     return ExplainedError(with_last_log_line(problem, causes[:1] or lines), lines)
 
 
