@@ -125,6 +125,11 @@ def test_bad_release_is_rolled_back(cluster, host):
 
 
 def test_reboot_lets_the_kubelet_stop_its_pods(cluster, workstation, host):
+    def stops():
+        """The kubelet may not get to write a Pod's last status, but it reports that it stops the container."""
+        return cluster.api.get("events", "--field-selector=reason=Killing,involvedObject.name=workload")["items"]
+
+    assert not stops()
     assert "kubelet" in host.type("systemd-inhibit --list")
     boot = host.type("cat /proc/sys/kernel/random/boot_id")
     workstation.type(f"beehive node reboot --nodes {NAME} --timeout 15m --yes")
@@ -135,7 +140,7 @@ def test_reboot_lets_the_kubelet_stop_its_pods(cluster, workstation, host):
     wait_until(lambda: status().get("phase") in ("Completed", "Failure"), 1200, "the job ends", pause=5)
     assert status()["phase"] == "Completed", status()
     assert host.type("cat /proc/sys/kernel/random/boot_id") != boot
-    assert "imminent node shutdown" in json.dumps(cluster.api.get("pod", "workload")["status"])
+    assert stops()
 
 
 def test_containerd_is_upgraded_while_the_pods_keep_running(cluster, host):
