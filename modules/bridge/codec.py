@@ -18,7 +18,6 @@ from beehive.messages.fleet import (
     NodeMessage,
     NodeOffline,
     NodeOnline,
-    NodesRefused,
     PostResult,
     SendToNode,
     Session,
@@ -28,6 +27,8 @@ from beehive.messages.kubernetes import Conflict, GetSecret, Patched, PatchObjec
 
 LEADER_SUBJECT = "beehive.leader"
 """The subject on which only hubs may publish, and to which only controllers may subscribe."""
+REFUSED_EPOCH = -1
+"""The epoch in the `NodeOffline` of a node that a full hub has refused. No session has it, so 0.3.0 ignores that."""
 INVALID = (msgspec.MsgspecError, ValueError, RecursionError)
 """The errors of decoding."""
 
@@ -99,7 +100,6 @@ FromHub: TypeAlias = (
     NodeMessage
     | NodeOnline
     | NodeOffline
-    | NodesRefused
     | InventoryReported
     | SessionAlive
     | RecordEvent

@@ -142,6 +142,7 @@ class _Term:
         self._directory = Directory(bridge._epochs.__next__, bridge._clock, self._endpoint.publish, self._send)
         self._roster = Roster()
         self._links: dict[str, Link] = {}
+        self._refused: list[str] = []
         self._listing: dict[str, list[Session]] = {}
         """By hub whose list of sessions is incomplete, the part that has arrived."""
         self._leaving: set[str] = set()
@@ -276,10 +277,12 @@ class _Term:
                 now = self._environment.now()
                 directory.online(hub, Session(node, epoch, now, message.legacy, message.features, message.duplicate))
                 self._roster.found(node)
+            case NodeOffline(epoch=codec.REFUSED_EPOCH):
+                if not self._refused:
+                    self._group.create_task(self._announce_refused())
+                self._refused.append(message.node)
             case NodeOffline():
                 directory.offline(hub, message.node, message.epoch)
-            case NodesRefused():
-                self._endpoint.publish(message)
             case InventoryReported():
                 directory.inventory(hub, message)
             case SessionAlive():
@@ -299,6 +302,11 @@ class _Term:
                 self._announce_relist()
                 self._assess()
         return None
+
+    async def _announce_refused(self) -> None:
+        """Publish the refusals of a batch as one event. As a task, this runs once the batch has been handled."""
+        self._endpoint.publish(NodesRefused(nodes=tuple(self._refused)))
+        self._refused.clear()
 
     def _adopt(self, hub: str, others: tuple[str, ...]) -> None:
         """Take over a hub's whole list of sessions. One event for each would overflow the subscribers' inboxes."""

@@ -216,6 +216,8 @@ class _Run:
                 self._is_synced = True
         elif isinstance(body, Lagged | ModuleFailed):
             self._start_link()
+        elif isinstance(body, NodesRefused):
+            self._report_refused(body.nodes)
         elif not isinstance(body, NodeMessage):
             if self._is_synced:
                 link.send(body)
@@ -225,6 +227,11 @@ class _Run:
             self._counters["dropped"] += 1
             if body.ticket:
                 self._tell_hub(PostResult(ticket=body.ticket, outcome="not-yet"))
+
+    def _report_refused(self, nodes: tuple[str, ...]) -> None:
+        for node in nodes:
+            if self._is_synced and self._link.stream.backlog < MAX_BACKLOG:  # Otherwise its next try is reported.
+                self._link.send(NodeOffline(node=node, epoch=codec.REFUSED_EPOCH))
 
     def _call(self, envelope: Envelope) -> None:
         """Forward a request ahead of the queued reports, so that a revocation does not wait behind them."""
