@@ -27,8 +27,8 @@ _REJECTED_FLAG = re.compile(
     r"unknown (?:shorthand )?flag: [^\s\"]+|invalid argument (?:(?!invalid argument ).)* for \S+ flag"
 )
 _REJECTED_SETTING = re.compile(
-    r"(?:failed to (?:set feature gates|validate kubelet|merge global and in-flight)[^:]*+"
-    r'|command failed".*?failed to decode): (.*)'
+    r"(?:failed to (?:set feature gates|validate kubelet|merge global and in-flight)[^:]{0,80}+"
+    r'|command failed".{0,200}?failed to decode): (.*)'
 )
 _END_OF_CAUSE = re.compile(r', path: |\\n|"}?$')
 """The whole configuration follows `path`, and may contain secrets."""
