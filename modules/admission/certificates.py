@@ -14,6 +14,17 @@ from msgspec import Struct
 CA_LIFETIME = 100 * 364 * 86400.0
 _BACKDATE = timedelta(hours=1)
 """Certificates are backdated by an hour to allow for clock skew."""
+_CA_USAGE = x509.KeyUsage(
+    digital_signature=False,
+    content_commitment=False,
+    key_encipherment=False,
+    data_encipherment=False,
+    key_agreement=False,
+    key_cert_sign=True,
+    crl_sign=True,
+    encipher_only=False,
+    decipher_only=False,
+)
 
 
 class Pair(Struct, frozen=True):
@@ -31,6 +42,7 @@ def make_ca(now: float) -> Pair:
         x509.BasicConstraints(ca=True, path_length=0), critical=True
     )
     builder = builder.add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+    builder = builder.add_extension(_CA_USAGE, critical=True)
     return _pair(builder.sign(key, hashes.SHA256()), key)
 
 
@@ -43,6 +55,7 @@ def make_server(ca: Pair, names: Sequence[str], now: float, lifetime: float) -> 
         .add_extension(x509.SubjectAlternativeName([_general(name) for name in names]), critical=False)
         .add_extension(x509.ExtendedKeyUsage([ExtendedKeyUsageOID.SERVER_AUTH]), critical=False)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer_key.public_key()), critical=False)
     )
     return _pair(builder.sign(issuer_key, hashes.SHA256()), key)
 

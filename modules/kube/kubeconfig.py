@@ -63,9 +63,10 @@ def files(explicit: str, environment: Mapping[str, str]) -> list[Path]:
 def _may_exist(path: Path) -> bool:
     """Return False only for a missing file. Reading any other one reports what is wrong with it."""
     try:
-        return path.exists()
-    except OSError:
-        return True
+        path.stat()  # From Python 3.14 on, `exists` also returns False if access is denied.
+    except OSError as error:
+        return not isinstance(error, FileNotFoundError | NotADirectoryError)
+    return True
 
 
 def not_found(environment: Mapping[str, str]) -> ConfigError:

@@ -21,7 +21,8 @@ def fetch(port: int, path: str, host: str = "127.0.0.1") -> tuple[int, str]:
         with urllib.request.urlopen(f"http://{host}:{port}{path}", timeout=10) as response:
             return response.status, response.read().decode()
     except urllib.error.HTTPError as error:
-        return error.code, error.read().decode()
+        with error:
+            return error.code, error.read().decode()
 
 
 @pytest.fixture

@@ -43,6 +43,7 @@ def save_snapshot(layout: Layout, path: Path) -> None:
     try:
         url = urlsplit(_option(layout, "--listen-client-urls").partition(",")[0])
         context = ssl.create_default_context(cafile=authority)
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 sets it, but etcd's own clients do not.
         client = authority.with_name("healthcheck-client.crt")
         context.load_cert_chain(client, client.with_suffix(".key"))
         address = "127.0.0.1" if url.hostname in (None, "0.0.0.0", "::") else str(url.hostname)  # noqa: S104

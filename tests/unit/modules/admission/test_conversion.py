@@ -73,7 +73,7 @@ def test_review_without_objects_is_accepted() -> None:
         (b"7", "an object is expected, not 7"),
         (b"null", "an object is expected, not None"),
         (b'"\xff"', "an object cannot be read"),
-        (b"[" * 5000 + b"]" * 5000, "an object cannot be read"),
+        (b"[" * 500_000 + b"]" * 500_000, "an object cannot be read"),
         (b'{"kind":"Pod","metadata":{"name":"p"}}', "p: only NodeUpgradeJob can be converted, not Pod"),
         (b'{"kind":"Pod","metadata":[]}', "an object without a name: only "),
     ],
