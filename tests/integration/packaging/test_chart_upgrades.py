@@ -14,6 +14,7 @@ from modules.edgehub.join import join
 from shipping.manifests import CHART
 from tests import TOP
 from tests.compat.released import LATER, Released
+from tests.support import versions
 from tests.support.installed_chart import OWN, add_pod, helm, helm_install
 from tests.support.servers.build import HELM, HELM_4
 from tests.support.servers.processes import wait_until
@@ -118,7 +119,8 @@ def test_helm_keeps_what_the_controller_and_the_autoscaler_write(site):
     site.install("webhook.failurePolicy=Fail", "hub.replicas=8", "config.cloudhub.secrets.ca=casecret")
     add_pod(site.server, "stranger", "edge-1", labels={"beehive/role": "leader"})
     cloud = site.start("cloud", COMMAND, "--set", "cloudhub.secrets.ca=casecret")
-    wait_until(lambda: site.leaders() == ["cloud", "stranger"], 60, "another's Pod is no obstacle", pause=0.5)
+    labelled = ["cloud", "stranger"] if versions.HAS_POLICIES else ["cloud"]  # A policy protects the other Pod.
+    wait_until(lambda: site.leaders() == labelled, 60, "another's Pod is no obstacle", pause=0.5)
     wait_until(lambda: "accepting nodes" in cloud.log.read_text(), 60, "the hub has its renamed CA")
     assert "forbidden" not in cloud.log.read_text()
     cloud.end()

@@ -31,6 +31,7 @@ from beehive.messages.kubernetes import (
     Rejected,
     WriteResult,
 )
+from tests.support import versions
 from tests.support.contracts.api_fixture import JOBS, NODES, ApiFixture, Object, fresh
 from tests.support.fakes.peers import Peers, alone
 
@@ -207,7 +208,8 @@ class InformerContract:
             wrong = (op("add", "/status", {"phase": "Init", "total": "many"}),)
             answer = await peers.ask(PatchJobStatus(**guards(job), operations=wrong))
             assert isinstance(answer, Rejected)
-            assert "status.total" in answer.reason
+            is_old = versions.API_SERVER == versions.OLDEST_KUBERNETES  # It names a field from the status downwards.
+            assert ("total in body" if is_old else "status.total") in answer.reason, answer
             broken = (op("add", "status", {}),)
             answer = await peers.ask(PatchJobStatus(**guards(job), operations=broken))
             assert isinstance(answer, Rejected | Conflict), answer
