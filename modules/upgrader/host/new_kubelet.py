@@ -69,7 +69,8 @@ def _check_settings(
     except OSError:  # The unit may write them only when it starts.
         return
     with _copies(main, drop_ins) as (overrides, descriptors):
-        output = sandboxed_output(program, (*flags, *overrides, *_STOP), host.config.version_timeout, descriptors)
+        arguments = ("--version=false", *flags, *overrides, *_STOP)  # An error may quote the first one.
+        output = sandboxed_output(program, arguments, host.config.version_timeout, descriptors)
     if found := _REJECTED_SETTING.search(output):
         cause = _END_OF_CAUSE.split(found[1], maxsplit=1)[0].replace('\\"', '"')
         place = "the ConfigMap kubelet-config" if from_kubeadm else "its configuration"
