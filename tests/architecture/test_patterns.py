@@ -88,6 +88,12 @@ def test_quadratic_pattern_is_found(pattern):
     assert slow_text(re.compile(pattern), "findall")
 
 
+def test_one_measurement_of_zero_does_not_make_a_pattern_slow(monkeypatch):
+    readings = itertools.chain([0], itertools.count(0, 2500))
+    monkeypatch.setattr("time.thread_time_ns", lambda: next(readings))
+    assert grows_linearly(len, "", "a")
+
+
 def test_every_pattern_is_linear():
     files = (path for top in ("beehive", "modules", "cmd") for path in sorted((TOP / top).rglob("*.py")))
     uses = [(f"{path.relative_to(TOP)}:{line}", *use) for path in files for line, *use in patterns_of(path)]

@@ -1,5 +1,6 @@
 """A fixed amount of work, to compare other work with in the same run."""
 
+import statistics
 import time
 
 import msgspec
@@ -16,7 +17,8 @@ def yardstick() -> float:
 def grows_linearly(function, head: str, part: str, tail: str = "") -> bool:
     """Return whether ten times as many repetitions of `part` cost about ten times as much CPU time, and not 100 times.
 
-    A disturbed measurement is repeated, and only the lowest cost at each size counts.
+    A disturbed measurement is repeated, and the lowest cost of the long text counts. For the short text, the median
+    counts, because on a virtual machine a few microseconds are sometimes measured as zero.
     """
 
     def cost(count: int) -> int:
@@ -30,6 +32,6 @@ def grows_linearly(function, head: str, part: str, tail: str = "") -> bool:
     for _ in range(7):
         small.append(cost(count))
         large.append(cost(10 * count))
-        if min(large) < 35 * min(small):
+        if min(large) < 35 * statistics.median_low(small):
             return True
     return False
