@@ -13,7 +13,7 @@ LOCK = $(BIN)/uv pip compile pyproject.toml -q --group build --universal --pytho
 	--no-header --no-emit-index-url --no-emit-find-links $(if $(UPGRADE),--upgrade)
 
 .PHONY: help setup docs site demo check format-check lint imports types complexity unit test test-all coverage durations \
-	bench mutants servers dist image images manifests version screenshot lock clean
+	bench mutants servers dist image images login release manifests version screenshot lock clean
 
 help:
 	@echo 'make demo [ARGS=--json]         upgrade five simulated hosts on this machine (needs Python 3.11 or newer)'
@@ -29,6 +29,8 @@ help:
 	@echo 'make dist [ARCH=amd64]          build the file for edge hosts and the tarball in dist/, for amd64 and arm64'
 	@echo 'make image [IMAGE=name:tag]     build the container image of the cloud side with buildah'
 	@echo 'make images [REGISTRY=host]     build all three images for both architectures, ready to be pushed'
+	@echo 'make release REGISTRY=host      publish a clean commit: images, chart and files; KEY=cosign.key signs them'
+	@echo 'make login REGISTRY=host        log in for make release, with REGISTRY_USER and REGISTRY_PASSWORD'
 	@echo 'make docs                       regenerate the reference pages in docs/'
 	@echo 'make site                       build the manual as a searchable site in site/; a broken link fails it'
 	@echo 'make manifests HELM=helm        regenerate the CRDs, and configs/install.yaml from the Helm chart'
@@ -141,7 +143,8 @@ dist/beehive-edge-$(VERSION)-linux-%: $(SHIPPED) | .venv/.made
 	@$(BUILD) --only edge --arch $*
 
 IMAGE = beehive:$(VERSION)
-BUILDAH = buildah build --format docker --build-arg VERSION=$(VERSION)
+LABELS =
+BUILDAH = buildah build --format docker --build-arg VERSION=$(VERSION) $(LABELS:%=--label %)
 # With --platform, Debian 12's buildah would run the build stages on that platform too.
 PLATFORM = --build-arg TARGETPLATFORM=linux/$(1) --build-arg TARGETARCH=$(1)
 image: dist/beehive-$(VERSION)-linux-$(ARCH).tar.gz
@@ -155,6 +158,16 @@ images: dist
 	@$(call LIST,cloud,$(REGISTRY)/beehive:$(VERSION))
 	@$(call LIST,installation-package,$(REGISTRY)/beehive-installation-package:v$(VERSION))
 	@$(call LIST,agent,$(REGISTRY)/beehive-agent:v$(VERSION))
+
+# buildah, oras and cosign all read Docker's file.
+login:
+	@printenv REGISTRY_PASSWORD | buildah login --authfile ~/.docker/config.json --username "$$REGISTRY_USER" \
+		--password-stdin '$(firstword $(subst /, ,$(REGISTRY)))'
+
+KEY =
+TAG =
+release: .venv/.runtime
+	@$(BIN)/python -m shipping.release --registry '$(REGISTRY)' $(ARCHES:%=--arch %) --key '$(KEY)' --tag '$(TAG)'
 
 HELM = helm
 manifests: .venv/.runtime

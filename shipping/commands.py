@@ -8,10 +8,12 @@ from contextlib import contextmanager
 from pathlib import Path
 
 
-def run(command: Sequence[str | Path], environment: Mapping[str, str] | None = None) -> str:
+def run(
+    command: Sequence[str | Path], environment: Mapping[str, str] | None = None, directory: Path | None = None
+) -> str:
     """Run a command and return its output. Raises SystemExit with the error output if it fails."""
     done = subprocess.run(
-        command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
+        command, env=environment, cwd=directory, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
     )
     if done.returncode:
         sys.exit(f"{' '.join(map(str, command))} failed with code {done.returncode}:\n{done.stderr or done.stdout}")

@@ -41,3 +41,8 @@ def joined(program: bytes, archive: bytes) -> bytes:
             "Exclude what hosts do not need in shipping/contents.py."
         )
     return content
+
+
+def archive_in(content: bytes) -> bytes:
+    """Return the archive in a single file."""
+    return content[-16 - int(content[-16:]) : -16]

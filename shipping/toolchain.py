@@ -27,6 +27,7 @@ RUNTIME = (
 """Every conda-forge package from which files are shipped. The versions are the same for all architectures."""
 BINUTILS = "2.45.1"
 GO = "1.26.3"
+PUBLISHING = ("kubernetes-helm==3.19.0", "oras==1.2.3", "cosign==3.0.4")
 GLIBC = "2.17"
 """The oldest supported C library."""
 RUN_PREFIX = "/etc/beehive"
@@ -102,6 +103,10 @@ class Toolchain:
     def go(self) -> Path:
         """Return the Go command."""
         return self._conda("go", this_machine(), [f"go-nocgo=={GO}"]) / "go" / "bin" / "go"
+
+    def publishing(self) -> Path:
+        """Return a directory with helm, oras and cosign."""
+        return self._conda("publishing", this_machine(), PUBLISHING) / "bin"
 
     def go_cache(self) -> Path:
         """Return the directory in which Go keeps its compiled standard library."""

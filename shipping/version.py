@@ -22,8 +22,9 @@ _PREFIXES = (
     r"^ARG VERSION=",
     r'app\.kubernetes\.io/version: "',
     r"image\.tag=",
+    r"charts/beehive --version ",
     r"--target beehive --version v",
-    r"\b(?:beehive|beehive-edge|beehive-agent|beehive-installation-package)[:-]v?",
+    r"\b(?:beehive|beehive-edge|beehive-agent|beehive-files|beehive-installation-package)[:-]v?",
 )
 """What comes before the current version. Prose such as "release 0.1.0" names a past one, and is left alone."""
 _VERSION = re.compile(rf"({'|'.join(_PREFIXES)})\d+\.\d+\.\d+", re.MULTILINE)

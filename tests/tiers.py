@@ -132,7 +132,7 @@ TIERS = {
         root=True,
     ),
     "cluster": Tier(
-        ("tests/e2e/cluster", "tests/e2e/kubeadm"),
+        ("tests/e2e/cluster", "tests/e2e/kubeadm", "tests/e2e/release"),
         workers=0,
         programs=_HOST_PROGRAMS,
         servers=True,

@@ -43,8 +43,8 @@ class Workstation:
         shutil.copy(cluster.api.kubeconfig, self._home / ".kube/config")
         (self._home / "hosts").write_text(HOSTS_FILE)
         store = self._home / "buildah"
-        self._buildah = Buildah(store)
-        self._buildah("tag", "localhost/base", *BASE_IMAGES)
+        self.buildah = Buildah(store)
+        self.buildah("tag", "localhost/base", *BASE_IMAGES)
         storage = f'[storage]\ndriver = "overlay"\ngraphroot = "{store}/store"\nrunroot = "{store}/run"\n'
         (store / "storage.conf").write_text(storage)
         self._environment = {
@@ -64,5 +64,5 @@ class Workstation:
 
     def close(self) -> None:
         """Delete the clone and the images."""
-        self._buildah.remove()
+        self.buildah.remove()
         shutil.rmtree(self._home)

@@ -112,6 +112,7 @@ HELM = Packaged("helm", "kubernetes-helm", versions.HELM[0])
 HELM_4 = Packaged("helm", "kubernetes-helm", versions.HELM[1])
 """Helm 4 applies on the server, where each field has an owner."""
 COSIGN = Packaged("cosign", "cosign", "3.0.4")
+ACTIONLINT = Packaged("actionlint", "actionlint", "1.7.12")
 COREDNS = Packaged("coredns", "coredns", "1.8.4")
 ETCD = Program("etcd", f"v{versions.ETCD[0]}", "etcd", "go.etcd.io/etcd/server/v3")
 ETCDCTL = Program("etcdctl", f"v{versions.ETCD[0]}", "etcd", "go.etcd.io/etcd/etcdctl/v3")

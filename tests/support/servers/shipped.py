@@ -19,6 +19,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+from shipping.single_file import archive_in
 from shipping.toolchain import this_machine
 from tests import TOP
 from tests.compat.released import FIRST, Release
@@ -87,8 +88,7 @@ def edge_file(arch: str = NATIVE) -> Path:
 
 def package_in(file: Path) -> tarfile.TarFile:
     """Open the archive at the end of a single file."""
-    content = file.read_bytes()
-    return tarfile.open(fileobj=io.BytesIO(content[-16 - int(content[-16:]) : -16]))
+    return tarfile.open(fileobj=io.BytesIO(archive_in(file.read_bytes())))
 
 
 def released_tarball(release: Release = FIRST) -> Path:
