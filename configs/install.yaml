@@ -2,7 +2,7 @@
 #   kubectl get namespace kubeedge || kubectl create namespace kubeedge
 #   kubectl apply --server-side -f configs/install.yaml
 #   kubectl apply --server-side -f configs/policies.yaml  # on Kubernetes 1.30 and later
-# First set your image and the names by which edge hosts reach the hub. The chart offers more options.
+# First set the names by which edge hosts reach the hub, and in a clone your image. The chart offers more options.
 # The namespace is not in this file, so that `kubectl delete -f` does not remove KubeEdge's CloudCore with it.
 ---
 # Source: beehive/crds/configupdatejobs.yaml

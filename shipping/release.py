@@ -30,6 +30,7 @@ class Release:
         self._registry, self._architectures, self._key = registry, sorted(set(architectures)), key
         self._version, self._commit = version.current(), _clean_commit()
         self._tools, self._work = Toolchain(SOURCE / "build").publishing(), SOURCE / "build" / "release"
+        self._configs = self._work / "configs"
         self._chart, self._files = f"{registry}/charts/beehive", f"{registry}/beehive-files:{self._version}"
         self._cloud, self._agent = f"{registry}/beehive:{self._version}", f"{registry}/beehive-agent:v{self._version}"
         self._images = (self._cloud, self._agent, f"{registry}/beehive-installation-package:v{self._version}")
@@ -40,15 +41,18 @@ class Release:
             sys.exit(f"{self._version} is already published in {self._registry}. Raise the version in pyproject.toml.")
         if self._key:  # A wrong password must not be noticed only after the build.
             run([self._tools / "cosign", "public-key", "--key", self._key])
-        parts = (*self._images, self._files)
-        missing = [name for name in parts if not self._is_pushed(name)]
+        missing = [name for name in self._images if not self._is_pushed(name)]
+        has_files = self._is_pushed(self._files)
+        if has_files and missing:
+            sys.exit(f"{self._files} exists, but {missing[0]} has been deleted. Delete the files too.")
+        self._push_images(missing)
+        pinned = {name: self._pinned(name) for name in self._images}
         shutil.rmtree(self._work, ignore_errors=True)
-        self._work.mkdir()
-        self._push_images([name for name in self._images if name in missing])
-        if self._files in missing:
+        release_files.pin_configs(self._configs, self._version, pinned[self._cloud], pinned[self._agent])
+        if not has_files:
             self._push_files()
-        pinned = {name: f"{name}@{self._oras('resolve', name).strip()}" for name in parts}
-        chart = self._push_chart(pinned[self._cloud], pinned[self._agent])
+        pinned[self._files] = self._pinned(self._files)
+        chart = self._push_chart()
         if self._key:
             _say("signing")
             sign = ("sign", "--recursive", "--key", self._key, *_WITHOUT_PUBLIC_LOG)
@@ -83,15 +87,15 @@ class Release:
 
     def _push_files(self) -> None:
         self._make("dist")
-        names = release_files.collect(self._work / "files", self._version, self._architectures)
+        names = release_files.collect(self._work / "files", self._configs, self._version, self._architectures)
         self._require_same_source()
         _say(f"pushing {self._files}")
         options = ("--artifact-type=application/vnd.beehive.files.v1", f"--annotation={_REVISION}={self._commit}")
         self._oras("push", *options, self._files, *names, directory=self._work / "files")
 
-    def _push_chart(self, cloud: str, agent: str) -> str:
+    def _push_chart(self) -> str:
         """Push the chart by digest, so that it can be signed before anyone finds it. Helm itself would tag it."""
-        archive, config = release_files.package_chart(self._work, self._tools / "helm", cloud, agent)
+        archive, config = release_files.package_chart(self._work, self._configs, self._tools / "helm")
         self._require_same_source()
         content = (
             f"--config={config}:application/vnd.cncf.helm.config.v1+json",
@@ -108,6 +112,9 @@ class Release:
     def _require_same_source(self) -> None:
         if _clean_commit() != self._commit:
             sys.exit(f"The source has changed during the build. Check out {self._commit}, and run this again.")
+
+    def _pinned(self, name: str) -> str:
+        return f"{name}@{self._oras('resolve', name).strip()}"
 
     def _digest(self, name: str) -> str:
         """Return the digest of a tag, or an empty string if the registry says that it has no such tag."""

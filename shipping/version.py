@@ -21,7 +21,6 @@ _PREFIXES = (
     r"^(?:version|appVersion): ",
     r"^ARG VERSION=",
     r'app\.kubernetes\.io/version: "',
-    r"image\.tag=",
     r"charts/beehive --version ",
     r"--target beehive --version v",
     r"\b(?:beehive|beehive-edge|beehive-agent|beehive-files|beehive-installation-package)[:-]v?",

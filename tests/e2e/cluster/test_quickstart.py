@@ -95,16 +95,25 @@ def with_settings(edge, upgrader):
     edge.type("systemctl restart beehive-edge")
 
 
+def publish_agent(workstation, version):
+    workstation.type(f"""
+        mkdir -p agent && tar xf dist/beehive-{version}-linux-amd64.tar.gz -C agent --strip-components=1
+        printf 'FROM scratch\\nCOPY beehive /usr/local/lib/beehive/package/beehive\\n' > agent/Dockerfile
+        buildah build --tag {AGENT_IMAGE}:v{version} agent
+        buildah push {AGENT_IMAGE}:v{version}
+    """)
+
+
 def test_next_job_upgrades_the_agent_and_a_bad_release_rolls_back(cluster, workstation, containers, record_property):
     def node():
         return cluster.api.get("node", "edge-7")
 
-    edge, (publish, upgrade) = cluster.nodes["edge-7"], blocks("upgrading-beehive.md", "Edge hosts")
+    edge, (upgrade,) = cluster.nodes["edge-7"], blocks("upgrading-beehive.md", "Edge hosts")
     wait_until(lambda: "beehive/cordon" not in node()["metadata"]["annotations"], 60, "no job holds it", pause=1)
     kubelet = edge.main_pid("kubelet")
     cluster.api.kubectl("label", "node", "edge-7", "node-role.kubernetes.io/edge-")
     relabel(workstation.tarball, "9.0.0")
-    workstation.type(publish.replace(VERSION, "9.0.0"))
+    publish_agent(workstation, "9.0.0")
     create, watch = upgrade.replace(VERSION, "9.0.0").splitlines()
     workstation.type(create)
     wait_until(lambda: "beehive/cordon" in node()["metadata"]["annotations"], 120, "the job holds the node")
@@ -125,7 +134,7 @@ def test_next_job_upgrades_the_agent_and_a_bad_release_rolls_back(cluster, works
     assert versions(cluster)["beehive"] == "v9.0.0", "only a job changes the version of this agent"
 
     relabel(workstation.tarball, "9.1.0", unable_to_connect)
-    workstation.type(publish.replace(VERSION, "9.1.0"))
+    publish_agent(workstation, "9.1.0")
     with with_settings(edge, ["probing: {timeout: 20s}", "targets: {beehive: {soak: 3s}}"]):
         cluster.create_job("bad", target="beehive", version="v9.1.0", image=AGENT_IMAGE, nodeNames=["edge-7"])
         cluster.wait_for_job("bad", "Failure")

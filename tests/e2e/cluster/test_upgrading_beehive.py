@@ -44,6 +44,7 @@ def reported(cluster, workstation, release):
         shutil.copy(released_edge_file(release), clone / "dist")
     (workstation.clone / "release").mkdir()
     shutil.copy(build(kubernetes("kubelet", NEW)), workstation.clone / "release")
+    (workstation.clone / ".git/info/exclude").write_text("/release\n/join.token\n")  # A release needs a clean clone.
 
     def step(heading):
         return blocks(PAGE, heading, clone)
@@ -86,7 +87,7 @@ def wait_for_cloud(cluster, version):
         pods = pods_of(cluster, "cloud")
         leads = any(pod["metadata"]["labels"].get("beehive/role") == "leader" for pod in pods)
         images = [pod["spec"]["containers"][0]["image"].removeprefix("registry.example/") for pod in pods]
-        return leads and images == [f"beehive:{version}"] * 2
+        return leads and [one.partition("@")[0] for one in images] == [f"beehive:{version}"] * 2
 
     wait_until(has_version, 600, f"the cloud runs {version}", pause=1)
     assert cluster.api.kubectl("-n", "kubeedge", "exec", "deploy/beehive", "--", "beehive", "--version").split() == [
@@ -108,7 +109,7 @@ def test_release_is_upgraded_and_rolled_back_during_a_rollout(cluster, workstati
     build_and_publish(workstation)
     if release == BY_HAND:
         export, containerd = blocks("install.md", "Without a registry")[:2]  # as the release's image was loaded
-        workstation.type(export)
+        workstation.type(f"git checkout configs; touch dist/*\n{export}")
         cluster.nodes["cloud-1"].receive(workstation.clone / "beehive.tar")
         cluster.nodes["cloud-1"].type(containerd)
     workstation.type(f"PATH={released_path} {ROLLOUT}")
@@ -122,10 +123,8 @@ def test_release_is_upgraded_and_rolled_back_during_a_rollout(cluster, workstati
     cluster.wait_for_node("edge-7", OLD)
     assert (f"beehive:{VERSION}" in workstation.type(look), agents(cluster)) == (True, [reported] * 2)
 
-    publish, upgrade_agents = blocks(UPGRADING, "Edge hosts")
-    if release == BY_HAND:
-        workstation.type(publish)
-    else:
+    (upgrade_agents,) = blocks(UPGRADING, "Edge hosts")
+    if release != BY_HAND:
         workstation.type("kubectl -n kubeedge rollout status daemonset/beehive-agent --timeout=500s")
     record_property("transcript", workstation.type(upgrade_agents))
     entry = cluster.entries("agents")["edge-7"]

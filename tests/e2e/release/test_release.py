@@ -1,32 +1,30 @@
 """`make release` with a real registry, and docs/releases.md in a cluster. The tests run in this order."""
 
 import json
+import re
 import shutil
-import sys
-from pathlib import Path
 
 import pytest
 
-from shipping.toolchain import ARCHITECTURES, Toolchain
-from tests import TOP, VERSION
+from shipping.toolchain import ARCHITECTURES
+from tests import VERSION
 from tests.e2e.hosts.conftest import forge
 from tests.support.cluster import quickstart
 from tests.support.cluster.cluster import SLEEP
 from tests.support.cluster.fixtures import cluster, workstation
 from tests.support.cluster.quickstart import NEW, OLD
 from tests.support.cluster.registry import PASSWORD, PRIVATE, USER
-from tests.support.cluster.workstation import BASE_IMAGES
+from tests.support.cluster.workstation import BASE_IMAGES, COMMIT
 from tests.support.docs import blocks
 from tests.support.servers.build import build, kubernetes
 from tests.support.servers.old_linux import oldest_root
 from tests.support.servers.processes import wait_until
-from tests.support.servers.shipped import edge_file, tarball, toolchain_directory
+from tests.support.servers.shipped import edge_file, tarball
 
 __all__ = ["cluster", "forge", "workstation"]
 pytestmark = [pytest.mark.exhaustive, pytest.mark.timeout(2400)]
 PAGE = "releases.md"
 RELEASE = "make release REGISTRY=registry.example KEY=$HOME/cosign.key"
-COMMIT = "git -c user.name=test -c user.email=test@example.invalid commit -q --allow-empty -m test"
 IMAGES = (f"beehive:{VERSION}", f"beehive-agent:v{VERSION}", f"beehive-installation-package:v{VERSION}")
 CHART = f"registry.example/charts/beehive:{VERSION}"
 
@@ -34,21 +32,15 @@ CHART = f"registry.example/charts/beehive:{VERSION}"
 @pytest.fixture(scope="module")
 def maintainer(workstation, tmp_path_factory):
     """Return a function that types in a clean clone. What needs the internet has been provided beforehand."""
-    clone, tools = workstation.clone, Toolchain(toolchain_directory()).publishing()
-    shutil.copy(TOP / ".gitignore", clone)
     for artifact in (tarball("arm64"), edge_file("arm64")):
-        shutil.copy(artifact, clone / "dist")
+        shutil.copy(artifact, workstation.clone / "dist")
     workstation.buildah.base(oldest_root("arm64", tmp_path_factory.mktemp("base") / "arm64"), "arm", "arm64")
     workstation.type(f"""
-        mkdir .venv build; touch .venv/.made .venv/.runtime; ln -s {tools.parent} build
-        ln -s {tools}/oras {tools}/cosign ~/bin
         buildah manifest create list containers-storage:localhost/base containers-storage:localhost/arm
         buildah manifest push --all --rm list docker://{BASE_IMAGES[0]}; buildah rmi {BASE_IMAGES[0]}
-        git init -q; git add .; {COMMIT}
         cd; COSIGN_PASSWORD=secret cosign generate-key-pair
     """)
-    variables = f"export COSIGN_PASSWORD=secret MAKEFLAGS=BIN={Path(sys.executable).parent}\n"
-    return lambda script: workstation.type(variables + script)
+    return lambda script: workstation.type(f"export COSIGN_PASSWORD=secret\n{script}")
 
 
 def refusal(maintainer, command):
@@ -102,7 +94,7 @@ def test_images_of_both_architectures_are_signed(maintainer):
     assert "no signatures" in refusal(maintainer, f"{verify} registry.example/library/debian:bookworm-slim")
 
 
-def test_user_without_a_clone_verifies_installs_and_upgrades_a_node(cluster, workstation, maintainer):
+def test_user_without_a_clone_verifies_installs_and_upgrades_a_node(cluster, workstation, maintainer, record_property):
     def user(script):
         return workstation.type(f"cd {home}\n{script}")
 
@@ -111,7 +103,11 @@ def test_user_without_a_clone_verifies_installs_and_upgrades_a_node(cluster, wor
         cluster.add_node(name, version)
         cluster.wait_for_node(name, version)
     user(f"cp ~/cosign.pub .; mkdir release; cp {build(kubernetes('kubelet', NEW))} release")
-    assert user("".join(blocks(PAGE, "Install a release"))).count(": OK") == 9
+    signed = set(re.findall("sha256:[0-9a-f]{64}", user(*blocks(PAGE, "Verify the signatures"))))
+    printed = user("".join((*blocks(quickstart.PAGE, "1. Download a release"), *blocks(quickstart.PAGE, "2. Install"))))
+    record_property("transcript", printed)
+    assert (printed.count(": OK"), set(re.findall("^Digest: (.*)", printed, re.MULTILINE))) == (10, signed)
+    assert f"image: registry.example/{IMAGES[0]}@sha256:" in (home / "configs/install.yaml").read_text()
     assert [json.loads(path.read_text())["bomFormat"] for path in home.glob("*.cdx.json")] == ["CycloneDX"] * 4
     for component, image in zip(("cloud", "agent"), IMAGES, strict=False):
         digest = maintainer(f"oras resolve registry.example/{image}").strip()
@@ -120,3 +116,4 @@ def test_user_without_a_clone_verifies_installs_and_upgrades_a_node(cluster, wor
     wait_until(lambda: quickstart.versions(cluster), 120, "the inventory", pause=1)
     user("".join((*blocks(quickstart.PAGE, "3. Publish a release"), *blocks(quickstart.PAGE, "4. Upgrade"))))
     cluster.wait_for_node("edge-7", NEW)
+    user(*blocks(quickstart.PAGE, "6. Uninstall"))

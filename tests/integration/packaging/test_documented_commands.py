@@ -109,13 +109,16 @@ def test_beehive_upgrades_as_documented(shell: Shell, own_apiserver: ApiServer) 
         blocks("upgrading-beehive.md", "The cloud side"),
         blocks("upgrading-beehive.md", "See what runs where"),
     )
-    assert "has been upgraded" in shell.types(cloud)
+    printed = shell.types(cloud)
+    assert ("has been upgraded" in printed, "Your values set" in printed) == (True, False)
     image = own_apiserver.kubectl("-n", "kubeedge", "get", "deploy", "beehive", "-o", "jsonpath={..image}")
     assert image == f"registry.example/beehive:{VERSION}"
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": "beehive-1", "namespace": "kubeedge"},
            "spec": {"containers": [{"name": "beehive", "image": image}]}}  # fmt: skip
     own_apiserver.apply(pod)
     assert f"beehive-1   {image}" in shell.types(look)
+    shell.types(cloud.replace("-values", "-values --set image.tag=0.3.0"))
+    assert "Your values set image.tag to 0.3.0" in shell.types(cloud)
 
 
 def asked() -> dict[str, str]:

@@ -16,9 +16,9 @@ IMAGE, AGENT_IMAGE = "registry.example/kubelet", "registry.example/beehive-agent
 
 
 def build_and_publish(workstation: Workstation) -> None:
-    """Build the command, and push the images."""
-    (build,) = blocks(PAGE, "1. Build")
-    workstation.type(build)
+    """Publish a release and download it. Its `configs/` replaces that of the clone."""
+    workstation.type("".join((*blocks("releases.md", "Publish a release"), *blocks(PAGE, "1. Download a release"))))
+    workstation.type("touch dist/*")  # Otherwise, make would build them again.
 
 
 def install(workstation: Workstation) -> str:

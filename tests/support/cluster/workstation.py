@@ -4,15 +4,17 @@ import shutil
 import sys
 from pathlib import Path
 
+from shipping.toolchain import Toolchain
 from tests.support.cluster.cluster import Cluster
 from tests.support.cluster.registry import HOSTS_FILE
 from tests.support.hosts.remains import RELEASE_DISKS
 from tests.support.servers.build import HELM, KUBECTL, build
 from tests.support.servers.buildah import Buildah
-from tests.support.servers.shipped import TOP, copy_source, edge_file, tarball
+from tests.support.servers.shipped import TOP, copy_source, edge_file, tarball, toolchain_directory
 
 BASE_IMAGES = ("docker.io/library/debian:bookworm-slim", "docker.io/library/python:3.11-bookworm")
 """What the Dockerfile starts from. A Debian made by debootstrap takes their place, since Docker Hub is out of reach."""
+COMMIT = "git -c user.name=test -c user.email=test@example.invalid commit -q --allow-empty -m test"
 _SESSION = f"""
 {RELEASE_DISKS}
 mount --bind "$HOME/hosts" /etc/hosts
@@ -34,7 +36,7 @@ class Workstation:
         for directory in ("bin", ".kube", "buildah", "clone/dist"):
             (self._home / directory).mkdir(parents=True)
         copy_source(self.clone)
-        for name in ("Makefile", "Dockerfile", ".dockerignore"):
+        for name in ("Makefile", "Dockerfile", ".dockerignore", ".gitignore"):
             shutil.copy(TOP / name, self.clone)
         self.tarball = Path(shutil.copy(tarball(), self.clone / "dist"))  # built once for all tests, from this source
         self.edge_file = Path(shutil.copy(edge_file(), self.clone / "dist"))
@@ -53,7 +55,14 @@ class Workstation:
             "SSL_CERT_FILE": str(cluster.registry.ca_file),
             "CONTAINERS_STORAGE_CONF": str(store / "storage.conf"),
             "BUILDAH_ISOLATION": "chroot",
+            "MAKEFLAGS": f"BIN={Path(sys.executable).parent}",
         }
+        tools = Toolchain(toolchain_directory()).publishing()  # This network reaches no package registry.
+        self.type(f"""
+            mkdir .venv build; touch .venv/.made .venv/.runtime; ln -s {tools.parent} build
+            ln -s {tools}/oras {tools}/cosign ~/bin
+            git init -q; git add .; {COMMIT}
+        """)
 
     def type(self, script: str) -> str:
         """Run commands at the top of the clone, and return all that they printed. Each must succeed."""
