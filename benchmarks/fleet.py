@@ -4,12 +4,13 @@ Everything about a host follows from its name, so all processes agree on it. Of 
 losing its connection and one fails its upgrade. `hosts.py` runs them.
 """
 
-import asyncio
 import hashlib
 import json
 import uuid
 from collections.abc import Container, Sequence
 from typing import Any, NamedTuple
+
+import msgspec
 
 from beehive.api.installation import Installation
 from beehive.api.inventory import AGENT_CONNECTED, AGENT_TARGET, INVENTORY, Inventory, TargetInfo, encoded
@@ -24,7 +25,7 @@ TEMPLATE = {"failureTolerate": "20%", "disruptionBudget": {"maxUnavailable": 25,
 """What a rollout's template needs for this fleet."""
 _FATES = (OFFLINE, OFFLINE, FLAPPING, FAILING, *[HEALTHY] * 96)
 _VERSIONS = (OLD, OLD, "v1.22.1", "v1.21.2")
-_SITE_SIZE, _IMAGES, _CREATED_AT_ONCE = 50, 15, 1000
+_SITE_SIZE, _IMAGES, _CREATED_AT_ONCE = 50, 15, 100
 _LONG_AGO = "2026-01-01T00:00:00Z"
 KUBELET_CONDITIONS = (
     ("MemoryPressure", "False", "KubeletHasSufficientMemory", "kubelet has sufficient memory available"),
@@ -77,12 +78,29 @@ def inventory(one: Host, version: str, installation: Installation | None = None)
 
 
 def create_nodes(field: RolloutEnvironment, names: Sequence[str], upgraded: Container[str] = ()) -> None:
-    """Create the Nodes as they are once their agents have reported. The `upgraded` ones have the new version."""
-    field.nodes = tuple(names)
+    """Create the Nodes as they are once their agents have reported. The `upgraded` ones have the new version.
+
+    They are written to etcd, which is several times faster than creating them. The API server is asked what it would
+    add to one of them, and must then serve that one alike.
+    """
+
+    def node(name: str) -> dict[str, Any]:
+        return _node(one := host(name), NEW if name in upgraded else one.version)
+
+    def stored(name: str) -> bytes:
+        made = node(name)
+        made["metadata"] = sample["metadata"] | made["metadata"] | {"uid": str(uuid.uuid4())}
+        made["spec"] = sample["spec"] | made["spec"]
+        return msgspec.json.encode(made)
+
+    server, field.nodes = field.server, tuple(names)
+    sample = server.request("POST", "/api/v1/nodes?dryRun=All&fieldManager=kubelet", node(names[0])).json()
     for at in range(0, len(names), _CREATED_AT_ONCE):
-        hosts = map(host, names[at : at + _CREATED_AT_ONCE])
-        nodes = (_node(one, NEW if one.name in upgraded else one.version) for one in hosts)
-        asyncio.run(field.each([("POST", "/api/v1/nodes", node) for node in nodes]))
+        server.etcd.put({f"/registry/minions/{name}": stored(name) for name in names[at : at + _CREATED_AT_ONCE]})
+    last = f"/api/v1/nodes/{names[-1]}?resourceVersion=0"
+    field.wait(lambda: server.request("GET", last).status == 200, "the API server has cached every Node", 900)
+    served = server.get(f"/api/v1/nodes/{names[0]}")
+    assert (served["spec"], served["status"]) == (sample["spec"], sample["status"])
 
 
 def _node(one: Host, version: str) -> dict[str, Any]:
@@ -117,7 +135,7 @@ def _node(one: Host, version: str) -> dict[str, Any]:
         "apiVersion": "v1",
         "kind": "Node",
         "metadata": {"name": one.name, "labels": labels, "annotations": annotations},
-        "spec": {"podCIDR": f"{subnet}.0/24"},
+        "spec": {"podCIDR": f"{subnet}.0/24", "podCIDRs": [f"{subnet}.0/24"]},
         "status": {
             "addresses": [{"type": "InternalIP", "address": f"{subnet}.1"}, {"type": "Hostname", "address": one.name}],
             "capacity": resources,

@@ -4,7 +4,10 @@ import shutil
 import ssl
 import subprocess
 import urllib.request
+from collections.abc import Mapping
 from pathlib import Path
+
+import msgspec
 
 from tests.support.servers.build import ETCD, ETCDCTL
 from tests.support.servers.processes import Daemon, with_free_ports
@@ -40,6 +43,7 @@ class Etcd:
             "--name=store",
             f"--data-dir={self.data}",
             "--unsafe-no-fsync",
+            f"--quota-backend-bytes={8 << 30}",  # The largest benchmark needs more than the default.
             "--log-level=warn",
             "--heartbeat-interval=40",
             "--election-timeout=200",  # Even a single member waits for this before it elects itself.
@@ -70,6 +74,11 @@ class Etcd:
     def ctl(self, *arguments: str) -> str:
         """Run etcdctl against this member and return its output."""
         return etcdctl((f"--endpoints={self.url}", *arguments))
+
+    def put(self, values: Mapping[str, bytes]) -> None:
+        """Write at most 128 keys and 1.5 MiB in one transaction."""
+        puts = [{"request_put": {"key": key.encode(), "value": value}} for key, value in values.items()]
+        urllib.request.urlopen(f"{self.url}/v3/kv/txn", msgspec.json.encode({"success": puts}), timeout=60).close()
 
     def remove(self) -> None:
         """Stop the member and delete its data."""
