@@ -94,15 +94,21 @@ def encoded(inventory: Inventory) -> str:
 def inventory_of(node: Node) -> Inventory | None:
     """Return the Node's inventory, or None if it has none or the annotation is damaged."""
     text = (node.metadata.annotations or {}).get(INVENTORY)
-    return _decoded(text) if text else None
+    if not text:
+        return None
+    return _usual(text) if len(text) <= _USUAL_LENGTH else _long(text)
 
 
-@lru_cache(maxsize=64)  # several gates in a row read the same Node
 def _decoded(text: str) -> Inventory | None:
     try:
         return _DECODER.decode(text)
     except (msgspec.MsgspecError, ValueError, RecursionError):
         return None
+
+
+_USUAL_LENGTH = 4096
+_usual = lru_cache(maxsize=4096)(_decoded)  # Every reconcile reads the inventory of each node that is in progress.
+_long = lru_cache(maxsize=64)(_decoded)  # A node can make its own annotation very long.
 
 
 def connection_of(node: Node) -> NodeCondition | None:
