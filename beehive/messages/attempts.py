@@ -22,6 +22,8 @@ class CurrentAttempt(Struct, frozen=True, gc=False, omit_defaults=True):
     """Seconds left for the host administrator to confirm, while the attempt waits for a confirmation."""
     target: str = ""
     """The target that the job names, if any."""
+    work: str = ""
+    """What a task that is not an upgrade does, such as `reboot the host`."""
 
 
 class Attempts(Struct, frozen=True, gc=False, omit_defaults=True):

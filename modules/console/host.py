@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from msgspec import Struct
 
+from beehive.api.nodeupgradejob import UPGRADE
 from beehive.environment import rfc3339
 from beehive.messages.attempts import Attempts, CurrentAttempt
 from beehive.messages.host import HostState, LastAttempt
@@ -100,17 +101,18 @@ def _service(node: HostState) -> str:
 
 def _upgrade(status: HostStatus, now: float) -> Iterator[str]:
     in_hand, waiting = status.attempts and status.attempts.in_hand, status.node and status.node.waiting
+    label = "task" if in_hand and in_hand.work else "upgrade"
     if waiting:
         expires = f", expires in {format_duration(in_hand.owner_left)}" if in_hand and in_hand.owner_left else ""
         asked = f"asked {format_duration(now - waiting.since)} ago{expires}"
         yield _row(
-            "upgrade", f"waiting for you: job {waiting.job} wants {_named(waiting.target)}{waiting.version} ({asked})"
+            label, f"waiting for you: job {waiting.job} wants {_named(waiting.target)}{waiting.version} ({asked})"
         )
         yield _row(
             "", f'beehive edge confirm {waiting.job}      or      beehive edge reject {waiting.job} --reason "…"'
         )
     elif in_hand:
-        yield _row("upgrade", _current_attempt(in_hand))
+        yield _row(label, _current_attempt(in_hand))
     elif status.node and status.node.holder:
         yield _row("upgrade", f"in progress: {status.node.holder}")
     else:
@@ -119,9 +121,11 @@ def _upgrade(status: HostStatus, now: float) -> Iterator[str]:
 
 def _current_attempt(one: CurrentAttempt) -> str:
     step = f"{'in' if one.begun else 'before'} {one.step}"
+    if one.work and one.step == UPGRADE:  # The step that does the work has this name in every kind.
+        step = "in progress" if one.begun else "about to begin"
     before = f"{one.from_version} → " if one.from_version else ""
-    reason = f"; {one.reason}" if one.reason else ""
-    return f"job {one.job}, attempt {one.attempt}: {_named(one.target)}{before}{one.version}, {step}{reason}"
+    what, reason = one.work or f"{before}{one.version}", f"; {one.reason}" if one.reason else ""
+    return f"job {one.job}, attempt {one.attempt}: {_named(one.target)}{what}, {step}{reason}"
 
 
 def _named(target: str) -> str:

@@ -2,6 +2,7 @@
 
 import msgspec
 
+from beehive.api.kinds import kind_of_work
 from beehive.api.nodeupgradejob import WAITING_CONFIRMATION
 from beehive.messages.attempts import Attempts, CurrentAttempt
 from beehive.messages.host import RunStep
@@ -151,6 +152,7 @@ def summarize(record: Record, now: Moment) -> Attempts:
     attempt = record.attempt
     if attempt is None:
         return Attempts(None, unacknowledged, record.fault)
+    work = attempt.spec.work
     current = CurrentAttempt(
         job=attempt.job,
         uid=attempt.uid,
@@ -162,5 +164,6 @@ def summarize(record: Record, now: Moment) -> Attempts:
         reason=_progress(attempt),
         target=attempt.spec.target,
         owner_left=attempt.owner.left(now) if attempt.owner else 0.0,
+        work=f"{kind_of_work(work).verb} {work.summary()}" if work else "",
     )
     return Attempts(current, unacknowledged, record.fault)

@@ -1,11 +1,15 @@
 """The output of `beehive edge status` for a healthy host and for each problem that it can show."""
 
 import msgspec
+import pytest
 
+from beehive.api.work import ConfigUpdate, Pull, Reboot
 from beehive.messages.attempts import Attempts, CurrentAttempt
 from beehive.messages.host import HostState, LastAttempt, Waiting
 from beehive.messages.uplink import Link
 from modules.console.host import HostStatus, lines
+from modules.taskmanager.edge.reports import summarize
+from tests.support.taskmanager import edge_logic as edge
 
 NOW = 1_764_540_000.0
 NODE = HostState(
@@ -85,3 +89,20 @@ def test_problems_are_shown_in_their_rows() -> None:
 def test_first_line_reports_missing_agent() -> None:
     text = shown(agent="", trouble="cannot connect to /x")
     assert text.startswith("agent       not running     cannot connect to /x; showing its records on disk\n")
+
+
+@pytest.mark.parametrize(
+    ("work", "text"),
+    [
+        (Pull(images=("shop:v1",)), "pull shop:v1"),
+        (ConfigUpdate(update_fields={"token": "secret"}), "update token"),
+        (Reboot(), "reboot the host"),
+    ],
+)
+def test_task_of_another_kind_is_not_called_an_upgrade(work, text):
+    record, replace = edge.play(*edge.TO_UPGRADE).record, msgspec.structs.replace
+    attempt = replace(record.attempt, spec=replace(record.attempt.spec, version="", work=work))
+    attempts = summarize(replace(record, attempt=attempt), edge.NOW)
+    assert f"task        job {attempt.job}, attempt 1: {text}, in progress\n" in shown(attempts=attempts)
+    node = replace(NODE, waiting=Waiting(job="north", uid="u", attempt=1, version="", since=NOW))
+    assert "task        waiting for you: job north" in shown(attempts=attempts, node=node)
