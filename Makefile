@@ -166,8 +166,9 @@ login:
 
 KEY =
 TAG =
+# A new __pycache__ would change a directory of SHIPPED, and so cause a new build.
 release: .venv/.runtime
-	@$(BIN)/python -m shipping.release --registry '$(REGISTRY)' $(ARCHES:%=--arch %) --key '$(KEY)' --tag '$(TAG)'
+	@$(BIN)/python -B -m shipping.release --registry '$(REGISTRY)' $(ARCHES:%=--arch %) --key '$(KEY)' --tag '$(TAG)'
 
 HELM = helm
 manifests: .venv/.runtime

@@ -93,7 +93,7 @@ def anchors(text: str) -> set[str]:
 @pytest.mark.parametrize("name", list(TEXTS))
 def test_links_resolve(name: str) -> None:
     path = next(path for path in PAGES if path.name == name)
-    for target in re.findall(r"\]\(([^)]+)\)", TEXTS[name]):
+    for target in re.findall(r"\]\((?!https://)([^)]+)\)", TEXTS[name]):
         file, _, anchor = target.partition("#")
         where = (path.parent / file).resolve() if file else path
         assert where.exists(), target
