@@ -14,6 +14,7 @@ from nats.errors import UnexpectedEOF
 
 from beehive.backoff import doubling
 from modules.bridge.config import Config
+from modules.net import trust
 
 log = logging.getLogger(__name__)
 # asyncio's streams cause this warning whenever a connection ends that was upgraded to TLS, as those to NATS are.
@@ -141,9 +142,8 @@ def _require_payload(client: Client) -> None:
 
 
 def _context(config: Config) -> ssl.SSLContext:
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     try:
-        context.load_verify_locations(config.ca_file)
+        context = trust.client_context([config.ca_file])
     except OSError as error:
         raise OSError(f"bridge.caFile {config.ca_file} cannot be used: {_text(error)}") from None
     try:

@@ -46,7 +46,7 @@ class Listener:
         self._listen()
 
     def open(self, capacity: Capacity, receive: Receive) -> None:
-        """Start passing new connections to `receive`, within the limits of `room`."""
+        """Start passing new connections to `receive`, within the limits of `capacity`."""
         self._end()
         self._queue, self._receive = FairQueue(capacity), receive
         self._listen()

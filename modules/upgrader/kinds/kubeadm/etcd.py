@@ -12,6 +12,7 @@ from typing import IO
 from urllib.parse import urlsplit
 
 from beehive.errors import RejectedError
+from modules.net import trust
 from modules.upgrader.host import kubeadm
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.rancher import flag
@@ -42,17 +43,20 @@ def save_snapshot(layout: Layout, path: Path) -> None:
     authority = layout.below(_option(layout, "--trusted-ca-file"))
     try:
         url = urlsplit(_option(layout, "--listen-client-urls").partition(",")[0])
-        context = ssl.create_default_context(cafile=authority)
-        context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # Python 3.13 sets it, but etcd's own clients do not.
-        client = authority.with_name("healthcheck-client.crt")
-        context.load_cert_chain(client, client.with_suffix(".key"))
         address = "127.0.0.1" if url.hostname in (None, "0.0.0.0", "::") else str(url.hostname)  # noqa: S104
-        connection = http.client.HTTPSConnection(address, url.port, timeout=_TIMEOUT, context=context)
+        connection = http.client.HTTPSConnection(address, url.port, timeout=_TIMEOUT, context=_context(authority))
         with contextlib.closing(connection), path.open("wb") as file:
             connection.request("POST", "/v3/maintenance/snapshot", b"{}")
             write_snapshot(connection.getresponse(), file)
     except (OSError, ValueError, http.client.HTTPException) as error:
         raise RejectedError(f"the snapshot of etcd failed: {error}") from error
+
+
+def _context(authority: Path) -> ssl.SSLContext:
+    context = trust.client_context([authority])
+    client = authority.with_name("healthcheck-client.crt")
+    context.load_cert_chain(client, client.with_suffix(".key"))
+    return context
 
 
 def write_snapshot(lines: Iterable[bytes], file: IO[bytes]) -> None:

@@ -6,7 +6,10 @@ import ssl
 import pytest
 import trustme
 
+from modules.bridge import connection
+from modules.bridge.config import Config
 from modules.net import trust
+from modules.upgrader.kinds.kubeadm import etcd
 
 ROOT = trustme.CA()
 INTERMEDIATE = ROOT.create_child_ca()
@@ -64,3 +67,19 @@ def test_intermediate_is_an_anchor_only_for_its_own_certificates(tmp_path):
     handshake(trust.client_context([tmp_path / "ca.pem"]))
     with pytest.raises(ssl.SSLCertVerificationError):
         handshake(trust.client_context([tmp_path / "ca.pem"]), ROOT)
+
+
+def bridge_context(ca):
+    pair = str(ca.with_name("healthcheck-client.key"))
+    return connection._context(Config(servers=("nats:4222",), ca_file=str(ca), cert_file=pair, key_file=pair))
+
+
+@pytest.mark.parametrize("context", [bridge_context, etcd._context])
+def test_clients_with_certificates_accept_an_intermediate(tmp_path, context):
+    INTERMEDIATE.cert_pem.write_to_path(tmp_path / "ca.crt")
+    pair = INTERMEDIATE.issue_cert("client").private_key_and_cert_chain_pem
+    for suffix in ("crt", "key"):
+        pair.write_to_path(tmp_path / f"healthcheck-client.{suffix}")
+    handshake(context(tmp_path / "ca.crt"))
+    with pytest.raises(ssl.SSLCertVerificationError):
+        handshake(context(tmp_path / "ca.crt"), ROOT)
