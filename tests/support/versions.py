@@ -9,7 +9,7 @@ OLDEST_KUBERNETES = "1.29.4"
 KUBEADM_GUIDE = ("1.33.4", KUBERNETES)
 """The upgrade that docs/kubeadm.md shows."""
 KUBEADM_STEPS = ((KUBERNETES, "1.35.12"), ("1.36.8", "1.37.3"))
-"""The further upgrades that have a test. To try the next Kubernetes, add its step."""
+"""The further upgrades that are run. To try the next Kubernetes, add its step."""
 NEWEST_KUBERNETES = KUBEADM_STEPS[-1][1]
 """`beehive doctor` warns of later versions."""
 ETCD = ("3.6.16", "3.7.5")

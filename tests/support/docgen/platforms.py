@@ -15,8 +15,8 @@ _ROWS = (
     ),
     (
         "kubeadm",
-        [" to ".join(versions.KUBEADM_GUIDE)],
-        "[one rollout](kubeadm.md) over a control plane and a worker; for 1.35 only the checks, and nothing later",
+        [" to ".join(step) for step in (versions.KUBEADM_GUIDE, *versions.KUBEADM_STEPS)],
+        "[one rollout](kubeadm.md) for each step, over a control plane and a worker with cgroup v1",
     ),
     (
         "containerd",
