@@ -26,8 +26,9 @@ class FactIndex:
         self._jobs: dict[str, OwnedJob] = {}
         self._entries: dict[str, dict[str, NodeEntry]] = {}
         """By node and by the name of a job, the node's entry."""
-        self._expiring: set[str] = set()
-        """The nodes whose facts can change through time alone."""
+        self._expiring: dict[float, set[str]] = {}
+        """The nodes whose facts can change through time alone, by the second from which they can."""
+        self._recheck_at: dict[str, float] = {}
         self._deleted: set[str] = set()
         """The nodes that have an entry but no Node."""
 
@@ -43,7 +44,7 @@ class FactIndex:
             self._claim, self._unrecorded = claim, unrecorded
             self._stale.update(observed.nodes)
         self._update_jobs(owned)
-        self._stale.update(name for name in self._expiring if self.nodes[name].valid_until <= observed.now)
+        self._stale.update(*(names for at, names in self._expiring.items() if at <= observed.now))
         changed, self._stale = self._stale, set()
         for name in changed:
             self._observe(name, rollout, observed, is_selected=name in claim.nodes)
@@ -51,7 +52,7 @@ class FactIndex:
 
     def recheck_at(self) -> float | None:
         """Return when the facts of a node are next expected to change through time alone."""
-        return min(filter(None, (self.nodes[name].recheck_at for name in self._expiring)), default=None)
+        return min(self._recheck_at.values(), default=None)
 
     def entries_of_deleted(self) -> Iterator[JobEntry]:
         """Yield the entries whose Nodes no longer exist."""
@@ -62,17 +63,30 @@ class FactIndex:
         return [JobEntry(self._jobs[job], entry) for job, entry in self._entries.get(name, {}).items()]
 
     def _observe(self, name: str, rollout: NodeRollout, observed: Observed, *, is_selected: bool) -> None:
-        self.nodes.pop(name, None)
-        self._expiring.discard(name)
-        self._deleted.discard(name)
+        self._forget(name)
         node, entries = observed.nodes.get(name), self._entries_of(name)
         if node is None:
             if entries:
                 self._deleted.add(name)
         elif is_selected or entries or _mentions(node, rollout):
-            self.nodes[name] = observe_node(rollout, node, entries, observed, self._unrecorded if is_selected else "")
-            if self.nodes[name].valid_until < math.inf:
-                self._expiring.add(name)
+            self._remember(
+                name, observe_node(rollout, node, entries, observed, self._unrecorded if is_selected else "")
+            )
+
+    def _remember(self, name: str, facts: ObservedNode) -> None:
+        self.nodes[name] = facts
+        if facts.valid_until < math.inf:
+            self._expiring.setdefault(facts.valid_until, set()).add(name)
+        if facts.recheck_at:
+            self._recheck_at[name] = facts.recheck_at
+
+    def _forget(self, name: str) -> None:
+        self._deleted.discard(name)
+        self._recheck_at.pop(name, None)
+        if (facts := self.nodes.pop(name, None)) and (names := self._expiring.get(facts.valid_until)):
+            names.remove(name)
+            if not names:
+                del self._expiring[facts.valid_until]
 
     def _update_jobs(self, owned: Sequence[OwnedJob]) -> None:
         former, self._jobs = self._jobs, {one.name: one for one in owned}
