@@ -7,13 +7,14 @@ API server.
 from collections.abc import Container, Iterable, Iterator, Mapping
 
 from beehive.api.node import Node
-from beehive.api.nodeupgradejob import KIND, NodeEntry, NodeUpgradeJob
+from beehive.api.nodeupgradejob import IN_PROGRESS, KIND, PENDING, NodeEntry, NodeUpgradeJob
 from beehive.messages.fleet import NodeOffline, NodeOnline, Online, Session
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager.cloud.job_state import JobState, is_older
 from modules.taskmanager.cloud.plan import Fleet
 from modules.taskmanager.cloud.plan.cordon import has_cordon
 from modules.taskmanager.cloud.plan.node_index import NodeIndex
+from modules.taskmanager.codes import AFTER_SUCCESS
 from modules.taskmanager.config import CloudConfig
 
 
@@ -59,6 +60,11 @@ class ClusterCache:
     def is_in_unsettled_job(self, node: str) -> bool:
         """Return whether a job with work left has the node, or has yet to select its nodes."""
         return any(not state.job.status.node_status or state.entry(node) for state in self.unsettled.values())
+
+    def is_unfinished(self, node: str) -> bool:
+        """Return whether a job has yet to start or to finish the node."""
+        entries = filter(None, (state.entry(node) for state in self.unsettled.values()))
+        return any(one.phase in (PENDING, IN_PROGRESS) or one.reason_code in AFTER_SUCCESS for one in entries)
 
     def named(self, name: str) -> JobState | None:
         """Return the most recently created NodeUpgradeJob with this name."""

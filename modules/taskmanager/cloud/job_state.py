@@ -81,6 +81,7 @@ class JobState:
         self._delays = doubling(config.initial_backoff, config.max_backoff)
         self._rejection = ""
         self._indexes: dict[str, int] | None = None
+        self._in_flight: list[NodeEntry] | None = None
         self._after_success: list[NodeEntry] | None = None
 
     @property
@@ -148,8 +149,9 @@ class JobState:
 
     def in_flight(self) -> list[NodeEntry]:
         """Return the stored InProgress entries, or none if the job has ended."""
-        entries = self.job.status.node_status or () if self.open else ()
-        return [entry for entry in entries if entry.phase == IN_PROGRESS]
+        if self._in_flight is None:
+            self._in_flight = [entry for entry in self.job.status.node_status or () if entry.phase == IN_PROGRESS]
+        return self._in_flight if self.open else []
 
     def after_success(self) -> list[NodeEntry]:
         """Return the stored entries that are being verified or rolled back. An ended job can have some too."""
@@ -163,7 +165,7 @@ class JobState:
         if is_older(job, self.job):
             return False
         if job.status.node_status is not self.job.status.node_status:
-            self._indexes = self._after_success = None
+            self._indexes = self._in_flight = self._after_success = None
         self.job = job
         return True
 

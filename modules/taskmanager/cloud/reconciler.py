@@ -78,7 +78,7 @@ class Reconciler:
         metrics: ModuleMetrics,
         leads: Callable[[], bool],
     ) -> None:
-        self._environment = environment
+        self._environment, self._flush = environment, config.flush
         self.timer = RequeueTimer(environment.now)
         self._boundary = JobErrorBoundary(self.timer, environment, metrics)
         self.requests = AsyncRequests(number, endpoint, group, config.request_timeout)
@@ -222,8 +222,11 @@ class Reconciler:
         elif owner and owner.uid in self.cache.states and only_version_changed(before, now):
             self._reconcile_when_writable(self.cache.states[owner.uid])  # Every upgrade causes this change.
             self._cordons.touch(name)
-        else:
+        elif self.cache.is_unfinished(name):
             self.timer.soon()
+        else:  # It can only affect other nodes, such as through their budget. In a large fleet, this never stops.
+            self.timer.soon(self.timer.now + self._flush)
+            self._cordons.touch(name)
 
     def session_changed(self, node: str) -> None:
         """Schedule a reconcile if a job has the node. In a large fleet, some other node always comes or goes."""

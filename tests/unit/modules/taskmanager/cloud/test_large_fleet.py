@@ -257,3 +257,19 @@ async def test_sessions_of_nodes_outside_the_open_jobs_cause_no_reconcile(enviro
             cluster.connect(node)
             await cluster.rest(1)
             assert bool(planned) == expected
+
+
+@pytest.mark.parametrize(("node", "fewest", "most"), [("done", 4, 6), ("outside", 4, 6), ("pending", 50, 60)])
+async def test_changes_of_nodes_that_no_job_waits_for_share_their_reconciles(environment, looks, node, fewest, most):
+    cluster = Cluster(environment, "done", "next", "pending", "outside")
+    cluster.connect("done", "next", "pending")
+    async with cluster.planner():
+        cluster.apply("done", "next", "pending", concurrency=1)
+        await cluster.until(cluster.started, "the first node starts")
+        await cluster.say("done", success(uid="uid-of-north"))
+        await cluster.rest(30)
+        looks.clear()
+        for patch in range(50):
+            cluster.report_node(node, f"v1.22.{patch}")
+            await cluster.rest(0.1)
+        assert fewest <= len(looks) <= most
