@@ -13,6 +13,7 @@ import msgspec
 from beehive.environment import rfc3339
 
 _STANDARD = frozenset(vars(logging.makeLogRecord({}))) | {"message", "asctime", "taskName", "color_message"}
+_CHATTY_LIBRARIES = ("websockets", "uvicorn", "httpx", "httpcore", "kubernetes_asyncio", "asyncio", "picows")
 
 
 def set_up(style: str, level: str) -> None:
@@ -23,7 +24,7 @@ def set_up(style: str, level: str) -> None:
     root = logging.getLogger()
     root.handlers[:] = [handler]
     root.setLevel(level.upper())
-    for chatty in ("websockets", "uvicorn", "httpx", "httpcore", "kubernetes_asyncio", "asyncio", "picows"):
+    for chatty in _CHATTY_LIBRARIES:
         logging.getLogger(chatty).setLevel(logging.WARNING)
 
 

@@ -9,6 +9,7 @@ import pytest
 from hypothesis import HealthCheck, settings
 
 from beehive.environment import Environment
+from beehive.log import _CHATTY_LIBRARIES
 from tests.support.fakes.virtual_time import VirtualLoop, virtual_environment
 from tests.support.servers.secret_leaks import leaked_secrets
 
@@ -50,11 +51,18 @@ def _no_leaked_secrets(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Non
 
 
 @pytest.fixture(autouse=True)
-def _no_stale_log_handlers() -> Iterator[None]:
-    """Remove the handler of a command that ran in this process, whose captured stream closes with the test."""
+def _restored_logging() -> Iterator[None]:
+    """Undo the log set-up of a command that ran in this process.
+
+    Its handler's stream closes with the test, and its levels would change what later tests capture.
+    """
     root = logging.getLogger()
     before = set(root.handlers)
+    levels = {logger: logger.level for logger in (root, *map(logging.getLogger, _CHATTY_LIBRARIES))}
     yield
+    for logger, level in levels.items():
+        if logger.level != level:
+            logger.setLevel(level)
     for handler in set(root.handlers) - before:
         if type(handler) is logging.StreamHandler:
             root.removeHandler(handler)
