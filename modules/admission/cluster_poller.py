@@ -3,6 +3,7 @@
 Warnings are optional. If the informer does not respond quickly, the review proceeds without them.
 """
 
+import asyncio
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -26,16 +27,20 @@ class ClusterPoller:
 
     def __init__(self, ask: Ask) -> None:
         self._ask = ask
-        self._last, self._until = EMPTY_VIEW, 0.0
+        self._last: ClusterView | None = None
         self._refreshing = anyio.Lock(fast_acquire=True)
 
     async def view(self) -> ClusterView:
         """Return a view that is at most a few seconds old, or an empty one if the informer did not respond."""
         async with self._refreshing:
-            if anyio.current_time() >= self._until:
+            if self._last is None:
                 self._last = await self._fetch()
-                self._until = anyio.current_time() + _CACHE_TTL
+                asyncio.get_running_loop().call_later(_CACHE_TTL, self._expire)
             return self._last
+
+    def _expire(self) -> None:
+        """Drop the view, which would otherwise keep an old copy of every Node that changes until the next review."""
+        self._last = None
 
     async def access_error(self, permission: Permission) -> str:
         """Return why Beehive lacks the permission. If that is not known in time, the controller checks it again."""
