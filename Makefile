@@ -18,7 +18,7 @@ LOCK = $(BIN)/uv pip compile pyproject.toml -q --group build --universal --pytho
 help:
 	@echo 'make demo [ARGS=--json]         upgrade five simulated hosts on this machine (needs Python 3.11 or newer)'
 	@echo 'make test [TIERS=...] [K=...]   install what is missing and run the tests (needs root; docs/contributing.md)'
-	@echo 'make test-all [SHARD=2/9]       the same, including the exhaustive tests; it continues where it stopped'
+	@echo 'make test-all [SHARD=2/13]      the same, including the exhaustive tests; it continues where it stopped'
 	@echo 'make check                      check format, lint, types, imports and complexity, and run the quick unit tests'
 	@echo 'make coverage [TIERS=...]       report the branch coverage of the unit and integration tiers'
 	@echo 'make durations                  store the times of the last test runs, which choose quick tests and shards'

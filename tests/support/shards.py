@@ -25,9 +25,12 @@ LIMIT = 40 * 60
 """The seconds that a shard should take at most."""
 _UNMEASURED = {
     "tests/e2e/kubeadm/test_three": 1050,
+    "tests/e2e/kubeadm/test_current": 410,
     "tests/e2e/kubeadm/": 240,
     "tests/e2e/platforms/test_kubernetes": 1100,
     "tests/e2e/platforms/": 300,
+    "tests/e2e/release/": 90,
+    "tests/e2e/vm/": 300,
     "tests/e2e/": 150,
     "tests/integration/": 20,
     "": 5,

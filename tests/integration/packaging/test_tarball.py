@@ -20,7 +20,7 @@ from shipping.packing import TOOL
 from tests.support.servers.shipped import TOP, Root, bare_root, copy_source, edge_file, tarball, toolchain_directory
 
 SIZE_LIMIT = 45e6
-"""It has about 43 MB. The limit catches a dependency that is added by accident; the file for hosts has its own."""
+"""It has about 45 MB. The limit catches a dependency that is added by accident; the file for hosts has its own."""
 ONLY_FOR_UNUSED = {"annotated-doc", "annotated-types", "pycparser", "shellingham", "typing-inspection"}
 """Locked packages that only excluded ones import."""
 pytestmark = pytest.mark.timeout(600)  # the first test after a source change builds the tarball
