@@ -60,7 +60,7 @@ def containers(cluster, workstation):
 
     (workstation.clone / "release").mkdir()
     shutil.copy(build(kubernetes("kubelet", NEW)), workstation.clone / "release")
-    workstation.type(*blocks(PAGE, "3. Publish a release"))
+    workstation.type(*blocks(PAGE, "3. Publish the new kubelet"))
     cluster.registry.push(f"kubelet:{FAULTY}", [{"/usr/local/bin/kubelet": idle_kubelet(FAULTY)}], SLEEP)
     workstation.type("kubectl -n kubeedge rollout status daemonset/beehive-agent --timeout=300s")
     for name in EDGES:

@@ -114,6 +114,6 @@ def test_user_without_a_clone_verifies_installs_and_upgrades_a_node(cluster, wor
         running = {pod["spec"]["containers"][0]["image"] for pod in quickstart.pods_of(cluster, component)}
         assert running == {f"registry.example/{image}@{digest}"}
     wait_until(lambda: quickstart.versions(cluster), 120, "the inventory", pause=1)
-    user("".join((*blocks(quickstart.PAGE, "3. Publish a release"), *blocks(quickstart.PAGE, "4. Upgrade"))))
+    user("".join((*blocks(quickstart.PAGE, "3. Publish the new kubelet"), *blocks(quickstart.PAGE, "4. Upgrade"))))
     cluster.wait_for_node("edge-7", NEW)
     user(*blocks(quickstart.PAGE, "6. Uninstall"))
