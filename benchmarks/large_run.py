@@ -137,9 +137,12 @@ def _items(server: ApiServer, path: str, **query: object) -> Iterator[Any]:
 
 
 def warned_nodes(server: ApiServer) -> set[str]:
-    """Return the Nodes that have an Event for a failed upgrade. The API server keeps an Event for an hour."""
-    events = _items(server, "/api/v1/namespaces/default/events", limit=500, fieldSelector="reason=UpgradeFailed")
-    return {json.loads(bytes(one))["involvedObject"]["name"] for one in events}
+    """Return the Nodes that have an Event for a failed upgrade. The API server keeps an Event for an hour.
+
+    With a field selector, one request would scan all Events, and a busy server ends a request after a minute.
+    """
+    events = (json.loads(bytes(one)) for one in _items(server, "/api/v1/namespaces/default/events", limit=2000))
+    return {one["involvedObject"]["name"] for one in events if one["reason"] == "UpgradeFailed"}
 
 
 def count_mistakes(server: ApiServer, offline: Container[str], warned: set[str]) -> dict[str, float]:
