@@ -17,6 +17,9 @@ from modules.taskmanager.cloud.plan.node_index import NodeIndex
 from modules.taskmanager.codes import AFTER_SUCCESS
 from modules.taskmanager.config import CloudConfig
 
+_MANY_REFUSED = 100
+"""A hub learns a node's name only from its handshake. With more refused nodes, others may be queueing for theirs."""
+
 
 class ClusterCache:
     """An in-memory view of the jobs, nodes and sessions, rebuilt at the start of each leader term."""
@@ -40,6 +43,9 @@ class ClusterCache:
         self._watching_since = 0.0
         self._lost: dict[str, float] = {}
         self._refused: dict[str, float] = {}
+        self._without_room: set[str] = set()
+        """The refused nodes that have not connected since."""
+        self._congested_at = 0.0
         self._config = config
 
     # ---- jobs --------------------------------------------------------------------------------------------------
@@ -94,6 +100,7 @@ class ClusterCache:
         if known is not None and uid in ("", known.metadata.uid):
             del self.nodes[name]
             self._refused.pop(name, None)
+            self._without_room.discard(name)
             self.index.remove(name)
             self.cordoned.pop(name, None)
 
@@ -114,6 +121,9 @@ class ClusterCache:
             self.sessions[event.node] = Session(event.node, event.epoch, now, event.legacy, event.features)
             self._online[event.node], self._features[event.node] = event.legacy, event.features
         self._lost.pop(event.node, None)
+        if event.node in self._without_room:
+            self._without_room.remove(event.node)
+            self._note_congestion(now)
         if event.duplicate != (event.node in self._duplicates):
             self._duplicates ^= {event.node}
 
@@ -126,7 +136,15 @@ class ClusterCache:
 
     def were_refused(self, nodes: Iterable[str], now: float) -> None:
         """Record that a full hub has refused these nodes."""
-        self._refused.update((node, now) for node in nodes if node in self.nodes and node not in self.sessions)
+        for node in nodes:
+            if node in self.nodes and node not in self.sessions:
+                self._refused[node] = now
+                self._without_room.add(node)
+                self._note_congestion(now)
+
+    def _note_congestion(self, now: float) -> None:
+        if len(self._without_room) > _MANY_REFUSED:
+            self._congested_at = now
 
     def replace_sessions(self, online: Online, now: float) -> None:
         """Replace all sessions with a full list, at startup or after missed events. Missing nodes count as lost now."""
@@ -135,6 +153,7 @@ class ClusterCache:
             if node not in found:
                 self._lost[node] = now
         self.sessions = found
+        self._without_room = {node for node in self._without_room if node not in found}
         self._duplicates = frozenset(one.node for one in online.sessions if one.duplicate)
         self._online = {one.node: one.legacy for one in online.sessions}
         self._features = {one.node: one.features for one in online.sessions}
@@ -158,6 +177,7 @@ class ClusterCache:
             self._features,
             self.sessions,
             self._refused,
+            self._congested_at,
         )
 
     def in_flight(self) -> Iterator[tuple[JobState, NodeEntry]]:

@@ -34,10 +34,14 @@ class Fleet(Struct, frozen=True):
     sessions: Mapping[str, Session] = {}
     refused: Mapping[str, float] = {}
     """By node, when a hub last refused it for lack of room, in seconds since the epoch."""
+    congested_at: float = 0.0
+    """When so many refused nodes were last trying to connect that others may not have reached a hub at all."""
 
     def excused_until(self, node: str) -> float:
         """Return until when the cloud side may be the reason that nothing has been heard from the node."""
-        return max(self.open_since, self.refused.get(node, 0.0)) + self.offline_after
+        session = self.sessions.get(node)
+        congested_at = min(self.congested_at, session.since) if session else self.congested_at
+        return max(self.open_since, self.refused.get(node, 0.0), congested_at) + self.offline_after
 
     def cannot_roll_back(self, node: str) -> bool:
         """Return whether the node is connected with an agent that is too old to roll back on request."""

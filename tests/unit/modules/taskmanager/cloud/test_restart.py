@@ -416,6 +416,40 @@ async def test_nodes_that_a_full_hub_refuses_are_neither_skipped_nor_failed(envi
         assert set(phases(cluster.status()).values()) == {"Skipped/NotConnected"}, "they have stopped trying"
 
 
+async def test_nodes_that_queue_behind_many_refused_ones_are_neither_skipped_nor_failed(environment) -> None:
+    """Each refusal takes a handshake, so most nodes of a lost hub go unnamed for longer than `offlineAfter`."""
+    others = [f"other-{number}" for number in range(400)]
+    cluster = Cluster(environment, "a", "b", "silent", "away", *others)
+    cluster.open_since = environment.now()
+    cluster.connect("a", "silent")
+    waiting = {"a": "InProgress", "b": "Pending", "silent": "Unknown/TimedOut", "away": "Pending"}
+    async with cluster.planner():
+        cluster.peers.publish(NodesRefused(nodes=tuple(others[:200])))
+        cluster.apply(*waiting, timeout_seconds=60, concurrency=4, failure_tolerate="1")
+        await cluster.rest(1)
+        cluster.disconnect("a")
+        for node in others[200:]:
+            cluster.peers.publish(NodesRefused(nodes=(node,)))
+            await cluster.rest(1)
+        assert phases(cluster.status()) == waiting
+        assert "the hub is full" in cluster.status().waiting
+
+        for node in others[:200]:
+            cluster.connect(node)
+            await cluster.rest(1)
+        assert phases(cluster.status()) == waiting, "they are still moving to a hub that has room"
+
+        cluster.connect("a", "b", *others[200:])
+        await cluster.rest(1)
+        await cluster.say("a", success(**MINE))
+        cluster.disconnect(others[0])
+        for _ in range(20):
+            cluster.peers.publish(NodesRefused(nodes=(others[0],)))
+            await cluster.rest(1)
+        assert cluster.entry("a").reason_code != "TimedOut"
+        assert (cluster.entry("b").phase, cluster.entry("away").reason_code) == ("InProgress", "NotConnected")
+
+
 async def test_new_leader_repeats_the_recent_warnings_under_their_ids(environment: Environment) -> None:
     """The former leader may have died between the status write and the Events."""
     cluster = Cluster(environment, "a")
