@@ -151,7 +151,7 @@ def _roll_out(
     progress.wait_for(0.5)
     nats.members[busiest_member(nats)].kill()
     progress.wait_for(0.7)
-    killed = field.hubs[0]
+    killed, with_all_hubs = field.hubs[0], spent + cpu_of(second) - cpu
     on_killed = metric(killed, "beehive_connected_nodes")
     killed.process.kill()
     progress.wait_for(1.0)
@@ -159,6 +159,8 @@ def _roll_out(
     large_run.until_quiet(server)
     found = {
         large_run.CPU: 1000 * (spent + cpu_of(second) - cpu) / count,
+        "the same until the leader is killed, ms": 1000 * spent / (0.3 * count),
+        "the same until the hub is killed, ms": 1000 * with_all_hubs / (0.7 * count),
         large_run.RSS: max(peak, peak_of(second)) / 1e6,
         "largest hub RSS, MB": max(map(peak_of, field.hubs[1:])) / 1e6,
         "time until all have ended, s": seconds,
