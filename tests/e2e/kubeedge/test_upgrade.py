@@ -8,6 +8,7 @@ from contextlib import closing
 
 import pytest
 
+from beehive.api.node import OFFLINE_LABEL
 from tests.support.cluster import kubeedge
 from tests.support.cluster.cluster import SLEEP
 from tests.support.cluster.kubeedge import NEW, OLD, CloudCore
@@ -128,6 +129,27 @@ def test_settings_reach_a_host_through_edgecore(cluster, workstation, installed)
     said = "is not a duration"
     wait_until(lambda: said in json.dumps(pods_of(cluster, "agent")), 300, "the Pod's status says why", pause=1)
     set_values(workstation, "agent.config.upgrader.soak=30s")
+    assert edge.containers() == containers
+
+
+def test_offline_host_is_not_waited_for_and_gets_the_settings_when_it_returns(cluster, workstation, installed):
+    def is_labelled():
+        return OFFLINE_LABEL in cluster.api.get("node", "edge-7")["metadata"]["labels"]
+
+    _, edge, containers = installed
+    no_network = "OUTPUT ! -o lo -j REJECT"  # The installer's Pod starts a stopped agent again.
+    edge.type(f"systemctl stop edgecore beehive-edge; iptables -I {no_network}")
+    wait_until(is_labelled, 400, "the Node is labelled as offline", pause=2)
+    allowed = "docker.io/kubeedge/installation-package,later.example/edgecore"
+    set_values(workstation, f"agent.config.upgrader.images.allow={{{allowed}}}")
+    assert "later.example" not in edge.type("beehive keadm targets")
+
+    edge.type(f"iptables -D {no_network}; systemctl start edgecore beehive-edge")
+    wait_until(lambda: not is_labelled(), 120, "the label is removed", pause=1)
+    wait_until(lambda: "later.example" in edge.type("beehive keadm targets"), 400, "the host has the value", pause=3)
+    workstation.type("kubectl -n kubeedge rollout status daemonset/beehive-agent --timeout=300s")
+    installers = 'labels."io.kubernetes.pod.name"~="beehive-agent"'
+    wait_until(lambda: len(edge.containers(installers)) == 2, 400, "only the new Pod runs there", pause=3)
     assert edge.containers() == containers
 
 
