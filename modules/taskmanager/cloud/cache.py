@@ -4,6 +4,7 @@ The cache needs no persistence. Its content was read from the API server and Clo
 API server.
 """
 
+from collections import OrderedDict
 from collections.abc import Container, Iterable, Iterator, Mapping
 
 from beehive.api.node import Node
@@ -19,6 +20,8 @@ from modules.taskmanager.config import CloudConfig
 
 _MANY_REFUSED = 100
 """A hub learns a node's name only from its handshake. With more refused nodes, others may be queueing for theirs."""
+_LONGEST_QUEUE = 900.0
+"""A node that has neither connected nor been refused again after this many seconds has stopped trying."""
 
 
 class ClusterCache:
@@ -43,8 +46,8 @@ class ClusterCache:
         self._watching_since = 0.0
         self._lost: dict[str, float] = {}
         self._refused: dict[str, float] = {}
-        self._without_room: set[str] = set()
-        """The refused nodes that have not connected since."""
+        self._without_room: OrderedDict[str, float] = OrderedDict()
+        """The refused nodes that have not connected since, with their last refusal, oldest first."""
         self._congested_at = 0.0
         self._config = config
 
@@ -100,7 +103,7 @@ class ClusterCache:
         if known is not None and uid in ("", known.metadata.uid):
             del self.nodes[name]
             self._refused.pop(name, None)
-            self._without_room.discard(name)
+            self._without_room.pop(name, None)
             self.index.remove(name)
             self.cordoned.pop(name, None)
 
@@ -121,8 +124,7 @@ class ClusterCache:
             self.sessions[event.node] = Session(event.node, event.epoch, now, event.legacy, event.features)
             self._online[event.node], self._features[event.node] = event.legacy, event.features
         self._lost.pop(event.node, None)
-        if event.node in self._without_room:
-            self._without_room.remove(event.node)
+        if self._without_room.pop(event.node, None) is not None:
             self._note_congestion(now)
         if event.duplicate != (event.node in self._duplicates):
             self._duplicates ^= {event.node}
@@ -138,11 +140,13 @@ class ClusterCache:
         """Record that a full hub has refused these nodes."""
         for node in nodes:
             if node in self.nodes and node not in self.sessions:
-                self._refused[node] = now
-                self._without_room.add(node)
+                self._refused[node] = self._without_room[node] = now
+                self._without_room.move_to_end(node)
                 self._note_congestion(now)
 
     def _note_congestion(self, now: float) -> None:
+        while next(iter(self._without_room.values()), now) < now - _LONGEST_QUEUE:
+            self._without_room.popitem(last=False)
         if len(self._without_room) > _MANY_REFUSED:
             self._congested_at = now
 
@@ -153,7 +157,7 @@ class ClusterCache:
             if node not in found:
                 self._lost[node] = now
         self.sessions = found
-        self._without_room = {node for node in self._without_room if node not in found}
+        self._without_room = OrderedDict((node, at) for node, at in self._without_room.items() if node not in found)
         self._duplicates = frozenset(one.node for one in online.sessions if one.duplicate)
         self._online = {one.node: one.legacy for one in online.sessions}
         self._features = {one.node: one.features for one in online.sessions}

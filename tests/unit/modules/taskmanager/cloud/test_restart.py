@@ -450,6 +450,19 @@ async def test_nodes_that_queue_behind_many_refused_ones_are_neither_skipped_nor
         assert (cluster.entry("b").phase, cluster.entry("away").reason_code) == ("InProgress", "NotConnected")
 
 
+async def test_refused_nodes_that_stopped_trying_do_not_keep_an_offline_node_waiting(environment) -> None:
+    others = [f"other-{number}" for number in range(200)]
+    cluster = Cluster(environment, "away", "refused", *others)
+    cluster.open_since = environment.now()
+    async with cluster.planner():
+        cluster.peers.publish(NodesRefused(nodes=("refused", *others)))
+        cluster.apply("away", "refused", concurrency=2, failure_tolerate="1")
+        for _ in range(1000):
+            cluster.peers.publish(NodesRefused(nodes=("refused",)))
+            await cluster.rest(1)
+        assert (cluster.entry("refused").phase, cluster.entry("away").reason_code) == ("Pending", "NotConnected")
+
+
 async def test_new_leader_repeats_the_recent_warnings_under_their_ids(environment: Environment) -> None:
     """The former leader may have died between the status write and the Events."""
     cluster = Cluster(environment, "a")
