@@ -25,6 +25,7 @@ from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import NamedTuple
 
+from tests import tiers
 from tests.support import progress, stopping
 from tests.support.progress import PASSED, Entry
 from tests.support.source_tree import relative, tracked
@@ -194,6 +195,12 @@ def main(arguments: Sequence[str]) -> int:
     warning = progress.open_logs(log.parent, asked.resume)
     earlier = results(log)
     left = [mutant for mutant in chosen if earlier.get(mutant.name) != DETECTED]
+    try:
+        for name, tier in tiers.limit_to([test for mutant in left for test in mutant.tests], tiers.TIERS).items():
+            tiers.prepare(name, tier)
+    except tiers.CannotRunError as problem:
+        print(problem)
+        return 1
     with stopping.stoppable():
         run_all(left, log)
     latest = results(log)

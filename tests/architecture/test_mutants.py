@@ -108,3 +108,16 @@ def test_second_run_repeats_only_what_was_not_detected(tmp_path, monkeypatch, ca
     missed, total = capsys.readouterr().out.splitlines()[-2:]
     assert missed == "one.py: missed: survived"
     assert total.startswith("mutants: 1 of 2 detected (1 of them earlier), 0 not run, in ")
+
+
+def test_missing_program_is_reported_before_a_mutant_that_needs_it_runs(tmp_path, monkeypatch, capsys):
+    tests, ran = {"plain": "tests/unit/test_a.py", "real": "tests/integration/test_b.py::test_c"}, []
+    monkeypatch.setattr(progress, "DIRECTORY", tmp_path)
+    monkeypatch.setattr(progress, "source_digest", lambda: "unchanged")
+    monkeypatch.setattr(mutants, "load", lambda: [Mutant(why, "one.py", "", "", (tests[why],)) for why in tests])
+    monkeypatch.setattr(mutants, "copy_to", lambda _: None)
+    monkeypatch.setattr(mutants, "run_mutant", lambda mutant, _: ran.append(mutant.why) or "detected")
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert (mutants.main(["plain"]), mutants.main(["real"])) == (0, 1)
+    assert ran == ["plain"]
+    assert "containerd" in capsys.readouterr().out.partition("apt-get install")[2]
