@@ -5,6 +5,7 @@ import inspect
 import operator
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from types import NoneType
 from typing import Annotated, Any, ClassVar, Literal, get_args, get_origin
 
 import msgspec
@@ -95,6 +96,7 @@ def _camel_case(name: str) -> str:
     return first + "".join(part.title() for part in rest)
 
 
+_NOT_A_GROUP = "expected settings below it, one `name: value` per line"
 _LETTERS = ("y", "Y", "n", "N")
 """These are booleans for kubectl, but text for a setting that takes text."""
 
@@ -138,7 +140,7 @@ class Reader:
         """Return each key's location and value node. Duplicate keys are recorded as problems."""
         if not isinstance(node, yaml.MappingNode):
             if not (isinstance(node, yaml.ScalarNode) and node.tag.endswith(":null")):
-                self.add_problem(self._line(node), path, "expected settings below it, one `name: value` per line")
+                self.add_problem(self._line(node), path, _NOT_A_GROUP)
             return {}
         found: dict[str, tuple[str, yaml.Node]] = {}
         for key, value in node.value:
@@ -167,7 +169,18 @@ class Reader:
                 values[name] = self.struct(below, field.type, full)
             else:
                 values[name] = self._node(below, field.type, where, full)
+                if values[name] is msgspec.UNSET and get_origin(field.type) is dict:
+                    self._locate_problem(below, get_args(field.type)[1], full)
         return values
+
+    def _locate_problem(self, node: yaml.Node, kind: Any, path: str) -> None:
+        """Replace the last problem, which is about a whole mapping of named groups, with those of its settings."""
+        known = len(self.problems)
+        if is_struct(kind):
+            for name, (_, group) in self.mapping(node, path).items():
+                self.struct(group, kind, join(path, name))
+        if len(self.problems) > known:
+            del self.problems[known - 1]
 
     def text(self, text: str, kind: Any, where: str, path: str) -> Any:
         """Parse and validate the value of an environment variable or a flag, which is written as YAML.
@@ -201,7 +214,9 @@ class Reader:
         try:
             return msgspec.convert(value, kind, dec_hook=_convert_own)
         except (msgspec.ValidationError, ValueError) as error:
-            self.add_problem(where, path, _explain(value, kind, error))
+            given = get_args(kind)[0] if get_args(kind)[1:] == (NoneType,) else kind
+            lacks_group = is_struct(given) and not isinstance(value, dict)
+            self.add_problem(where, path, _NOT_A_GROUP if lacks_group else _explain(value, given, error))
             return msgspec.UNSET
 
 

@@ -267,3 +267,23 @@ def test_invalid_duration_is_rejected(wrong: object) -> None:
 
 def test_sections_use_camel_case() -> None:
     assert [field.encode_name for field in msgspec.structs.fields(Websocket)] == ["port", "idleAfter"]
+
+
+def test_problems_of_named_groups_have_their_own_line_and_path() -> None:
+    class Entry(Struct, forbid_unknown_fields=True):
+        command: tuple[str, ...] | None = None
+        websocket: Websocket | None = None
+
+    class Section(Struct):
+        entries: dict[str, Entry] = {}
+
+    text = "s:\n  entries:\n    a:\n      command: secret\n    b:\n      comand: []\n      websocket: secret\n"
+    with pytest.raises(ConfigError) as caught:
+        load({"s": Section}, Source(text=text))
+    assert list(caught.value.problems) == [
+        ("line 4", "s.entries.a.command", "expected a list; write one like [first, second]"),
+        ("line 6", "s.entries.b.comand", "no such setting; did you mean command?"),
+        ("line 7", "s.entries.b.websocket", "expected settings below it, one `name: value` per line"),
+    ]
+    with pytest.raises(ConfigError, match="got `null`"):
+        load({"s": Section}, Source(text="s: {entries: {a: }}"))

@@ -156,7 +156,7 @@ def test_default_target_keeps_its_settings_and_backups_when_its_preset_is_enable
 def test_damaged_installers_file_leaves_the_other_targets(tmp_path, caplog):
     write(tmp_path, "/etc/beehive/targets.yaml", "upgrader: {targets: {k3s: {alow: []}}}")
     assert Targets(settings(tmp_path, "targets: {kubelet: {}}")).names() == ["edgecore", "kubelet"]
-    assert "unknown field `alow`" in caplog.text
+    assert ".alow: no such setting; did you mean allow?" in caplog.text
 
 
 @pytest.mark.parametrize(
