@@ -24,16 +24,16 @@ _MAX_SCRIPT = 64 * 1024
 def check_service(host: Host) -> None:
     """Require a service that can be restarted, and that runs the file which an upgrade would replace."""
     unit = _check_unit(host)
-    name, executable = host.service.name, host.layout.executable
+    name, executable, setting = host.service.name, host.layout.executable, host.layout.setting
     other = _other_program(host)
     if unit.starts and not _starts_target(host, unit, runs_target=other == ""):
         raise RejectedError(
-            f"{name}.service starts {unit.starts}, not {executable}; set upgrader.target.executable to the program"
+            f"{name}.service starts {unit.starts}, not {executable}; set {setting}.executable to the program"
         )
     if other:
         raise RejectedError(
             f"{name} runs {other}, not {executable}; restart the service, make a wrapper use exec, or set "
-            "upgrader.target.executable or runsFrom"
+            f"{setting}.executable or runsFrom"
         )
 
 

@@ -368,7 +368,7 @@ def read_unit(text: str) -> Unit:
 def _unit_problem(shown: dict[str, str]) -> str:
     state = shown.get("LoadState", "loaded")
     if state == "not-found":
-        return "does not exist; set upgrader.target.service"
+        return "does not exist; set `service` in the target's settings"
     if state != "loaded":
         return f"cannot be started, because its unit is {state}; see systemctl status"
     refusals = [name for name in ("RefuseManualStart", "RefuseManualStop") if shown.get(name) == "yes"]

@@ -56,6 +56,12 @@ def test_configured_executable_is_checked_against_the_unit(tmp_path: Path) -> No
         preflight.check_service(host)
 
 
+def test_refusal_names_the_setting_of_its_own_target(tmp_path: Path) -> None:
+    broker = Target(name="broker", service="broker", executable="/opt/broker")
+    with pytest.raises(RejectedError, match=r"set upgrader\.targets\.broker\.executable"):
+        preflight.check_service(Host(Config(root=str(tmp_path), target=broker), services=Starting("/usr/bin/broker")))
+
+
 def test_swap_follows_a_symlink(tmp_path: Path) -> None:
     host = Host(Config(root=str(tmp_path)), services=Starting("/usr/bin/edgecore"))
     host.layout.executable.parent.mkdir(parents=True)
