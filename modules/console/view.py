@@ -157,10 +157,7 @@ _PREFIXED = (
 
 def message_of(entry: NodeEntry, job: api.NodeUpgradeJob | None = None) -> str:
     """Return what happened to the node and why. Durations are measured up to the entry's `since` time."""
-    return relative(
-        _message(entry, outcome_of(job) if job else "upgraded", kind_of(job) if job else UPGRADES),
-        parse_time(entry.since) or 0.0,
-    )
+    return relative(_message(entry, job), parse_time(entry.since) or 0.0)
 
 
 def outcome_of(job: api.NodeUpgradeJob) -> str:
@@ -168,25 +165,27 @@ def outcome_of(job: api.NodeUpgradeJob) -> str:
     return kind_of(job).done if job.spec.rollback is None else "rolled back"
 
 
-def _message(entry: NodeEntry, outcome: str, kind: JobKind) -> str:
+def _message(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
     if entry.phase == api.SUCCESSFUL:
         came_from = f" from {entry.historic_version}" if entry.historic_version else ""
-        return entry.reason or f"{outcome}{came_from}"
+        return entry.reason or f"{outcome_of(job) if job else 'upgraded'}{came_from}"
     default = _MESSAGES.get(entry.reason_code, entry.reason_code)
     if entry.reason_code in _PREFIXED and entry.reason and not entry.reason.startswith(default):
         return f"{default}: {entry.reason}"
     if entry.phase == api.IN_PROGRESS and not entry.reason:
-        return default or _current_action(entry, kind)
+        return default or _current_action(entry, job)
     if entry.phase == api.PENDING and entry.prefetch == api.PREFETCH_DONE:
         return entry.reason or default or "has prefetched the image"
     return entry.reason or default
 
 
-def _current_action(entry: NodeEntry, kind: JobKind) -> str:
+def _current_action(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
     """Describe the running action, which is the one after the last completed action."""
     if not entry.action_flow:
         return "checking"
-    return {api.BACK_UP: "backing up", kind.change: f"{kind.verb.removesuffix('e')}ing"}.get(step_of(entry, kind), "")
+    kind = kind_of(job) if job else UPGRADES
+    change = "rolling back" if job and job.spec.rollback is not None else f"{kind.verb.removesuffix('e')}ing"
+    return {api.BACK_UP: "backing up", kind.change: change}.get(step_of(entry, kind), "")
 
 
 def details_of(entry: NodeEntry) -> list[str]:

@@ -3,7 +3,7 @@
 import pytest
 
 from beehive.api.meta import ObjectMeta
-from beehive.api.nodeupgradejob import ActionResult, JobStatus, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.api.nodeupgradejob import ActionResult, JobStatus, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec, Rollback
 from modules.console.view import Row, bar, lines, message_of, row, summary
 
 
@@ -83,3 +83,8 @@ def test_summary_counts_outcomes() -> None:
     assert summary(job, 11.44) == (
         " Done in 11.4 s: 1 upgraded, 1 rolled back, 1 failed, 1 unknown, 1 skipped. Job north is Completed."
     )
+
+
+def test_node_of_a_rollback_is_not_said_to_be_upgrading() -> None:
+    job = NodeUpgradeJob(metadata=ObjectMeta(name="undo"), spec=NodeUpgradeJobSpec(version="", rollback=Rollback()))
+    assert message_of(entry("InProgress", "", "", "Check", "BackUp"), job) == "rolling back"
