@@ -112,7 +112,17 @@ def _find_members(snapshot: Snapshot, stage: Stage, row: StageStatus, homeless: 
     adopted = {name: snapshot.state_of(name) for name in islice(fitting, room)}
     counts.update(adopted.values())
     reached = counts[UPDATED] + counts[CHANGED] + counts[RETURNED] + _count_deleted(snapshot, stage)
-    return Share(stage, own, adopted, counts, max(row.reached, reached))
+    return Share(stage, own, adopted, counts, max(row.reached, reached, _count_from_jobs(snapshot, stage)))
+
+
+def _count_from_jobs(snapshot: Snapshot, stage: Stage) -> int:
+    """Count the nodes that have used up the stage's size, including those whose Node and job are both deleted."""
+    count = since = 0
+    for one in reversed(snapshot.jobs) if stage.size is not None else ():
+        if one.stage == stage.name:
+            since += one.job.status.successful
+            count = max(count, one.reached_before + since)
+    return count
 
 
 def _count_deleted(snapshot: Snapshot, stage: Stage) -> int:

@@ -74,6 +74,12 @@ class OwnedJob(NamedTuple):
         return (self.job.metadata.labels or {}).get(api.STOPPED_LABEL, "")
 
     @property
+    def reached_before(self) -> int:
+        """How many nodes its stage had given the version when the job was created."""
+        value = (self.job.metadata.labels or {}).get(api.REACHED_LABEL, "")
+        return int(value) if value.isdecimal() else 0
+
+    @property
     def failures(self) -> int:
         return self.job.status.failed + self.job.status.unknown
 
@@ -121,6 +127,7 @@ def build_job(
     spec: NodeUpgradeJobSpec,
     tolerated: int | None,
     annotations: dict[str, str],
+    reached: int = 0,
 ) -> NodeUpgradeJob:
     """Return the job that follows the attempt's `earlier` jobs. `tolerated` more nodes of its stage may fail."""
     sequence, tolerated = status.last_job + 1, _UNLIMITED if tolerated is None else tolerated
@@ -132,6 +139,7 @@ def build_job(
         api.STAGE_LABEL: stage,
         api.SEQUENCE_LABEL: str(sequence),
         api.MAX_FAILURES_LABEL: str(count_failures(earlier, stage) + tolerated),
+        **({api.REACHED_LABEL: str(reached)} if reached else {}),
     }
     return NodeUpgradeJob(
         metadata=ObjectMeta(

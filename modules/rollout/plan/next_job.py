@@ -25,11 +25,12 @@ def continue_jobs(
     queued: Collection[str],
     tolerated: int | None,
     build_spec: Callable[[], NodeUpgradeJobSpec] | None,
+    reached: int = 0,
 ) -> Step:
     """Return the step of a stage that has open jobs or nodes left.
 
     `queued` are the nodes that may go on waiting in its jobs. `tolerated` more nodes may fail, or any number if it is
-    None. `build_spec` builds the next job, if nodes are left.
+    None. `build_spec` builds the next job, if nodes are left. `reached` is for its `REACHED_LABEL`.
     """
     open_jobs, now = snapshot.find_open_jobs(stage), snapshot.observed.now
     step = Step(
@@ -40,7 +41,7 @@ def continue_jobs(
         return replace(step, wake_at=at)
     spec = build_spec()
     annotations = annotate_job(snapshot, spec.node_names or ())
-    job = build_job(snapshot.rollout, snapshot.status, snapshot.jobs, stage, spec, tolerated, annotations)
+    job = build_job(snapshot.rollout, snapshot.status, snapshot.jobs, stage, spec, tolerated, annotations, reached)
     if rejection := snapshot.observed.rejection:
         return replace(step, reason=model.JOB_REJECTED, waiting=f"its next job was rejected: {rejection}", create=job)
     return replace(step, create=job)

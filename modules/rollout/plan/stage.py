@@ -77,7 +77,7 @@ def advance(snapshot: Snapshot, row: StageStatus, share: Share) -> Step:
         return Step(reason=failure.reason, row=row, failure=failure)
     if open_jobs or share.wanted:
         spec = (lambda: build_upgrade_spec(snapshot, choose(snapshot, share, JOB_SIZE))) if share.wanted else None
-        jobs = continue_jobs(snapshot, stage.name, share.queued, tolerated - row.failed, spec)
+        jobs = continue_jobs(snapshot, stage.name, share.queued, tolerated - row.failed, spec, share.reached)
     if not row.soak_start_time:
         if step := jobs or _end_without_soak(snapshot, row, share, watched):
             return replace(step, row=step.row or row)

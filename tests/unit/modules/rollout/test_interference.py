@@ -376,6 +376,20 @@ def test_no_other_node_replaces_a_canary_whose_node_is_deleted_until_a_retry():
     assert (sim.versions()[NEW], sim.status.phase) == (2, "AwaitingApproval")
 
 
+@pytest.mark.parametrize("turns", [0, 1])
+def test_enlarged_stage_still_counts_a_node_whose_job_and_node_are_deleted(turns):
+    sim = Fleet(count=6)
+    sim.start({"name": "canary", "size": 1, "approval": "Manual"})
+    sim.delete_finished_jobs()
+    first, rest = sim.rollout.spec.stages
+    sim.edit(stages=(replace(first, size=3), rest))
+    for _ in range(turns):
+        sim.turn()
+    del sim.nodes[sim.started[0].node]
+    sim.run()
+    assert (sim.versions()[NEW], sim.status.phase) == (3, "AwaitingApproval")
+
+
 def test_undo_returns_to_the_last_completed_version_after_abandoned_releases():
     sim = Fleet()
     sim.start()
