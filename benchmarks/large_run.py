@@ -22,10 +22,10 @@ from modules.kube import kinds
 from tests import TOP
 from tests.support.fakes.edges import Records
 from tests.support.hub.processes import add_controller, metric
-from tests.support.noderollouts import install
 from tests.support.rollout import LEASE, EdgeProcess, RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.nats import NatsCluster
+from tests.support.servers.rollout_crd import install
 
 CPU, RSS = "controller CPU per node, ms", "controller RSS at most, MB"
 RESUMED, LISTED = "from the new Lease to the next start, s", "one list of the Nodes by a bare client, s"

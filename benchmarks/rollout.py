@@ -28,9 +28,10 @@ from benchmarks.wave import WORK, cpu_of, outcome, peak_of, requests, until_quie
 from modules.demo.cloud import Cloud
 from modules.kube import kinds
 from tests.support.fakes.edges import names
-from tests.support.noderollouts import REST, ROLLOUTS, install, manifest
+from tests.support.noderollouts import REST, ROLLOUTS, manifest
 from tests.support.rollout import RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer
+from tests.support.servers.rollout_crd import install
 
 CPU, LARGEST = "controller CPU per node, ms", "largest object, KB"
 _FLAT = 1.3

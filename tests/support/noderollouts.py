@@ -1,15 +1,12 @@
-"""Manifests of NodeRollouts, valid and invalid, and their installation on a real API server."""
+"""Manifests of NodeRollouts, valid and invalid. Tests also import this with the source of release 0.2.0."""
 
 from typing import Any
 
 import msgspec
 
 from beehive.api.noderollout import API_VERSION, KIND, PLURAL, NodeRollout
-from beehive.api.noderollout_crd import NAME
 from tests import TOP
 from tests.support.fakes.jobs import NEW
-from tests.support.servers.apiserver import ApiServer
-from tests.support.servers.processes import wait_until
 
 ROLLOUTS = f"/apis/{API_VERSION}/{PLURAL}"
 CRD = TOP / "configs/crd/noderollouts.yaml"
@@ -25,13 +22,6 @@ def manifest(name: str = "north", *, template: dict[str, Any] | None = None, **s
 
 def decoded(item: Any) -> NodeRollout:
     return msgspec.convert(item, NodeRollout)
-
-
-def install(server: ApiServer) -> None:
-    """Install the shipped CRD, and wait until rollouts are served."""
-    server.kubectl("apply", "-f", str(CRD))
-    server.kubectl("wait", "--for=condition=Established", f"crd/{NAME}", "--timeout=60s")
-    wait_until(lambda: server.request("GET", ROLLOUTS).status == 200, 60, "the API server to serve rollouts")
 
 
 def _first(**stage: Any) -> dict[str, Any]:

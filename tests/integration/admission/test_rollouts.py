@@ -6,9 +6,10 @@ import pytest
 
 from beehive.api.noderollout import APPROVAL_PREFIX, APPROVER_PREFIX
 from tests.support.admission.webhook import MERGE, call, installed, kubectl, webhook
-from tests.support.noderollouts import CANARY, INVALID, REST, ROLLOUTS, install, manifest
+from tests.support.noderollouts import CANARY, INVALID, REST, ROLLOUTS, manifest
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import OLD_KUBE_APISERVER
+from tests.support.servers.rollout_crd import install
 
 
 async def test_invalid_rollouts_are_refused_with_field_and_example(own_apiserver):

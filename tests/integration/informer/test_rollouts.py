@@ -13,7 +13,8 @@ from tests.support.contracts.api_fixture import ApiFixture
 from tests.support.contracts.informer import leading
 from tests.support.fakes.jobs import a_job
 from tests.support.informer_account import ACCOUNT, RBAC, reached
-from tests.support.noderollouts import ROLLOUTS, install, manifest
+from tests.support.noderollouts import ROLLOUTS, manifest
+from tests.support.servers.rollout_crd import install
 
 
 async def test_rollouts_are_optional_and_writes_are_guarded_and_cached(own_apiserver, tmp_path, monkeypatch):

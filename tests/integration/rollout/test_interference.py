@@ -11,12 +11,13 @@ import pytest
 
 from beehive.api.inventory import INVENTORY
 from tests.support.fleet import NEW, OLD, REPOSITORY, Fleet
-from tests.support.noderollouts import CANARY, REST, ROLLOUTS, install, manifest
+from tests.support.noderollouts import CANARY, REST, ROLLOUTS, manifest
 from tests.support.rollout import JOBS
 from tests.support.rollout_operator import MERGE, Operator
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.images import installation_package
 from tests.support.servers.processes import wait_until
+from tests.support.servers.rollout_crd import install
 from tests.support.servers.standins import Variant
 
 pytestmark = pytest.mark.timeout(900)

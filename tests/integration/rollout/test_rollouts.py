@@ -10,11 +10,12 @@ from modules.rollout.config import Prometheus as PrometheusSettings
 from tests.support.fakes.edges import edge_node, issue, names
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.fleet import REPOSITORY, Fleet, assert_runs
-from tests.support.noderollouts import REST, install, manifest
+from tests.support.noderollouts import REST, manifest
 from tests.support.rollout import RolloutEnvironment
 from tests.support.rollout_operator import Operator
 from tests.support.servers.processes import wait_until
 from tests.support.servers.prometheus import scraping
+from tests.support.servers.rollout_crd import install
 
 pytestmark = pytest.mark.timeout(600)
 NEWEST = "v1.24.0"

@@ -12,9 +12,9 @@ import pytest
 from playwright.sync_api import expect
 
 from shipping.manifests import render
-from tests.support import noderollouts
 from tests.support.browser import PHONE, Ui, chromium, opened
 from tests.support.fleet import NEW, OLD, REPOSITORY, Fleet, beehive
+from tests.support.servers import rollout_crd
 from tests.support.servers.apiserver import ApiServer, remove_directory
 from tests.support.servers.build import HELM
 from tests.support.servers.processes import wait_until
@@ -29,7 +29,7 @@ def fleet(_programs, registry, standin, tmp_path_factory):
     server, made = ApiServer.started(directory), None
     try:
         made = Fleet(server, registry, standin, tmp_path_factory.mktemp("fleet"))
-        noderollouts.install(server)
+        rollout_crd.install(server)
         made.cloud.start()
         made.cloud.wait_until_ready()
         made.push(NEW)
