@@ -26,6 +26,8 @@ MOVED: dict[str, str] = {
     "modules.upgrader.tool.request:read_request": "modules.upgrader.attempt.request:read_request",
     "modules.upgrader.tool.record:Record": "tests.compat.keadm_formats:Record",
     "modules.upgrader.tool.record:load_record": "modules.upgrader.attempt.record:load_record",
+    "modules.upgrader.tool.record:Plan": "modules.upgrader.attempt.record:Plan",
+    "modules.upgrader.tool.prune:outdated": "modules.upgrader.versions.prune:versions_to_delete",
     "modules.upgrader.tool.cli:_parser": "modules.upgrader.keadm.cli:_parser",
 }
 """`module:name` in a released source -> where it went next. Add a line here when you move or rename an internal."""

@@ -8,13 +8,15 @@ from typing import Any, NamedTuple
 
 from beehive.api.inventory import Inventory, TargetInfo
 from beehive.messages.tasks import FEATURES
-from modules.upgrader.attempt.record import Plan
-from modules.upgrader.versions.prune import versions_to_delete
+from tests.compat.internals import internal
 
 try:
     from modules.upgrader.versions import provenance
 except ImportError:
     provenance = None
+
+Plan = internal("modules.upgrader.tool.record:Plan")
+versions_to_delete = internal("modules.upgrader.tool.prune:outdated")
 
 CURRENT, SECOND, FIRST = "current", "0.2.0", "0.1.0"
 """The agents. That of 0.2.0 reports only versions, and that of 0.1.0 nothing."""
