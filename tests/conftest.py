@@ -13,7 +13,7 @@ from beehive.log import _CHATTY_LIBRARIES
 from tests.support.fakes.virtual_time import VirtualLoop, virtual_environment
 from tests.support.servers.secret_leaks import leaked_secrets
 
-pytest_plugins = ["tests.support.durations", "tests.support.timeouts"]
+pytest_plugins = ["tests.support.durations", "tests.support.parsing", "tests.support.timeouts"]
 
 # Hypothesis' timings depend on the load of the machine, not on the product.
 # Examples are generated from a fixed seed, so that a change fails only for its own faults. `make test-all` explores.
