@@ -17,6 +17,7 @@ from tests.support.hosts.machine import wait_until
 from tests.support.hosts.rounds import Rounds, fill, host_problems, is_idle, unit_list
 from tests.support.hosts.stepping import Stepping
 from tests.support.servers.standins import Variant, standin
+from tests.support.upgrader.exits import lifetime_in
 
 Make = Callable[..., Edge]
 _ALL = os.environ.get("BEEHIVE_CUTS") == "all"
@@ -40,8 +41,9 @@ def taken_back(host: Edge, seconds: float = 60.0) -> str:
 @pytest.mark.exhaustive
 def test_default_soak_catches_a_crash_after_20_seconds(edge: Make) -> None:
     host = edge(standin(NEW, Variant.DYING, lives="20s"), soak=Config().soak)
+    began = time.monotonic()
     reason = taken_back(host, 90)
-    assert reason.startswith(f"{NEW} exited with code 1 after 20.")
+    assert 19.5 < lifetime_in(reason, f"{NEW} exited with code 1") < time.monotonic() - began
     assert "out of memory" in reason
     assert host.starts() == [OLD, NEW, OLD]
 

@@ -3,6 +3,7 @@
 import contextlib
 import os
 import sqlite3
+import time
 from collections.abc import Callable
 from pathlib import Path
 
@@ -15,6 +16,7 @@ from tests.support.hosts.edge import NEW, OLD, UNIT, Edge
 from tests.support.hosts.machine import wait_until
 from tests.support.hosts.rounds import unit_list
 from tests.support.servers.standins import Variant, standin
+from tests.support.upgrader.exits import lifetime_in
 
 Make = Callable[..., Edge]
 _SEEN = ("MainPID", "NRestarts", "InvocationID", "ActiveState")
@@ -123,17 +125,18 @@ def passed(gate: Path) -> bool:
 @pytest.mark.exhaustive
 def test_crash_at_start_is_rolled_back_immediately(edge: Make) -> None:
     host = edge(standin(NEW, Variant.CRASHING))
-    record = upgraded(host)
-    reason = taken_back(host, record)
-    assert reason.startswith(f"{NEW} exited with code 1 after 0.")
+    began = time.monotonic()
+    reason = taken_back(host, upgraded(host))
+    assert lifetime_in(reason, f"{NEW} exited with code 1") < time.monotonic() - began
     assert "nil pointer" in reason
     assert host.starts() == [OLD, NEW, OLD], "systemd was not given the time to start it again"
 
 
 def test_crash_during_the_soak_is_rolled_back(edge: Make) -> None:
     host = edge(standin(NEW, Variant.DYING, lives="700ms"), soak=2.0)
+    began = time.monotonic()
     reason = taken_back(host, upgraded(host))
-    assert reason.startswith(f"{NEW} exited with code 1 after 0.")
+    assert 0.5 < lifetime_in(reason, f"{NEW} exited with code 1") < time.monotonic() - began
     assert "out of memory" in reason
     assert host.starts() == [OLD, NEW, OLD]
 

@@ -2,6 +2,7 @@
 
 import os
 import signal
+import time
 from pathlib import Path
 
 import pytest
@@ -9,6 +10,7 @@ import pytest
 from beehive.errors import UnavailableError
 from modules.upgrader.host.service import Service, ServiceManager, describe_exit
 from tests.support.fakes.edge_host import until
+from tests.support.upgrader.exits import lifetime_in
 
 
 def script(directory: Path, text: str) -> Path:
@@ -69,14 +71,15 @@ class Contract:
 
     def test_crash_reports_exit_code_and_duration(self, manager: ServiceManager, tmp_path: Path) -> None:
         service = Service("crash", (str(script(tmp_path, "echo first\necho 'last words' >&2\nsleep 0.2\nexit 7")),))
+        began = time.monotonic()
         manager.start(service)
         until(lambda: not manager.status(service).active, "the end")
         status = manager.status(service)
         assert (status.exit_code, status.signal) == (7, 0)
         assert status.lasted is not None
-        assert 0.1 < status.lasted < 5
+        assert 0.1 < status.lasted < time.monotonic() - began
         assert manager.log_tail(service, 1) == ["last words"]
-        assert describe_exit(status).startswith("exited with code 7 after 0.")
+        assert lifetime_in(describe_exit(status), "exited with code 7") == round(status.lasted, 1)
 
     def test_signal_is_distinguished_from_exit_code(self, manager: ServiceManager, tmp_path: Path) -> None:
         service = Service("shot", (str(script(tmp_path, STAYS)),))

@@ -2,6 +2,7 @@
 
 import os
 import re
+import time
 
 import msgspec
 import pytest
@@ -13,6 +14,7 @@ from modules.upgrader.host.lock import Holder, current_holder, take_lock
 from tests.support.fakes.edge_host import NEW, OLD, program
 from tests.support.fakes.peers import alone
 from tests.support.upgrader.driver import CRASHING, UID, Make, after_exit, done, look, run_step, upgrader
+from tests.support.upgrader.exits import lifetime_in
 
 # ---- Complete upgrades ----------------------------------------------------------------------------------------------
 
@@ -50,9 +52,10 @@ async def test_crashing_version_is_rolled_back_with_its_last_log_line(edge: Make
     async with alone(upgrader(host)) as peers:
         assert (await done(peers, "Check")).ok
         assert (await done(peers, "BackUp")).ok
+        began = time.monotonic()
         failed = await done(peers, "Upgrade")
         assert (failed.ok, failed.code) == (False, "RolledBack")
-        assert failed.reason.startswith("v1.23.0 exited with code 1 after 0.")
+        assert lifetime_in(failed.reason, "v1.23.0 exited with code 1") < time.monotonic() - began
         assert re.search(r': "cannot open database: schema 7"; edgecore was down for [0-9]+\.[0-9] s$', failed.reason)
         back = await done(peers, "RollBack")
         assert (back.ok, back.code, back.reason) == (True, "RolledBack", failed.reason)
