@@ -37,6 +37,8 @@ def reported(cluster, workstation, release):
     """Follow the release's quick start up to the first job, and return the version that the release reports."""
     clone, packed = workstation.clone.with_name("released"), released_tarball(release)
     (clone / "dist").mkdir(parents=True)
+    (clone / ".venv").mkdir()
+    (clone / ".venv/.made").touch()  # Otherwise make builds the artifacts again, which needs a package registry.
     archive = subprocess.check_output(["git", "archive", release.commit], cwd=TOP)
     subprocess.run(["tar", "-x", "-C", clone], input=archive, check=True)
     shutil.copy(packed, clone / "dist")
