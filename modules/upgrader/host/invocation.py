@@ -31,6 +31,8 @@ class Invocation(Struct, frozen=True):
     """The unit's files and its environment files."""
     doubt: str = ""
     """Why the arguments may be incomplete, or an empty string if they are known."""
+    is_wrapped: bool = False
+    """Whether another program starts it. The arguments then show no edit of the sources since that start."""
 
 
 def next_invocation(host: Host) -> Invocation:
@@ -43,6 +45,7 @@ def next_invocation(host: Host) -> Invocation:
     found = Invocation(tuple(words[1:]), environment, unit.directory or "/", sources)
     starts = unit.starts or next(iter(words), "")
     if not _is_program(host, starts):  # Only the process shows what a wrapper passes on.
+        found = replace(found, is_wrapped=True)
         doubt = f"{PurePosixPath(starts).name} starts the program, and may give it other flags"
         guess = _arguments_in(host, words) or found.arguments
         return running_invocation(host, found) or replace(found, arguments=guess, doubt=doubt)

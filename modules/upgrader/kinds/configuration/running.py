@@ -63,7 +63,7 @@ def observe(host: Host, planned: Program) -> Running:
     program = program_of(host, sources.own, seen, sources.version) if seen else planned
     found, paths = program.as_found(), [Path(path) for path in program.sources.files]
     paths += [path.parent for path in paths if str(path) != program.sources.main]  # A drop-in may have been removed.
-    if planned.hides_flags:
+    if planned.hides_flags or sources.invocation.is_wrapped:
         paths += sources.invocation.sources
     # A directory that simulates a host does not own this machine's ports.
     answer = Answer() if host.layout.is_simulated else _ask(program, found)

@@ -4,6 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
+from modules.upgrader.host.service import Status
 from modules.upgrader.kinds.configuration import kubelet_fields
 from tests.support import kubelet_table
 from tests.support.upgrader.updates import StoppedHost, preview_of
@@ -74,6 +75,17 @@ def test_flags_that_cannot_be_known_are_reported(tmp_path, unit, said):
     host = kubelet(tmp_path)
     host.unit = replace(host.unit, **unit)
     assert host.update({"maxPods": "9"})[1].startswith(f"not verified: {said}")
+
+
+@pytest.mark.parametrize(("age", "is_reported"), [(0, False), (3600, True)])
+def test_flags_that_a_wrapper_has_not_read_yet_are_reported(tmp_path, age, is_reported):
+    host = StoppedHost(tmp_path, "kubelet", {"/env": "A=--kube-api-qps=5"}, "--config-dir=/d")
+    host.unit = replace(host.unit, starts="/wrap.sh")
+    host.services.status = lambda _: Status(active=True, pid=1)
+    host.command_line = lambda _: [*host.unit.argv, ""]
+    host.age = lambda _: age
+    caveats = "".join(preview_of(host, {"maxPods": "9"}).caveats)
+    assert ("env changed after kubelet had started" in caveats) == is_reported
 
 
 @pytest.mark.parametrize("later", ["pid.available", "nodefs.available"])
