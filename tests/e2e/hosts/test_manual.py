@@ -85,6 +85,6 @@ def test_upgrade_outlives_its_caller(edge: Make) -> None:
         caller.wait()
     units = host.machine.run("systemctl", "list-units", "beehive-tool@*", "--plain", "--no-legend").split()
     assert "active" in units, "the tool is at work in its own unit"
-    wait_until(host.layout.report.exists, "the upgrade ends all the same", 60, host.explain)
+    host.until_manual_end()
     assert host.report() == {"event": "Upgrade", "success": True, "fromVersion": OLD, "toVersion": NEW}
     assert host.running() == NEW

@@ -95,7 +95,7 @@ def test_interrupted_hook_is_ended_and_repeated_outside_the_sandbox(edge, mishap
         machine.pull_the_plug()
     if mishap != "kill":
         machine.boot()
-    wait_until(host.layout.report.exists, "the result", 120, host.explain)
+    host.until_manual_end(120)
     assert host.running() == NEW, host.explain()
     assert_like_root_shell(machine, "hook")
 
@@ -103,7 +103,7 @@ def test_interrupted_hook_is_ended_and_repeated_outside_the_sandbox(edge, mishap
 @pytest.mark.exhaustive
 @pytest.mark.parametrize(
     ("kind", "by_hand"),
-    [(DebHost, "apt-get update; apt-get -y reinstall"), (RpmHost, "dnf -y reinstall")],
+    [(DebHost, "apt-get update; apt-get -y reinstall"), (RpmHost, "dnf -y --refresh reinstall")],
     ids=["apt", "dnf"],
 )
 def test_package_script_does_what_it_does_when_root_installs_the_package(forge, kind, by_hand):

@@ -240,6 +240,11 @@ class Edge:
         assert record
         return record
 
+    def until_manual_end(self, seconds: float = 60.0) -> None:
+        """Wait until a keadm that was run by hand has finished. Its report exists before the new version starts."""
+        layout = self.layout
+        wait_until(lambda: layout.report.exists() and not layout.lock.exists(), "keadm ends", seconds, self.explain)
+
     def _settled(self) -> bool:
         record = self.record()
         if not (record and record.result and self.layout.report.exists()):
