@@ -65,6 +65,14 @@ class VirtualLoop(asyncio.SelectorEventLoop):
         future.add_done_callback(self._thread_ended)
         return future
 
+    async def shutdown_default_executor(self, *timeout: float | None) -> None:
+        """Joining the threads is thread work too. From Python 3.12 on it has a timeout, which the clock would reach."""
+        self._leaping.threads += 1
+        try:
+            await super().shutdown_default_executor(*timeout)
+        finally:
+            self._leaping.threads -= 1
+
     def _thread_ended(self, _: object) -> None:
         self._leaping.threads -= 1
 

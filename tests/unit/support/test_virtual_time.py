@@ -1,5 +1,6 @@
 import asyncio
 import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
@@ -32,6 +33,15 @@ async def test_thread_work_does_not_advance_virtual_time() -> None:
     loop = asyncio.get_running_loop()
     async with asyncio.timeout(10):
         await loop.run_in_executor(None, time.sleep, 0.05)
+    assert loop.time() < 1
+
+
+async def test_shutdown_of_the_executor_does_not_advance_virtual_time() -> None:
+    loop, executor = asyncio.get_running_loop(), ThreadPoolExecutor()
+    loop.set_default_executor(executor)
+    executor.submit(time.sleep, 0.2)
+    async with asyncio.timeout(300):
+        await loop.shutdown_default_executor()
     assert loop.time() < 1
 
 
