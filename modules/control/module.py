@@ -6,6 +6,7 @@ import logging
 import os
 import socket
 from collections.abc import AsyncIterator, Awaitable, Callable
+from functools import partial
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
 from typing import TypeVar
@@ -66,8 +67,9 @@ class Control:
 
     async def _serve_socket(self, endpoint: Endpoint) -> None:
         async with self._listening(endpoint) as listening:
+            # Starting to serve yields to the loop, where a cancellation would leave the socket open.
             server = await asyncio.start_unix_server(
-                lambda reader, writer: self._serve(endpoint, reader, writer), sock=listening, limit=MAX_REQUEST_BYTES
+                partial(self._serve, endpoint), sock=listening, limit=MAX_REQUEST_BYTES, start_serving=False
             )
             async with server:
                 await server.serve_forever()

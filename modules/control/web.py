@@ -31,7 +31,10 @@ class ConfirmationServer:
 
     async def serve(self, endpoint: Endpoint) -> None:
         try:
-            server = await asyncio.start_server(self._serve, self._host, self._port, limit=_MAX_HEADER_BYTES)
+            # Starting to serve yields to the loop, where a cancellation would leave the socket open.
+            server = await asyncio.start_server(
+                self._serve, self._host, self._port, limit=_MAX_HEADER_BYTES, start_serving=False
+            )
         except OSError as error:
             _log.warning("control.http: cannot listen on port %d of %s: %s", self._port, self._host, error.strerror)
             endpoint.waiting_for(f"port {self._port} on {self._host} (control.http): {error.strerror}")

@@ -15,11 +15,14 @@ from pathlib import Path
 import msgspec
 import pytest
 
+from beehive.bus import Bus
 from beehive.config import Duration
 from beehive.errors import ConfigError, RuntimeFailedError, UnavailableError
 from beehive.messages.attempts import Attempts, CurrentAttempt, ListAttempts
 from beehive.messages.host import ConfirmationResult, GetHostState, GiveConfirmation, HostState, LogLines, ReadLogs
 from beehive.messages.uplink import Link, LinkState
+from beehive.module import Endpoint
+from beehive.router import Declaration
 from beehive.unix_socket import Peer, ask, listen
 from modules.control.access import is_authorized
 from modules.control.client import call
@@ -27,6 +30,7 @@ from modules.control.config import Config
 from modules.control.module import Control
 from modules.control.requests import ControlRequest, Decide, Hello, Logs, Status
 from tests.support.fakes.peers import Peers, alone
+from tests.support.servers.processes import free_ports
 
 NODE = HostState(service="edgecore", active=True, pid=812, version="v1.22.0")
 IN_HAND = Attempts(CurrentAttempt(job="north", uid="u1", attempt=1, version="v1.23.0", step="Check"))
@@ -285,6 +289,24 @@ async def test_stale_socket_is_replaced_but_a_live_one_is_not(place: Path) -> No
         with pytest.raises(RuntimeFailedError, match="Another process serves"):
             listen(place)
         assert "node" in await answer(place, Status())
+
+
+def open_sockets() -> set[Path]:
+    return {one.readlink() for one in Path("/proc/self/fd").iterdir() if one.is_socket()}
+
+
+@pytest.mark.parametrize("turns", range(8))
+async def test_a_stop_during_the_start_closes_the_listeners(place: Path, turns: int) -> None:
+    (port,) = free_ports(1)
+    module = Control(Config(http=f"127.0.0.1:{port}"), place)
+    before = open_sockets()
+    bus = Bus([Declaration("control", (), (), ())], {"control": 1})
+    running = asyncio.ensure_future(module.run(Endpoint("control", bus, None)))
+    for _ in range(turns):
+        await asyncio.sleep(0)
+    running.cancel()
+    await asyncio.wait([running])
+    assert open_sockets() <= before
 
 
 async def test_second_agent_reports_that_the_socket_is_in_use(place: Path) -> None:
