@@ -1,7 +1,7 @@
 """Generates docs/nodeupgradejob.md and noderollout.md, the references of the objects' fields, from the CRDs."""
 
 import json
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 
 from beehive.api.crd import schema
 from beehive.api.kind_crd import kind_schema
@@ -23,9 +23,15 @@ _ROLLOUT_INTRODUCTION = """\
 A NodeRollout (`beehive.kubeedge.io/v1alpha1`, short name `nro`) is cluster-scoped. [Rollouts](rollouts.md) explains how
 one runs. `template` has the fields of a [job's spec](nodeupgradejob.md), except
 {excluded}.
-Selectors, conditions and builds have the same fields as in a job.
-`make docs` generates this page from the CRD.
+`status.builds` is as in a job. `make docs` generates this page from the CRD.
 """
+_STANDARD = ("labelSelector", "selector", "conditions")
+"""The fields with one of Kubernetes' own types, whose parts are not listed."""
+_BOOKKEEPING = (
+    "revisionHash", "uid", "release", "earlierHashes", "adopted", "abandoned", "reinstall", "unrecordedVersion",
+    "lastJob",
+)  # fmt: skip
+"""The fields of a rollout's status that only the controller and the commands read."""
 
 
 def page() -> str:
@@ -40,7 +46,7 @@ def _other_kinds() -> Iterator[str]:
         spec = whole["spec"]["properties"][kind.template] if kind.template else whole["spec"]
         own = {name: spec["properties"][name] for name in own_fields(kind)}
         entry = whole["status"]["properties"]["nodeStatus"]["items"]["properties"]
-        shared = ", ".join(f"`{kind.located(f'spec.{name}')}`" for name in kind.shared)
+        shared = _listed(kind.located(f"spec.{name}") for name in kind.shared)
         yield f"## {kind.name}\n\n{kind.description}"
         yield f"Its short name is `{kind.short_name}`. It has the status above, and {shared}.\n"
         yield "| Further field | Type | Default | Description |\n|---|---|---|---|"
@@ -53,10 +59,15 @@ def rollout_page() -> str:
     """Return the page for rollouts, which leaves out the fields that the page for jobs describes."""
     whole = json.loads(json.dumps(rollout_schema()))
     spec, status = (whole["properties"][part]["properties"] for part in ("spec", "status"))
-    selectors = (spec["selector"], spec["stages"]["items"]["properties"]["selector"])
-    for shared in (spec["template"], *selectors, status["conditions"]["items"], status["builds"]["items"]):
-        del shared["properties"]
-    return _page(_ROLLOUT_INTRODUCTION.format(excluded=", ".join(f"`{name}`" for name in NOT_IN_TEMPLATE)), whole)
+    del spec["template"]["properties"], status["builds"]["items"]["properties"]
+    for name in _BOOKKEEPING:
+        del status[name]
+    tables = _page(_ROLLOUT_INTRODUCTION.format(excluded=_listed(NOT_IN_TEMPLATE)), whole)
+    return f"{tables}\n`kubectl explain nro.status` describes the controller's own records: {_listed(_BOOKKEEPING)}.\n"
+
+
+def _listed(names: Iterable[str]) -> str:
+    return ", ".join(f"`{name}`" for name in names)
 
 
 def _page(introduction: str, whole: Schema) -> str:
@@ -77,6 +88,8 @@ def _rows(parent: Schema, prefix: str) -> Iterator[str]:
         if "default" in field:
             text = text.removesuffix(" Default " + default.strip('`"') + ".")
         yield f"| `{prefix}{name}` | {_type(field)} | {default} | {text} |"
+        if name in _STANDARD:
+            continue
         yield from _rows(field, f"{prefix}{name}.")
         yield from _rows(field.get("items", {}), f"{prefix}{name}[].")
 

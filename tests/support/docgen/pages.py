@@ -19,8 +19,7 @@ _METRICS = """\
 # Metrics
 
 Every process, including the edge agent, serves Prometheus metrics at `/metrics` on its admin port (`runtime.admin`).
-Durations are in seconds. Labels have few values: no metric is labelled by node, and only the 20 oldest open jobs and
-the 20 oldest rollouts are labelled by name. The standard `process_*` metrics are exported too.
+Durations are in seconds. No metric is labelled by node. The standard `process_*` metrics are exported too.
 [Operations](operations.md) has a runbook for each alert in
 `configs/prometheus/alerts.yaml`, and `configs/grafana/beehive.json` is a dashboard. `make docs` generates this page
 from the code, and a test compares it with what a real Prometheus scrapes.
@@ -37,7 +36,8 @@ _REASONS = """\
 # Reason codes
 
 Each entry of a job's `status.nodeStatus` has a phase and a reason code. Pending, InProgress and Successful entries may
-have no code. `beehive job describe NAME` shows each node's message. `make docs` generates this page from the code.
+have no code. `beehive job describe NAME` shows each node's message, and to retry means `beehive job retry NAME`.
+`make docs` generates this page from the code.
 
 | Code | Phase | Meaning | What to do |
 |---|---|---|---|
@@ -47,8 +47,11 @@ have no code. `beehive job describe NAME` shows each node's message. `make docs`
 def metrics(registry: Sequence[ModuleSpec]) -> str:
     """Return the text of docs/metrics.md."""
     parts = [_METRICS, "\n## Every process\n", *_table(CORE_METRICS)]
+    everywhere = [one for spec in registry for one in declared(spec)]
+    shared = list({one.name: one for one in everywhere if everywhere.count(one) > 1}.values())
+    parts += ["\n## Several modules\n", *_table(shared)]
     for spec in registry:
-        found = declared(spec)
+        found = [one for one in declared(spec) if one not in shared]
         if found:
             parts += [f"\n## {spec.name} ({'cloud' if spec.cloud or spec.hub else 'edge'})\n", *_table(found)]
     return "\n".join(parts) + "\n" + _COUNTED
@@ -89,7 +92,7 @@ def reasons() -> str:
     """Return the text of docs/reasons.md."""
     lines = []
     for code, one in sorted(REASONS.items()):
-        remedy = one.remedy.format(job="NAME", node="NODE")
+        remedy = one.remedy.format(job="NAME", node="NODE").replace("run `beehive job retry NAME`", "retry")
         lines.append(f"| `{code}` | {one.phase} | {one.meaning} | {remedy} |")
     return _REASONS + "\n".join(lines) + "\n"
 

@@ -1,4 +1,4 @@
-"""Generate `docs/kubeedge-compatibility.md`, which shows the recorded vectors on which Beehive and KubeEdge differ.
+"""Generate `tests/vectors/kubeedge/differences.md`, the vectors on which Beehive and KubeEdge differ.
 
 Beehive's results are computed by the product's own code on every run. Only the reasons for differences are written
 down, here or in the tests that examine a vector more closely.
@@ -245,7 +245,7 @@ TABLES = (
 def page() -> str:
     """Render the whole document."""
     text = [
-        "# KubeEdge compatibility",
+        "# Differences from KubeEdge",
         "",
         "This page lists where Beehive differs from KubeEdge on the recorded cases in `tests/vectors/kubeedge`. A job",
         "that KubeEdge wrote is accepted, and unchanged by a round trip through the other API version.",

@@ -1,4 +1,4 @@
-"""The rows of `docs/kubeedge-compatibility.md` for KubeEdge's recorded websocket frames and HTTP requests.
+"""The rows of `tests/vectors/kubeedge/differences.md` for KubeEdge's recorded websocket frames and HTTP requests.
 
 KubeEdge's result is read from the vector, and Beehive's is computed by the product's code. The same frames go over real
 sockets in `tests/integration/hub/test_frames.py`, and the requests in

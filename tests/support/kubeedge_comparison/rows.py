@@ -1,4 +1,4 @@
-"""The row type of the tables in `docs/kubeedge-compatibility.md`."""
+"""The row type of the tables in `tests/vectors/kubeedge/differences.md`."""
 
 from collections.abc import Iterable, Mapping
 from typing import NamedTuple

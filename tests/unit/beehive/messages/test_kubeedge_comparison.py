@@ -1,4 +1,4 @@
-"""`docs/kubeedge-compatibility.md` covers every recorded vector and explains each difference."""
+"""`tests/vectors/kubeedge/differences.md` covers every recorded vector and explains each difference."""
 
 from collections.abc import Callable
 
@@ -8,7 +8,7 @@ from tests import TOP
 from tests.support.kubeedge_comparison.document import TABLES, objects, page
 from tests.support.kubeedge_comparison.rows import Row
 
-DOCUMENT = TOP / "docs" / "kubeedge-compatibility.md"
+DOCUMENT = TOP / "tests/vectors/kubeedge/differences.md"
 
 
 @pytest.mark.parametrize("rows", [rows for _, _, rows in TABLES], ids=lambda rows: rows.__name__)
@@ -25,5 +25,5 @@ def test_vectors_page_is_up_to_date(request: pytest.FixtureRequest) -> None:
     if request.config.getoption("--rewrite"):
         DOCUMENT.write_text(page(), encoding="utf-8")
     assert DOCUMENT.read_text(encoding="utf-8") == page(), (
-        "pytest tests/unit/beehive/messages/test_kubeedge_comparison.py --rewrite, and review the change"
+        "run this test with --rewrite, review the change, and update docs/kubeedge-compatibility.md"
     )

@@ -21,7 +21,7 @@ OF_JOBS = {codes.INVALID, codes.NOTHING_SELECTED}
 """Reason codes that apply to a job instead of a node entry."""
 
 
-@pytest.mark.parametrize("name", ["nodeupgradejob.md", "metrics.md", "platforms.md", "reasons.md", "settings.md"])
+@pytest.mark.parametrize("name", list(pages(MODULES)))
 def test_generated_docs_are_current(name: str) -> None:
     made = pages(MODULES)[name]
     assert (DOCS / name).read_text(encoding="utf-8") == made, "make docs"
