@@ -36,7 +36,7 @@ _REASONS = """\
 # Reason codes
 
 Each entry of a job's `status.nodeStatus` has a phase and a reason code. Pending, InProgress and Successful entries may
-have no code. `beehive job describe NAME` shows each node's message, and to retry means `beehive job retry NAME`.
+have no code. `beehive job describe NAME` shows each node's message, and `beehive job retry NAME` retries.
 `make docs` generates this page from the code.
 
 | Code | Phase | Meaning | What to do |
