@@ -101,7 +101,8 @@ class Case:
             text = text_of(value, "<" if flag == "eviction-hard" else "=").strip("{}")
             forms = [f"--{flag}={text}", f"--{flag.replace('-', '_')}={text}"]
             forms += [f"--{flag}"] if value is True else [f"--{flag} {text}"] if text and value is not False else []
-            words += [self._random.choice(forms)] if flag else []
+            # Repeated flags add up to one list, and a kubelet refuses "none" beside another item.
+            words += [self._random.choice(forms).replace("none", "pods")] if flag else []
         return " ".join(words)
 
     def environment_file(self, name, share=0.07):
