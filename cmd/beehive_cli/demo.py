@@ -34,6 +34,7 @@ def demo(scenario: str, scene: str | None, as_json: bool, keep: bool, ui: bool) 
     powercut   one host loses power while its binary is replaced
     offline    one host is offline, and the job waits until it reconnects
     budget     a bad rollout stops itself
+    notready   a release leaves its Node NotReady, and is rolled back
     abort      the job is aborted
     config     a bad setting is rolled back on the first host
     """

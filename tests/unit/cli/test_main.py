@@ -15,6 +15,7 @@ from beehive.errors import EXIT_CONFIG, EXIT_FAILED, EXIT_OK, EXIT_RUNTIME, EXIT
 from beehive.messages.host import Waiting
 from beehive_cli.keadm import run as keadm
 from beehive_cli.root import run
+from modules.demo.scenarios import SCENARIOS
 from modules.upgrader.attempt.confirmation import load_decision, wait_for
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
@@ -82,6 +83,12 @@ def test_help_lists_commands_and_exit_codes(capsys: pytest.CaptureFixture[str]) 
 def test_every_command_has_help(command: str, capsys: pytest.CaptureFixture[str]) -> None:
     assert run([command, "--help"]) == EXIT_OK
     assert "Usage: beehive " + command in capsys.readouterr().out
+
+
+def test_help_describes_every_scenario(capsys):
+    run(["demo", "--help"])
+    shown = capsys.readouterr().out
+    assert [name for name in SCENARIOS if f"\n  {name}  " not in shown] == []
 
 
 def test_invalid_config_lists_all_problems_and_exits_78(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
