@@ -78,6 +78,7 @@ class Case:
         self._name, self._random = name, random
         chosen = {*random.sample(list(FIELDS[name]), width), *(["evictionHard"] * random.randrange(2))}
         self._fields = {path: FIELDS[name][path] for path in sorted(chosen)}
+        self._enforces = False
 
     def _some(self, share):
         for path, (flag, values) in self._fields.items():
@@ -101,8 +102,11 @@ class Case:
             text = text_of(value, "<" if flag == "eviction-hard" else "=").strip("{}")
             forms = [f"--{flag}={text}", f"--{flag.replace('-', '_')}={text}"]
             forms += [f"--{flag}"] if value is True else [f"--{flag} {text}"] if text and value is not False else []
-            # Repeated flags add up to one list, and a kubelet refuses "none" beside another item.
-            words += [self._random.choice(forms).replace("none", "pods")] if flag else []
+            word = self._random.choice(forms) if flag else ""
+            if flag == "enforce-node-allocatable" and value:
+                # Repeated flags add up to one list, and a kubelet refuses any two of these items together.
+                word, self._enforces = "" if self._enforces else word, True
+            words += [word] if word else []
         return " ".join(words)
 
     def environment_file(self, name, share=0.07):
