@@ -21,7 +21,14 @@ def test_reported_cases(on_host):
 
 @pytest.mark.exhaustive
 @pytest.mark.parametrize(
-    "case", ["flags_of_the_table", "changes_at_the_start", "edit_that_is_not_in_use", "dependent_default"]
+    "case",
+    [
+        "flags_of_the_table",
+        "changes_at_the_start",
+        "edit_that_is_not_in_use",
+        "dependent_default",
+        "stopped_behind_a_wrapper",
+    ],
 )
 def test_further_cases(on_host, case):
     on_host(case)

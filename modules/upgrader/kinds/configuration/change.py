@@ -117,7 +117,10 @@ class ConfigChange(Part):
         edit = edit_of(self.host, config, program, self._edit().before)
         expected = program.effective(tree.load(edit.after))
         given = () if config.restores else config.fields.values()
-        comparison = Comparison(self._before or after, after, edit.requested, given)
+        before = self._before or after
+        if not before.is_active and before.program.sources.invocation.doubt:  # Only now are its flags known.
+            before = Running(program, program.effective(tree.load(edit.before)), is_active=False)
+        comparison = Comparison(before, after, edit.requested, given)
         log = self.host.log_tail(self.host.service, _START_LINES) if program.hides_flags else ()
         skipped = () if config.restores else skipped_options(log)
         for keys in comparison.fields:

@@ -273,6 +273,13 @@ def dependent_default(service):
     assert "serializeImagePulls: true -> false [default]" in service.job({("maxParallelImagePulls",): 3})[1]
 
 
+def stopped_behind_a_wrapper(service):
+    """The flags show only once the program runs. They must not be reported as changes that the job has made."""
+    service.install(f"ExecStart=/usr/bin/env /usr/bin/kubelet --config-dir={DROP_INS} {BASE_FLAGS}", {})
+    outcome, said = service.job({("maxPods",): 50}, stopped=True)
+    assert (outcome, [line.partition(":")[0] for line in said if _LINE.fullmatch(line)]) == ("Successful", ["maxPods"])
+
+
 def flags_of_the_table(service):
     """The kubelet marks the flags that stand for a field, except for a few that it does not deprecate."""
     text = _run("kubelet", "--help")
