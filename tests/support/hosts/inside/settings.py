@@ -217,8 +217,10 @@ def _try_case(service, chance):
             outcome, said = service.job(case.job(), name=f"job{number}", stopped=0.2 < roll < 0.35 and not is_pending)
             if outcome == "Successful":
                 done.append((f"job{number}", before, None if is_pending else service.configz()))
+        # Behind a wrapper, a flag that was added since the start shows only after the restart.
+        shows_late = is_pending and next_invocation(service.host).is_wrapped and "outranks the file" in said
         is_pending &= service.pid() == pid
-        assert outcome in ("Successful", "Unchanged", "refused"), said
+        assert outcome in ("Successful", "Unchanged", "refused") or (shows_late and outcome == "RolledBack"), said
         if outcome == "refused":
             assert re.search("outranks|applied later|remove it there|would use|after that job", said), said
 
