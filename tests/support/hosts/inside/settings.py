@@ -206,7 +206,7 @@ def _try_case(service, chance):
     for number in range(6):
         roll, before, pid = chance.random(), service.configz(), service.pid()
         if roll < 0.15 and service.name == "kubelet":
-            service.write(*chance.choice([("/case/a.env", case.environment_file("A", 0.3)), (MAIN, case.file())]))
+            service.write(*chance.choice([("/case/a.env", case.environment_file("A", 0.3)), (MAIN, case.main_file())]))
             is_pending, done = True, [(name, None, None) for name, _, _ in done]
         if roll > 0.7 and done:
             name, earlier, result = done.pop(chance.randrange(len(done)))

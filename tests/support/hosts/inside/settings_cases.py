@@ -78,7 +78,7 @@ class Case:
         self._name, self._random = name, random
         chosen = {*random.sample(list(FIELDS[name]), width), *(["evictionHard"] * random.randrange(2))}
         self._fields = {path: FIELDS[name][path] for path in sorted(chosen)}
-        self._enforces = False
+        self._enforces = self._has_drop_ins = False
 
     def _some(self, share):
         for path, (flag, values) in self._fields.items():
@@ -95,6 +95,11 @@ class Case:
         if self._random.random() < 0.3:
             return json.dumps(settings, indent=1)
         return yaml.safe_dump(settings).replace(": 1e3", ': "1e3"')
+
+    def main_file(self):
+        """A kubelet does not start if a drop-in removes a gate for which its main file has got a default."""
+        text = self.file()
+        return text.replace("KubeletCrashLoopBackOffMax", "GracefulNodeShutdown") if self._has_drop_ins else text
 
     def flags(self, share=0.07):
         words = []
@@ -122,7 +127,8 @@ class Case:
         reads = random.choice(
             [f"--config={MAIN}"] * 3 + ["--config config.yaml --config-dir=conf.d"] * 4 + [f"--config-dir {DROP_INS}"]
         )
-        files = {MAIN: self.file(), "/case/a.env": self.environment_file("A")}
+        self._has_drop_ins = "--config-dir" in reads
+        files = {MAIN: self.main_file(), "/case/a.env": self.environment_file("A")}
         for name in random.sample(["10-a.conf", "10/b.conf", "50.yaml", "99-beehive/c.conf", "z.conf"], 2):
             files[f"{DROP_INS}/{name}"] = self.file(0.25)
         if random.random() < 0.5:
