@@ -77,6 +77,9 @@ def _set(own: Tree, keys: Keys, value: Any, program: Program) -> Tree:
         # Removing the file's own value uncovers that of an earlier file.
         if value is not None or changed == own or program.outranks(after.origin(field)):
             raise program.refusal(after, field)
+    # A flag with a zero value looks like no value, but would keep a rollback from bringing the removed one back.
+    if value is None and changed != own and not is_append(keys) and program.outranks(after.origin(keys)):
+        raise program.refusal(after, keys)
     return changed
 
 

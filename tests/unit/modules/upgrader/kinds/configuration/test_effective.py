@@ -115,6 +115,13 @@ def test_rollback_that_a_new_flag_outranks_is_refused(tmp_path):
         host.undo(0)
 
 
+@pytest.mark.parametrize("value", [0, 9])
+def test_removal_that_a_flag_outranks_is_refused_like_its_rollback(tmp_path, value):
+    host = kubelet(tmp_path, "podPidsLimit: 5", f"--pod-max-pids={value}")
+    with pytest.raises(RejectedError, match="flag --pod-max-pids"):
+        host.update({"podPidsLimit": "null"})
+
+
 def test_status_has_room_for_the_caveats_of_a_large_job(tmp_path):
     lines = kubelet(tmp_path).update({f"featureGates.G{number}": "true" for number in range(64)})
     assert (len(lines), lines[-2][:11], "kubeadm upgrade" in lines[-1]) == (64, "and 2 more:", True)
