@@ -122,6 +122,14 @@ def test_removal_that_a_flag_outranks_is_refused_like_its_rollback(tmp_path, val
         host.update({"podPidsLimit": "null"})
 
 
+def test_key_that_a_flag_gives_already_does_not_prevent_the_rollback(tmp_path):
+    host = kubelet(tmp_path, "", "--feature-gates=A=true")
+    host.update({"featureGates": "{A:true,B:true}"})
+    assert host.uses("featureGates") == {"A": True, "B": True}
+    host.undo(0)
+    assert host.uses("featureGates") == {"A": True}
+
+
 def test_status_has_room_for_the_caveats_of_a_large_job(tmp_path):
     lines = kubelet(tmp_path).update({f"featureGates.G{number}": "true" for number in range(64)})
     assert (len(lines), lines[-2][:11], "kubeadm upgrade" in lines[-1]) == (64, "and 2 more:", True)
