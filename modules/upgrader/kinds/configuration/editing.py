@@ -80,14 +80,13 @@ def _set(own: Tree, keys: Keys, value: Any, program: Program) -> Tree:
     # A flag with a zero value looks like no value, but would keep a rollback from bringing the removed one back.
     if value is None and changed != own and not is_append(keys) and program.outranks(after.origin(keys)):
         raise program.refusal(after, keys)
-    return _without_outranked(changed, own, keys, program) if isinstance(value, dict) else changed
+    return _without_outranked(changed, own, keys, after, program) if isinstance(value, dict) else changed
 
 
-def _without_outranked(changed: Tree, own: Tree, keys: Keys, program: Program) -> Tree:
+def _without_outranked(changed: Tree, own: Tree, keys: Keys, after: Effective, program: Program) -> Tree:
     """Leave out the changes of a map's keys that a later source decides, because a rollback would refuse them."""
-    found = program.effective(changed)
     for change in tree.differences(own, changed):
-        if change.keys[: len(keys)] == keys and program.outranks(found.origin(change.keys)):
+        if change.keys[: len(keys)] == keys and program.outranks(after.origin(change.keys)):
             changed = _put_like(changed, change.keys, change.old, own)
     return changed
 
