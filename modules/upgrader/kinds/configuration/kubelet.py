@@ -17,6 +17,10 @@ HEADER = {"apiVersion": "kubelet.config.k8s.io/v1beta1", "kind": "KubeletConfigu
 _EVICTION, _GATES = ("evictionHard",), ("featureGates",)
 _MERGE_PATCH_SINCE = 32
 """The first minor version whose drop-ins can remove a value of the main file, and are followed by the defaults."""
+_ALWAYS_ENCODED = (("logging", "verbosity"), ("enableSystemLogQuery",))
+"""The fields without a default, besides durations, that the kubelet encodes even if they are not set."""
+_ZERO_ENCODED = (("singleProcessOOMKill",), ("tracing", "samplingRatePerMillion"))
+"""The fields without a default for which it encodes a zero."""
 
 
 class Kubelet(Program):
@@ -76,10 +80,18 @@ class Kubelet(Program):
         # The merged text is decoded in the order of its keys, whose case no longer matters.
         for keys, value in tree.leaves(found.values):
             if (exact := schema.exact_case(self.root, keys)) != keys:
-                if show(keys) > show(exact) or found.get(exact) is None:
+                if show(keys) > show(exact) or not self._is_encoded(found, exact):
                     found.put(exact, value, found.origin(keys))
                 found.put(keys, None, DEFAULT)
         self._apply_defaults(found)
+
+    def _is_encoded(self, found: Effective, keys: Keys) -> bool:
+        """Return whether the merged text has this key. Of the main file, Go omits most zeros, but no duration."""
+        field, value = self._fields.get(keys), found.get(keys)
+        is_of_drop_in = found.origin(keys) not in (DEFAULT, self.sources.main)
+        if field is None or field.default is not None or is_of_drop_in or keys in _ZERO_ENCODED:
+            return value is not None
+        return bool(value) or field.type == "duration" or keys in _ALWAYS_ENCODED
 
     def _apply_defaults(self, found: Effective) -> None:
         update, parallel = found.get(("nodeStatusUpdateFrequency",)), found.get(("maxParallelImagePulls",))

@@ -282,6 +282,20 @@ def stopped_behind_a_wrapper(service):
     assert (outcome, [line.partition(":")[0] for line in said if _LINE.fullmatch(line)]) == ("Successful", ["maxPods"])
 
 
+def keys_in_the_wrong_case(service):
+    """A drop-in's key in capitals counts only where the kubelet has not encoded the proper one, which comes later."""
+    zeros = {"readOnlyPort": 0, "clusterDomain": "", "enableContentionProfiling": False, "eventRecordQPS": 0}
+    zeros |= {"tracing": {"samplingRatePerMillion": 0}}
+    capitals = {"ReadOnlyPort": 10255, "ClusterDomain": "a", "EnableContentionProfiling": True, "EventRecordQPS": 7}
+    capitals |= {"SingleProcessOOMKill": True, "Tracing": {"samplingRatePerMillion": 1}, "Logging": {"verbosity": 1}}
+    capitals |= {"ImageMaximumGCAge": "5h", "ShutdownGracePeriod": "9s", "EnableSystemLogQuery": True}
+    for main, earlier in ((zeros, {}), ({}, zeros), ({}, {}), ({}, {"imageMaximumGCAge": None, "logging": None})):
+        files = {MAIN: main, f"{DROP_INS}/1.conf": earlier, f"{DROP_INS}/2.conf": capitals}
+        lines = f"ExecStart=/usr/bin/kubelet --config={MAIN} --config-dir={DROP_INS} {BASE_FLAGS}"
+        service.install(lines, {path: yaml.safe_dump(HEADER | settings) for path, settings in files.items()})
+        service.assert_predicted()
+
+
 def flags_of_the_table(service):
     """The kubelet marks the flags that stand for a field, except for a few that it does not deprecate."""
     text = _run("kubelet", "--help")

@@ -107,6 +107,21 @@ def test_map_in_a_drop_in_replaces_the_earlier_one(tmp_path):
     assert (host.uses("systemReserved"), host.uses("maxPods")) == ({"cpu": "1m"}, 9)
 
 
+@pytest.mark.parametrize(
+    ("main", "drop_in", "field", "used"),
+    [
+        ("readOnlyPort: 0", "ReadOnlyPort: 10255", "readOnlyPort", 10255),
+        ("readOnlyPort: 1", "ReadOnlyPort: 10255", "readOnlyPort", 1),
+        ("eventRecordQPS: 0", "EventRecordQPS: 7", "eventRecordQPS", 0),
+        ("", "ShutdownGracePeriod: 9s", "shutdownGracePeriod", None),
+        ("", "Logging: {verbosity: 1}", "logging.verbosity", None),
+    ],
+)
+def test_drop_in_key_in_capitals_counts_only_if_the_proper_key_is_omitted(tmp_path, main, drop_in, field, used):
+    host = kubelet(tmp_path, main, "--config-dir=/d", files={"/d/z.conf": drop_in})
+    assert host.uses(*field.split(".")) == used
+
+
 def test_rollback_that_a_new_flag_outranks_is_refused(tmp_path):
     host = kubelet(tmp_path, "maxPods: 5", "$A")
     host.update({"maxPods": "9"})
