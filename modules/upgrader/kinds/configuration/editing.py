@@ -114,7 +114,8 @@ def undo(content: bytes, earlier: Edit, rules: Rules) -> Edit:
                 continue
             if not kept_default:
                 _check_allowed(change.keys, rules, any_item=True)
-            if program.outranks(old.origin(field)) and not _is_result_of(change, old, program):
+            is_outranked = program.outranks(old.origin(field)) and program.outranks(new.origin(field))
+            if is_outranked and not _is_result_of(change, old, program):
                 raise program.refusal(old, field)
         requested.append(field)
     return Edit(content, _rewrite(restored, _with_defaults(wanted, requested, old, program)), tuple(requested))

@@ -122,6 +122,14 @@ def test_drop_in_key_in_capitals_counts_only_if_the_proper_key_is_omitted(tmp_pa
     assert host.uses(*field.split(".")) == used
 
 
+def test_later_key_in_capitals_that_a_job_has_overruled_does_not_prevent_the_rollback(tmp_path):
+    host = kubelet(tmp_path, "", "--config-dir=/d", files={"/d/z.conf": "ClusterDomain: a"})
+    host.update({"clusterDomain": "b"})
+    assert host.uses("clusterDomain") == "b"
+    host.undo(0)
+    assert host.uses("clusterDomain") == "a"
+
+
 def test_rollback_that_a_new_flag_outranks_is_refused(tmp_path):
     host = kubelet(tmp_path, "maxPods: 5", "$A")
     host.update({"maxPods": "9"})

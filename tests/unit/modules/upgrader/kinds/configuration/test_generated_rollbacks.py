@@ -1,0 +1,62 @@
+"""Whatever a job may change can be rolled back. The hosts are those that `tests/e2e` tries with the real programs."""
+
+import random
+
+import pytest
+
+from beehive.errors import RejectedError
+from modules.upgrader.host.invocation import Invocation
+from modules.upgrader.kinds.configuration import editing, schema, tree
+from modules.upgrader.kinds.configuration.edgecore import EdgeCore
+from modules.upgrader.kinds.configuration.effective import Sources
+from modules.upgrader.kinds.configuration.kubelet import Kubelet
+from tests.support.hosts.inside.settings_cases import EDGED, Case, text_of
+from tests.support.seeds import seeds
+
+
+def generate(name, case, chance):
+    """Return the program, and the content of the file that jobs edit."""
+    texts, own = {"/main": case.file()}, "/main"
+    if name == "kubelet" and chance.random() < 0.6:
+        texts |= {"/earlier": case.file(0.25), "/own": "", "/later": case.file(0.25)}
+        own = "/own"
+    files = {path: tree.load(text.encode()) for path, text in texts.items()}
+    if name == "edgecore":
+        return EdgeCore(Sources(own=own, main=own, files=files, name=name, version="v1.23.1")), texts[own].encode()
+    flags = Invocation(arguments=tuple(case.flags(0.2).split()))
+    sources = Sources(own=own, main="/main", files=files, invocation=flags, name=name, version="v1.34.3")
+    return Kubelet(sources), texts[own].encode()
+
+
+def roll_back_each_job(name, chance):
+    """Return how many jobs have changed the file."""
+    case, changes = Case(name, chance), 0
+    program, content = generate(name, case, chance)
+    rules, prefix = editing.Rules(program=program, allowed=("*",)), EDGED if name == "edgecore" else ()
+    for _ in range(6):
+        fields = {schema.show((*prefix, *keys)): text_of(value) for keys, value in case.job().items()}
+        try:
+            edit = editing.update(content, fields, rules)
+        except RejectedError:
+            continue
+        try:
+            undone = editing.undo(edit.after, edit, rules)
+            assert undone.after == content
+        except (RejectedError, AssertionError) as error:
+            error.add_note(f"{program.sources}\n{fields}\n{edit}")
+            raise
+        content, changes = edit.after, changes + (edit.after != content)
+    return changes
+
+
+@pytest.mark.parametrize("name", ["kubelet", "edgecore"])
+@pytest.mark.parametrize("hosts", [20, pytest.param(1000, marks=pytest.mark.exhaustive)])
+def test_rollback_of_the_last_job_gives_the_earlier_file(name, hosts):
+    changes = 0
+    for seed in seeds(hosts):
+        try:
+            changes += roll_back_each_job(name, random.Random(seed))
+        except Exception as error:
+            error.add_note(f"Repeat this with BEEHIVE_SEED={seed} BEEHIVE_CASES=1.")
+            raise
+    assert changes
