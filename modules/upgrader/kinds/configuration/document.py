@@ -56,7 +56,12 @@ def _as_json(text: str, wanted: Tree) -> str:
             return [marked(inner) for inner in value]
         return f"{mark}{value.text}{mark}" if isinstance(value, tree.Number) else value
 
-    written = json.dumps(marked(wanted), indent=indent[1] if indent else None, ensure_ascii=False)
+    try:
+        written = json.dumps(marked(wanted), indent=indent[1] if indent else None, ensure_ascii=False)
+    except TypeError:
+        raise UnusableError(
+            "it is now JSON, which has no dates or binary data; set that value with a new job"
+        ) from None
     return written.replace(f'"{mark}', "").replace(f'{mark}"', "") + "\n"
 
 
@@ -158,5 +163,7 @@ def _to_node(value: Any) -> Any:
         return CommentedMap({_to_node(key): _to_node(inner) for key, inner in value.items()})
     if isinstance(value, list):
         return CommentedSeq(map(_to_node, value))
+    if isinstance(value, tree.Number):  # It comes from an earlier version of the file, which was JSON.
+        return float(value)
     is_plain = not isinstance(value, str) or (_PLAIN.fullmatch(value) and value.lower() not in (*BOOLEANS, "null"))
     return value if is_plain else DoubleQuotedScalarString(value)

@@ -14,11 +14,12 @@ from modules.upgrader.kinds.configuration import tree
 from modules.upgrader.kinds.configuration.comparison import Comparison
 from modules.upgrader.kinds.configuration.edgecore import EdgeCore
 from modules.upgrader.kinds.configuration.editing import Rules, take_back, undo, update
-from modules.upgrader.kinds.configuration.effective import Sources
+from modules.upgrader.kinds.configuration.effective import Program, Sources
 from modules.upgrader.kinds.configuration.running import Running
 
 SOURCES = Sources(own="/file", main="/file", files={"/file": {}}, version="v1.23.1")
 EDGECORE = Rules(program=EdgeCore(SOURCES), allowed=("*",))
+OTHER = Rules(program=Program(SOURCES), allowed=("*",))
 K = "modules.edged.tailoredKubeletConfig"
 GO = "Modules.Edged.TailoredKubeletConfig"
 FILE = b"""# Written for site 7.
@@ -255,6 +256,18 @@ def test_undo_works_on_a_file_that_edgecore_has_rewritten():
     after = yaml.safe_load(undo(rewritten, edit, EDGECORE).after)
     assert (after["edgecoreVersion"], after["modules"]["edgeHub"]["heartbeat"]) == ("v1.23.1", 15)
     assert tree.get(after, (*K.split("."), "imageMinimumGCAge")) == "2m0s"
+
+
+@pytest.mark.parametrize("text", ["0.5", "1e-05", "[0.5]"])
+def test_undo_gives_a_fraction_back_to_a_file_that_has_become_yaml(text):
+    edit = update(f'{{"ours": {text}, "other": 1}}'.encode(), {"ours": "null"}, OTHER)
+    assert tree.load(undo(b"other: 2\n", edit, OTHER).after) == {"other": 2, "ours": json.loads(text)}
+
+
+def test_undo_refuses_a_date_for_a_file_that_has_become_json():
+    edit = update(b"ours: 2026-01-01\nother: 1\n", {"ours": "null"}, OTHER)
+    with pytest.raises(RejectedError, match="set that value with a new job"):
+        undo(b'{"other": 2}', edit, OTHER)
 
 
 def test_undo_refuses_a_field_that_was_set_again():

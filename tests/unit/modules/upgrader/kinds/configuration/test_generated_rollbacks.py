@@ -1,6 +1,7 @@
 """Whatever a job may change can be rolled back. The hosts are those that `tests/e2e` tries with the real programs."""
 
 import random
+import re
 
 import pytest
 
@@ -28,34 +29,38 @@ def generate(name, case, chance):
     return Kubelet(sources), texts[own].encode()
 
 
-def roll_back_each_job(name, chance):
-    """Return how many jobs have changed the file."""
-    case, changes = Case(name, chance), 0
+def try_jobs(name, chance):
+    """Run jobs between edits by hand, and roll each back at once and at the end. Return how many changed the file."""
+    case, edits = Case(name, chance), []
     program, content = generate(name, case, chance)
     rules, prefix = editing.Rules(program=program, allowed=("*",)), EDGED if name == "edgecore" else ()
-    for _ in range(6):
+    for _ in range(4):
+        if chance.random() < 0.2:
+            content = case.file().encode()
         fields = {schema.show((*prefix, *keys)): text_of(value) for keys, value in case.job().items()}
         try:
             edit = editing.update(content, fields, rules)
-        except RejectedError:
+        except RejectedError as error:
+            assert re.search("outranks|applied later|remove it there|would use", error.reason)  # noqa: PT017
             continue
+        assert editing.undo(edit.after, edit, rules).after == content
+        content = edit.after
+        edits.append(edit)
+    for edit in chance.sample(edits, len(edits)):
         try:
-            undone = editing.undo(edit.after, edit, rules)
-            assert undone.after == content
-        except (RejectedError, AssertionError) as error:
-            error.add_note(f"{program.sources}\n{fields}\n{edit}")
-            raise
-        content, changes = edit.after, changes + (edit.after != content)
-    return changes
+            content = editing.undo(content, edit, rules).after
+        except RejectedError as error:
+            assert "after that job" in error.reason  # noqa: PT017
+    return sum(edit.before != edit.after for edit in edits)
 
 
 @pytest.mark.parametrize("name", ["kubelet", "edgecore"])
 @pytest.mark.parametrize("hosts", [20, pytest.param(1000, marks=pytest.mark.exhaustive)])
-def test_rollback_of_the_last_job_gives_the_earlier_file(name, hosts):
+def test_rollback_is_refused_only_if_a_field_has_changed_since(name, hosts):
     changes = 0
     for seed in seeds(hosts):
         try:
-            changes += roll_back_each_job(name, random.Random(seed))
+            changes += try_jobs(name, random.Random(seed))
         except Exception as error:
             error.add_note(f"Repeat this with BEEHIVE_SEED={seed} BEEHIVE_CASES=1.")
             raise
