@@ -54,6 +54,7 @@ def try_jobs(name, chance):
     return sum(edit.before != edit.after for edit in edits)
 
 
+@pytest.mark.timeout(900)
 @pytest.mark.parametrize("name", ["kubelet", "edgecore"])
 @pytest.mark.parametrize("hosts", [20, pytest.param(1000, marks=pytest.mark.exhaustive)])
 def test_rollback_is_refused_only_if_a_field_has_changed_since(name, hosts):
