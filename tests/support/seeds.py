@@ -1,5 +1,6 @@
 """The seeds of generated tests whose cases run real programs, and are too slow for Hypothesis to shrink."""
 
+import contextlib
 import os
 import random
 
@@ -9,3 +10,13 @@ def seeds(count):
     usual = random.randrange(10**9) if os.environ.get("TESTS_RANDOM_EXAMPLES") == "1" else 1
     first = int(os.environ.get("BEEHIVE_SEED", usual))
     return range(first, first + int(os.environ.get("BEEHIVE_CASES", count)))
+
+
+@contextlib.contextmanager
+def seeded(seed):
+    """Yield the random numbers of one case, and say in its failure how to repeat it."""
+    try:
+        yield random.Random(int(seed))
+    except Exception as error:
+        error.add_note(f"Repeat this with BEEHIVE_SEED={seed} BEEHIVE_CASES=1.")
+        raise

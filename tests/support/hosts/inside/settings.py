@@ -8,7 +8,6 @@ certificate, which Beehive lacks, so Beehive often has only its own rules.
 import collections
 import contextlib
 import json
-import random
 import re
 import shutil
 import ssl
@@ -41,6 +40,7 @@ from tests.support.hosts.inside.settings_cases import (
     Case,
     text_of,
 )
+from tests.support.seeds import seeded
 from tests.support.upgrader.updates import preview_of, run_update
 
 _LINE = re.compile(r"(\S+): (?:stays|(.*?) ->) (.*) \[([^\[]*)\]")
@@ -185,11 +185,8 @@ class Service:
 def generated(service, *seeds):
     """Try the host and the sequence of jobs, rollbacks, stops and edits by hand that each seed gives."""
     for seed in seeds:
-        try:
-            _try_case(service, random.Random(int(seed)))
-        except Exception as error:
-            error.add_note(f"Repeat this with BEEHIVE_SEED={seed} BEEHIVE_CASES=1.")
-            raise
+        with seeded(seed) as chance:
+            _try_case(service, chance)
         service.counts["hosts"] += 1
     print(dict(sorted(service.counts.items())))
 

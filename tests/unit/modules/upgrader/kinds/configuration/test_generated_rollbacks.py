@@ -1,6 +1,5 @@
 """Whatever a job may change can be rolled back. The hosts are those that `tests/e2e` tries with the real programs."""
 
-import random
 import re
 
 import pytest
@@ -12,7 +11,7 @@ from modules.upgrader.kinds.configuration.edgecore import EdgeCore
 from modules.upgrader.kinds.configuration.effective import Sources
 from modules.upgrader.kinds.configuration.kubelet import Kubelet
 from tests.support.hosts.inside.settings_cases import EDGED, Case, text_of
-from tests.support.seeds import seeds
+from tests.support.seeds import seeded, seeds
 
 
 def generate(name, case, chance):
@@ -60,9 +59,6 @@ def try_jobs(name, chance):
 def test_rollback_is_refused_only_if_a_field_has_changed_since(name, hosts):
     changes = 0
     for seed in seeds(hosts):
-        try:
-            changes += try_jobs(name, random.Random(seed))
-        except Exception as error:
-            error.add_note(f"Repeat this with BEEHIVE_SEED={seed} BEEHIVE_CASES=1.")
-            raise
+        with seeded(seed) as chance:
+            changes += try_jobs(name, chance)
     assert changes
