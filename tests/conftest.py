@@ -38,6 +38,7 @@ def pytest_collection_finish() -> None:
 
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "long: set from tests/durations.json; left out of `make check`")
+    config.addinivalue_line("markers", "system: needs root or a system package, or is slow; `make test-system` runs it")
     config.addinivalue_line("markers", "exhaustive: left out of `make test`; `make test-all` runs it")
     config.addinivalue_line("markers", "virtual_time: run on a loop that leaps from timer to timer")
 
