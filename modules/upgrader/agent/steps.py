@@ -13,6 +13,7 @@ from beehive.api.reasons import ReasonCode
 from beehive.api.work import PULL
 from beehive.errors import RejectedError
 from beehive.messages.host import ConfirmationGiven, StepDone, Waiting
+from modules.upgrader.agent.command_probes import check_runnable
 from modules.upgrader.attempt import confirmation
 from modules.upgrader.attempt.kind import ABORTED, Kind, Outcome, Step, Task, run_guarded, step_done
 from modules.upgrader.attempt.request import load_request
@@ -48,12 +49,23 @@ class StepRunner:
             raise RejectedError(f"{task.step[:32]!r} is not a step")
         outcome = await kind.steps[task.step](self._step)
         if outcome.ok and task.step == CHECK:
+            if not outcome.code:
+                await anyio.to_thread.run_sync(self._check_probes)
             hooks = (hook for hooks in self._host.config.target.hooks.by_name().values() for hook in hooks)
             silence = outcome.wait_seconds + sum(hook.timeout for hook in hooks)
             if kind.may_reboot(self._host):
                 silence += await anyio.to_thread.run_sync(self._check_reboot)
             return replace(outcome, wait_seconds=silence)
         return outcome
+
+    def _check_probes(self) -> None:
+        """Raise RejectedError if a probe could not verify the change. A rollback or a begun attempt goes on."""
+        host, task = self._host, self._task
+        if task.spec.rollback or load_request(host.layout, task.uid, task.attempt):
+            return
+        is_machine = row_for(host.layout, task.spec.work).scope == "machine"
+        for one in self._installed().values() if is_machine else (host,):
+            check_runnable(one)
 
     def _check_reboot(self) -> float:
         """Return how long a reboot may take. Raises RejectedError if it is impossible, or a target would not return."""

@@ -7,7 +7,7 @@ from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log
-from modules.upgrader.host.probes import CONNECTED, NotApplicableError, ProbeSpec
+from modules.upgrader.host.probes import CONNECTED, CannotRunError, NotApplicableError, ProbeSpec
 from modules.upgrader.host.service import Status, describe_exit
 from modules.upgrader.redaction import with_last_log_line
 
@@ -21,7 +21,8 @@ def baseline(host: Host, *, wait: bool, by_job: bool = False) -> tuple[tuple[Pro
 
     With `wait`, a service that has only just started, as after a power cut, gets as long as a new version would.
     Otherwise its probes would be ignored, and a broken version accepted. A job does not replace an agent that has lost
-    its connection, because nothing could then show that the new one can connect; that raises RejectedError.
+    its connection, because nothing could then show that the new one can connect; that raises RejectedError. So does
+    a probe that cannot be run, with `wait`, unless the service is down and needs the repair.
     """
     probing = host.config.probing
     deadline = time.monotonic() + (probing.timeout if wait else 0)
@@ -35,6 +36,8 @@ def baseline(host: Host, *, wait: bool, by_job: bool = False) -> tuple[tuple[Pro
     for probe, error in failed.items():
         if by_job and probe.kind == CONNECTED and not isinstance(error, NotApplicableError):
             raise RejectedError(error.reason)
+        if wait and isinstance(error, CannotRunError) and host.current_or_none().running:
+            raise RejectedError(error.explain(probe))
         keadm_log.warning("probe %s already fails and is ignored: %s", probe.name, error.reason)
     return tuple(probe for probe in probes if probe not in failed), tuple(probe.name for probe in failed)
 

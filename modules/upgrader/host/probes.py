@@ -4,7 +4,7 @@ import contextlib
 import re
 import socket
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -15,7 +15,7 @@ from msgspec import Struct
 from beehive.errors import UnavailableError
 from modules.upgrader.config import Probe
 from modules.upgrader.host.agent_probe import agent_link
-from modules.upgrader.host.external import run_external
+from modules.upgrader.host.external import Ended, run_external
 from modules.upgrader.redaction import (
     describe_error,
     one_line,
@@ -29,6 +29,8 @@ if TYPE_CHECKING:
 
 HTTP, TCP, COMMAND, LEASE, CONNECTED = "http", "tcp", "command", "lease", "connected"
 _MAX_OUTPUT = 4096
+_NOT_EXECUTED = (126, 127)
+"""The exit codes with which a shell or `env` says that a program is not executable, or does not exist."""
 
 
 class ProbeSpec(Struct, frozen=True):
@@ -57,6 +59,13 @@ class NoLeaseError(NotApplicableError):
     """EdgeCore has never stored a Lease."""
 
 
+class CannotRunError(NotApplicableError):
+    """The probe's command cannot be started, so it says nothing about the target."""
+
+    def explain(self, probe: ProbeSpec) -> str:
+        return f"probe {probe.name} cannot be run: {self.reason}; install its command, or correct the target's `probes`"
+
+
 def spec_of(probe: Probe) -> ProbeSpec:
     """Convert a probe from the settings. Its default name omits anything that could be a secret."""
     timeout = float(probe.timeout)
@@ -79,7 +88,7 @@ class Prober:
 
     def __call__(self, probe: ProbeSpec) -> None:
         """Run the probe once. Raises UnavailableError with the cause if it fails."""
-        runners = {HTTP: _get, TCP: _connect, COMMAND: _execute, LEASE: self._check_lease, CONNECTED: self._check_link}
+        runners = {HTTP: _get, TCP: _connect, COMMAND: execute, LEASE: self._check_lease, CONNECTED: self._check_link}
         if probe.kind not in runners:  # A later release wrote the record.
             raise UnavailableError(f"this release cannot run a probe of kind {probe.kind}")
         try:
@@ -161,7 +170,7 @@ def http_get(address: str, timeout: float) -> Iterator["HTTPResponse"]:
 
 def _get(probe: ProbeSpec) -> None:
     """Like a kubelet's HTTP probe, accept status 200 to 399."""
-    import http.client  # noqa: PLC0415 - only keadm runs probes
+    import http.client  # noqa: PLC0415 - many targets have no HTTP probe
 
     url = urlsplit(probe.arguments[0])
     try:
@@ -181,9 +190,14 @@ def _connect(probe: ProbeSpec) -> None:
     socket.create_connection((address.hostname, address.port or 0), probe.timeout).close()
 
 
-def _execute(probe: ProbeSpec) -> None:
-    ended = run_external(probe.arguments, probe.timeout)
+def execute(probe: ProbeSpec, run: Callable[[Sequence[str], float], Ended] = run_external) -> None:
+    """Run a command probe. Raises CannotRunError, or UnavailableError if it runs and fails."""
+    try:
+        ended = run(probe.arguments, probe.timeout)
+    except (OSError, ValueError) as error:
+        raise CannotRunError(describe_error(error)) from error
     if ended.code is None:
-        raise TimeoutError
+        raise UnavailableError(f"no response within {probe.timeout:g} s")
     if ended.failure:
-        raise UnavailableError(with_last_log_line(ended.failure, ended.output))
+        kind = CannotRunError if ended.code in _NOT_EXECUTED else UnavailableError
+        raise kind(with_last_log_line(ended.failure, ended.output))

@@ -299,6 +299,15 @@ def status_of(service: Service) -> Status:
     return read_status(_show(_STATUS_PROPERTIES, service))
 
 
+def last_exit(service: Service) -> Status:
+    """Return how the unit's process last failed in this boot. After a restart, only the journal knows that."""
+    with contextlib.suppress(UnavailableError):
+        for line in _journal(1, ("--boot", "_PID=1", f"UNIT={_unit(service)}", "COMMAND=ExecStart")):
+            if found := re.search(r"code=(exited|killed|dumped), status=([0-9]{1,3})", line):
+                return Status(exit_code=int(found[2])) if found[1] == "exited" else Status(signal=int(found[2]))
+    return Status()
+
+
 def activating_units(pattern: str) -> list[Service]:
     """Return the matching services whose start has not ended. Raises UnavailableError."""
     listed = _query(("systemctl", "list-units", "--plain", "--full", "--no-legend", "--state=activating", pattern))

@@ -10,6 +10,7 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.config import Duration
+from beehive.errors import RejectedError
 from beehive.messages.host import StepDone
 from modules.upgrader.attempt import executor, inspection
 from modules.upgrader.attempt import runner as keadm_runner
@@ -64,6 +65,30 @@ async def test_probe_that_already_failed_is_reported_and_ignored(edge, tmp_path)
         ended = await upgraded(peers)
     assert ended.ok
     assert ended.reason.startswith("ignored probes that already failed before: broken;")
+
+
+@pytest.mark.parametrize("fault", ["missing", "not executable", "no interpreter", "missing behind a shell"])
+async def test_probe_that_cannot_be_run_fails_the_check_and_stops_keadm(edge, tmp_path, fault):
+    script = tmp_path / "probe"
+    if "missing" not in fault:
+        script.write_text("#!/absent\n")
+        script.chmod(0o644 if fault == "not executable" else 0o755)
+    command = ("sh", "-c", str(script)) if "shell" in fault else (str(script),)
+    host = edge(target=replace(SCRIPT, probes=(Probe(name="ready", command=command),)), probing=PROBING)
+    async with alone(upgrader(host)) as peers:
+        ended = await done(peers, "Check")
+    assert (ended.code, ended.reason.startswith("probe ready cannot be run: ")) == ("CheckFailed", True)
+    with pytest.raises(RejectedError, match="probe ready cannot be run"):
+        baseline(host.host, wait=True)
+
+
+async def test_probe_that_cannot_be_run_blocks_neither_a_repair_nor_a_rollback(edge):
+    host = edge(target=replace(SCRIPT, probes=(Probe(command=("/absent",)),)), probing=PROBING)
+    host.host.services.stop(host.host.service)
+    async with alone(upgrader(host)) as peers:
+        for spec in ({}, BACK):
+            ended = await upgraded(peers, **spec)
+            assert (ended.ok, "already failed before: absent" in ended.reason) == (True, True)
 
 
 async def test_version_that_stops_passing_during_the_soak_is_rolled_back(edge, tmp_path):
