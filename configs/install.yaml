@@ -5591,7 +5591,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   podSelector:
     matchLabels:
@@ -5615,7 +5615,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   minAvailable: 1
   selector:
@@ -5640,7 +5640,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 data:
   cloud.yaml: |
     admission:
@@ -5686,7 +5686,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
 rules:
   - apiGroups: [operations.kubeedge.io]
@@ -5705,7 +5705,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 rules:
   - apiGroups: [operations.kubeedge.io]
     resources: [nodeupgradejobs, imageprepulljobs]
@@ -5733,7 +5733,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 rules:
   - apiGroups: [operations.kubeedge.io]
     resources: [configupdatejobs]
@@ -5867,7 +5867,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   type: LoadBalancer
   externalTrafficPolicy: Local
@@ -5894,7 +5894,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
     beehive/port: metrics
 spec:
   clusterIP: None
@@ -5931,7 +5931,7 @@ metadata:
     app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.4.0"
+    app.kubernetes.io/version: "0.5.0"
 spec:
   replicas: 2
   # Replace one Pod at a time, and always keep one available.
@@ -5946,7 +5946,7 @@ spec:
         app.kubernetes.io/name: beehive
         app.kubernetes.io/component: cloud
         app.kubernetes.io/instance: beehive
-        app.kubernetes.io/version: "0.4.0"
+        app.kubernetes.io/version: "0.5.0"
       annotations:
         checksum/config: 4d439f88abd55a63ea0e31eabf684944a7c8183acda4a9fa9cd1e512da7c4399
     spec:
@@ -5961,7 +5961,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: beehive
-          image: beehive:0.4.0
+          image: beehive:0.5.0
           imagePullPolicy: IfNotPresent
           args: [--mode, cloud, --config, /etc/beehive/cloud.yaml]
           env:

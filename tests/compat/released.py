@@ -37,6 +37,7 @@ RELEASES = (
     Release("0.1.0", "60e62f8"),
     Release("0.2.0", "98f43fa"),
     Release("0.3.0", "2d206f1d"),
+    Release("0.4.0", "932e3ece"),
 )
 """Oldest first. After adding a line, run `python -m tests.compat.generate`."""
 FIRST, *LATER = RELEASES
