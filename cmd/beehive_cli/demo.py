@@ -5,6 +5,7 @@ import sys
 import click
 from click.core import ParameterSource
 
+from beehive.errors import RejectedError
 from modules.demo.scenarios import SCENARIOS
 
 
@@ -21,7 +22,7 @@ from modules.demo.scenarios import SCENARIOS
 @click.option("--keep", is_flag=True, help="Keep the demo running until Ctrl-C, and write a kubeconfig.")
 @click.option("--ui", is_flag=True, help="Show a staged rollout of a bad release on the fleet page, until Ctrl-C.")
 def demo(scenario: str, scene: str | None, as_json: bool, keep: bool, ui: bool) -> None:
-    """Upgrade a few simulated hosts on this machine, without a cluster or root.
+    """Upgrade a few simulated hosts on this Linux machine, without a cluster or root.
 
     The demo starts an embedded Kubernetes API server, the cloud process and three to five edge hosts in a temporary
     directory. Each host runs its own agent and program as real processes. A scenario takes less than a minute.
@@ -43,6 +44,8 @@ def demo(scenario: str, scene: str | None, as_json: bool, keep: bool, ui: bool) 
         raise click.UsageError("--ui runs a scenario of its own and prints no result; leave out --scenario and --json.")
     if scene and is_chosen:
         raise click.UsageError("--scene is the former name of --scenario; give only --scenario.")
+    if sys.platform != "linux":
+        raise RejectedError("The demo needs Linux, as the hub and the agent do. Run it in a virtual machine.")
     from modules.demo.run import run  # noqa: PLC0415 - only the demo needs rich and httpx
 
     sys.exit(run(scene or scenario, as_json=as_json, keep=keep, ui=ui))

@@ -4,6 +4,7 @@ import re
 from collections.abc import Callable
 
 from beehive.api import noderollout as api
+from modules.demo import hints
 from modules.demo.children import COMMAND, Child, wait_until
 from modules.demo.runner import JOB, ScenarioRunner
 from modules.demo.scenarios import NEW, NEWEST_SCHEMA, HostPlan, Scenario
@@ -34,7 +35,7 @@ _ROLLOUT = {
 }
 
 
-def run_page(runner: ScenarioRunner, tell: Callable[[str], None], *, keep: bool) -> None:
+def run_page(runner: ScenarioRunner, tell: Callable[[str], None]) -> None:
     """Start the page and the rollout, and keep each Node's version current, as a kubelet would, until interrupted."""
     cluster = runner.cluster
     for name, site in _SITES.items():
@@ -48,9 +49,9 @@ def run_page(runner: ScenarioRunner, tell: Callable[[str], None], *, keep: bool)
         assert address is not None
         cluster.create_rollout(JOB, _ROLLOUT)
         tell(f" Open {address[1]}/rollouts/{JOB}{address[2]}")
-        if keep:
-            tell(f" Inspect it with: kubectl --kubeconfig {cluster.directory}/kubeconfig get nro,nuj -o wide")
-        tell(" Approve the canary there once it has soaked. Press Ctrl-C to stop the demo.")
+        tell(" Approve the canary there once it has soaked.")
+        tell(hints.inspection(cluster.directory, "nro,nuj", f"rollout describe {JOB}"))
+        tell(" Press Ctrl-C to stop the demo.")
         runner.report_versions()
     finally:
         page.end()

@@ -11,10 +11,10 @@ from fractions import Fraction
 from pathlib import Path
 
 from modules.console.drawing import EscapingConsole
-from modules.console.output import columns, hanging_indent, wrapped
+from modules.console.output import columns, wrapped
 from modules.console.rollout import watch as rollout_watch
 from modules.console.view import summary
-from modules.demo import page
+from modules.demo import hints, page
 from modules.demo.cluster import running
 from modules.demo.display import Display, Lines, LiveTable, ended, rows, wants_terminal
 from modules.demo.runner import JOB, Outcome, ScenarioRunner
@@ -40,11 +40,11 @@ def run(scenario_name: str, *, as_json: bool, keep: bool, ui: bool = False) -> i
             runner.set_up()
             if ui:
                 with contextlib.suppress(KeyboardInterrupt, SystemExit):
-                    page.run_page(runner, lambda text: _print(text, quiet=False), keep=keep)
+                    page.run_page(runner, lambda text: _print(text, quiet=False))
                 return 0
             good = (_run_rollout if scenario.staged else _run_job)(scenario_name, runner, as_json)
             if keep:
-                _keep_running(runner, directory, "nro,nuj" if scenario.staged else f"{runner.kind.short_name} {JOB}")
+                _keep_running(runner, directory)
         finally:
             runner.end()
     return 0 if good else 1
@@ -108,9 +108,10 @@ def _print_conclusion(name: str, result: str, deviations: list[str]) -> None:
         console.print(text)
     if not deviations:
         suggestions = [(f"--scenario {scenario}", SCENARIOS[scenario].title) for scenario in _next_scenarios(name)]
-        for option, what in (*suggestions, ("--keep", "leave it running, with a kubeconfig for kubectl")):
-            for text in hanging_indent(f"   beehive demo {option:<19}  ", what, columns() or _UNCUT):
+        for option, what in (*suggestions, ("--keep", "leave it running, to try the other commands")):
+            for text in wrapped([f"   # {what}"], columns()):
                 console.print(text)
+            print(f"   {hints.beehive()} demo {option}", flush=True)
 
 
 def _conclusion(deviations: list[str]) -> list[str]:
@@ -126,10 +127,14 @@ def _next_scenarios(name: str) -> list[str]:
     return names[after : after + 2]
 
 
-def _keep_running(runner: ScenarioRunner, directory: Path, objects: str) -> None:
+def _keep_running(runner: ScenarioRunner, directory: Path) -> None:
     """Keep the demo running until Ctrl-C."""
     with contextlib.suppress(KeyboardInterrupt, SystemExit):
-        print(f"\n Still running. Inspect it with: kubectl --kubeconfig {directory}/kubeconfig get {objects} -o wide")
+        print("\n The demo is still running.")
+        if runner.scenario.staged:
+            print(hints.inspection(directory, "nro,nuj", f"rollout describe {JOB}"))
+        else:
+            print(hints.inspection(directory, f"{runner.kind.short_name} {JOB}", f"job describe {JOB}"))
         print(" Press Ctrl-C to stop it.", flush=True)
         runner.report_versions()
 

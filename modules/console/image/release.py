@@ -4,6 +4,7 @@ import mmap
 import re
 import shutil
 import subprocess
+import sys
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path, PurePosixPath
 
@@ -63,8 +64,8 @@ def _check_program(file: Path, version: str, architecture: str, say: Callable[[s
         raise RejectedError(f"{file} is neither a Linux program nor a script. If it is an archive, unpack it first.")
     if found not in (None, architecture.partition("/")[0]):
         raise RejectedError(f"{file} is built for {found}, not for {architecture}. Correct --arch, or the file.")
-    reported, why = "", f"this machine cannot run a program for {architecture}"
-    if found in (None, host_architecture().partition("/")[0]):
+    reported, why = "", f"this machine cannot run a program for {architecture} on Linux"
+    if sys.platform == "linux" and found in (None, host_architecture().partition("/")[0]):
         try:
             reported = version_of(file.absolute(), _TIMEOUT)
         except BeehiveError as error:

@@ -155,9 +155,9 @@ def test_demo_that_keeps_running_serves_kubectl(tmp_path: Path) -> None:
     ) as running:  # fmt: skip
         assert running.stdout is not None
         told: list[str] = []
-        while not told or "--kubeconfig" not in told[-1]:
+        while not told or "kubectl --kubeconfig" not in told[-1]:
             told.append(next(running.stdout))
-        command = told[-1].partition("with: ")[2].split()
+        command = told[-1].split()
         asked = subprocess.run(
             (KUBECTL.path(), *command[1:]), capture_output=True, text=True, env=environment, timeout=60, check=False
         )
