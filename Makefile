@@ -12,13 +12,14 @@ INSTALL = $(BIN)/python -m pip install -q --disable-pip-version-check
 LOCK = $(BIN)/uv pip compile pyproject.toml -q --group build --universal --python-version 3.11 --generate-hashes \
 	--no-header --no-emit-index-url --no-emit-find-links $(if $(UPGRADE),--upgrade)
 
-.PHONY: help setup docs site demo check format-check lint imports types complexity unit test test-all coverage durations \
+.PHONY: help setup docs site demo check format-check lint imports types complexity unit test test-system test-all coverage durations \
 	bench mutants servers dist image images login release manifests version screenshot lock clean
 
 help:
-	@echo 'make demo [ARGS=--json]         upgrade five simulated hosts on this machine (needs Python 3.11 or newer)'
-	@echo 'make test [TIERS=...] [K=...]   install what is missing and run the tests (needs root; docs/contributing.md)'
-	@echo 'make test-all [SHARD=2/13]      the same, including the exhaustive tests; it continues where it stopped'
+	@echo 'make demo [ARGS=--json]         upgrade five simulated hosts on this machine (needs Linux, and Python 3.11 or newer)'
+	@echo 'make test [TIERS=...] [K=...]   run the checks, the unit tests and the main paths on real servers (needs no root)'
+	@echo 'make test-system [TIERS=...]    run the other tests (needs root on a Debian that can be thrown away; takes K too)'
+	@echo 'make test-all [SHARD=2/13]      run both, and the exhaustive tests; it continues where it stopped'
 	@echo 'make check                      check format, lint, types, imports and complexity, and run the quick unit tests'
 	@echo 'make coverage [TIERS=...]       report the branch coverage of the unit and integration tiers'
 	@echo 'make durations                  store the times of the last test runs, which choose quick tests and shards'
@@ -80,11 +81,14 @@ types: .venv/.dev
 complexity: .venv/.dev
 	@$(BIN)/python -m tests.architecture.complexity
 unit: .venv/.dev
-	@PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -q -n 2 --dist worksteal -m "not long and not exhaustive" $(UNIT)
-	@echo "The tests that tests/durations.json lists were left out; make test runs them."
+	@PYTHONDONTWRITEBYTECODE= $(BIN)/pytest -q -n 2 --dist worksteal -m "not long and not system and not exhaustive" $(UNIT)
+	@echo "The tests that are slow or need root were left to make test and make test-system."
 
 test: .venv/.dev
 	@$(BIN)/python -m tests.tiers --resume no $(TIERS) $(if $(K),-k '$(K)')
+
+test-system: .venv/.dev
+	@$(BIN)/python -m tests.tiers --system --resume no $(TIERS) $(if $(K),-k '$(K)')
 
 test-all: .venv/.dev
 	@$(BIN)/python -m tests.tiers --all --resume $(RESUME) $(if $(SHARD),--shard '$(SHARD)') $(TIERS) $(if $(K),-k '$(K)')
@@ -97,8 +101,8 @@ durations: .venv/.dev
 coverage: export COVERAGE_TOP = $(CURDIR)
 coverage: .venv/.dev
 	@rm -rf build/coverage
-	-@COVERAGE_PROCESS_START='$(CURDIR)/pyproject.toml' PYTEST_TIMEOUT=900 \
-		$(BIN)/python -m tests.tiers $(or $(TIERS),unit integration) $(if $(K),-k '$(K)')
+	-@for target in '' --system; do COVERAGE_PROCESS_START='$(CURDIR)/pyproject.toml' PYTEST_TIMEOUT=900 \
+		$(BIN)/python -m tests.tiers $$target $(or $(TIERS),unit integration) $(if $(K),-k '$(K)'); done
 	@$(BIN)/coverage combine -q
 	@$(BIN)/coverage report
 	@$(BIN)/coverage html

@@ -4,6 +4,7 @@
 """
 
 import asyncio
+import os
 import sys
 from collections.abc import Sequence
 
@@ -33,8 +34,18 @@ async def install(directory: str, subdir: str, run_prefix: str, specs: Sequence[
     )
 
 
-if __name__ == "__main__":
+def main(arguments: Sequence[str]) -> int:
+    """Install the packages, and return the exit code."""
+    directory, subdir, run_prefix, *specs = arguments
     try:
-        asyncio.run(install(sys.argv[1], sys.argv[2], sys.argv[3], sys.argv[4:]))
+        asyncio.run(install(directory, subdir, run_prefix, specs))
     except (GatewayError, SolverError, InstallerError) as error:
-        sys.exit(f"{' '.join(sys.argv[4:])} could not be installed from {CHANNEL}: {error}")
+        sys.stderr.write(f"{' '.join(specs)} could not be installed from {CHANNEL}: {error}\n")
+        return 1
+    return 0
+
+
+if __name__ == "__main__":
+    # A thread of py-rattler still uses the interpreter after it has delivered the result, and crashes if Python is
+    # being finalized by then. So the process ends without finalization.
+    os._exit(main(sys.argv[1:]))

@@ -30,6 +30,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--rewrite", action="store_true", help="regenerate the transcripts in tests/scenarios")
 
 
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Leave every test with real servers to `make test-system`, unless it is marked as a main path."""
+    if item.nodeid.startswith(("tests/integration/", "tests/e2e/")) and not item.get_closest_marker("main_path"):
+        item.add_marker(pytest.mark.system)
+
+
 def pytest_collection_finish() -> None:
     """Keep the collected tests out of garbage collections, each of which would otherwise walk them all."""
     gc.collect()
@@ -39,7 +45,8 @@ def pytest_collection_finish() -> None:
 def pytest_configure(config: pytest.Config) -> None:
     config.addinivalue_line("markers", "long: set from tests/durations.json; left out of `make check`")
     config.addinivalue_line("markers", "system: needs root or a system package, or is slow; `make test-system` runs it")
-    config.addinivalue_line("markers", "exhaustive: left out of `make test`; `make test-all` runs it")
+    config.addinivalue_line("markers", "exhaustive: only `make test-all` runs it")
+    config.addinivalue_line("markers", "main_path: an integration test that `make test` runs")
     config.addinivalue_line("markers", "virtual_time: run on a loop that leaps from timer to timer")
 
 

@@ -1,32 +1,34 @@
 """Set up and run the requested test tiers, and report which ran and which did not.
 
-``make test`` calls ``python -m tests.tiers``, and ``make test-all`` adds ``--all``, which includes the tests marked
-``exhaustive``. ``-k EXPRESSION`` selects tests as in pytest, and skips a tier's other checks. A tier that cannot run
-counts as failed, with a message that says what to install. To add a tier, add an entry to ``TIERS``.
+``make test`` calls ``python -m tests.tiers``, ``make test-system`` adds ``--system``, and ``make test-all`` adds
+``--all``; ``Target`` has the markers of each. ``-k EXPRESSION`` selects tests as in pytest, and skips a tier's other
+checks. All tiers are prepared before the first test, and a missing requirement ends the run with a message that says
+what to do. The tiers then run one after the other. To add a tier, add an entry to ``TIERS``.
 
 With ``--resume``, each tier leaves out the tests that have passed in an earlier run (``tests/support/progress.py``).
 With ``--shard``, only a part of the files runs (``tests/support/shards.py``).
 """
 
 import argparse
-import contextlib
+import enum
+import operator
 import os
 import re
 import shutil
-import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Mapping, Sequence
-from concurrent.futures import Future, ThreadPoolExecutor
+from collections.abc import Iterable, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import IO
 from xml.etree import ElementTree
 
-from tests.support import progress, shards, stopping
+from tests.support import progress, shards, stopping, system
+from tests.support.hosts import python
 from tests.support.servers import build, shipped
 from tests.support.servers.go import BuildError, install_go
+from tests.support.system import CannotRunError
 
 BIN = Path(sys.executable).parent
 EXHAUSTIVE = {"BEEHIVE_BACK_AND_FORTH": "50", "TESTS_RANDOM_EXAMPLES": "1", "PYTEST_TIMEOUT": "1800"}
@@ -41,6 +43,17 @@ TIMES: list[str] = []
 """How long each tier took, and how many of its tests passed."""
 
 
+class Target(enum.Enum):
+    """A target of make, with the markers of its tests."""
+
+    TEST = "(main_path or not system) and not exhaustive"
+    TEST_SYSTEM = "system and not exhaustive"
+    TEST_ALL = ""
+
+    def __str__(self) -> str:
+        return self.name.lower().replace("_", "-")
+
+
 @dataclass(frozen=True)
 class Tier:
     """One tier of tests."""
@@ -53,19 +66,15 @@ class Tier:
     checks: tuple[str, ...] = ()
     """Commands in the virtual environment that must also succeed."""
     programs: Mapping[str, str] = field(default_factory=dict)
-    """The Debian package of each required program, by program name."""
+    """The Debian package of each program that its `system` tests need, by program name."""
     exhaustive_programs: Mapping[str, str] = field(default_factory=dict)
     """The same for the programs that only its exhaustive tests need."""
     servers: bool = False
     """Whether the tier needs the real servers."""
-    go: bool = False
-    """Whether the tier needs Go, because its tests build programs."""
     artifacts: bool = False
-    """Whether no test of the tier can begin without the tarball and the single file."""
+    """Whether its `system` tests need the tarball, the single file and the Python for booted hosts."""
     root: bool = False
-    """Whether the tier must run as root, to mount disks and boot hosts."""
-    background: bool = False
-    """Whether the tier runs while the others do, because it mostly waits. Its output is printed last."""
+    """Whether all its tests need root, so that `make test` leaves it out."""
     ordered: bool = False
     """Whether a test may continue the one above it, so that a resumed run must repeat an unfinished file whole."""
     only_exhaustive: bool = False
@@ -93,10 +102,10 @@ TIERS = {
     "unit": Tier(
         ("tests/unit", "tests/scenarios", "tests/architecture", "tests/compat"),
         checks=(
+            "mypy",
             "ruff format --check -q .",
             "ruff check -q .",
             "lint-imports",
-            "mypy",
             "python -m tests.architecture.complexity",
         ),
     ),
@@ -124,12 +133,13 @@ TIERS = {
         },
         exhaustive_programs={"qemu-aarch64-static": "qemu-user-static"},
         servers=True,
+        artifacts=True,
     ),
     "hosts": Tier(
         ("tests/e2e/hosts",),
         programs=_HOST_PROGRAMS,
-        go=True,
         root=True,
+        artifacts=True,
     ),
     "cluster": Tier(
         ("tests/e2e/cluster", "tests/e2e/kubeadm", "tests/e2e/release"),
@@ -138,7 +148,6 @@ TIERS = {
         servers=True,
         root=True,
         artifacts=True,
-        background=True,
         ordered=True,
     ),
     "kubeedge": Tier(
@@ -166,13 +175,12 @@ TIERS["platforms"] = replace(
 )
 
 
-class CannotRunError(Exception):
-    """A tier's requirement is missing. The message says what to install."""
-
-
-def missing_packages(tier: Tier) -> list[str]:
+def missing_packages(tiers: Iterable[Tier], target: Target) -> list[str]:
     """Return the Debian packages of the required programs that are not installed."""
-    return sorted({package for program, package in tier.programs.items() if shutil.which(program) is None})
+    programs: dict[str, str] = {}
+    for tier in tiers:
+        programs |= {**tier.programs, **(tier.exhaustive_programs if target is Target.TEST_ALL else {})}
+    return sorted({package for program, package in programs.items() if shutil.which(program) is None})
 
 
 def unset_variables(tier: Tier) -> list[str]:
@@ -185,91 +193,52 @@ def default_tiers() -> list[str]:
     return [name for name, tier in TIERS.items() if not tier.variables or set(tier.variables) & os.environ.keys()]
 
 
-def prepare(name: str, tier: Tier) -> None:
-    """Install and build the tier's missing requirements. Raise ``CannotRunError`` if that is not possible."""
-    if tier.root and os.geteuid() != 0:
-        raise CannotRunError(f"the {name} tier mounts disks and boots hosts: run it as root")
-    if unset := unset_variables(tier):
-        raise CannotRunError(f"the {name} tier needs {' and '.join(unset)}: see docs/contributing.md")
-    packages = missing_packages(tier)
-    if packages:
-        _install(name, packages)
-    if tier.servers and build.main([]):
-        raise CannotRunError(f"the {name} tier needs servers that could not be built (see above)")
-    if tier.go:
-        try:
-            install_go()
-        except BuildError as problem:
-            raise CannotRunError(f"the {name} tier builds programs with Go: {problem}") from problem
-    if tier.artifacts:
-        with ThreadPoolExecutor() as pool:
-            builds = [pool.submit(make) for make in (shipped.tarball, shipped.edge_file)]
-        for failure in filter(None, (one.exception() for one in builds)):
-            raise CannotRunError(f"the {name} tier needs the release artifacts: {failure}")
+def first_target(tier: Tier) -> Target:
+    """Return the smallest target that has tests of this tier. The later ones have some too."""
+    return Target.TEST_ALL if tier.only_exhaustive else Target.TEST_SYSTEM if tier.root else Target.TEST
 
 
-def _install(name: str, packages: list[str]) -> None:
-    wanted = f"the {name} tier needs {' and '.join(packages)}: run `apt-get install {' '.join(packages)}` as root"
-    if os.geteuid() != 0 or shutil.which("apt-get") is None:
-        raise CannotRunError(wanted)
-    sys.stderr.write(f"installing {' '.join(packages)}\n")
-    # At runlevel 1 the packages start no service.
-    environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive", "RUNLEVEL": "1"}
-    for command in (["apt-get", "update"], ["apt-get", "install", "-y", "--no-install-recommends", *packages]):
-        done = subprocess.run(
-            command, env=environment, stdin=subprocess.DEVNULL, capture_output=True, text=True, check=False
-        )
-        if done.returncode:
-            raise CannotRunError(f"{wanted}; doing so failed: {done.stderr.strip()[-500:]}")
+def prepare(tiers: Mapping[str, Tier], target: Target) -> None:
+    """Install and build what the tiers need. Raise ``CannotRunError`` if that is not possible."""
+    for name, tier in tiers.items():
+        if unset := unset_variables(tier):
+            raise CannotRunError(f"the {name} tier needs {' and '.join(unset)}: see docs/contributing.md")
+    servers = any(tier.servers for tier in tiers.values())
+    try:
+        if target is Target.TEST:
+            build.provide(build.MAIN_PROGRAMS if servers else ())
+            return
+        system.require_privileges()
+        if packages := missing_packages(tiers.values(), target):
+            system.install(packages)
+        install_go()
+        build.provide(build.PROGRAMS if servers else ())
+        if any(tier.artifacts for tier in tiers.values()):
+            sys.stderr.write("providing the release artifacts\n")
+            with ThreadPoolExecutor() as pool:
+                list(pool.map(operator.call, (shipped.tarball, shipped.edge_file, python.installation)))
+    except (BuildError, shipped.ShippingError) as problem:
+        raise CannotRunError(str(problem)) from problem
 
 
-def run(name: str, tier: Tier, expression: str, exhaustive: bool = False, logs: Path | None = None) -> str:
-    """Prepare and run a tier. Return ``passed``, ``failed``, ``stopped``, ``nothing selected`` or why it cannot run."""
+def run(name: str, tier: Tier, expression: str, target: Target = Target.TEST, logs: Path | None = None) -> str:
+    """Run a prepared tier. Return ``passed``, ``failed: WHAT``, ``stopped`` or ``nothing selected``."""
     sys.stdout.write(f"== {name}\n")
     sys.stdout.flush()
-    try:
-        prepare(name, replace(tier, programs={**tier.programs, **tier.exhaustive_programs}) if exhaustive else tier)
-    except CannotRunError as problem:
-        return f"failed: {problem}"
-    return _test(name, tier, expression, exhaustive, logs)
-
-
-def run_all(tiers: Mapping[str, Tier], expression: str, exhaustive: bool, logs: Path | None = None) -> dict[str, str]:
-    """Run the tiers in order, with the first background tier beside the others. Return each tier's result."""
-    beside = next((name for name in tiers if tiers[name].background), "") if len(tiers) > 1 else ""
-    with ThreadPoolExecutor() as pool, tempfile.TemporaryFile("w+", errors="replace") as output:
-        started: Future[str] | None = None
-        if beside:
-            with contextlib.suppress(CannotRunError):  # it then takes its turn, and `run` reports the problem
-                prepare(beside, tiers[beside])
-                started = pool.submit(_test, beside, tiers[beside], expression, exhaustive, logs, output)
-        results = {
-            name: run(name, tiers[name], expression, exhaustive, logs)
-            for name in tiers
-            if not (started and name == beside) and not stopping.STOPPED.is_set()
-        }
-        if started:
-            results[beside] = started.result()
-            output.seek(0)
-            sys.stdout.write(f"== {beside}\n{output.read()}")
-    return {name: results[name] for name in tiers if name in results}
-
-
-def _test(
-    name: str, tier: Tier, expression: str, exhaustive: bool, logs: Path | None, output: IO[str] | None = None
-) -> str:
     began = time.monotonic()
-    selection = ["-k", expression] if expression else []
-    checks = () if expression else tier.checks
-    broken = [check.split()[0] for check in checks if _code([str(BIN / check.split()[0]), *check.split()[1:]])]
-    selection += [] if exhaustive else ["-m", "not exhaustive"]
-    workers = ("-n", str(tier.workers), *(_BY_FILE if tier.by_file else _BY_TEST)) if tier.workers else ()
+    checks = () if expression or target is Target.TEST_SYSTEM else tier.checks
+    with ThreadPoolExecutor(2) as pool:
+        broken = [program for program in pool.map(_failed_program, checks) if program]
+    by_file = tier.by_file and target is not Target.TEST  # The main paths are few, and share little.
+    workers = ("-n", str(tier.workers), *(_BY_FILE if by_file else _BY_TEST)) if tier.workers else ()
+    environment = os.environ | ({build.ONLY_MAIN_PROGRAMS: "1"} if target is Target.TEST else {})
     with tempfile.TemporaryDirectory() as directory:
         report, log = Path(directory, "junit.xml"), (logs or Path(directory)) / f"{name}.jsonl"
         earlier = progress.read(log)
         options = ("-q", f"--junitxml={report}", "-o", "junit_family=xunit1", *workers)  # It allows record_property.
         plugin = ("-p", progress.__name__, f"--progress={log}", *(["--whole-files"] if tier.ordered else []))
-        code = _code([sys.executable, "-m", "pytest", *options, *plugin, *tier.directories, *selection], output)
+        selection = (*tier.directories, "-k", expression, "-m", target.value)
+        code = stopping.run([sys.executable, "-m", "pytest", *options, *plugin, *selection], env=environment)
         FAILURES.extend(_failures(report))
         _note_counts(name, time.monotonic() - began, earlier, progress.read(log)[len(earlier) :])
     if stopping.STOPPED.is_set():
@@ -279,6 +248,12 @@ def _test(
     if code and not (code == NO_TESTS and progress.passed(earlier)):
         broken.append("pytest")
     return f"failed: {', '.join(broken)}" if broken else "passed"
+
+
+def _failed_program(check: str) -> str:
+    """Run a check, and return the name of its program if it fails."""
+    program, *arguments = check.split()
+    return program if stopping.run([str(BIN / program), *arguments]) else ""
 
 
 def _note_counts(name: str, seconds: float, earlier: list[progress.Entry], now: list[progress.Entry]) -> None:
@@ -300,10 +275,6 @@ def _failures(report: Path) -> list[str]:
     return lines
 
 
-def _code(command: list[str], output: IO[str] | None = None) -> int:
-    return stopping.run(command, stdout=output, stderr=output)
-
-
 def summary(results: Mapping[str, str]) -> str:
     """Return the summary line, with each tier's result and the tiers that were left out."""
     ran = ", ".join(f"{name} {result}" for name, result in results.items())
@@ -313,6 +284,15 @@ def summary(results: Mapping[str, str]) -> str:
         if name not in results
     ]
     return f"tiers: {ran}; not run: {', '.join(left_out) or 'none'}"
+
+
+def left_to_system() -> str:
+    """Return the last line of `make test`."""
+    whole = " and ".join(name for name in default_tiers() if first_target(TIERS[name]) is Target.TEST_SYSTEM)
+    return (
+        "left to make test-system, which needs root: the unit tests that are slow or need root, "
+        f"the integration tests beyond the main paths{whole and f', and the tiers {whole}'}"
+    )
 
 
 def succeeded(results: Mapping[str, str]) -> bool:
@@ -338,36 +318,57 @@ def limit_to(files: Sequence[str], tiers: Mapping[str, Tier]) -> dict[str, Tier]
     return limited
 
 
-def main(arguments: Sequence[str]) -> int:
-    """Run the tiers named in ``arguments``. Return 0 if all passed."""
+def _parse(arguments: Sequence[str]) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="make test")
     parser.add_argument("tiers", nargs="*", metavar="TIERS", help=f"any of {', '.join(TIERS)}")
     parser.add_argument("-k", dest="expression", default="")
-    parser.add_argument("--all", action="store_true", help="include the exhaustive tests")
+    for flag, target in (("--system", Target.TEST_SYSTEM), ("--all", Target.TEST_ALL)):
+        parser.add_argument(flag, dest="target", action="store_const", const=target, help=f"run make {target}")
     parser.add_argument("--resume", choices=progress.RESUME, help="the source whose earlier passes are not repeated")
     parser.add_argument("--shard", type=shards.parse, help="run only this part of the files, such as 2/5")
-    asked = parser.parse_args(arguments)
-    if asked.shard and (asked.tiers or asked.expression or asked.resume == "any" or not asked.all):
+    asked = parser.parse_args(arguments, argparse.Namespace(target=Target.TEST))
+    if asked.shard and (asked.tiers or asked.expression or asked.resume == "any" or asked.target != Target.TEST_ALL):
         parser.error("a shard of make test-all runs whole on one source: leave out TIERS, K and RESUME=any")
     asked.tiers = ["integration" if name == "real" else name for name in asked.tiers]  # its former name
-    if unknown := [name for name in asked.tiers if name not in TIERS]:
-        parser.error(f"{unknown[0]} is not a tier: choose from {', '.join(TIERS)}")
+    order = list(Target).index
+    available = [name for name, tier in TIERS.items() if order(first_target(tier)) <= order(asked.target)]
+    for name in asked.tiers:
+        if name not in TIERS:
+            parser.error(f"{name} is not a tier: choose from {', '.join(TIERS)}")
+        if name not in available:
+            parser.error(f"make {asked.target} has no {name} tier: run make {first_target(TIERS[name])} TIERS={name}")
+    asked.tiers = asked.tiers or [name for name in default_tiers() if name in available]
+    return asked
+
+
+def main(arguments: Sequence[str]) -> int:
+    """Run the tiers named in ``arguments``. Return 0 if all passed."""
+    asked = _parse(arguments)
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)  # or each of the many processes would compile the project again
     os.environ.setdefault("GOGC", "400")  # The servers then use more memory and less CPU.
-    if asked.all:
+    if asked.target is Target.TEST_ALL:
         os.environ.update(EXHAUSTIVE | dict(os.environ))
-    names = asked.tiers or [name for name in default_tiers() if asked.all or not TIERS[name].only_exhaustive]
-    tiers, split = {name: TIERS[name] for name in names}, None
+    tiers, split = {name: TIERS[name] for name in asked.tiers}, None
     if asked.shard:
         tiers = {name: tier for name, tier in TIERS.items() if not tier.variables}  # the same on every machine
         split = split_into(asked.shard.of, tiers)
         tiers = limit_to(split.files[asked.shard.number], tiers)
         sys.stdout.write(f"{split.forecast(asked.shard.number)}\n")
-    logs = progress.DIRECTORY / ("test-all" if asked.all else "test") if asked.resume else None
+    try:
+        prepare(tiers, asked.target)
+    except CannotRunError as problem:
+        sys.stderr.write(f"make {asked.target} ran no test: {problem}\n")
+        return 1
+    logs = progress.DIRECTORY / str(asked.target) if asked.resume else None
     warning = progress.open_logs(logs, asked.resume) if logs else ""
     with stopping.stoppable():
-        results = run_all(tiers, asked.expression, asked.all, logs)
-    sys.stdout.writelines(f"{line}\n" for line in (*TIMES, warning, *FAILURES, summary(results)) if line)
+        results = {
+            name: run(name, tier, asked.expression, asked.target, logs)
+            for name, tier in tiers.items()
+            if not stopping.STOPPED.is_set()
+        }
+    left = left_to_system() if asked.target is Target.TEST else ""
+    sys.stdout.writelines(f"{line}\n" for line in (*TIMES, warning, *FAILURES, summary(results), left) if line)
     passed = succeeded(results) and not stopping.STOPPED.is_set()
     if split:
         split.record(asked.shard.number, passed=passed)

@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 
 from tests import TOP, tiers
-from tests.support import durations, progress, shards
-from tests.tiers import CannotRunError, Tier
+from tests.support import durations, progress, shards, system
+from tests.tiers import CannotRunError, Target, Tier
 
 
 def test_tier_directories_exist() -> None:
@@ -53,7 +53,6 @@ def test_summary_line_and_exit_code(results, line, good, monkeypatch):
 
 
 def test_kubeedge_tier_needs_its_binaries(monkeypatch):
-    monkeypatch.setattr(os, "geteuid", lambda: 0)
     for name in ("KUBEEDGE_BIN", "KUBEEDGE_CRDS"):
         monkeypatch.delenv(name, raising=False)
     assert set(tiers.TIERS) - set(tiers.default_tiers()) == {"kubeedge"}
@@ -61,34 +60,51 @@ def test_kubeedge_tier_needs_its_binaries(monkeypatch):
     assert line.endswith("not run: kubeedge (set KUBEEDGE_BIN and KUBEEDGE_CRDS)")
     monkeypatch.setenv("KUBEEDGE_BIN", "/programs")
     assert "kubeedge" in tiers.default_tiers()
-    assert tiers.run("kubeedge", tiers.TIERS["kubeedge"], "").startswith(
-        "failed: the kubeedge tier needs KUBEEDGE_CRDS"
-    )
+    with pytest.raises(CannotRunError, match="the kubeedge tier needs KUBEEDGE_CRDS"):
+        tiers.prepare({"kubeedge": tiers.TIERS["kubeedge"]}, Target.TEST_SYSTEM)
 
 
-def test_missing_program_names_its_package(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
+@pytest.fixture
+def privileged(monkeypatch):
+    """Let the targets that need root get past their check, for tiers that need neither root nor Go."""
+    monkeypatch.setattr(system, "require_privileges", lambda: None)
+    monkeypatch.setattr(tiers, "install_go", lambda: None)
+
+
+def test_missing_program_names_its_package(monkeypatch, capsys, privileged):
+    """The run ends before an earlier tier has spent any time."""
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
-    lacking = Tier(("tests/integration",), programs={"sh": "dash", "no-such-program": "no-such-package"})
-    with pytest.raises(
-        CannotRunError, match="the integration tier needs no-such-package: run `apt-get install no-such-pack"
-    ):
-        tiers.prepare("integration", lacking)
-    assert tiers.run("integration", lacking, "").startswith("failed: the integration tier needs no-such-package")
+    lacking = Tier((), programs={"sh": "dash", "no-such-program": "no-such-package"})
+    monkeypatch.setattr(tiers, "TIERS", {"first": Tier(()), "second": lacking})
+    monkeypatch.setattr(tiers, "run", lambda *_: pytest.fail("a tier ran"))
+    assert tiers.main(["--system"]) == 1
+    assert "need no-such-package: run `apt-get install no-such-package` as root" in capsys.readouterr().err
 
 
-def test_hosts_tier_needs_root(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_hosts_tier_needs_root(monkeypatch, capsys):
     monkeypatch.setattr(os, "geteuid", lambda: 1000)
-    assert tiers.run("hosts", tiers.TIERS["hosts"], "") == (
-        "failed: the hosts tier mounts disks and boots hosts: run it as root"
-    )
+    assert tiers.main(["--system", "hosts"]) == 1
+    assert "mount disks and boot hosts: run them as root" in capsys.readouterr().err
+    with pytest.raises(SystemExit):
+        tiers.main(["hosts"])
+    assert "run make test-system TIERS=hosts" in capsys.readouterr().err
 
 
-def test_complete_tier_installs_nothing(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.system
+def test_root_that_may_not_mount_is_told_so():
+    as_in_a_container = ("setpriv", "--bounding-set=-sys_admin", "--inh-caps=-sys_admin")
+    command = [*as_in_a_container, sys.executable, "-m", "tests.tiers", "--system", "hosts", "-k", "nothing_like_it"]
+    done = subprocess.run(command, cwd=TOP, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout) == (1, "")
+    assert "cannot mount a file system (unshare: " in done.stderr
+    assert "cannot create the namespaces of a host" in done.stderr
+
+
+def test_complete_tier_installs_nothing(monkeypatch, privileged):
     monkeypatch.setenv("PATH", "/usr/bin:/bin")
     monkeypatch.setattr(subprocess, "run", lambda *_, **__: pytest.fail("it ran something"))
-    tiers.prepare("unit", Tier(("tests/unit",), programs={"sh": "dash"}))
+    tiers.prepare({"unit": Tier((), programs={"sh": "dash"})}, Target.TEST_SYSTEM)
+    tiers.prepare({"unit": Tier((), programs={"no-such-program": "only-for-system-tests"})}, Target.TEST)
 
 
 @pytest.fixture
@@ -105,7 +121,7 @@ def test_exhaustive_tests_run_only_on_request(project):
     source = "import pytest\ndef test_sample(): pass\n@pytest.mark.exhaustive\ndef test_matrix(): assert False\n"
     (project / "test_it.py").write_text(source)
     tier = Tier((".",), workers=0)
-    assert (tiers.run("unit", tier, ""), tiers.run("unit", tier, "", exhaustive=True)) == ("passed", "failed: pytest")
+    assert (tiers.run("unit", tier, ""), tiers.run("unit", tier, "", Target.TEST_ALL)) == ("passed", "failed: pytest")
 
 
 def test_timeout_also_interrupts_cleanup_that_hangs(project):
@@ -152,15 +168,17 @@ def test_unknown_tier_or_shard_is_usage_error(arguments: list[str]) -> None:
     assert not done.stdout
 
 
-def test_background_tier_runs_beside_the_others_and_its_failure_counts(project, monkeypatch, capfd):
-    """The first tier can finish only once the second has begun."""
-    waits = "import os, time\ndef test_waits():\n    while not os.path.exists('begun'): time.sleep(0.05)\n"
-    (project / "test_first.py").write_text(waits)
-    (project / "test_second.py").write_text("def test_fails():\n    open('begun', 'w').close()\n    assert False\n")
-    first, second = Tier(("test_first.py",), workers=0), Tier(("test_second.py",), workers=0, background=True)
-    monkeypatch.setattr(tiers, "TIERS", {"first": first, "second": second})
-    assert tiers.run_all(tiers.TIERS, "", False) == {"first": "passed", "second": "failed: pytest"}
-    assert "test_fails" in capfd.readouterr().out.partition("== second")[2]
+def test_each_test_belongs_to_a_target(project):
+    marks = {"plain": "", "root": "system", "main": "main_path", "both": "main_path system", "all": "system exhaustive"}
+    source = "import pytest\n"
+    for name, names in marks.items():
+        source += "".join(f"@pytest.mark.{mark}\n" for mark in names.split())
+        source += f"def test_{name}(): open('runs', 'a').write('{name} ')\n"
+    (project / "test_it.py").write_text(source)
+    for target, expected in zip(Target, ("plain main both", "root both", " ".join(marks)), strict=True):
+        (project / "runs").write_text("")
+        assert tiers.run("unit", Tier((".",), workers=0), "", target) == "passed"
+        assert (project / "runs").read_text().strip() == expected
 
 
 def test_last_lines_name_the_failed_tests_of_every_tier(project, monkeypatch, capfd):
@@ -171,9 +189,10 @@ def test_last_lines_name_the_failed_tests_of_every_tier(project, monkeypatch, ca
     monkeypatch.setattr(tiers, "TIERS", both)
     monkeypatch.setattr(tiers, "FAILURES", [])
     assert tiers.main([]) == 1
-    assert capfd.readouterr().out.splitlines()[-2:] == [
+    assert capfd.readouterr().out.splitlines()[-3:] == [
         "FAILED test_bad at test_first.py:2: ValueError: the cause",
         "tiers: first failed: pytest, second passed; not run: none",
+        tiers.left_to_system(),
     ]
 
 
@@ -222,11 +241,11 @@ def test_stopped_run_cleans_up_and_names_what_did_not_run(project):
     both = "t.TIERS = dict.fromkeys(['first', 'second'], t.Tier(('.',), workers=0))"
     command = [sys.executable, "-c", f"from tests import tiers as t; {both}; raise SystemExit(t.main([]))"]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert (done.returncode, done.stdout.splitlines()[-1]) == (1, "tiers: first stopped; not run: second")
+    assert (done.returncode, done.stdout.splitlines()[-2]) == (1, "tiers: first stopped; not run: second")
     assert (project / "cleaned").exists()
 
 
-def test_shards_run_each_file_once_and_count_only_for_their_source(project, monkeypatch, capfd):
+def test_shards_run_each_file_once_and_count_only_for_their_source(project, monkeypatch, capfd, privileged):
     def run(shard, source):
         monkeypatch.setattr(progress, "source_digest", lambda: source)
         code = tiers.main(["--all", "--resume", "same", "--shard", shard])

@@ -1,21 +1,7 @@
 """Fixtures for real servers. Each starts on first use and stops at the end of its scope.
 
-===================  =======  ====================================================================================
-Fixture              Scope    Value
-===================  =======  ====================================================================================
-``apiserver``        session  ``running.apiserver.ApiServer``: kube-apiserver with RBAC and its own etcd. It is
-                              shared, so use unique names and delete the cluster-scoped objects that you create.
-``own_apiserver``    test     A private API server to pause, stop, restart or fill. It starts in 2 s.
-``etcd_cluster``     test     ``running.etcd.EtcdCluster``: three members with mutual TLS. It starts in 1 s.
-``etcd_place``       test     ``etcd_place.EtcdEnvironment``: an API server and an etcd cluster, for etcdmanager.
-``registry``         session  ``running.registry.Registry``: docker-registry over plain HTTP.
-``secure_registry``  session  A registry with TLS and basic authentication.
-``fleet``            test     ``fleet.Fleet``: an API server, a registry, a ready cloud, and hosts as processes.
-``standin``          session  ``running.standins.standin``, which builds a working or faulty program to upgrade.
-===================  =======  ====================================================================================
-
-A test that starts its own processes must use ``running.processes.Daemon``, or at least pass on the environment
-variable ``BEEHIVE_TEST_SESSION``. The check at the end of the session uses it to find leftover processes.
+A test that starts its own processes must use ``tests.support.servers.processes.Daemon``, or at least pass on the
+environment variable ``BEEHIVE_TEST_SESSION``. The check at the end of the session uses it to find leftover processes.
 """
 
 import tempfile
@@ -67,18 +53,18 @@ def _nothing_left(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
 def _programs() -> None:
     missing = [program.name for program in PROGRAMS if not program.path().exists()]
     if missing:
-        pytest.fail(f"{', '.join(missing)} not built: run `make servers` (or `make test`) once on this machine.")
+        pytest.fail(f"{', '.join(missing)} not built: run `make servers` once on this machine.")
 
 
 @pytest.fixture(scope="session")
 def apiserver(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
-    """A kube-apiserver 1.34 with RBAC, shared by the session."""
+    """A kube-apiserver with RBAC. It is shared, so use unique names and delete your cluster-scoped objects."""
     yield from _apiserver(tmp_path_factory.mktemp("apiserver"))
 
 
 @pytest.fixture
 def own_apiserver(_programs: None, tmp_path_factory: pytest.TempPathFactory) -> Iterator[ApiServer]:
-    """A kube-apiserver that is private to the test."""
+    """A kube-apiserver that is private to the test, which may pause, stop, restart or fill it."""
     yield from _apiserver(tmp_path_factory.mktemp("own-apiserver"))
 
 

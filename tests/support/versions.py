@@ -16,6 +16,8 @@ ETCD = ("3.6.16", "3.7.5")
 CONTAINERD = "2.4.3"
 """The version that runs beside the one of the distribution."""
 HELM = ("3.19.0", "4.2.0")
+PACKAGED_ETCD = "3.4.16"
+"""The only etcd that conda-forge has. `make test` uses it."""
 PYTHON = ("3.11", "3.14")
 VIRTUAL_MACHINE = "trixie"
 

@@ -124,3 +124,14 @@ def test_version_probe_is_killed_with_only_the_agents_capabilities(text: str, an
     assert int(powers, 16) & 1 << 5 == 0, "it had CAP_KILL all the same"
     assert int(powers, 16) & 1 << 1 != 0, "and lost its own rights"
     assert left == "0", "something of it is left"
+
+
+def test_packages_of_the_tests_are_listed_and_their_services_stay_off(edge):
+    machine = edge(standin("v1.23.0")).machine
+    done = machine.say(PYTHON, "-c", "from tests.support.system import install; install(['cron'])", timeout=300)
+    assert done.returncode == 0, done.stderr
+    assert re.search("installing cron\nwith their dependencies: .*cron-daemon-common", done.stderr)
+    off = {"ActiveState": "inactive", "UnitFileState": "disabled"}
+    assert machine.show("cron.service", *off) == off
+    machine.run("apt-get", "install", "--reinstall", "--yes", "cron", timeout=300)
+    assert machine.show("cron.service", *off) == off

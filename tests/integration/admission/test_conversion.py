@@ -35,6 +35,7 @@ def token(apiserver: ApiServer, account: str) -> Iterator[str]:
     emptied(apiserver)
 
 
+@pytest.mark.main_path
 async def test_both_clients_see_and_change_the_same_job(apiserver: ApiServer, token: str) -> None:
     async with webhook(apiserver, token):
         assert (await call(apiserver, "POST", JOBS1, job("both", "v1alpha1", concurrency=2))).status == 201

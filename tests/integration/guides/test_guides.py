@@ -7,6 +7,8 @@ import threading
 
 import pytest
 
+from beehive.api.inventory import INVENTORY
+from modules.demo.children import wait_until
 from modules.demo.hosts import CONFIG
 from tests import TOP
 from tests.support.fleet import NEW, OLD, assert_runs
@@ -29,6 +31,11 @@ def test_upgrade_undo_and_change_a_setting(fleet, tmp_path, pytestconfig):
     fleet.server.kubectl("apply", "--server-side", "--force-conflicts", "-f", str(TOP / "configs/crd"))
     fleet.push(NEW)
     hosts = [fleet.add_host(name, schema=0) for name in ("edge-1", "edge-2")]
+    wait_until(
+        lambda: all(INVENTORY in fleet.node(name)["metadata"].get("annotations", {}) for name in fleet.hosts),
+        60,
+        "The inventory of both hosts",
+    )
     manifest = (TOP / "configs/examples/rollouts/north.yaml").read_text()
     manifest = manifest.replace("registry.example", fleet.registry.address).replace("600", "2")
     (tmp_path / "north.yaml").write_text(manifest)

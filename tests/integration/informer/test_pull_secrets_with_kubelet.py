@@ -2,7 +2,6 @@
 
 import base64
 import json
-import os
 import random
 
 import pytest
@@ -16,7 +15,7 @@ from tests.support.hosts.machine import wait_until
 from tests.support.pulling_kubelet import NODE, pulling_kubelet
 from tests.support.seeds import seeds
 
-pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="a kubelet needs root"), pytest.mark.timeout(1200)]
+pytestmark = [pytest.mark.system(reason="a kubelet needs root"), pytest.mark.timeout(1200)]
 OBJECTS = "/api/v1/namespaces/default"
 IMAGES = (
     "a.example/team/app",

@@ -6,7 +6,6 @@ No registry has the image, so that both try every source. `{root}` is where cont
 import asyncio
 import base64
 import contextlib
-import os
 import ssl
 import subprocess
 from pathlib import Path
@@ -166,7 +165,7 @@ def write(root: Path, files, values):
         path.write_text(content.format(real=root, **values))
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="containerd's CRI needs root")
+@pytest.mark.system(reason="containerd's CRI needs root")
 @pytest.mark.parametrize(
     "case", [pytest.param(name, marks=() if name in _QUICK else pytest.mark.exhaustive) for name in CASES]
 )

@@ -10,7 +10,7 @@ from tests import TOP
 from tests.support.servers.build import ACTIONLINT, build
 
 
-@pytest.mark.parametrize("name", ["test", "nightly", "release"])
+@pytest.mark.parametrize("name", ["test", "system", "nightly", "release"])
 def test_workflow_is_valid_pinned_and_only_calls_make(name):
     path = TOP / f".github/workflows/{name}.yaml"
     done = subprocess.run([build(ACTIONLINT), path], cwd=TOP, capture_output=True, text=True, check=False)

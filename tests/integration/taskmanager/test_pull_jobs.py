@@ -1,7 +1,6 @@
 """An ImagePrePullJob with a pull Secret, from a real API server to a real containerd, while an operator interferes."""
 
 import json
-import os
 from pathlib import Path
 
 import pytest
@@ -11,7 +10,7 @@ from tests.support.servers.processes import wait_until
 from tests.support.servers.registry import PASSWORD, USER
 from tests.support.upgrader.pulls import hosts_file, runtime
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="containerd's CRI needs root")
+pytestmark = pytest.mark.system(reason="containerd's CRI needs root")
 
 
 @pytest.mark.exhaustive

@@ -10,8 +10,7 @@ from tests.support.hosts.root import base_image
 
 _PYTHON = (
     "env",
-    "LD_LIBRARY_PATH=/opt/python/lib",
-    "PYTHONPATH=/opt/beehive:/opt/beehive/cmd:/opt/site-packages",
+    "PYTHONPATH=/opt/beehive:/opt/beehive/cmd",
     "/opt/python/bin/python3",
 )
 

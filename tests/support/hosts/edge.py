@@ -1,10 +1,8 @@
 """An edge test host with KubeEdge's layout and service, Beehive's packaged units, and a binary to upgrade."""
 
-import compileall
 import json
 import shutil
-import sys
-import sysconfig
+import subprocess
 import time
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -27,7 +25,8 @@ from modules.upgrader.host.layout import MANIFEST, Layout
 from modules.upgrader.host.names import attempt_key, unit_key
 from modules.upgrader.staging.images import in_full
 from modules.upgrader.staging.stager import Extracted
-from tests import TOP
+from tests import TOP, VERSION
+from tests.support.hosts import python
 from tests.support.hosts.database import make_database
 from tests.support.hosts.machine import Machine, wait_until
 from tests.support.servers.images import OciLayout, installation_package
@@ -38,10 +37,9 @@ UNIT = "beehive-tool@6b1f2c34-0.service"
 _IMAGES = "/var/lib/beehive/images"
 REPOSITORY = TOP
 _CODE = ("beehive", "modules", "cmd", "configs", "tests")
-_PYTHON = f"/opt/python/bin/python{sys.version_info.major}.{sys.version_info.minor}"
+_PYTHON = f"{python.PREFIX}/bin/python3"
 _WRAPPER = """#!/bin/sh
-export PYTHONHOME=/opt/python LD_LIBRARY_PATH=/opt/python/lib
-export PYTHONPATH=/opt/beehive:/opt/beehive/cmd:/opt/site-packages PYTHONDONTWRITEBYTECODE=1
+export PYTHONPATH=/opt/beehive:/opt/beehive/cmd PYTHONDONTWRITEBYTECODE=1
 if [ -e /cut/clock ]; then PYTHONPATH=/opt/beehive/tests/support/hosts/inside/clock:$PYTHONPATH; fi
 """
 _BEEHIVE = f"""{_WRAPPER}case "$2 " in
@@ -79,17 +77,17 @@ def code(directory: Path) -> Path:
             REPOSITORY / name, directory / name, ignore=shutil.ignore_patterns("__pycache__", "programs", "test_*")
         )
     shutil.copy(REPOSITORY / "pyproject.toml", directory)  # The tests read the version from it.
-    compileall.compile_dir(str(directory), quiet=2, stripdir=str(directory), prependdir="/opt/beehive", workers=1)
+    metadata = directory / f"beehive-{VERSION}.dist-info/METADATA"  # Beehive reads it from there.
+    metadata.parent.mkdir()
+    metadata.write_text(f"Metadata-Version: 2.1\nName: beehive\nVersion: {VERSION}\n")
+    compile_all = (python.installation() / "bin/python3", "-I", "-m", "compileall", "-q")
+    subprocess.run([*compile_all, "-s", directory, "-p", "/opt/beehive", directory], check=True)
     return directory
 
 
 def binds(code_directory: Path) -> dict[str, Path]:
     """Return the read-only bind mounts that a host needs to run Beehive from source."""
-    return {
-        "/opt/python": Path(sys.base_prefix),
-        "/opt/site-packages": Path(sysconfig.get_path("purelib")),
-        "/opt/beehive": code_directory,
-    }
+    return {python.PREFIX: python.installation(), "/opt/beehive": code_directory}
 
 
 @dataclass

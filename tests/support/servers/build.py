@@ -12,13 +12,14 @@ import fcntl
 import hashlib
 import json
 import os
+import platform
 import re
 import shutil
 import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -117,6 +118,11 @@ COREDNS = Packaged("coredns", "coredns", "1.8.4")
 ETCD = Program("etcd", f"v{versions.ETCD[0]}", "etcd", "go.etcd.io/etcd/server/v3")
 ETCDCTL = Program("etcdctl", f"v{versions.ETCD[0]}", "etcd", "go.etcd.io/etcd/etcdctl/v3")
 ETCDUTL = Program("etcdutl", f"v{versions.ETCD[0]}", "etcd", "go.etcd.io/etcd/etcdutl/v3")
+PACKAGED_ETCD, PACKAGED_ETCDCTL = (
+    Packaged(compiled.name, "etcd", versions.PACKAGED_ETCD) if platform.machine() == "x86_64" else compiled
+    for compiled in (ETCD, ETCDCTL)
+)
+"""The etcd that needs no compiler. conda-forge has it only for amd64."""
 NEW_ETCD = Published("etcd", versions.ETCD[1], "go.etcd.io/etcd/server/v3", "go.etcd.io/etcd/server/v3")
 TOXIPROXY = Program("toxiproxy", "v2.12.0", "toxiproxy", "github.com/Shopify/toxiproxy/v2/cmd/server")
 NATS = Program("nats-server", "v2.14.10", "nats", "github.com/nats-io/nats-server/v2")
@@ -137,6 +143,11 @@ PROGRAMS = (
     TOXIPROXY,
     NATS,
 )
+MAIN_PROGRAMS = (PACKAGED_ETCD, PACKAGED_ETCDCTL, KUBECTL, KUBE_APISERVER)
+"""The programs of `make test`, which sets the following variable for its tests."""
+ONLY_MAIN_PROGRAMS = "TESTS_ONLY_MAIN_PROGRAMS"
+if os.environ.get(ONLY_MAIN_PROGRAMS):
+    ETCD, ETCDCTL, PROGRAMS = PACKAGED_ETCD, PACKAGED_ETCDCTL, MAIN_PROGRAMS
 
 
 def cache_directory() -> Path:
@@ -165,10 +176,7 @@ def _install(program: Packaged, prefix: Path) -> None:
     """Install the package and rename it into place. These Go programs do not depend on their prefix."""
     partial = prefix.with_name(f".{prefix.name}.partial")
     shutil.rmtree(partial, ignore_errors=True)
-    try:
-        conda.install([f"{program.package}=={program.version}"], partial)
-    except conda.InstallError as error:
-        raise BuildError(str(error)) from error
+    conda.install([f"{program.package}=={program.version}"], partial)
     partial.rename(prefix)
 
 
@@ -223,21 +231,22 @@ def main(arguments: list[str]) -> int:
         sys.stdout.writelines(f"{program.path()}\n" for program in PROGRAMS)
         return 0
     try:
-        for program in PROGRAMS:
-            if not program.path().exists():
-                _build_aloud(program)
+        provide(PROGRAMS)
     except BuildError as problem:
         sys.stderr.write(f"failed\n{problem}\n")
         return 1
     return 0
 
 
-def _build_aloud(program: Program | Packaged) -> None:
-    began = time.monotonic()
-    sys.stderr.write(f"providing {program.name} {program.version} … ")
-    sys.stderr.flush()
-    build(program)
-    sys.stderr.write(f"{time.monotonic() - began:.0f} s\n")
+def provide(programs: Iterable[Program | Packaged]) -> None:
+    """Build the programs that are missing, and say how long each took."""
+    for program in programs:
+        if not program.path().exists():
+            began = time.monotonic()
+            sys.stderr.write(f"providing {program.name} {program.version} … ")
+            sys.stderr.flush()
+            build(program)
+            sys.stderr.write(f"{time.monotonic() - began:.0f} s\n")
 
 
 if __name__ == "__main__":

@@ -117,7 +117,7 @@ class Registry:
 def _program(name: str) -> str:
     found = shutil.which(name)
     if found is None:
-        raise StartError(f"{name} is not installed: run `make test` as root once, or `apt-get install {name}`.")
+        raise StartError(f"{name} is not installed: run `make test-system` as root once, or `apt-get install {name}`.")
     return found
 
 

@@ -74,7 +74,7 @@ def tarball(arch: str = NATIVE) -> Path:
     """Return the tarball that `make dist` builds from the current source, or the one in $BEEHIVE_TARBALL."""
     if (given := os.environ.get("BEEHIVE_TARBALL")) and arch == NATIVE:
         return Path(given)
-    (found,) = _made(f"dist-{arch}-{source_key()}", lambda out: _build(out, "tarball", arch)).glob("*.tar.gz")
+    (found,) = cached(f"dist-{arch}-{source_key()}", lambda out: _build(out, "tarball", arch)).glob("*.tar.gz")
     return found
 
 
@@ -82,7 +82,7 @@ def edge_file(arch: str = NATIVE) -> Path:
     """Return the single file for edge hosts, or the one in $BEEHIVE_SINGLE_FILE. Under the name keadm it is keadm."""
     if (given := os.environ.get("BEEHIVE_SINGLE_FILE")) and arch == NATIVE:
         return Path(given)
-    (found,) = _made(f"edge-{arch}-{source_key()}", lambda out: _build(out, "edge", arch)).glob("beehive-edge-*")
+    (found,) = cached(f"edge-{arch}-{source_key()}", lambda out: _build(out, "edge", arch)).glob("beehive-edge-*")
     return found
 
 
@@ -113,7 +113,7 @@ def _released(release: Release, only: str) -> Path:
             build = [sys.executable, "shipping/build.py", "--out", str(out), *options]
             _do(build, Path(directory))  # it imports from there
 
-    return _made(f"released-{release.commit}-{only}", make)
+    return cached(f"released-{release.commit}-{only}", make)
 
 
 def tarball_of(version: str) -> Path:
@@ -131,7 +131,7 @@ def tarball_of(version: str) -> Path:
             build = [sys.executable, str(source / "shipping/build.py"), "--only", "tarball", "--out", str(out)]
             _do([*build, "--tools", str(toolchain_directory())])
 
-    (found,) = _made(f"next-{version}-{source_key()}", make).glob("beehive-*-linux-*.tar.gz")
+    (found,) = cached(f"next-{version}-{source_key()}", make).glob("beehive-*-linux-*.tar.gz")
     return found
 
 
@@ -149,13 +149,13 @@ def unpacked() -> Path:
         shutil.rmtree(out / "made")
 
     key = hashlib.sha256(tarball().read_bytes()).hexdigest()[:16]
-    return _made(f"unpacked-{key}", make)
+    return cached(f"unpacked-{key}", make)
 
 
 def bare_root(packages: Sequence[str] = ()) -> Path:
     """Return a minimal root of the oldest supported Debian, with only these additional packages."""
     key = hashlib.sha256(repr((SUITE, tuple(packages))).encode()).hexdigest()[:8]
-    return _made(f"root-{SUITE}-{key}", lambda out: _debootstrap(out / "root", packages)) / "root"
+    return cached(f"root-{SUITE}-{key}", lambda out: _debootstrap(out / "root", packages)) / "root"
 
 
 def _build(out: Path, only: str, arch: str) -> None:
@@ -178,7 +178,7 @@ def _do(command: Sequence[str], cwd: Path = TOP) -> None:
         raise ShippingError(f"{' '.join(command)} failed: {(done.stderr.strip() or done.stdout.strip())[-2000:]}")
 
 
-def _made(name: str, make: Callable[[Path], None]) -> Path:
+def cached(name: str, make: Callable[[Path], None]) -> Path:
     """Return the cache directory with this name, building it if necessary. Remove the oldest ones of its kind."""
     directory = cache_directory() / name
     with _locked(cache_directory() / f".{name.partition('-')[0]}.lock"):
