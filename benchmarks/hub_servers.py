@@ -30,6 +30,7 @@ from beehive.messages.kubernetes import (
     GetSecret,
     LeadershipChanged,
     ListNodes,
+    Nodes,
     Patched,
     PutSecret,
     Secret,
@@ -113,6 +114,8 @@ class Beehive:
                     self._online.add(body.node)
                 elif isinstance(body, NodeOffline):
                     self._online.discard(body.node)
+                elif isinstance(body, ListNodes):
+                    self._others.reply(envelope, Nodes(()))
                 elif isinstance(body, GetSecret):
                     self._others.reply(envelope, Secret(self._secrets.get(body.name, {}), "1"))
                 elif isinstance(body, PutSecret):

@@ -85,7 +85,7 @@ class RecordEvent(Command, frozen=True, kw_only=True, gc=False, tag="objects.rec
     """Sent by any module to record a Kubernetes Event on an object. If it is lost, only that Event is missing."""
 
     kind: str
-    """`Node`, `NodeRollout` or a kind of job."""
+    """`Node`, `Secret`, `NodeRollout` or a kind of job."""
     name: str
     uid: str
     warning: bool = False

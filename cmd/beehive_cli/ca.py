@@ -1,7 +1,8 @@
-"""`beehive ca show|rotate|retire`."""
+"""`beehive ca show|rotate|retire|restore`."""
 
 import hashlib
 import sys
+from typing import BinaryIO
 
 import click
 
@@ -10,11 +11,12 @@ from beehive_cli.job_options import Cluster, confirmed, lines, now, where, yes
 from beehive_cli.token import with_pki_admin
 from modules.console.node.client import list_nodes
 from modules.console.node.lockout import lockout_lines
+from modules.console.tokens import read_backup
 
 
 @click.group()
 def ca() -> None:
-    """Show or replace the hub's certificate authority (CA)."""
+    """Show, replace or restore the hub's certificate authority (CA)."""
 
 
 @ca.command()
@@ -70,6 +72,26 @@ def retire(where: Cluster, yes: bool) -> None:
             click.confirm("Hosts without a certificate from the current CA must join again. Continue?", abort=True)
     with_pki_admin(where, lambda admin: admin.retire())
     click.echo("Only certificates from the current CA are trusted now.")
+
+
+@ca.command()
+@where
+@click.argument("backup", type=click.File("rb"))
+def restore(where: Cluster, backup: BinaryIO) -> None:
+    """Admit the hosts of a lost CA again, from a BACKUP of the hub's Secrets. Hosts that it lists as revoked stay out.
+
+    If the hub has made a new CA meanwhile, the hosts move to that one, as after a rotation.
+
+    \b
+    To make a backup:
+    kubectl -n kubeedge get secret beehive-ca beehive-hub beehive-revoked --ignore-not-found -o yaml > backup.yaml
+    """
+    saved, revoked = read_backup(backup)
+    current = with_pki_admin(where, lambda admin: admin.restore(saved, revoked))
+    click.echo(f"The CA {hashlib.sha256(saved.ca.certificate).hexdigest()} is trusted, and its hosts will reconnect.")
+    click.echo(f"Revoked nodes in the backup: {len(revoked)}. Repeat any later revocation: beehive edge revoke NODE")
+    if current.ca != saved.ca:
+        click.echo("The hosts will move to the hub's newer CA, so make a new backup now.")
 
 
 def _locked_out(where: Cluster, current_ca: str) -> list[str]:

@@ -1,6 +1,5 @@
 """`beehive doctor`."""
 
-import re
 from importlib.metadata import version
 from pathlib import Path
 
@@ -15,19 +14,16 @@ from modules.kube.client import Client
 
 @click.command()
 @where
-@click.option("-n", "--namespace", default="", metavar="NAME", help="Beehive's namespace; default kubeedge.")
 @doctor_output.options
-def doctor(where: Cluster, namespace: str, output: str | None, bundle: Path | None) -> int:
+def doctor(where: Cluster, output: str | None, bundle: Path | None) -> int:
     """Check an installation, or a cluster before one, and say how to fix what is wrong.
 
     It changes nothing. It exits with 1 if a finding is an error.
     """
-    if not re.fullmatch(r"[a-z0-9-]{0,63}", namespace):
-        raise click.BadParameter("a namespace has lower-case letters, digits and '-'", param_hint="--namespace")
-    settings = where.settings()
 
     async def run(client: Client) -> int:
-        cluster = Examined(client, namespace or settings["informer"].namespace, settings, version("beehive"), now())
+        settings = await where.installation(client)
+        cluster = Examined(client, settings["informer"].namespace, settings, version("beehive"), now())
         findings = await examine(cluster, has_settings=bool(where.file))
         return doctor_output.finish(findings, output, bundle, await collect(cluster) if bundle else {})
 

@@ -13,7 +13,6 @@ from modules.console.etcd import fetch, healthy, lines, probe, stale
 from modules.console.output import columns
 from modules.etcdmanager.config import Config
 from modules.etcdmanager.report import Report
-from modules.kube.config import Config as ApiConfig
 
 
 @click.group()
@@ -41,10 +40,7 @@ def status(where: Cluster, output: str | None, direct: bool, endpoints: str, **f
     config = msgspec.structs.replace(settings["etcdmanager"], **given)
     if given and (problem := next(config.problems(), None)):
         raise click.UsageError(_in_terms_of_flags(": ".join(problem)))
-    if direct or given:
-        report = asyncio.run(probe(config, Environment().now()))
-    else:
-        report = asyncio.run(_stored_or_probed(settings["informer"], config))
+    report = asyncio.run(probe(config, Environment().now())) if direct or given else _stored_or_probed(where, config)
     now = Environment().now()
     if output:
         show({**msgspec.to_builtins(report), "stale": stale(report, now)}, output)
@@ -64,12 +60,13 @@ def _in_terms_of_flags(text: str) -> str:
     return text
 
 
-async def _stored_or_probed(api: ApiConfig, config: Config) -> Report:
+def _stored_or_probed(where: Cluster, config: Config) -> Report:
     try:
-        return await fetch(api, config.report)
+        settings = where.connect(where.installation)
+        return asyncio.run(fetch(settings["informer"], settings["etcdmanager"].report))
     except UnavailableError as error:
         if not config.endpoints:
             advice = "If etcd has lost its quorum, run beehive etcd status --direct as root on a server."
             raise UnavailableError(f"{error.reason.rstrip('.')}. {advice}") from None
         click.echo(f"Asking etcd directly, because the report cannot be read. {error.reason}", err=True)
-    return await probe(config, Environment().now())
+    return asyncio.run(probe(config, Environment().now()))

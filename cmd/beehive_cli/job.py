@@ -36,6 +36,7 @@ from modules.console.job import plan as job_plan
 from modules.console.job import rollback as job_rollback
 from modules.console.job.client import Found, Jobs
 from modules.console.output import columns, wrapped
+from modules.kube.client import Client
 
 
 @click.group()
@@ -153,11 +154,12 @@ def plan(output: str | None, at: float | None, where: Cluster, **flags: Any) -> 
 
 
 def _previews(where: Cluster, manifests: list[build.Manifest], at: float | None = None) -> list[job_plan.Preview]:
-    async def preview(jobs: Jobs) -> list[job_plan.Preview]:
-        quorum = await jobs.quorum(where.settings()["etcdmanager"], now())
+    async def preview(client: Client) -> list[job_plan.Preview]:
+        jobs = Jobs(client)
+        quorum = await jobs.quorum((await where.installation(client))["etcdmanager"], now())
         return [await actions.preview(jobs, manifest, now() if at is None else at, quorum) for manifest in manifests]
 
-    return where.do(preview)
+    return where.connect(preview)
 
 
 # ---- commands that change jobs --------------------------------------------------------------------------------------

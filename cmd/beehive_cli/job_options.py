@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+import re
 import sys
 from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, NamedTuple, TypeVar
@@ -15,11 +16,13 @@ from beehive.environment import Environment
 from beehive.errors import BeehiveError
 from beehive.runtime import sections
 from beehive_cli.serve import read
+from modules.console.installation import NotInstalledError, locate
 from modules.console.job import render
 from modules.console.job.client import Found, Jobs
 from modules.console.kube_client import reached
 from modules.console.output import columns, serialized
 from modules.kube.client import Client
+from modules.kube.config import Config as ApiConfig
 from modules.registry import MODULES
 from modules.taskmanager.codes import one_line
 
@@ -53,14 +56,26 @@ class Cluster(NamedTuple):
     kubeconfig: str = ""
     context: str = ""
     file: str = ""
+    namespace: str = ""
 
     def settings(self) -> dict[str, Any]:
         """Return all settings, with the cluster that these options select."""
-        flags = {f"informer.{name}": getattr(self, name) for name in ("kubeconfig", "context") if getattr(self, name)}
+        flags = {f"informer.{name}": value for name, value in self._asdict().items() if value and name != "file"}
         settings = load(sections(MODULES), read(self.file or None, flags))
         if self.context and settings["informer"].server:
             raise click.UsageError("--context cannot be used with informer.server, which the configuration sets")
         return settings
+
+    async def installation(self, client: Client, *, required: bool = False) -> dict[str, Any]:
+        """Return the settings with the namespace and the names of the installation, which `--config` gives outright."""
+        settings = self.settings()
+        is_named = self.namespace or settings["informer"].namespace != ApiConfig().namespace
+        try:
+            return settings if self.file else await locate(client, settings, search=not is_named)
+        except NotInstalledError:
+            if required:
+                raise
+            return settings
 
     def connect(self, work: Callable[[Client], Awaitable[T]]) -> T:
         """Connect to the cluster, run `work` with its API client and return the result."""
@@ -81,13 +96,16 @@ def where(command: Any) -> Any:
     """Add the cluster options to a command and pass them as its `where` parameter."""
 
     @functools.wraps(command)
-    def found(kubeconfig: str, context: str, file: str, **rest: Any) -> Any:
-        return command(where=Cluster(kubeconfig, context, file), **rest)
+    def found(kubeconfig: str, context: str, file: str, namespace: str, **rest: Any) -> Any:
+        if not re.fullmatch(r"[a-z0-9-]{0,63}", namespace):
+            raise click.BadParameter("a namespace has lower-case letters, digits and '-'", param_hint="--namespace")
+        return command(where=Cluster(kubeconfig, context, file, namespace), **rest)
 
     options = (
         click.option("--kubeconfig", default="", metavar="FILE", help="Default $KUBECONFIG or ~/.kube/config."),
         click.option("--context", default="", metavar="NAME", help="A context in the kubeconfig."),
         click.option("--config", "file", default="", metavar="FILE", help="Use the cloud's configuration file."),
+        click.option("-n", "--namespace", default="", metavar="NAME", help="Beehive's namespace, if it is not found."),
     )
     decorated: Any = found
     for option in reversed(options):

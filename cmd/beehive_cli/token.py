@@ -1,6 +1,5 @@
 """`beehive token create|list|revoke`."""
 
-import asyncio
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
@@ -10,20 +9,20 @@ from beehive.config import Duration
 from beehive.environment import Environment, rfc3339
 from beehive_cli.job_options import Cluster, lines, now, show, where
 from modules.console.output import table, until
-from modules.console.tokens import PkiAdmin, open_pki_admin
+from modules.console.tokens import PkiAdmin, pki_admin
+from modules.kube.client import Client
 
 T = TypeVar("T")
 
 
 def with_pki_admin(where: Cluster, do: Callable[[PkiAdmin], Awaitable[T]]) -> T:
     """Run `do` with a PkiAdmin for the selected cluster, and return its result."""
-    settings = where.settings()
 
-    async def go() -> T:
-        async with open_pki_admin(settings["informer"], settings["cloudhub"], Environment()) as admin:
-            return await do(admin)
+    async def go(client: Client) -> T:
+        settings = await where.installation(client, required=True)
+        return await do(pki_admin(client, settings["informer"].namespace, settings["cloudhub"], Environment()))
 
-    return asyncio.run(go())
+    return where.connect(go)
 
 
 def _duration(_: click.Context, __: click.Parameter, value: str) -> float:

@@ -23,5 +23,5 @@ def ui(where: Cluster, port: int, read_only: bool) -> None:
         click.echo("Open this address in a browser on this machine. Press Ctrl-C to stop.", err=True)
         click.echo(address)
 
-    settings = where.settings()
+    settings = where.connect(where.installation)
     asyncio.run(serve(settings["informer"], settings["etcdmanager"].report, port, announce, read_only=read_only))

@@ -196,6 +196,26 @@ groups:
       description: "Find the node with kubectl get events -A --field-selector reason=DuplicateIdentity, and join the copy under its own name."
       runbook: docs/operations.md#beehiveduplicateidentity
       runbook_url: docs/operations.md#beehiveduplicateidentity
+  - alert: BeehiveHostsLockedOut
+    expr: max by (nodes) (beehive_trust_problem{reason="HostsLockedOut"}) > 0
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: "These hosts trust a CA that the hub lacks, and cannot connect: {{ $labels.nodes }}."
+      action: "Restore their CA with beehive ca restore BACKUP.yaml."
+      description: "Restore their CA with beehive ca restore BACKUP.yaml."
+      runbook: docs/operations.md#beehivehostslockedout
+      runbook_url: docs/operations.md#beehivehostslockedout
+  - alert: BeehiveSecretLost
+    expr: max by (reason, secret) (beehive_trust_problem{reason!="HostsLockedOut"}) > 0
+    for: 1m
+    labels: {severity: warning}
+    annotations:
+      summary: "The Secret {{ $labels.secret }} was deleted or damaged ({{ $labels.reason }})."
+      action: "Run beehive doctor before any Pod of Beehive restarts, and find out what changed the Secret."
+      description: "Run beehive doctor before any Pod of Beehive restarts, and find out what changed the Secret."
+      runbook: docs/operations.md#beehivesecretlost
+      runbook_url: docs/operations.md#beehivesecretlost
   - alert: BeehiveReportsPending
     expr: max(min_over_time(beehive_reports_pending[10m])) > 0
     labels: {severity: warning}

@@ -12,6 +12,7 @@ the messages, `beehive.messages.wire` encodes them, and the informer provides ac
 * `mirror/` serves the images of jobs on the HTTPS port, from registries or a layout.
 * `enrolment` issues node certificates, using `tokens`, `pki`, `identity` and `revocations`.
 * `cert_store` and `tls` hold the current certificates, which `secret_store` reads and `secret_watcher` refreshes.
+* `trust` finds lost Secrets and hosts that are locked out, and `trust_monitor` reports them.
 """
 
 from beehive.environment import Environment
@@ -40,4 +41,4 @@ def make_lookups(config: Config, world: Environment, journal: Journal) -> Module
     """Create the module of a controller whose hubs are separate."""
     from modules.cloudhub.lookups import HubLookups  # noqa: PLC0415 - needed only in such a controller
 
-    return HubLookups(config)
+    return HubLookups(config, world)

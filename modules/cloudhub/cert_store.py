@@ -60,10 +60,14 @@ class CertStore:
         self.revocations.check(found.node, found.begins)
         return found
 
-    async def load_revocations(self) -> Revocations:
-        """Reload the revocation list. Raise UnavailableError or RejectedError if the Secret cannot be used."""
-        self.revocations = await self._secret_store.revocations()
-        return self.revocations
+    async def load_revocations(self) -> None:
+        """Add the revocation list and its copy to the known revocations, and bring the copy up to date.
+
+        Raise UnavailableError or RejectedError if a Secret cannot be used. The list applies even if its copy fails.
+        """
+        listed = await self._secret_store.revocations()
+        self.revocations = listed.including(self.revocations)
+        self.revocations = await self._secret_store.copy_revocations(listed, self.revocations)
 
     async def load(self) -> bool:
         """Reload the certificates, renewing the hub's own if it is due. Return True if a CA is no longer trusted.
@@ -72,7 +76,7 @@ class CertStore:
         changes in either case.
         """
         now = self._environment.now()
-        authority = await self._secret_store.authority(now)
+        authority = await self._secret_store.authority(now, self.authority)
         server = await self._secret_store.server(authority.ca, self._config.advertise, now)
         before = self.authority
         if authority == before and server.certificate == self._server:

@@ -1,37 +1,66 @@
-"""What remains of cloudhub in a controller whose hubs are separate: it answers their questions about jobs and Nodes."""
+"""What remains of cloudhub in a controller whose hubs are separate: the parts that need the jobs and the Nodes."""
 
 import asyncio
 
+from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RequestTimeoutError, UnavailableError
 from beehive.inbox import fail
-from beehive.message import Envelope
+from beehive.message import Envelope, Lagged
 from beehive.messages.hubs import ListGrants, NodeExists
-from beehive.messages.kubernetes import ListJobs, ListNodes
+from beehive.messages.kubernetes import (
+    GetSecret,
+    LeadershipChanged,
+    ListJobs,
+    ListNodes,
+    PutSecret,
+    RecordEvent,
+    SecretChanged,
+)
 from beehive.module import Endpoint
+from beehive.module_metrics import ModuleMetrics
 from beehive.router import Kinds
+from modules.cloudhub import metrics
 from modules.cloudhub.config import Config
 from modules.cloudhub.mirror.grants import JobGrants, encoded
+from modules.cloudhub.trust_monitor import TrustMonitor
 
 
 class HubLookups:
     """The module that saves each hub from caching every job and Node."""
 
-    accepts: Kinds = (ListGrants, NodeExists)
-    sends: Kinds = ()
-    asks: Kinds = (ListJobs, ListNodes)
+    accepts: Kinds = (ListGrants, NodeExists, LeadershipChanged, SecretChanged, Lagged)
+    sends: Kinds = (RecordEvent,)
+    asks: Kinds = (ListJobs, ListNodes, GetSecret, PutSecret)
 
-    def __init__(self, config: Config) -> None:
-        self._config = config
+    def __init__(self, config: Config, environment: Environment) -> None:
+        self._config, self._environment = config, environment
+        self.metrics = ModuleMetrics(metrics.TRUST_PROBLEMS)
 
     async def run(self, endpoint: Endpoint) -> None:
         """Serve requests concurrently until the inbox is closed."""
         grants = JobGrants(endpoint.ask, self._config.mirror.images)
+        trust = TrustMonitor(endpoint, self._config.secrets, self._environment, self.metrics)
+        monitoring: asyncio.Task[None] | None = None
         endpoint.ready()
         async with asyncio.TaskGroup() as group:
             try:
                 async for envelope in endpoint.messages():
-                    group.create_task(_serve(endpoint, grants, envelope))
+                    match envelope.body:
+                        case LeadershipChanged(until=until):
+                            if until:
+                                monitoring = monitoring or group.create_task(trust.run())
+                            elif monitoring:
+                                monitoring.cancel()
+                                monitoring = None
+                        case SecretChanged(name=self._config.secrets.tokens):
+                            pass
+                        case SecretChanged() | Lagged():
+                            trust.stale.set()
+                        case _:
+                            group.create_task(_serve(endpoint, grants, envelope))
             finally:
+                if monitoring:
+                    monitoring.cancel()
                 grants.close()
 
 

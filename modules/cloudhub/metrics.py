@@ -23,6 +23,13 @@ DUPLICATES = Metric(
     GAUGE,
     "Nodes whose identity two hosts have used within the last two minutes",
 )
+TRUST_PROBLEMS = Metric(
+    "beehive_trust_problem",
+    GAUGE,
+    "1 for each problem with the Secret of the CA or of the revocations: `HostsLockedOut` (`nodes` names up to ten), "
+    "`SecretMissing`, `SecretDamaged`, or `SecretRestored` for a day after the hub has written it back",
+    ("reason", "secret", "nodes"),
+)
 REFUSED = Metric(
     "beehive_handshakes_refused",
     COUNTER,
@@ -58,6 +65,7 @@ ALL = (
     MAX_NODES,
     CAPACITY,
     DUPLICATES,
+    TRUST_PROBLEMS,
     REFUSED,
     FRAMES,
     MIRROR_REQUESTS,

@@ -59,6 +59,7 @@ from modules.cloudhub.routes import Services, application
 from modules.cloudhub.secret_store import SecretStore
 from modules.cloudhub.secret_watcher import SecretWatcher
 from modules.cloudhub.sessions import BLOCK, Sessions, first_epoch
+from modules.cloudhub.trust_monitor import TrustMonitor
 from modules.net.fleet_return import FleetReturn
 
 log = logging.getLogger(__name__)
@@ -176,6 +177,7 @@ class Running:
         self._lease_changed = asyncio.Event()
         """Set when the end of the leader lease changes."""
         self._watchers = [SecretWatcher(one, self._load_failed) for one in (self._load_revocations, self._load_pki)]
+        self._trust = TrustMonitor(endpoint, self._config.secrets, self._environment, hub.metrics)
         self._web: HttpsServer | None = None
         self._mirror: Mirror | None = None
         self._bandwidth_shares = 1
@@ -235,6 +237,7 @@ class Running:
             case SecretChanged(name=name) if name not in self._cert_store.names:
                 pass
             case SecretChanged() | Lagged():
+                self._trust.stale.set()
                 for watcher in self._watchers:
                     watcher.stale.set()
             case Draining():
@@ -294,9 +297,18 @@ class Running:
             self._endpoint.ready()
             self._open()
             group.create_task(self._pod_join.publish_ca(self._registry.warn))
+            await self._monitor_trust()
+
+    async def _monitor_trust(self) -> None:
+        await self._trust.run()
 
     async def _load_revocations(self) -> None:
-        self._registry.revoke(await self._cert_store.load_revocations())
+        known = self._cert_store.revocations
+        try:
+            await self._cert_store.load_revocations()
+        finally:
+            if self._cert_store.revocations is not known:
+                self._registry.revoke(self._cert_store.revocations)
 
     async def _load_pki(self) -> None:
         known = self._cert_store.generation()

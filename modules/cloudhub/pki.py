@@ -68,13 +68,18 @@ def make_ca(now: float) -> Pair:
 
 def rotate(authority: Authority, now: float) -> Authority:
     """Create a new CA and cross-sign it with the old one, so that nodes that know only the old CA trust it at once."""
-    old, old_key = _opened(authority.ca)
-    made = make_ca(now)
-    new, _ = _opened(made)
+    return with_predecessor(Authority(make_ca(now)), authority, now)
+
+
+def with_predecessor(authority: Authority, earlier: Authority, now: float) -> Authority:
+    """Return the authority as if it had been rotated from `earlier`, so that it serves the nodes of both."""
+    old, old_key = _opened(earlier.ca)
+    new = x509.load_der_x509_certificate((authority.ca.certificate, *authority.trusted)[-1])
     builder = _builder(new.subject, old.subject, _ec(new), _ALWAYS, now + CA_LIFETIME)
     identifier = x509.AuthorityKeyIdentifier.from_issuer_public_key(_ec(old))
     cross = _signed(_as_ca(builder).add_extension(identifier, critical=False), old_key)
-    return Authority(made, (authority.ca.certificate, *authority.trusted), (cross, *authority.crosses))
+    trusted = (*authority.trusted, earlier.ca.certificate, *earlier.trusted)
+    return Authority(authority.ca, trusted, (*authority.crosses, cross, *earlier.crosses))
 
 
 def retire(authority: Authority) -> Authority:
@@ -164,6 +169,15 @@ def is_good_server(ca: Pair, server: Pair, names: Sequence[str], now: float) -> 
     begin, end = certificate.not_valid_before_utc.timestamp(), certificate.not_valid_after_utc.timestamp()
     lasting = now < end - min(end - begin, SERVER_LIFETIME) / 3
     return lasting and certificate.public_key() == key.public_key() and {_general(one) for one in names} <= set(covered)
+
+
+def has_issued(ca: Pair, certificate: bytes) -> bool:
+    """Return whether this CA has signed the certificate."""
+    try:
+        x509.load_der_x509_certificate(certificate).verify_directly_issued_by(_opened(ca)[0])
+    except (RejectedError, *_UNREADABLE):
+        return False
+    return True
 
 
 def end_of(der: bytes) -> float:

@@ -2,6 +2,7 @@
 
 The Secret named by `Config.secrets.revoked` holds the list under the key `revoked`. An entry revokes all certificates
 that a node received before a given time. No serial numbers are needed, and the node can join again with a new token.
+The Secret with the hub's certificate has a copy under the same key, so that a deleted list admits nobody.
 """
 
 from collections.abc import Mapping
@@ -44,6 +45,10 @@ class Revocations:
     def all(self) -> tuple[Revocation, ...]:
         """Return all revocations, sorted by node name."""
         return tuple(self._by_node[node] for node in sorted(self._by_node))
+
+    def including(self, earlier: "Revocations") -> "Revocations":
+        """Return this list with what it has lost of an earlier one. No command removes an entry or dates one back."""
+        return Revocations((*self.all(), *(one for one in earlier.all() if one.before > self.not_before(one.node))))
 
     def check(self, node: str, begins: float) -> None:
         """Raise RejectedError if the node's certificate, which is valid from `begins`, is revoked."""

@@ -3,6 +3,7 @@
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
+from beehive.environment import rfc3339
 from beehive.errors import PeerFailedError, RejectedError, RequestTimeoutError, UnavailableError
 from beehive.message import Request
 from beehive.messages.kubernetes import GetSecret, Patched, PutSecret, Rejected, Unreachable
@@ -15,7 +16,30 @@ Ask = Callable[[Request[Any]], Awaitable[Any]]
 Change = Callable[[Mapping[str, bytes]], dict[str, bytes] | None]
 """A function from a Secret's data to its new data, or to None for no change. It is called again after a conflict."""
 
+SERVER_CERTIFICATE = "cloudcoredata"
+RESTORED = "restored"
+"""The key that says when the hub wrote a lost Secret back, in RFC 3339."""
+RESTORE = "beehive ca restore BACKUP.yaml"
 _MAX_CONFLICTS = 20
+
+
+def read_authority(data: Mapping[str, bytes], name: str) -> Authority | None:
+    """Return the CA in the data of the Secret `name`, or None if it has none. Raise RejectedError if it is damaged."""
+    if "cadata" not in data and "cakeydata" not in data:
+        return None
+    ca = Pair(data.get("cadata", b""), data.get("cakeydata", b""))
+    try:
+        pki.check_ca(ca)
+        rest = [pki.split(data.get(key, b"")) for key in ("trusted", "crosses")]
+    except RejectedError as error:
+        raise RejectedError(f"the Secret {name} holds no usable CA: {error}") from None
+    return Authority(ca, *rest)
+
+
+def write_authority(authority: Authority) -> dict[str, bytes]:
+    """Encode a CA as a Secret's data."""
+    rest = {"trusted": b"".join(authority.trusted), "crosses": b"".join(authority.crosses)}
+    return {"cadata": authority.ca.certificate, "cakeydata": authority.ca.key, **rest}
 
 
 class SecretStore:
@@ -29,54 +53,81 @@ class SecretStore:
         self._ask = ask
         self.names = names
 
-    async def authority(self, now: float) -> Authority:
-        """Return the CA, creating it if there is none."""
+    async def authority(self, now: float, known: Authority | None = None, *, may_replace: bool = True) -> Authority:
+        """Return the CA. If there is none, write `known` back, or else create one.
+
+        Without `may_replace`, a CA is created only if no hub has had one.
+        """
+        if found := read_authority(await self.read(self.names.ca), self.names.ca):
+            return found
+        if known or not may_replace:
+            served = (await self.read(self.names.server)).get(SERVER_CERTIFICATE)
+            if served and not (known and pki.has_issued(known.ca, served)):  # `known` may have been retired since.
+                return self._authority(await self.read(self.names.ca))
+        if known:
+            content = {**write_authority(known), RESTORED: rfc3339(now).encode()}
+        else:
+            made = pki.make_ca(now)
+            content = {"cadata": made.certificate, "cakeydata": made.key}
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
-            if "cadata" in data or "cakeydata" in data:
-                return None
-            made = pki.make_ca(now)
-            return {**data, "cadata": made.certificate, "cakeydata": made.key}
+            return None if read_authority(data, self.names.ca) else {**data, **content}
 
-        data = await self.update(self.names.ca, change)
-        return self._authority(data)
+        return self._authority(await self.update(self.names.ca, change))
 
     async def change_authority(self, change: Callable[[Authority], Authority]) -> Authority:
         """Replace the CA with the result of `change`, such as `pki.rotate`. Raise RejectedError if there is no CA."""
-
-        def changed(data: Mapping[str, bytes]) -> dict[str, bytes]:
-            made = change(self._authority(data))
-            rest = {"trusted": b"".join(made.trusted), "crosses": b"".join(made.crosses)}
-            return {**data, "cadata": made.ca.certificate, "cakeydata": made.ca.key, **rest}
-
-        return self._authority(await self.update(self.names.ca, changed))
+        data = await self.update(self.names.ca, lambda data: {**data, **write_authority(change(self._authority(data)))})
+        return self._authority(data)
 
     def _authority(self, data: Mapping[str, bytes]) -> Authority:
-        ca = Pair(data.get("cadata", b""), data.get("cakeydata", b""))
-        try:
-            pki.check_ca(ca)
-            rest = [pki.split(data.get(key, b"")) for key in ("trusted", "crosses")]
-        except RejectedError as error:
-            raise RejectedError(f"the Secret {self.names.ca} holds no usable CA: {error}") from None
-        return Authority(ca, *rest)
+        if found := read_authority(data, self.names.ca):
+            return found
+        raise RejectedError(f"the Secret {self.names.ca} holds no usable CA, as it is missing or empty; run: {RESTORE}")
 
     async def revocations(self) -> Revocations:
-        """Return the revocation list."""
-        return revocations.read(await self.update(self.names.revoked, lambda _: None))
+        """Return the revocation list, which may have lost entries."""
+        return revocations.read(await self.read(self.names.revoked))
+
+    async def copy_revocations(self, listed: Revocations, known: Revocations) -> Revocations:
+        """Add the current list and an earlier one to the copy, and return that."""
+
+        def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
+            copy = revocations.read(data)
+            whole = listed.including(copy).including(known)
+            return None if whole.all() == copy.all() else {**data, **revocations.write(whole)}
+
+        return revocations.read(await self.update(self.names.server, change))
+
+    async def restore_revocations(self, now: float) -> None:
+        """Give the revocation list back the entries that only its copy has."""
+        copy = revocations.read(await self.read(self.names.server))
+
+        def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
+            listed = revocations.read(data)
+            whole = listed.including(copy)
+            return None if whole.all() == listed.all() else revocations.write(whole) | {RESTORED: rfc3339(now).encode()}
+
+        if copy:
+            await self.update(self.names.revoked, change)
 
     async def server(self, ca: Pair, advertised: tuple[str, ...], now: float) -> Pair:
         """Return the hub's certificate, reissuing it if it does not cover these names or is close to expiry."""
 
         def pair(data: Mapping[str, bytes]) -> Pair:
-            return Pair(data.get("cloudcoredata", b""), data.get("cloudcorekeydata", b""))
+            return Pair(data.get(SERVER_CERTIFICATE, b""), data.get("cloudcorekeydata", b""))
 
         def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
             if pki.is_good_server(ca, pair(data), advertised, now):
                 return None
             made = pki.make_server(ca, advertised, now)
-            return {**data, "cloudcoredata": made.certificate, "cloudcorekeydata": made.key}
+            return {**data, SERVER_CERTIFICATE: made.certificate, "cloudcorekeydata": made.key}
 
         return pair(await self.update(self.names.server, change))
+
+    async def read(self, name: str) -> Mapping[str, bytes]:
+        """Return a Secret's data, which is empty if it does not exist."""
+        return await self.update(name, lambda _: None)
 
     async def update(self, name: str, change: Change) -> Mapping[str, bytes]:
         """Apply `change` to a Secret, retrying on conflicts, and return the data that is stored in the end."""

@@ -150,6 +150,9 @@ class _SeparateRunning(Running):
         await self._registry.hand_over(why)
         self._close(why)
 
+    async def _monitor_trust(self) -> None:
+        """Leave that to the controller, which knows the Nodes."""
+
     def _grants(self) -> GrantSource:
         return ControllerGrants(self._endpoint.ask)
 

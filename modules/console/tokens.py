@@ -1,22 +1,24 @@
 """Manage join tokens, certificate revocations and the CA in CloudHub's Secrets, using compare-and-swap."""
 
 import secrets
-from collections.abc import AsyncIterator, Mapping
-from contextlib import asynccontextmanager
-from typing import Any
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any, BinaryIO
 
+import msgspec
+
+from beehive import documents
 from beehive.environment import Environment
-from beehive.errors import RejectedError
+from beehive.errors import RejectedError, UnavailableError
 from beehive.message import Request
 from beehive.messages.kubernetes import GetSecret, PutSecret
 from modules.cloudhub import identity, pki, revocations, tokens
 from modules.cloudhub.config import Config as HubConfig
 from modules.cloudhub.pki import Authority
-from modules.cloudhub.revocations import Revocation
-from modules.cloudhub.secret_store import SecretStore
+from modules.cloudhub.revocations import Revocation, Revocations
+from modules.cloudhub.secret_store import SecretStore, read_authority, write_authority
 from modules.cloudhub.tokens import Token
-from modules.console.kube_client import reached
-from modules.kube.config import Config as ApiConfig
+from modules.kube.client import Client
 from modules.kube.uncached import UncachedObjects
 
 
@@ -38,7 +40,7 @@ class PkiAdmin:
             identity.common_name(node)
         if lifetime < 1:
             raise RejectedError("a token's lifetime must be at least one second, such as 24h")
-        ca = (await self._store.authority(self._environment.now())).ca
+        ca = (await self.authority()).ca
         now = self._environment.now()
         token = Token(id=self._environment.new_id(), expires=now + lifetime, node=node, uses=uses, made=now)
         created: list[str] = []
@@ -82,7 +84,9 @@ class PkiAdmin:
         def change(data: Mapping[str, bytes]) -> dict[str, bytes]:
             return revocations.write(revocations.read(data).revoke(node, self._environment.now(), reason))
 
-        await self._store.update(self._store.names.revoked, change)
+        listed = revocations.read(await self._store.update(self._store.names.revoked, change))
+        with suppress(UnavailableError, RejectedError):  # The user may lack the right, and a running hub does it too.
+            await self._store.copy_revocations(listed, Revocations())
 
     async def readmit_node(self, node: str) -> None:
         """Let the installer's Pod join a revoked node again. Raise RejectedError if the node is not revoked."""
@@ -92,11 +96,14 @@ class PkiAdmin:
 
     async def revoked(self) -> tuple[Revocation, ...]:
         """Return all certificate revocations."""
-        return (await self._store.revocations()).all()
+        found = await self._store.revocations()
+        with suppress(UnavailableError):  # The user may have the right to read only the list.
+            found = found.including(revocations.read(await self._store.read(self._store.names.server)))
+        return found.all()
 
     async def authority(self) -> Authority:
         """Return the current CA and the earlier ones that are still trusted."""
-        return await self._store.authority(self._environment.now())
+        return await self._store.authority(self._environment.now(), may_replace=False)
 
     async def rotate(self) -> Authority:
         """Create a new CA. The previous one remains trusted until `retire` is called."""
@@ -113,22 +120,62 @@ class PkiAdmin:
 
         return await self._store.change_authority(change)
 
+    async def restore(self, saved: Authority, revoked: Revocations) -> Authority:
+        """Admit the hosts of a saved CA again, except the revoked ones. The hosts of the current CA stay admitted."""
+        names = self._store.names
+        if revoked:
+            await self._store.update(
+                names.revoked, lambda data: revocations.write(revocations.read(data).including(revoked))
+            )
+
+        def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
+            current = read_authority(data, names.ca)
+            if current is None or current.ca.certificate in saved.trusted:
+                return {**data, **write_authority(saved)}
+            if saved.ca.certificate in (current.ca.certificate, *current.trusted):
+                return None
+            return {**data, **write_authority(pki.with_predecessor(current, saved, self._environment.now()))}
+
+        await self._store.update(names.ca, change)
+        return await self.authority()
+
     @staticmethod
     def _token_list(data: Mapping[str, bytes]) -> tokens.TokenList:
         return tokens.read(data) or tokens.TokenList(secrets.token_bytes(tokens.KEY_BYTES))
 
 
-@asynccontextmanager
-async def open_pki_admin(api: ApiConfig, hub: HubConfig, environment: Environment) -> AsyncIterator[PkiAdmin]:
-    """Open a PkiAdmin for the configured cluster."""
-    async with reached(api) as client:
-        objects = UncachedObjects(client, api.namespace)
+class _Saved(msgspec.Struct):
+    """A Secret, or a List of them."""
 
-        async def ask(request: Request[Any]) -> Any:
-            if isinstance(request, GetSecret):
-                return await objects.get_secret(request)
-            if isinstance(request, PutSecret):
-                return await objects.put_secret(request)
-            raise TypeError(f"PkiAdmin cannot send {type(request).__name__}")
+    kind: str = ""
+    data: Any = None
+    items: "list[_Saved]" = []
 
-        yield PkiAdmin(SecretStore(ask, hub.secrets), environment)
+
+def read_backup(file: BinaryIO) -> tuple[Authority, Revocations]:
+    """Return the CA and the revocations in the output of `kubectl get secret -o yaml`. Errors never quote the file."""
+    advice = "Give the output of: kubectl get secret beehive-ca beehive-hub beehive-revoked --ignore-not-found -o yaml"
+    try:
+        parsed = [documents.value_of(document) for document in documents.parse(documents.read_text(file))]
+        objects = [item for document in msgspec.convert(parsed, list[_Saved]) for item in document.items or [document]]
+        saved = [msgspec.convert(item.data or {}, dict[str, bytes]) for item in objects if item.kind == "Secret"]
+    except (documents.DocumentError, msgspec.MsgspecError, ValueError):
+        raise RejectedError(f"{file.name} is not a file of Kubernetes Secrets. {advice}") from None
+    authorities = {found for data in saved if (found := read_authority(data, f"in {file.name}"))}
+    if len(authorities) != 1:
+        raise RejectedError(f"{file.name} has {len(authorities)} CAs, and must have one. {advice}")
+    return authorities.pop(), Revocations(tuple(entry for data in saved for entry in revocations.read(data).all()))
+
+
+def pki_admin(client: Client, namespace: str, hub: HubConfig, environment: Environment) -> PkiAdmin:
+    """Return a PkiAdmin for the installation in this namespace."""
+    objects = UncachedObjects(client, namespace)
+
+    async def ask(request: Request[Any]) -> Any:
+        if isinstance(request, GetSecret):
+            return await objects.get_secret(request)
+        if isinstance(request, PutSecret):
+            return await objects.put_secret(request)
+        raise TypeError(f"PkiAdmin cannot send {type(request).__name__}")
+
+    return PkiAdmin(SecretStore(ask, hub.secrets), environment)

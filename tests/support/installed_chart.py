@@ -13,10 +13,12 @@ from tests.support.servers.build import HELM, Packaged
 OWN = ("-n", "kubeedge")
 
 
-def helm(server: ApiServer, directory: Path, *arguments: str, program: Packaged = HELM) -> None:
+def helm(
+    server: ApiServer, directory: Path, *arguments: str, program: Packaged = HELM, namespace: str = OWN[1]
+) -> None:
     """Run Helm in Beehive's namespace. It must succeed."""
     environment = {"PATH": "/usr/bin:/bin", "HOME": str(directory), "KUBECONFIG": str(server.kubeconfig)}
-    command = [str(program.path()), *arguments, *OWN]
+    command = [str(program.path()), *arguments, "-n", namespace]
     done = subprocess.run(command, env=environment, capture_output=True, text=True, check=False, timeout=200)
     assert done.returncode == 0, done.stderr
 

@@ -29,6 +29,7 @@ _CHECKS: tuple[tuple[str, Examination, bool], ...] = (
     ("webhooks", installation.webhooks, True),
     ("hub", hub.hub, True),
     ("certificates", hub.certificates, True),
+    ("trust", hub.hosts_trust, True),
     ("kubeedge", kubeedge.kubeedge, False),
     ("installer", fleet.installer, False),
     ("agents", fleet.agents, False),

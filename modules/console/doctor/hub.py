@@ -13,6 +13,7 @@ from beehive.api.node import Node
 from beehive.errors import RejectedError, UnavailableError
 from beehive.text import some
 from modules.cloudhub import pki
+from modules.cloudhub.trust import problems
 from modules.console.doctor.cluster import Cluster, at
 from modules.console.doctor.findings import Check, Finding
 from modules.console.doctor.installation import NODES
@@ -105,6 +106,19 @@ async def _port(cluster: Cluster, check: Check, server: str) -> Finding:
 def _unreachable(cluster: Cluster, check: Check, address: str, error: Exception) -> Finding:
     text = f"this machine cannot reach {address}, though the hosts may: {str(error) or 'no response'}"
     return check.warning(text, cluster.kubectl("describe service beehive-hub"))
+
+
+async def hosts_trust(cluster: Cluster, check: Check) -> list[Finding]:
+    """Check that neither the CA nor a revocation has been lost."""
+    names, stored = cluster.settings["cloudhub"].secrets, {}
+    for name in (names.server, names.ca, names.revoked):
+        data = at(await cluster.get(cluster.path("secrets", name)), "data") or {}
+        stored[name] = {key: base64.b64decode(value) for key, value in data.items()}
+    found = [
+        (check.error if problem.is_error else check.warning)(problem.message, problem.remedy)
+        for problem in problems(names, stored, await cluster.items(NODES, Node), cluster.now)
+    ]
+    return check.or_ok(found, "no Node shows a CA that the hub lacks") if stored[names.ca] else found
 
 
 async def certificates(cluster: Cluster, check: Check) -> list[Finding]:

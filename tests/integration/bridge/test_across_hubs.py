@@ -22,7 +22,7 @@ from beehive.messages.fleet import (
     PresenceChanged,
     SendToNode,
 )
-from beehive.messages.kubernetes import GetSecret, PatchObject, PutSecret, RecordEvent
+from beehive.messages.kubernetes import GetSecret, ListNodes, Nodes, PatchObject, PutSecret, RecordEvent
 from beehive.messages.uplink import CloudReached
 from modules.bridge import codec, controller_side, hub_side, roster
 from modules.cloudhub import node_registry, pki, revocations
@@ -57,6 +57,7 @@ class Site:
     async def new_leader(self):
         self.leader = await self.start("cloud", "controller")
         self.peers = self.leader.peers
+        self.peers.answer(ListNodes, lambda _: Nodes(()))
         self.peers.answer(GetSecret, self.secrets.get)
         self.peers.answer(PutSecret, self.secrets.put)
         self.cloud = Hub(None, self.peers, self.secrets)

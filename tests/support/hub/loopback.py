@@ -19,6 +19,8 @@ from beehive.messages.kubernetes import (
     Conflict,
     GetSecret,
     LeadershipChanged,
+    ListNodes,
+    Nodes,
     Patched,
     PutSecret,
     Rejected,
@@ -167,6 +169,7 @@ async def hub(directory: Path, secrets: Secrets | None = None, **settings: Any) 
         else:
             module = CloudHub(config, Environment(), Journal(directory / "cloudhub"))
             peers = await stack.enter_async_context(alone(module, name="cloudhub"))
+        peers.answer(ListNodes, lambda _: Nodes(()))
         peers.answer(GetSecret, secrets.get)
         peers.answer(PutSecret, secrets.put)
         yield Hub(module, peers, secrets)

@@ -1,0 +1,72 @@
+"""Reports the findings of `trust` in the leader, and writes a lost revocation list back, which no separate hub may."""
+
+import asyncio
+import contextlib
+import logging
+from collections.abc import Mapping
+
+from beehive.environment import Environment
+from beehive.errors import BeehiveError, RejectedError
+from beehive.messages.kubernetes import ListNodes, RecordEvent
+from beehive.module import Endpoint
+from beehive.module_metrics import ModuleMetrics
+from modules.cloudhub import metrics, trust
+from modules.cloudhub.config import Secrets
+from modules.cloudhub.secret_store import SecretStore
+
+log = logging.getLogger(__name__)
+
+_PERIOD, _RETRY = 30.0, 5.0
+
+
+class TrustMonitor:
+    """Compares the Secrets with the Nodes. A finding stands until a later comparison has succeeded without it."""
+
+    def __init__(self, endpoint: Endpoint, names: Secrets, environment: Environment, registry: ModuleMetrics) -> None:
+        self._endpoint, self._now = endpoint, environment.now
+        self._store = SecretStore(endpoint.ask, names)
+        self._problems: list[trust.Problem] = []
+        self._stored: dict[str, Mapping[str, bytes]] = {}
+        self.stale = asyncio.Event()
+        """Set when the Secrets may have changed."""
+        registry.derived(
+            metrics.TRUST_PROBLEMS, lambda: {(one.reason, one.secret, one.nodes): 1 for one in self._problems}
+        )
+
+    async def run(self) -> None:
+        """Compare after each change of a Secret and at regular intervals, until cancelled."""
+        self.stale.set()
+        try:
+            while True:
+                delay = _PERIOD
+                try:
+                    await self._report(await self._compare())
+                except BeehiveError as error:
+                    log.debug("the CA cannot be compared with the Nodes: %s", error)
+                    delay = _RETRY
+                with contextlib.suppress(TimeoutError):
+                    async with asyncio.timeout(delay):
+                        await self.stale.wait()
+        finally:
+            self._problems = []
+
+    async def _compare(self) -> list[trust.Problem]:
+        names = self._store.names
+        if self.stale.is_set() or not self._stored:
+            self.stale.clear()
+            self._stored = {}
+            with contextlib.suppress(RejectedError):  # What then remains wrong is a finding.
+                await self._store.restore_revocations(self._now())
+            self._stored = {name: await self._store.read(name) for name in (names.server, names.ca, names.revoked)}
+        nodes = await self._endpoint.ask(ListNodes(), _PERIOD)
+        return list(trust.problems(names, self._stored, nodes.items, self._now()))
+
+    async def _report(self, found: list[trust.Problem]) -> None:
+        known, self._problems = self._problems, found
+        for problem in found:
+            if problem not in known:
+                note, name = f"{problem.message}. Remedy: {problem.remedy}", problem.secret
+                log.log(logging.ERROR if problem.is_error else logging.WARNING, "%s", note)
+                await self._endpoint.send(
+                    RecordEvent(kind="Secret", name=name, uid=name, warning=True, reason=problem.reason, note=note)
+                )

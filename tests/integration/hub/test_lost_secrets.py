@@ -1,0 +1,117 @@
+"""An operator deletes the hub's Secrets, or installs Beehive in another namespace, on a real API server."""
+
+import json
+
+import httpx
+import pytest
+
+from beehive.api.inventory import INVENTORY
+from modules.demo.children import COMMAND, wait_until
+from tests import TOP
+from tests.support import versions
+from tests.support.fleet import beehive
+from tests.support.installed_chart import CHART, OWN, helm
+from tests.support.mixed_versions import MixedFleet
+from tests.support.servers.nats import nats_cluster
+
+pytestmark = pytest.mark.timeout(600)
+
+
+@pytest.fixture(params=["one process", pytest.param("separate hub", marks=pytest.mark.exhaustive)])
+def fleet(request, own_apiserver, tmp_path):
+    made = MixedFleet(own_apiserver, tmp_path, COMMAND)
+    if versions.HAS_POLICIES:
+        own_apiserver.kubectl("apply", "-f", str(TOP / "configs/policies.yaml"))
+    lease = {"metadata": {"name": "beehive", "namespace": "kubeedge"}, "spec": {"holderIdentity": "the test's cloud"}}
+    own_apiserver.apply({"apiVersion": "coordination.k8s.io/v1", "kind": "Lease", **lease})
+    try:
+        if request.param == "one process":
+            made.start_cloud(COMMAND)
+            yield made
+        else:
+            with nats_cluster(tmp_path / "nats") as nats:
+                made.separate_hub(nats)
+                yield made
+    finally:
+        made.end()
+
+
+def test_deleted_secrets_are_reported_and_restored(fleet, tmp_path):
+    server = fleet.server
+
+    def findings():
+        report = json.loads(beehive("doctor", "-o", "json", "--kubeconfig", str(server.kubeconfig)).stdout)
+        return [(one["level"], one["fix"]) for one in report["findings"] if one["check"] == "trust"]
+
+    def wait_for_event(reason, text):
+        path = f"/api/v1/namespaces/default/events?fieldSelector=reason%3D{reason}"
+        wait_until(lambda: text in json.dumps(server.get(path)), 90, f"The Event {reason}")
+
+    def metrics():
+        address = (fleet.cloud.directory / "data/admin.address").read_text().strip()
+        return httpx.get(f"http://{address}/metrics", timeout=60, trust_env=False).text
+
+    host = fleet.add_host("edge-1", COMMAND)
+    wait_until(lambda: INVENTORY in json.dumps(server.get("/api/v1/nodes/edge-1")), 60, "The inventory")
+    fleet.operate(COMMAND, "edge", "revoke", "stolen")
+    names = ("beehive-ca", "beehive-revoked", "beehive-hub")
+    (backup := tmp_path / "backup.yaml").write_text(server.kubectl("get", "secret", *names, *OWN, "-o", "yaml"))
+    server.kubectl("delete", "secret", *names[:2], *OWN, "--wait=false")
+    for name in names[:2]:
+        wait_for_event("SecretRestored", f"the Secret {name} was deleted")
+    assert host.is_connected()
+    assert [level for level, _ in findings()] == ["warning", "warning"]
+
+    fleet.hub.end()
+    fleet.cloud.end()
+    server.kubectl("delete", "secret", *names, *OWN)
+    fleet.start_cloud(COMMAND)
+    if fleet.hub is not fleet.cloud:
+        fleet.hub.start()
+    wait_for_event("HostsLockedOut", "that they trust: edge-1")
+    assert 'nodes="edge-1"' in metrics()
+    assert findings() == [("error", "beehive ca restore BACKUP.yaml")]
+    assert not host.is_connected()
+    fleet.operate(COMMAND, "ca", "restore", str(backup))
+    wait_until(host.is_connected, 120, "The host's return")
+    wait_until(lambda: "beehive_trust_problem{" not in metrics(), 60, "The end of the alert")
+    assert findings() == [("ok", "")]
+    assert "stolen" in fleet.operate(COMMAND, "edge", "revoked")
+
+
+def test_commands_find_the_installation_or_refuse(own_apiserver, tmp_path):
+    server = own_apiserver
+
+    def run(*arguments, kubeconfig=server.kubeconfig):
+        done = beehive(*arguments, "--kubeconfig", str(kubeconfig))
+        return done.returncode, done.stderr
+
+    def refuses(why, *arguments, **how):
+        code, error = run(*arguments, **how)
+        assert (code, why in error) == (1, True), error
+
+    def secrets(namespace):
+        items = server.get(f"/api/v1/namespaces/{namespace}/secrets?fieldSelector=type%3DOpaque")["items"]
+        return {one["metadata"]["name"] for one in items}
+
+    server.kubectl("create", "namespace", "kubeedge")
+    refuses("Beehive was not found", "token", "create")
+    values = tmp_path / "values.json"
+    renamed = [{"name": "BEEHIVE_CLOUDHUB_SECRETS_REVOKED", "value": "banned"}]
+    values.write_text(json.dumps({"config": {"cloudhub": {"secrets": {"ca": "our-ca"}}}, "env": renamed}))
+    helm(server, tmp_path, "install", "edge", str(CHART), "--create-namespace", "-f", str(values), namespace="platform")
+    assert (run("token", "create")[0], run("edge", "revoke", "n1")[0]) == (0, 0)
+    assert secrets("platform") == {"our-ca", "beehive-tokens", "banned", "beehive-hub"}
+    refuses("platform/beehive-etcd", "etcd", "status")
+    refuses("not found in the namespace kubeedge", "edge", "revoke", "n1", *OWN)
+
+    server.kubectl("create", "serviceaccount", "tenant", *OWN)
+    server.kubectl(
+        "create", "rolebinding", "t", "--clusterrole=cluster-admin", "--serviceaccount=kubeedge:tenant", *OWN
+    )
+    tenant = server.kubeconfig_for(server.kubectl("create", "token", "tenant", *OWN).strip(), "tenant")
+    refuses("any namespace that you may read", "token", "create", kubeconfig=tenant)
+    server.kubectl("create", "configmap", "beehive-config", *OWN)
+    refuses("kubeedge and platform", "edge", "revoke", "n1")
+    assert run("ca", "show", "-n", "platform") == (0, "")
+    assert secrets("kubeedge") == set()
