@@ -21,7 +21,7 @@ _OFFLINE = (
 def chromium():
     """Yield a browser that can reach nothing but 127.0.0.1."""
     program = shutil.which("chromium")
-    assert program, "chromium is not installed: run `make test` as root once, or `apt-get install chromium`"
+    assert program, "chromium is not installed: run `make test-system` as root once, or `apt-get install chromium`"
     expect.set_options(timeout=TIMEOUT_MILLISECONDS)
     with sync_playwright() as playwright, playwright.chromium.launch(executable_path=program, args=_OFFLINE) as browser:
         yield browser

@@ -1,6 +1,6 @@
 """Tests that a power loss during an upgrade or rollback leaves a working old or new version, on ext4 under systemd.
 
-Both single-file and directory targets are covered. `make test` cuts the power at a sample of pause points. The
+Both single-file and directory targets are covered. `make test-system` cuts the power at a sample of pause points. The
 exhaustive tests cut it around every write of keadm's record and at every twelfth other pause point, or at every pause
 point with `BEEHIVE_CUTS=all`.
 """

@@ -22,7 +22,7 @@ SUCCESSFUL, ROLLED_BACK = ("Successful", ""), ("Failure", "RolledBack")
 
 
 def with_releases(*releases):
-    """Run a test with each of these releases. Only the newest is part of `make test`."""
+    """Run a test with each of these releases. Only the newest is part of `make test-system`."""
     cases = [pytest.param(one, marks=() if one == releases[-1] else pytest.mark.exhaustive) for one in releases]
     return pytest.mark.parametrize("released", cases, indirect=True, ids=str)
 

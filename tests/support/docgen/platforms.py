@@ -7,7 +7,7 @@ from tests.support import versions
 
 _HEAD = "| Program | Versions | What was run |\n|---|---|---|\n"
 _ROWS = (
-    ("Kubernetes", (versions.KUBERNETES,), "all of `make test`, including a cluster with real kubelets"),
+    ("Kubernetes", (versions.KUBERNETES,), "every tier, including a cluster with real kubelets"),
     (
         "Kubernetes",
         (versions.OLDEST_KUBERNETES, versions.NEWEST_KUBERNETES),

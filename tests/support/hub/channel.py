@@ -15,7 +15,7 @@ on_both_loops = pytest.mark.parametrize("anyio_backend", ["asyncio", "uvloop"], 
 in_one_process = pytest.mark.parametrize("topology", ["one process"], indirect=True)
 """For what only a hub in the leader's process does, such as closing when the lease ends."""
 always_on_both_topologies = pytest.mark.parametrize("topology", ["one process", "separate hub"], indirect=True)
-"""For the tests whose run with a separate hub is a part of `make test`."""
+"""For the tests whose run with a separate hub is a part of `make test-system`."""
 
 
 @pytest.fixture
