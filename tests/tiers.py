@@ -101,6 +101,7 @@ _HOST_PROGRAMS = {
 TIERS = {
     "unit": Tier(
         ("tests/unit", "tests/scenarios", "tests/architecture", "tests/compat"),
+        programs={"pgrep": "procps", "setpriv": "util-linux"},
         checks=(
             "mypy",
             "ruff format --check -q .",

@@ -196,8 +196,8 @@ def main(arguments: Sequence[str]) -> int:
     earlier = results(log)
     left = [mutant for mutant in chosen if earlier.get(mutant.name) != DETECTED]
     try:
-        for name, tier in tiers.limit_to([test for mutant in left for test in mutant.tests], tiers.TIERS).items():
-            tiers.prepare(name, tier)
+        needed = tiers.limit_to([test for mutant in left for test in mutant.tests], tiers.TIERS)
+        tiers.prepare(needed, tiers.Target.TEST_SYSTEM if needed.keys() - {"unit"} else tiers.Target.TEST)
     except tiers.CannotRunError as problem:
         print(problem)
         return 1

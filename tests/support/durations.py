@@ -1,14 +1,14 @@
 """The measured time of each test function, by which `make check` chooses its tests and `make test-all` its shards.
 
 `make durations` runs this module, which updates `tests/durations.json` from the logs of the last runs. As a pytest
-plugin, it marks the slow tests `long`, except for the quickest test of each directory.
-A test that has not been measured counts as quick.
+plugin, it marks the slow tests `long`, except for the quickest test of each directory, and the slowest unit tests
+`system`. A test that has not been measured counts as quick.
 """
 
 import json
 import statistics
 import sys
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 
 import pytest
@@ -19,6 +19,8 @@ from tests.support import progress
 FILE = TOP / "tests/durations.json"
 LONG = 0.1
 """The seconds for one case from which a test is recorded, and left out of `make check`."""
+SWEEP = 5.0
+"""The seconds for all cases from which a unit test is left to `make test-system`."""
 
 
 def function_of(node_id: str) -> str:
@@ -53,6 +55,11 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Iterator[None]:
     slow = load()
+    cases = Counter(function_of(item.nodeid) for item in items if not item.get_closest_marker("exhaustive"))
+    for item in items:
+        function = function_of(item.nodeid)
+        if function.startswith("tests/unit/") and slow.get(function, 0) * cases[function] >= SWEEP:
+            item.add_marker(pytest.mark.system)
     packages = set()
     for item in sorted(items, key=lambda item: slow.get(function_of(item.nodeid), 0)):
         if function_of(item.nodeid) in slow and item.path.parent in packages:

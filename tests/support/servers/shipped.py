@@ -181,6 +181,8 @@ def _do(command: Sequence[str], cwd: Path = TOP) -> None:
 def cached(name: str, make: Callable[[Path], None]) -> Path:
     """Return the cache directory with this name, building it if necessary. Remove the oldest ones of its kind."""
     directory = cache_directory() / name
+    if directory.exists():  # The lock may be held for minutes, by the build of another checkout.
+        return directory
     with _locked(cache_directory() / f".{name.partition('-')[0]}.lock"):
         if not directory.exists():
             beside = Path(tempfile.mkdtemp(prefix=".making-", dir=directory.parent))
