@@ -24,5 +24,7 @@ def test_a_release_reads_an_upgrade_and_an_update_only_if_it_knows_updates(relea
     for plan in (load_record(host.layout, "cf-0").plan, plan_of(load_request(host.layout, "cf", 0))):
         assert (plan.work, config_of(plan)) == ("ConfigUpdate", update.details)
     keys = ("6b1f-0", "cf-0") if released.release in WITH_KINDS else ("6b1f-0",)
+    if released.release in WITH_KINDS[1:]:  # From 0.4.0 on, unknown work is read, and refused by its name.
+        keys += ("later-0",)
     read = json.loads(released.run("tests.compat.config_update", tmp_path))
     assert read == [f"{kind} {key}" for kind in ("record", "request") for key in keys]
