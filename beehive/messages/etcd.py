@@ -25,3 +25,5 @@ class QuorumEvaluated(Event, frozen=True, kw_only=True, gc=False, tag="etcd.memb
     """When the probe began, in seconds since the epoch."""
     valid_until: float | None = None
     """When the verdict expires, in seconds since the epoch."""
+    versions: tuple[str, ...] = ()
+    """The version of etcd on each member. It is empty for one that did not respond."""

@@ -67,7 +67,7 @@ def read(body: bytes, where: str) -> Report:
     if report is None:
         raise NoObserverError(
             f"ConfigMap {where} has no report yet; set the chart value etcd.distribution, or run the cloud with "
-            "etcdmanager.endpoints set"
+            "etcdmanager.endpoints set. Of the demo's scenarios, only etcd has members"
         )
     return report
 
@@ -147,7 +147,7 @@ def lines(report: Report, now: float, screen: int | None = None) -> list[str]:
     members = table([[_plain(text) for text in row] for row in rows], screen=screen, gap=2) if report.members else []
     notes = [f"Alarm: {one}" for one in report.alarms]
     notes += [f"Error: {one}" for one in report.problems]
-    notes += [f"Warning: {one}" for one in report.warnings]
+    notes += [f"Warning: {one}" for one in (*report.warnings, *report.unobserved)]
     if report.observing:
         notes.append(f"Beehive only observes: {report.observing}.")
     go_down, add = report.may_go_down, "Yes." if report.may_add == "yes" else f"No: {report.may_add}."

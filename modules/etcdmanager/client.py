@@ -83,6 +83,8 @@ class EtcdClient:
         self._known: tuple[str, ...] = ()
         self.channels = Channels(config)
         self._inspector = Inspector(config, self.channels)
+        self.suspects_data = False
+        """Whether a member's data has been found to differ, which only a scan can disprove."""
 
     async def close(self) -> None:
         """Close all channels."""
@@ -125,7 +127,8 @@ class EtcdClient:
             fenced=listing.fenced,
             why_unconfirmed=why_unconfirmed,
         )
-        return ProbeResult(await self._inspector.inspect(await self._with_progress(observed)), listing)
+        observed = await self._with_progress(observed)
+        return ProbeResult(await self._inspector.inspect(observed, suspects_data=self.suspects_data), listing)
 
     # ---- the member list ---------------------------------------------------------------------------------------
 

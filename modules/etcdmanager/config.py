@@ -42,6 +42,18 @@ class Config(Settings, frozen=True, kw_only=True):
     """PEM file with the client certificate, which is reloaded when it changes. On K3s: `…/tls/etcd/client.crt`."""
     key_file: str = ""
     """PEM file with the client certificate's key. On K3s: `…/tls/etcd/client.key`."""
+    peer_ca_file: str = ""
+    """PEM file with the CA of the peer ports, if they have their own. The three files for peers default to those that
+    K3s and RKE2 keep beside `caFile`, and otherwise to those for clients.
+    """
+    peer_cert_file: str = ""
+    """PEM file with a certificate that the peer ports accept."""
+    peer_key_file: str = ""
+    """PEM file with that certificate's key."""
+    metrics_url: str = ""
+    """URL that serves a member's `/metrics`, if its client URL does not. `{host}` is replaced by the member's host.
+    Without `{host}` it stands for the member at `localEndpoint`; on K3s and RKE2, `http://127.0.0.1:2381` is assumed.
+    """
     http_url: str = ""
     """URL that serves the leader's `/debug/vars`, if its client URL does not. `{host}` is replaced by the leader's
     host. K3s serves it on loopback only, so use `https://127.0.0.1:2382` with `localEndpoint`.
@@ -89,6 +101,7 @@ class Config(Settings, frozen=True, kw_only=True):
     def problems(self) -> Iterator[tuple[str, str]]:
         """Yield the key and error message of each invalid setting."""
         yield from self._connection_problems()
+        yield from self._inspection_problems()
         if not 0.05 <= self.probe_timeout <= 5:
             yield "probeTimeout", "must be from 50ms to 5s, below etcd's own limit of 7s"
         if self.period < 0.1:
@@ -106,6 +119,15 @@ class Config(Settings, frozen=True, kw_only=True):
                 yield "nodeSelector", f'"{key}: {value}" is not a label; write one like example.org/etcd: "true"'
         if self.report and not _CONFIG_MAP.fullmatch(self.report):
             yield "report", f'"{self.report}" is not NAMESPACE/NAME; write one like kubeedge/beehive-etcd'
+
+    def _inspection_problems(self) -> Iterator[tuple[str, str]]:
+        if self.metrics_url and not _is_http(self.metrics_url.replace("{host}", "127.0.0.1")):
+            yield "metricsUrl", f'"{self.metrics_url}" is not a URL with a port; write one like http://{{host}}:2381'
+        elif self.metrics_url and "{host}" not in self.metrics_url and not self.local_endpoint:
+            yield "metricsUrl", "must contain {host}, unless localEndpoint is set"
+        files = (self.peer_ca_file, self.peer_cert_file, self.peer_key_file)
+        if any(files) and not all(files):
+            yield "peerCaFile", "peerCaFile, peerCertFile and peerKeyFile are used together; give all or none"
 
     def _connection_problems(self) -> Iterator[tuple[str, str]]:
         for url in (*self.endpoints, *((self.local_endpoint,) if self.local_endpoint else ())):

@@ -1,25 +1,57 @@
-"""Read what etcd shows only over HTTP: the followers' progress, a member's flags, and its connections to its peers.
+"""Read what etcd shows only over HTTP: the followers' progress, a member's flags, and its metrics.
 
 The leader's `/debug/vars` is the only way to get a learner's progress without attempting to promote it.
 """
 
-import asyncio
-import contextlib
 import re
+import ssl
 from urllib.parse import urlsplit
 
 import anyio
+import httpx
 import msgspec
 from msgspec import Struct
 
-from beehive.errors import RejectedError
+from beehive.errors import RejectedError, UnavailableError
 from modules.etcdmanager.config import Config
+from modules.etcdmanager.heartbeats import Sample
 from modules.etcdmanager.snapshot import Member, Progress
 from modules.etcdmanager.tls_diagnosis import address, context
+from modules.net import http
 
 _MAX_BYTES = 4 * 1024 * 1024
-_ACTIVE_PEER = re.compile(rb'^etcd_network_active_peers\{Local="\w+",Remote="([0-9a-f]+)"} ([0-9])', re.MULTILINE)
+_ACTIVE_PEER = re.compile(rb'\netcd_network_active_peers\{Local="\w+",Remote="([0-9a-f]+)"} [1-9]')
+_SERVER_ID = re.compile(rb'\netcd_server_id\{server_id="([0-9a-f]+)"} 1')
 _FORCE = re.compile(r"--?force-new-cluster(=(1|t|true))?", re.IGNORECASE)
+_ELECTION_TIMEOUT = re.compile(r" --?election-timeout[= ]([0-9]{1,6})")
+_READ_TIMEOUT = re.compile(r" --?raft-read-timeout[= ](\S+)")
+_DURATION = re.compile(r"([0-9]{1,9}(?:\.[0-9]{1,9})?)(ms|s|m|h)")
+_UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600}
+_MIN_READ_TIMEOUT = 5.0
+
+
+class NotServedError(UnavailableError):
+    """The port is closed, speaks no HTTP, or has no such page."""
+
+
+class Metrics(Struct, frozen=True):
+    """What the gate needs from a member's `/metrics`."""
+
+    member_id: int
+    active: frozenset[int]
+    """The peers that its gauge shows as connected."""
+    heartbeats: Sample
+    compacted: int
+    """The revision of its last compaction, or 0."""
+    started: float
+
+
+class Flags(Struct, frozen=True):
+    """What the gate needs from a member's command line. Times are in seconds."""
+
+    forces_new_cluster: bool = False
+    election_timeout: float = 0.0
+    heartbeat_interval: float = _MIN_READ_TIMEOUT / 3
 
 
 class _Follower(Struct, frozen=True):
@@ -56,8 +88,13 @@ def urls(leader: Member, config: Config) -> list[str]:
     """Return the base URLs at which to request the leader's `/debug/vars`."""
     if not config.http_url:
         return list(leader.client_urls)
-    hosts = [urlsplit(url).hostname or "" for url in leader.client_urls[:1]]
-    return [config.http_url.replace("{host}", f"[{host}]" if ":" in host else host) for host in hosts]
+    return [on_host(config.http_url, url) for url in leader.client_urls[:1]]
+
+
+def on_host(template: str, client_url: str) -> str:
+    """Replace `{host}` with the host of a member's client URL."""
+    host = urlsplit(client_url).hostname or ""
+    return template.replace("{host}", f"[{host}]" if ":" in host else host)
 
 
 async def progress(leader: Member, config: Config) -> tuple[Progress | None, str]:
@@ -65,49 +102,74 @@ async def progress(leader: Member, config: Config) -> tuple[Progress | None, str
     why = "the leader has no client URL"
     for url in urls(leader, config):
         try:
-            with anyio.fail_after(float(config.probe_timeout)):
-                found = read(await _get(url, "/debug/vars", config))
-        except RejectedError as refused:
-            why = refused.reason
-        except TimeoutError:
-            why = f"{url} did not respond in {float(config.probe_timeout):g} s"
-        except (OSError, ValueError, asyncio.IncompleteReadError) as error:
-            why = f"{url}: {getattr(error, 'strerror', None) or repr(error)}"
-        else:
-            if found:
+            if found := read(await _get(url, "/debug/vars", config, float(config.probe_timeout))):
                 return found, ""
             why = f"{url}/debug/vars does not show the followers' progress"
+        except UnavailableError as error:
+            why = error.reason
     return None, why
 
 
-async def peers_and_flag(url: str, config: Config, seconds: float) -> tuple[frozenset[int] | None, bool]:
-    """Return the members to which this one is connected, if it shows them, and whether it has --force-new-cluster."""
-    connected, forces = None, False
-    with contextlib.suppress(OSError, ValueError, msgspec.MsgspecError), anyio.move_on_after(seconds):
-        if peers := _ACTIVE_PEER.findall(await _get(url, "/metrics", config)):
-            connected = frozenset(int(member, 16) for member, active in peers if active != b"0")
-            forces = any(map(_FORCE.fullmatch, _vars.decode(await _get(url, "/debug/vars", config)).cmdline))
-    return connected, forces
+async def metrics(url: str, config: Config, seconds: float) -> Metrics:
+    """Read a member's metrics. Raise UnavailableError."""
+    asked = anyio.current_time()
+    body = await _get(url, "/metrics", config, seconds)
 
+    def value(series: bytes) -> int:
+        """A counter is missing until it has counted something."""
+        return int(float(body.partition(b"\n" + series + b" ")[2].partition(b"\n")[0] or 0))
 
-async def _get(url: str, path: str, config: Config) -> bytes:
-    parts = address(url)
-    own = context(config) if parts.scheme == "https" else None
-    reader, writer = await asyncio.open_connection(parts.hostname, parts.port, ssl=own)
     try:
-        writer.write(f"GET {path} HTTP/1.0\r\nHost: {parts.netloc}\r\n\r\n".encode())
-        response = await _all(reader)
-    finally:
-        writer.close()
-    head, _, body = response.partition(b"\r\n\r\n")
-    return body if b" 200 " in head.split(b"\r\n", 1)[0] + b" " else b""
+        return Metrics(
+            int(_SERVER_ID.findall(body)[-1], 16),
+            frozenset(int(one, 16) for one in _ACTIVE_PEER.findall(body)),
+            Sample(asked, anyio.current_time(), value(b'etcd_network_peer_received_bytes_total{From="0"}')),
+            max(0, value(b"etcd_debugging_mvcc_compact_revision")),
+            value(b"process_start_time_seconds"),
+        )
+    except (IndexError, ValueError, OverflowError):
+        raise UnavailableError(f"{url}/metrics does not show the metrics of an etcd member") from None
 
 
-async def _all(reader: asyncio.StreamReader) -> bytes:
-    """Read until the end of the stream. Return no data if the response exceeds 4 MiB."""
-    parts = bytearray()
-    while chunk := await reader.read(65536):
-        parts += chunk
-        if len(parts) > _MAX_BYTES:
-            return b""
-    return bytes(parts)
+async def flags(url: str, config: Config, seconds: float) -> Flags:
+    """Read a member's command line. Raise UnavailableError."""
+    try:
+        words = _vars.decode(await _get(url, "/debug/vars", config, seconds)).cmdline
+    except (msgspec.MsgspecError, ValueError, RecursionError):
+        words = ()
+    if not words:
+        raise UnavailableError(f"{url}/debug/vars does not show a command line")
+    election, reading = ("".join(one.findall(" ".join(words))[-1:]) for one in (_ELECTION_TIMEOUT, _READ_TIMEOUT))
+    read_timeout = sum(float(number) * _UNITS[unit] for number, unit in _DURATION.findall(reading))
+    return Flags(any(map(_FORCE.fullmatch, words)), int(election or 0) / 1000, max(_MIN_READ_TIMEOUT, read_timeout) / 3)
+
+
+async def _get(url: str, path: str, config: Config, seconds: float) -> bytes:
+    page = url.rstrip("/") + path
+    try:
+        own = context(config) if address(url).scheme == "https" else ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        async with httpx.AsyncClient(timeout=seconds * 2, **http.options(own, None)) as client:
+            with anyio.fail_after(seconds):
+                async with client.stream("GET", page, headers={"Accept-Encoding": "identity"}) as response:
+                    return await _body(response)
+    except (TimeoutError, httpx.TimeoutException):
+        raise UnavailableError(f"{url} did not respond in {seconds:g} s") from None
+    except RejectedError as error:
+        raise UnavailableError(error.reason) from None
+    except (httpx.HTTPError, httpx.InvalidURL, OSError) as error:
+        raise NotServedError(f"{url}: {http.explain(error, None)}") from None
+
+
+async def _body(response: httpx.Response) -> bytes:
+    if response.status_code != httpx.codes.OK:
+        kind = NotServedError if response.status_code == httpx.codes.NOT_FOUND else UnavailableError
+        raise kind(f"{response.url} responds with HTTP {response.status_code}")
+    body = bytearray()
+    try:
+        async for chunk in response.aiter_raw():
+            body += chunk
+            if len(body) > _MAX_BYTES:
+                raise UnavailableError(f"{response.url} is larger than 4 MiB")
+    except httpx.HTTPError:
+        raise UnavailableError(f"the response of {response.url} is incomplete") from None
+    return bytes(body)

@@ -1,29 +1,34 @@
-"""Probe etcd once without the API server, for `beehive etcd status`."""
+"""Probe etcd without the API server, for `beehive etcd status`."""
 
 import os
 
+import anyio
 import msgspec
 
 from beehive.errors import RejectedError
 from modules.etcdmanager.client import EtcdClient
 from modules.etcdmanager.config import Config, checked
 from modules.etcdmanager.distributions import DISTRIBUTIONS, LOCAL_ENDPOINT
+from modules.etcdmanager.findings import COUNTING
 from modules.etcdmanager.learners import LearnerLimits
 from modules.etcdmanager.members import Memory, evaluate
 from modules.etcdmanager.report import Report, ReportContext, report
 
 _replace = msgspec.structs.replace
+_MAX_COUNTING, _PAUSE = 30.0, 0.5
+"""Seconds for which the heartbeats are counted at most, and between two probes."""
 
 
 def with_local_defaults(config: Config) -> Config:
     """Fill in the endpoint and certificates of the server that this runs on. Raise RejectedError if it is none."""
     if config.endpoints and (config.ca_file or all(url.startswith("http://") for url in config.endpoints)):
         return config
-    for one in DISTRIBUTIONS.values():
+    for name, one in DISTRIBUTIONS.items():
         ca, client = f"{one.certificates}/{one.ca}", f"{one.certificates}/{one.client}"
         if os.access(ca, os.R_OK):
             return _replace(
                 config,
+                distribution=config.distribution or name,
                 endpoints=config.endpoints or (LOCAL_ENDPOINT,),
                 ca_file=config.ca_file or ca,
                 cert_file=config.cert_file or f"{client}.crt",
@@ -40,14 +45,22 @@ def with_local_defaults(config: Config) -> Config:
 async def probe_once(config: Config, now: float) -> Report:
     """Return a report that names no Nodes. Raise UnavailableError if no endpoint responds."""
     etcd = EtcdClient(checked(config))
+    began = anyio.current_time()
     try:
-        observed = (await etcd.probe_cluster({}, frozenset(), frozenset())).observed
+        made = await _probe(etcd, config, now)
+        while COUNTING in made.may_go_down and anyio.current_time() < began + _MAX_COUNTING:
+            await anyio.sleep(_PAUSE)
+            made = await _probe(etcd, config, now + anyio.current_time() - began)
     finally:
         await etcd.close()
+    rows = tuple(_replace(one, node="-") for one in made.members)
+    return _replace(made, members=rows, nodes=(), critical_nodes=())
+
+
+async def _probe(etcd: EtcdClient, config: Config, now: float) -> Report:
+    observed = (await etcd.probe_cluster({}, frozenset(), frozenset())).observed
     # The Nodes are unknown, so each member stands for its own Node and none counts as an orphan.
     observed = _replace(observed, nodes={one.name: one.name for one in observed.members if one.name})
     limits = LearnerLimits(managed=False)
     context = ReportContext(now, "this command", period=float(config.period), limits=limits)
-    made = report(observed, evaluate(observed, Memory(), now, limits), context)
-    rows = tuple(_replace(one, node="-") for one in made.members)
-    return _replace(made, members=rows, nodes=(), critical_nodes=())
+    return report(observed, evaluate(observed, Memory(), now, limits), context)

@@ -10,6 +10,10 @@ OWN_NAME = "metadata.name"
 """The value of `nameAnnotation` for members that are named after their Nodes."""
 LOCAL_ENDPOINT = "https://127.0.0.1:2379"
 """Where the member of a server listens in all three distributions."""
+ELECTION_TIMEOUT = 1.0
+"""etcd's default in seconds."""
+PEER_FILES = ("peer-ca.crt", "peer-server-client.crt", "peer-server-client.key")
+"""The CA, certificate and key for the peer ports, which K3s and RKE2 keep beside those for clients."""
 
 
 class Distribution(Struct, frozen=True):
@@ -25,12 +29,20 @@ class Distribution(Struct, frozen=True):
     name_annotation: str = ""
     program: str = ""
     """The name in its annotations, etcd keys and kubelet version, if it has its own manager of the members."""
+    election_timeout: float = ELECTION_TIMEOUT
+    metrics_url: str = ""
+    """Where a server has its member's metrics, if the client port speaks only gRPC."""
+
+
+def _rancher(title: str, program: str) -> Distribution:
+    certificates = f"/var/lib/rancher/{program}/server/tls/etcd"
+    return Distribution(title, certificates, program=program, election_timeout=5.0, metrics_url="http://127.0.0.1:2381")
 
 
 ETCD_ROLE = {ETCD_LABEL: "true"}
 DISTRIBUTIONS = {
-    "k3s": Distribution("K3s", "/var/lib/rancher/k3s/server/tls/etcd", program="k3s"),
-    "rke2": Distribution("RKE2", "/var/lib/rancher/rke2/server/tls/etcd", program="rke2"),
+    "k3s": _rancher("K3s", "k3s"),
+    "rke2": _rancher("RKE2", "rke2"),
     "kubeadm": Distribution(
         "kubeadm",
         "/etc/kubernetes/pki/etcd",

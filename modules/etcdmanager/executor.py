@@ -16,9 +16,11 @@ from modules.etcdmanager.actions import Action, Evict, MoveLeader, Promote, Remo
 from modules.etcdmanager.changes import DONE, Changes, Outcome
 from modules.etcdmanager.client import EtcdClient, ProbeResult
 from modules.etcdmanager.config import Config
+from modules.etcdmanager.findings import DATA
 from modules.etcdmanager.learners import LearnerLimits
 from modules.etcdmanager.members import Evaluation, Memory, evaluate
 from modules.etcdmanager.progress import merged, read_k3s, read_own
+from modules.etcdmanager.sharing import stored_findings, with_shared_links
 from modules.etcdmanager.snapshot import ClusterSnapshot, probe_problem
 
 _MAX_PROBES_AFTER_PROMOTION = 10
@@ -48,21 +50,30 @@ class Executor:
             float(config.learner_stall_timeout), config.promotion_lag, config.promote_learners is not False
         )
         self.memory = Memory()
+        self.shared: Mapping[str, str] | None = None
+        """The data of the report's ConfigMap, or None until it has been read."""
+
+    def adopt(self, data: Mapping[str, str]) -> None:
+        """Take over what the observers have stored in the report's ConfigMap."""
+        standing = {(one.id, one.check): one for one in (*stored_findings(data), *self.memory.findings)}
+        self.shared, self.memory = data, msgspec.structs.replace(self.memory, findings=tuple(standing.values()))
 
     async def probe_cluster(
         self, nodes: Mapping[str, str], removals: frozenset[str]
     ) -> tuple[ProbeResult, Evaluation, tuple[str, ...]]:
-        """Probe and evaluate the cluster without updating `memory`. Raise UnavailableError if it is unreachable."""
+        """Probe and evaluate the cluster, and remember only the findings. Raise UnavailableError if that fails."""
+        self._etcd.suspects_data = any(one.check == DATA for one in self.memory.findings)
+        began = self._environment.now()
         probed = await self._etcd.probe_cluster(nodes, removals, self.memory.leaving)
         now, listing = self._environment.now(), probed.listing
+        if self._config.local_endpoint:
+            probed = ProbeResult(with_shared_links(probed.observed, self.shared or {}, began), listing)
         k3s, damaged = read_k3s(listing.k3s, now) if listing.k3s is not None else ({}, "")
         own, damaged_own = read_own(listing.own, now)
         known = msgspec.structs.replace(self.memory, clocks=merged(self.memory.clocks, k3s, own))
-        return (
-            probed,
-            evaluate(probed.observed, known, now, self.limits),
-            tuple(one for one in (damaged, damaged_own) if one),
-        )
+        evaluation = evaluate(probed.observed, known, now, self.limits)
+        self.memory = msgspec.structs.replace(self.memory, findings=evaluation.memory.findings)
+        return probed, evaluation, tuple(one for one in (damaged, damaged_own) if one)
 
     async def observe(self, probed: ProbeResult, evaluation: Evaluation, problems: tuple[str, ...]) -> Result:
         """Store the evaluation's state without changing the cluster."""

@@ -1,10 +1,10 @@
 """Decide from a snapshot which voters etcd can rely on, and whether a member could rejoin. No I/O is performed.
 
 A finding closes the quorum gate and prevents membership changes. It never causes one, and it does not change the Node
-condition, on which other controllers may act.
+condition, on which other controllers may act. It stands until its check has been made again, by whichever observer.
 """
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from itertools import combinations
 
 from msgspec import Struct
@@ -26,6 +26,9 @@ _RESTART = 600.0
 _WARNING = 30 * 86400.0
 """Seconds before a certificate's expiry from which the report warns."""
 
+DATA, _LINKS, _FLAGS = "data", "links", "flags"
+COUNTING = "the heartbeats between the members are still being counted"
+
 
 class Finding(Struct, frozen=True):
     """Why a voter does not count towards the quorum, although it may respond."""
@@ -37,37 +40,100 @@ class Finding(Struct, frozen=True):
     is_uncertain: bool = False
     """Whether the cause may lie with the observer."""
     figures: str = ""
+    check: str = ""
+    """The check that can clear it. Empty if a voter cannot count without passing that check in the same probe."""
 
 
-def findings(observed: ClusterSnapshot, known: Facts, now: float) -> dict[int, Finding]:
-    """Return the most serious finding of each voter that has one, by member ID."""
-    found = _different_data(observed.inspections)
+class Standing(Struct, frozen=True, rename="camel"):
+    """A finding as it is kept between probes and in the report."""
+
+    id: str
+    """The member ID in hexadecimal."""
+    check: str
+    text: str
+
+
+def findings(
+    observed: ClusterSnapshot, known: Facts, now: float, earlier: Iterable[Standing] = ()
+) -> tuple[dict[int, Finding], tuple[Standing, ...]]:
+    """Return the most serious finding of each voter that has one, by member ID, and all that must be kept."""
+    differing, found = _different_data(observed.inspections), {}
+    kept: dict[tuple[int, str], Standing] = {}
     for member in known.voters:
-        if member.id not in found and (finding := next(_of_member(member, observed, known, now), None)):
-            found[member.id] = finding
-    return found
+        made = _checks_made(member, observed, known)
+        own = [differing[member.id]] if member.id in differing else []
+        own += _of_member(member, observed, known, now)
+        own += [
+            Finding(one.text, one.check != _LINKS, figures="as last checked", check=one.check)
+            for one in earlier
+            if one.id == f"{member.id:x}" and not made.get(one.check, True)
+        ]
+        if own:
+            found[member.id] = min(own, key=lambda one: (not one.prevents_restarts, one.is_uncertain))
+        for one in own:
+            kept.setdefault((member.id, one.check), Standing(f"{member.id:x}", one.check, one.text))
+    return found, tuple(one for one in kept.values() if one.check)
+
+
+def _checks_made(member: Member, observed: ClusterSnapshot, known: Facts) -> dict[str, bool]:
+    own = observed.inspections.get(member.id, Inspection())
+    compared = sum(one.hash is not None for one in observed.inspections.values())
+    return {
+        DATA: own.hash is not None and compared >= known.needed,
+        _LINKS: bool(own.links and own.links.complete is not None),
+        _FLAGS: own.forces_new_cluster is not None,
+        "server": bool(own.client and not own.client.unreachable),
+        "peer": bool(own.peer and not own.peer.unreachable),
+    }
+
+
+def unchecked(observed: ClusterSnapshot, known: Facts) -> str:
+    """Return which check has no result, so that the absence of its findings proves nothing."""
+    if observed.why_not_compared:
+        return f"the members' data could not be compared ({observed.why_not_compared})"
+    why = ""
+    for member in known.voters:
+        links = observed.inspections.get(member.id, Inspection()).links
+        if links and links.is_served and links.complete is None:
+            if links.problem:
+                return f"the links of {label(member)} could not be checked ({links.problem})"
+            why = COUNTING
+    return why
+
+
+def link_warnings(observed: ClusterSnapshot) -> tuple[str, ...]:
+    """Name the members whose links this deployment cannot see."""
+    names: dict[str, list[str]] = {}
+    for member in sorted(observed.members, key=label):
+        links = observed.inspections.get(member.id, Inspection()).links
+        if links and not links.is_served and len(observed.members) > 2:
+            names.setdefault(links.problem, []).append(label(member))
+    return tuple(f"the links of {', '.join(them)} are not checked: {why}" for why, them in names.items())
 
 
 def _of_member(member: Member, observed: ClusterSnapshot, known: Facts, now: float) -> Iterator[Finding]:
     inspection = observed.inspections.get(member.id, Inspection())
     responds = not probe_problem(member, observed)
     follows = responds and observed.probes[member.id].leader == known.leader != 0
-    # K3s signs peer certificates with a CA of their own, which the observer does not have.
-    peers = [one.peer for one in observed.inspections.values() if one.peer and one.peer.validity]
-    knows_peer_ca = not all(one.has_other_ca for one in peers)
     for port, result in _ports(inspection):
-        if why := _why_unusable(result, now, knows_ca=port != "peer" or knows_peer_ca):
-            yield Finding(f"its {port} certificate {why}", prevents_restarts=True)
+        if why := _why_unusable(result, now, knows_ca=port != "peer" or _knows_peer_ca(observed)):
+            yield Finding(f"its {port} certificate {why}", prevents_restarts=True, check=port)
         if result.unreachable and follows:
             text = f"Beehive cannot open a new connection to {result.url} ({result.unreachable})"
             yield Finding(text, prevents_restarts=True, is_uncertain=True)
     if inspection.forces_new_cluster and len(known.voters) > 1:
-        yield Finding("it still runs with --force-new-cluster", prevents_restarts=True)
+        yield Finding("it still runs with --force-new-cluster", prevents_restarts=True, check=_FLAGS)
     if responds and known.leader and not follows:
         yield Finding("it does not follow the leader")
     if inspection.behind:
         yield Finding(inspection.behind)
     yield from _missing_links(member, observed, known)
+
+
+def _knows_peer_ca(observed: ClusterSnapshot) -> bool:
+    """If no peer certificate is from the clients' CA, the peers have one of their own."""
+    peers = [one.peer for one in observed.inspections.values() if one.peer and one.peer.validity]
+    return observed.has_peer_ca or not all(one.has_other_ca for one in peers)
 
 
 def _ports(inspection: Inspection) -> list[tuple[str, Handshake]]:
@@ -92,17 +158,26 @@ def _expiry(validity: Validity, now: float) -> str:
 def _missing_links(member: Member, observed: ClusterSnapshot, known: Facts) -> Iterator[Finding]:
     """Followers that reach only the leader could not elect another.
 
-    Both ends must say so. After a reconnection, one end's gauge can stay at zero, because its old stream failed last.
+    The heartbeats decide. The gauge reacts sooner and names the peer, so it counts until then if both ends agree.
     """
     views = {
-        one: found.connected
+        one: found.connected | _heard(found)
         for one, found in observed.inspections.items()
         if found.connected is not None and not found.behind
     }
     for other in known.voters:
         both_known = other.id != member.id and {member.id, other.id} <= views.keys()
         if both_known and not (other.id in views[member.id] or member.id in views[other.id]):
-            yield Finding(f"it is not connected to {label(other)}")
+            yield Finding(f"it is not connected to {label(other)}", check=_LINKS)
+    links = observed.inspections.get(member.id, Inspection()).links
+    if links and links.complete is False:
+        yield Finding("the heartbeats of another member do not reach it", check=_LINKS)
+
+
+def _heard(inspection: Inspection) -> frozenset[int]:
+    """Return the peers whose heartbeats arrive. Those of a further, lagging peer could be taken for theirs."""
+    links, connected = inspection.links, inspection.connected or frozenset()
+    return links.peers if links and links.complete and connected <= links.peers else frozenset()
 
 
 def _different_data(inspections: Mapping[int, Inspection]) -> dict[int, Finding]:
@@ -123,6 +198,7 @@ def _different_data(inspections: Mapping[int, Inspection]) -> dict[int, Finding]
             "its data differs from that of the other members",
             prevents_restarts=True,
             figures=f"revision {revisions[one][1]} against {revisions[others[0]][1]}",
+            check=DATA,
         )
         for one, others in differs.items()
         if len(others) == most

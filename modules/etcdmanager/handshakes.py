@@ -5,27 +5,45 @@ Connections that are open outlive an expired certificate and a new firewall rule
 
 import asyncio
 import contextlib
+import os
 import ssl
 from pathlib import Path
 
 import anyio
 from cryptography import x509
+from msgspec.structs import replace
 
 from beehive.errors import RejectedError
 from modules.etcdmanager.config import Config
+from modules.etcdmanager.distributions import PEER_FILES
 from modules.etcdmanager.snapshot import Handshake, Validity
 from modules.etcdmanager.tls_diagnosis import address, context
 
+_CLOSE_TIMEOUT = 0.5
 _SELF_SIGNED = 18
 _UNKNOWN_ISSUER = (7, 19, 20, 21)
 """OpenSSL's codes for a certificate that none of the trusted CAs has signed."""
 
 
-async def handshake(url: str, config: Config, seconds: float) -> Handshake:
-    """Connect to a client URL or peer URL. Errors are returned in the result."""
+def as_peer(config: Config) -> Config | None:
+    """Return the settings with the files for the peer ports in place of those for clients, if there are any."""
+    ca, certificate, key = config.peer_ca_file, config.peer_cert_file, config.peer_key_file
+    if not ca:
+        ca, certificate, key = (str(Path(config.ca_file).parent / name) for name in PEER_FILES)
+        if not (config.ca_file and all(os.access(one, os.R_OK) for one in (ca, certificate, key))):
+            return None
+    return replace(config, ca_file=ca, cert_file=certificate, key_file=key)
+
+
+async def handshake(url: str, config: Config, seconds: float, *, finish: bool) -> Handshake:
+    """Connect to a client URL or peer URL. Errors are returned in the result.
+
+    `finish` sends the last message of a TLS 1.3 handshake, which holds our certificate. Before 3.6, etcd logs a warning
+    without it. Later versions do not, but log a certificate that the port does not accept.
+    """
     try:
         with anyio.fail_after(seconds):
-            return await _verify(url, config)
+            return await _verify(url, config, finish)
     except ssl.SSLError:
         return Handshake(url)  # With TLS 1.2, a port that rejects our certificate does not let us read its own.
     except TimeoutError:
@@ -36,12 +54,12 @@ async def handshake(url: str, config: Config, seconds: float) -> Handshake:
         return Handshake(url, unreachable=getattr(error, "strerror", None) or str(error))
 
 
-async def _verify(url: str, config: Config) -> Handshake:
+async def _verify(url: str, config: Config, finish: bool) -> Handshake:
     if address(url).scheme != "https":
         return Handshake(url, await _connect(url, None))
     own = context(config)
     try:
-        return Handshake(url, await _connect(url, own))
+        return Handshake(url, await _connect(url, own, finish))
     except ssl.SSLCertVerificationError as error:
         if error.verify_code == _SELF_SIGNED:
             return Handshake(url)  # Members with --peer-auto-tls do not verify each other.
@@ -50,12 +68,8 @@ async def _verify(url: str, config: Config) -> Handshake:
         return Handshake(url, validity, invalid=error.verify_message, has_other_ca=error.verify_code in _UNKNOWN_ISSUER)
 
 
-async def _connect(url: str, own: ssl.SSLContext | None) -> Validity | None:
-    """Return the validity of the server's certificate.
-
-    The last message of a TLS 1.3 handshake is not sent. It would hold our client certificate, which the peer port of
-    K3s does not accept, and etcd would log each rejection.
-    """
+async def _connect(url: str, own: ssl.SSLContext | None, finish: bool = False) -> Validity | None:
+    """Return the validity of the server's certificate."""
     parts = address(url)
     reader, writer = await asyncio.open_connection(parts.hostname, parts.port)
     with contextlib.closing(writer):
@@ -66,21 +80,39 @@ async def _connect(url: str, own: ssl.SSLContext | None) -> Validity | None:
         while True:
             with contextlib.suppress(ssl.SSLWantReadError):
                 session.do_handshake()
-                return _validity(x509.load_der_x509_certificate(session.getpeercert(binary_form=True) or b""))
+                break
             writer.write(outgoing.read())
             if not (data := await reader.read(65536)):
                 raise ConnectionError("the connection was closed")
             incoming.write(data)
+        certificate = session.getpeercert(binary_form=True) or b""
+        if finish:
+            # Closing with unread data would reset the connection, which etcd logs too.
+            with contextlib.suppress(OSError), anyio.move_on_after(_CLOSE_TIMEOUT):
+                writer.write(outgoing.read())
+                writer.write_eof()
+                while await reader.read(65536):
+                    pass
+        return _validity(x509.load_der_x509_certificate(certificate))
 
 
 def own_certificates(config: Config) -> dict[str, Validity]:
     """Return the validity of the observer's certificate and of the newest CA, by description."""
     found = {}
-    for title, name, choose in (("the CA", config.ca_file, max), ("Beehive's client", config.cert_file, min)):
-        with contextlib.suppress(OSError, ValueError):  # The channels report a file that is unusable.
-            certificates = x509.load_pem_x509_certificates(Path(name).read_bytes())
-            found[f"{title} certificate"] = choose(map(_validity, certificates))
+    with contextlib.suppress(OSError, ValueError):  # The channels report a file that is unusable.
+        found["the CA certificate"] = max(_authorities(config.ca_file))
+    with contextlib.suppress(OSError, ValueError):
+        first = _validity(x509.load_pem_x509_certificate(Path(config.cert_file).read_bytes()))
+        found["Beehive's client certificate"] = min([first, *_authorities(config.cert_file)])
     return found
+
+
+def _authorities(file: str) -> list[Validity]:
+    """Have OpenSSL read the CAs in a file. Those of K3s have the serial number 0, which `cryptography` objects to."""
+    store = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    store.load_verify_locations(file)
+    dates = ((str(one["notAfter"]), str(one["notBefore"])) for one in store.get_ca_certs())
+    return [Validity(*map(ssl.cert_time_to_seconds, pair)) for pair in dates]
 
 
 def _validity(certificate: x509.Certificate) -> Validity:

@@ -6,22 +6,30 @@ import anyio
 from aetcd import rpc
 from msgspec.structs import replace
 
-from modules.etcdmanager import debugvars
 from modules.etcdmanager.channels import Channels, EtcdError
 from modules.etcdmanager.config import Config
-from modules.etcdmanager.handshakes import handshake, own_certificates
-from modules.etcdmanager.snapshot import ClusterSnapshot, Inspection, Member, facts, probe_problem
+from modules.etcdmanager.distributions import DISTRIBUTIONS, ELECTION_TIMEOUT
+from modules.etcdmanager.handshakes import as_peer, handshake, own_certificates
+from modules.etcdmanager.hashes import Databases, Hasher
+from modules.etcdmanager.links import LinkWatcher, Reading
+from modules.etcdmanager.snapshot import (
+    ClusterSnapshot,
+    Inspection,
+    Member,
+    Probe,
+    facts,
+    probe_problem,
+    version_numbers,
+)
 
-_ELECTION_TIMEOUT = 1.0
-"""etcd's default in seconds. A member that takes longer to catch up with the leader cannot stand in for another."""
+_MAX_ELECTION_TIMEOUT = 5.0
+"""Seconds. A longer one would not help, because etcd gives up a read after about as long."""
+_CHECK_TIMEOUT = 6.0
+"""Seconds for the metrics and for a hash. A busy member must not miss it, because the gate then waits."""
 _READS = 3
 """How often a read is tried, so that one slow disk write does not close the gate."""
 _RECONNECT_AFTER = 3.0
 """Seconds for which the results of new connections are reused. A membership change takes several probes."""
-_HASHED_PER_SECOND = 1e6
-"""The average number of bytes per second that an observer has each member hash."""
-_MAX_HASHED = 256e6
-"""The size in bytes of the largest database that is hashed. A member applies no write while it hashes."""
 
 
 class Inspector:
@@ -30,15 +38,21 @@ class Inspector:
     def __init__(self, config: Config, channels: Channels) -> None:
         self._config = config
         self._channels = channels
-        self._seconds = max(2 * _ELECTION_TIMEOUT, float(config.probe_timeout))
-        self._hashed: tuple[int, int, frozenset[int]] | None = None
-        """The cluster ID, term and members of the last comparison of hashes, unless it found a difference."""
-        self._hash_at = 0.0
+        preset = DISTRIBUTIONS.get(config.distribution)
+        self._election_timeout = preset.election_timeout if preset else ELECTION_TIMEOUT
+        """A member that takes longer to catch up with the leader cannot stand in for another."""
+        self._hasher = Hasher(channels, self._common_revision)
+        self._links = LinkWatcher(config)
         self._connections: dict[int, Inspection] = {}
         self._connected_to: tuple[list[Member], dict[int, str]] | None = None
         self._connect_at = 0.0
 
-    async def inspect(self, observed: ClusterSnapshot) -> ClusterSnapshot:
+    @property
+    def _seconds(self) -> float:
+        """The timeout of a handshake. It is at least that with which etcd connects to a peer."""
+        return max(1 + self._election_timeout, float(self._config.probe_timeout))
+
+    async def inspect(self, observed: ClusterSnapshot, *, suspects_data: bool) -> ClusterSnapshot:
         """Return the snapshot with an inspection of each voter, except for those whose probe timed out."""
         known, probes = facts(observed), observed.probes
         voters = [one for one in known.voters if one.id in probes and not probes[one.id].timed_out]
@@ -49,7 +63,7 @@ class Inspector:
             if probes[one.id].leader == known.leader
         }
         if (voters, following) != self._connected_to or anyio.current_time() >= self._connect_at:
-            results = await anyio.gather(*(self._connect(one, following.get(one.id)) for one in voters))
+            results = await anyio.gather(*(self._connect(one, probes[one.id]) for one in voters))
             self._connections = {one.id: result for one, result in zip(voters, results, strict=True)}
             self._connected_to, self._connect_at = (voters, following), anyio.current_time() + _RECONNECT_AFTER
         found = dict(self._connections)
@@ -58,20 +72,38 @@ class Inspector:
                 replace(found[one], behind=read) if isinstance(read, str) else replace(found[one], revisions=read)
             )
         current = {one: url for one, url in following.items() if found[one].revisions}
-        common = min((one.revisions[0] for one in found.values() if one.revisions), default=0)
-        for one, value in (await self._hashes(observed, current, common)).items():
-            found[one] = replace(found[one], hash=value)
-        return replace(observed, inspections=found, own_certificates=own_certificates(self._config))
+        own, has_peer_ca = own_certificates(self._config), as_peer(self._config) is not None
+        observed = replace(observed, inspections=found, own_certificates=own, has_peer_ca=has_peer_ca)
+        return await self._with_links_and_hashes(observed, current, suspects_data)
 
-    async def _connect(self, member: Member, url: str | None) -> Inspection:
-        """Connect to the member's ports. If it follows the leader, also ask it at `url`."""
-        urls = (url or member.client_urls[0], *member.peer_urls)
-        client, *peers = await anyio.gather(*(handshake(one, self._config, self._seconds) for one in urls))
-        peer = min(peers, key=lambda one: (bool(one.unreachable), bool(one.invalid)), default=None)
-        if url is None or self._config.distribution in ("k3s", "rke2"):  # They serve HTTP on loopback only.
-            return Inspection(client, peer)
-        connected, forces = await debugvars.peers_and_flag(url, self._config, self._seconds)
-        return Inspection(client, peer, connected=connected, forces_new_cluster=forces)
+    async def _with_links_and_hashes(
+        self, observed: ClusterSnapshot, urls: Mapping[int, str], suspects_data: bool
+    ) -> ClusterSnapshot:
+        """Complete the inspections of these voters, which keep up with the leader."""
+        readings = await self._links.read(urls, _CHECK_TIMEOUT)
+        if timeouts := [one.flags.election_timeout for one in readings.values() if one.flags]:
+            self._election_timeout = min(max(ELECTION_TIMEOUT, min(timeouts)), _MAX_ELECTION_TIMEOUT)
+        links, found = self._links.count(observed, readings), dict(observed.inspections)
+        databases = _databases(observed, urls, readings)
+        compared = await self._hasher.compare(databases, _CHECK_TIMEOUT, is_suspect=suspects_data)
+        for one, reading in readings.items():
+            found[one] = replace(
+                found[one],
+                hash=compared.hashes.get(one),
+                connected=reading.metrics.active if reading.metrics else None,
+                forces_new_cluster=reading.flags.forces_new_cluster if reading.flags else None,
+                links=links[one],
+                is_local=reading.is_local,
+            )
+        return replace(observed, inspections=found, why_not_compared=compared.problem)
+
+    async def _connect(self, member: Member, probe: Probe) -> Inspection:
+        """Connect to the member's ports."""
+        ports = [(probe.url or member.client_urls[0], self._config)]
+        ports += [(url, as_peer(self._config) or self._config) for url in member.peer_urls]
+        finish = version_numbers(probe.version) < (3, 6)
+        client, *peers = await anyio.gather(*(handshake(*one, self._seconds, finish=finish) for one in ports))
+        return Inspection(client, min(peers, key=lambda one: (bool(one.unreachable), bool(one.invalid)), default=None))
 
     async def _read_twice(self, urls: Mapping[int, str]) -> dict[int, tuple[int, int] | str]:
         """Return two revisions of each member, or why it is behind.
@@ -93,7 +125,8 @@ class Inspector:
 
     async def _read(self, url: str) -> int | str:
         """Return the revision of a linearizable read, or why it fails. The member must reach the leader's index."""
-        request, seconds = rpc.RangeRequest(key=self._config.progress_key.encode(), count_only=True), self._seconds / 2
+        request = rpc.RangeRequest(key=self._config.progress_key.encode(), count_only=True)
+        seconds = max(self._election_timeout, float(self._config.probe_timeout) / 2)
         why = ""
         for _ in range(_READS):
             try:
@@ -103,26 +136,16 @@ class Inspector:
                 why = late if error.timed_out else f"it serves no read ({error.message})"
         return why
 
-    async def _hashes(self, observed: ClusterSnapshot, urls: Mapping[int, str], revision: int) -> dict[int, int]:
-        """Return the members' hashes at this revision, if a comparison is due and they can be compared."""
-        size = max((observed.probes[one].db_in_use for one in urls), default=0)
-        state = (observed.cluster_id, facts(observed).term, frozenset(urls))
-        if state == self._hashed and anyio.current_time() < self._hash_at:
-            return {}
-        self._hashed, self._hash_at = state, anyio.current_time() + size / _HASHED_PER_SECOND
-        if len(urls) < 2 or size > _MAX_HASHED:
-            return {}
-        request = rpc.HashKVRequest(revision=revision)
-        try:
-            responses = {  # one after another, so that the others keep applying writes
-                one: await self._channels.call(url, rpc.MaintenanceStub, "HashKV", request, self._seconds)
-                for one, url in urls.items()
-            }
-        except EtcdError:
-            return {}
-        if len({one.compact_revision for one in responses.values()}) > 1:
-            return {}
-        hashes = {one: int(response.hash) for one, response in responses.items()}
-        if len(set(hashes.values())) > 1:
-            self._hashed = None
-        return hashes
+    async def _common_revision(self, urls: Mapping[int, str]) -> int:
+        reads = await anyio.gather(*map(self._read, urls.values()))
+        return min((one for one in reads if isinstance(one, int)), default=0)
+
+
+def _databases(observed: ClusterSnapshot, urls: Mapping[int, str], readings: Mapping[int, Reading]) -> Databases:
+    metrics = [one.metrics for one in readings.values() if one.metrics]
+    return Databases(
+        urls,
+        size=max((observed.probes[one].db_in_use for one in urls), default=0),
+        compacted=min((one.compacted for one in metrics), default=0),
+        epoch=(observed.cluster_id, facts(observed).term, {one.member_id: one.started for one in metrics}),
+    )

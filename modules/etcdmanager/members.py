@@ -12,7 +12,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from modules.etcdmanager.actions import Action, RemovalPlan, choose_action
-from modules.etcdmanager.findings import Finding, findings
+from modules.etcdmanager.findings import Finding, Standing, findings
 from modules.etcdmanager.learners import LearnerClock, LearnerLimits, clocks
 from modules.etcdmanager.quorum import Quorum, nodes_of, quorum
 from modules.etcdmanager.snapshot import (
@@ -59,6 +59,7 @@ class Memory(Struct, frozen=True):
     """
     term: int = 0
     """The Raft term in which a leader was last seen. A lower term means that the cluster was rebuilt."""
+    findings: tuple[Standing, ...] = ()
 
 
 class Evaluation(Struct, frozen=True):
@@ -89,7 +90,7 @@ OBSERVER_STALE = MemberState("Unknown", "ObserverStale", "the etcd cluster has n
 def evaluate(observed: ClusterSnapshot, memory: Memory, now: float, limits: LearnerLimits) -> Evaluation:
     """Evaluate a snapshot. `now` is wall-clock time."""
     known = facts(observed)
-    found = findings(observed, known, now)
+    found, standing = findings(observed, known, now, memory.findings)
     known = replace(known, doubtful=frozenset(found))
     rebuilt = 0 < known.term < memory.term and bool(known.leader)
     before = Memory() if rebuilt else memory
@@ -103,6 +104,7 @@ def evaluate(observed: ClusterSnapshot, memory: Memory, now: float, limits: Lear
         leaving=leaving,
         states=_member_states(observed, known, before),
         term=known.term if known.leader else before.term,
+        findings=standing,
     )
     quorum_state = quorum(observed, known, found, frozenset(before.silent))
     return Evaluation(after.states, chosen, after, quorum_state, known, plan, rebuilt, found)
@@ -168,6 +170,4 @@ def mismatches(evaluation: Evaluation) -> dict[str, str]:
 
 def recall(memory: Memory, states: Mapping[str, MemberState]) -> Memory:
     """Add the states that an earlier process wrote to the Nodes. States already in `memory` take precedence."""
-    return Memory(
-        memory.silent, memory.last_seen, memory.clocks, {**states, **memory.states}, memory.leaving, memory.term
-    )
+    return replace(memory, states={**states, **memory.states})

@@ -6,7 +6,7 @@ data in the same etcd, so it is down exactly when the result matters most. Only 
 
 import functools
 import logging
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 import anyio
 import msgspec
@@ -14,6 +14,7 @@ import msgspec
 from beehive.api.node import Node
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RejectedError, RequestTimeoutError, UnavailableError
+from beehive.message import Envelope
 from beehive.messages.kubernetes import LeadershipChanged, ListNodes
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics, Values
@@ -34,8 +35,9 @@ from modules.etcdmanager.executor import Executor, Result
 from modules.etcdmanager.members import LEADER_MISSING, OBSERVER_STALE, Evaluation, MemberState, mismatches, recall
 from modules.etcdmanager.metrics import METRICS, gauge_values, unreachable_values, without_nodes
 from modules.etcdmanager.node_writer import NodeWriter
-from modules.etcdmanager.reader import ACCEPTS, ASKS, SENDS, stored_report
+from modules.etcdmanager.reader import ACCEPTS, ASKS, SENDS, stored_data, stored_report
 from modules.etcdmanager.report import Report, ReportContext, blind_report, report
+from modules.etcdmanager.sharing import own_links
 from modules.etcdmanager.verdict import no_verdict, probed_at, verdict
 
 _LIST_TIMEOUT = 2.0
@@ -91,12 +93,15 @@ class EtcdManager:
         self._writer = NodeWriter(config, environment, self.counters)
         self._next = environment.now()
         self._leader_until = 0.0
+        self._arrived: Iterable[Envelope] = ()
+        """The unread messages, while a cycle runs that began with the Lease."""
         self._last_success = 0.0
         """The event loop time of the last successful probe, or of the start."""
         self._outage_at = 0.0
         """The wall-clock time of the last cycle that found no quorum."""
         self._etcd_nodes: tuple[str, ...] = ()
         """The Nodes of the last verdict, which stay protected while etcd cannot be probed."""
+        self._unread = ""
         self._leaderless = 0
         self._observing = ""
         self._logged: frozenset[str] = frozenset()
@@ -114,7 +119,9 @@ class EtcdManager:
             async for envelope in endpoint.messages(until=lambda: self._next):
                 if envelope is None:
                     self._next = self._environment.now() + float(self.config.period)
+                    self._arrived = endpoint.inbox.queue if self._is_leader() else ()
                     await self._run_cycle(endpoint)
+                    self._arrived = ()
                     self._next = max(self._next, self._environment.now() + _MIN_PAUSE)
                 elif isinstance(envelope.body, LeadershipChanged):
                     if not self._is_leader() and envelope.body.until > anyio.current_time():
@@ -125,7 +132,10 @@ class EtcdManager:
             await self._etcd.close()
 
     def _is_leader(self) -> bool:
-        return anyio.current_time() < self._leader_until
+        """A scan can outlast a renewal of the Lease, so the renewals that have arrived during a cycle count too."""
+        renewals = (one.body.until for one in self._arrived if isinstance(one.body, LeadershipChanged))
+        ends = (self._leader_until, *renewals)
+        return all(ends) and anyio.current_time() < ends[-1]
 
     # ---- one cycle --------------------------------------------------------------------------------------------------
 
@@ -133,7 +143,10 @@ class EtcdManager:
         self.counters["passes"] += 1
         if not self._is_leader():
             self._writer.forget()
+            self._executor.shared, self._unread = None, ""
         cycle = await self._begin(endpoint)
+        if cycle.listed and self._is_leader():
+            await self._recall(endpoint)
         try:
             try:
                 result, acts = await self._probe_and_act(cycle)
@@ -143,8 +156,20 @@ class EtcdManager:
             cluster_report = self._announce(endpoint, cycle, result)
             if cycle.listed and self._is_leader():
                 await self._write(endpoint, cycle, result.evaluation, cluster_report, acts)
+                links = own_links(result.observed, self._executor.shared or {}, cycle.began, float(self.config.period))
+                await self._writer.store(endpoint, links)
         except (RequestTimeoutError, PeerFailedError) as error:
             self._failed(endpoint, f"a Kubernetes request failed: {error}")
+
+    async def _recall(self, endpoint: Endpoint) -> None:
+        """Read what other observers have found. Until that has succeeded once, there is no verdict and no report."""
+        try:
+            with anyio.fail_after(_LIST_TIMEOUT):
+                self._executor.adopt(await stored_data(endpoint, self.config.report))
+            self._unread = ""
+        except (UnavailableError, TimeoutError) as error:
+            if self._executor.shared is None:
+                self._unread = f"the earlier findings could not be read: {str(error) or 'the request timed out'}"
 
     async def _begin(self, endpoint: Endpoint) -> _Cycle:
         try:
@@ -211,10 +236,10 @@ class EtcdManager:
         if cycle.listed:
             found = verdict(made, config.node_selector)
             self._etcd_nodes = found.nodes or ()
-            endpoint.publish(found)
+            endpoint.publish(no_verdict(self._unread, config.node_selector, found.nodes) if self._unread else found)
         lost = () if result.evaluation.facts.has_quorum else (f"etcd has no quorum: {result.evaluation.quorum.reason}",)
-        unwritten = (self._writer.problem,) if self._writer.problem else ()
-        self._log_new_problems((*lost, *made.problems, *made.alarms, *made.warnings, *unwritten))
+        unwritten = filter(None, (self._writer.problem, self._unread))
+        self._log_new_problems((*lost, *made.problems, *made.alarms, *made.warnings, *made.unobserved, *unwritten))
         return made
 
     def _context(self, cycle: _Cycle, problems: tuple[str, ...] = ()) -> ReportContext:
@@ -249,8 +274,10 @@ class EtcdManager:
         nodes = tuple(sorted({*cycle.nodes, *cycle.unselected, *self._etcd_nodes}))
         why = error.reason if isinstance(error, RefusedError) else f"no etcd endpoint responds: {error.reason}"
         endpoint.publish(no_verdict(why, self.config.node_selector, nodes if cycle.listed else None))
-        if cycle.listed and self._is_leader() and (not self.config.local_endpoint or await self._stands_in(endpoint)):
-            await self._writer.report(endpoint, blind_report(why, nodes, self._context(cycle)))
+        may_report = cycle.listed and self._is_leader() and not self._unread
+        if may_report and (not self.config.local_endpoint or await self._stands_in(endpoint)):
+            standing = self._executor.memory.findings
+            await self._writer.report(endpoint, blind_report(why, nodes, self._context(cycle), standing))
         overdue = anyio.current_time() - self._last_success >= PERIODS_UNTIL_STALE * float(self.config.period)
         may_write = self._is_leader() and not cycle.observing
         if overdue and may_write and (not self.config.local_endpoint or self._is_old(cycle)):
@@ -261,7 +288,7 @@ class EtcdManager:
     async def _write(
         self, endpoint: Endpoint, cycle: _Cycle, evaluation: Evaluation, cluster_report: Report, acts: bool
     ) -> None:
-        if acts or await self._stands_in(endpoint, has_members=True):
+        if not self._unread and (acts or await self._stands_in(endpoint, has_members=True)):
             await self._writer.report(endpoint, cluster_report)
         await self._writer.mismatches(endpoint, cycle.nodes, mismatches(evaluation) if acts else {})
         if self.config.observe_only:

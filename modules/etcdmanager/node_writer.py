@@ -130,20 +130,25 @@ class NodeWriter:
 
     async def report(self, endpoint: Endpoint, report: Report) -> None:
         """Write the report, even if nothing has changed, because the quorum gate needs a fresh one."""
-        if not self._config.report:
-            return
-        namespace, name = self._config.report.split("/")
-        text = msgspec.json.encode(report).decode()
-        path = f"/api/v1/namespaces/{namespace}/configmaps/{name}"
-        response = await endpoint.ask(PatchObject(path=path, patch={"data": {KEY: text}}))
-        if isinstance(response, Patched):
-            self.reported, self.problem = report, ""
+        if await self.store(endpoint, {KEY: msgspec.json.encode(report).decode()}):
+            self.reported = report
             self._counters["reports_written"] += 1
-            return
+
+    async def store(self, endpoint: Endpoint, data: Mapping[str, str | None]) -> bool:
+        """Set or delete keys of the report's ConfigMap, and return whether they were written."""
+        if not (self._config.report and data):
+            return False
+        namespace, name = self._config.report.split("/")
+        path = f"/api/v1/namespaces/{namespace}/configmaps/{name}"
+        response = await endpoint.ask(PatchObject(path=path, patch={"data": data}))
+        if isinstance(response, Patched):
+            self.problem = ""
+            return True
         missing = f"there is no ConfigMap {self._config.report}; kubectl apply -f configs/rbac.yaml creates it"
         self.problem = (
             missing if isinstance(response, NotFound) else f"ConfigMap {self._config.report}: {_why(response)}"
         )
+        return False
 
     @staticmethod
     async def _event(endpoint: Endpoint, node: Node, reason: str, note: str, *, warning: bool = False) -> None:

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
-from modules.etcdmanager.findings import Finding
+from modules.etcdmanager.findings import Finding, unchecked
 from modules.etcdmanager.snapshot import (
     ClusterSnapshot,
     Facts,
@@ -55,11 +55,12 @@ def quorum(
     """
     healthy = {one.id for one in known.voters if one.id not in found and _is_certainly_healthy(one, observed)}
     obstacle, unknown = _obstacle(observed, known, found)
-    holds_all = bool(obstacle or unknown) or not known.has_quorum
-    unfit = found.keys() & known.alive  # After a restart, a member serves no client until it has caught up.
-    critical = [
-        one for one in observed.members if holds_all or one.id in unfit or len(healthy - {one.id}) < known.needed
-    ]
+    critical = _critical(observed, known, found, healthy, holds_all=bool(obstacle or unknown))
+    running = [one for one in known.voters if one.id in known.alive and one not in critical]
+    if running and (why := unchecked(observed, known)):
+        critical += [one for one in observed.members if one.id in known.alive and one not in critical]
+        # "Unknown" would also hold the Node of a silent member, which a job may repair.
+        obstacle, unknown = ("", why) if len(critical) == len(observed.members) else (why, "")
     state = "; ".join(
         filter(None, (_describe(known, healthy, spare=len(healthy) > known.needed), _listed(known, found)))
     )
@@ -74,6 +75,17 @@ def quorum(
         unknown or why_not_add(observed, known, silent_before) or _listed(known, found),
         unknown,
     )
+
+
+def _critical(
+    observed: ClusterSnapshot, known: Facts, found: Mapping[int, Finding], healthy: set[int], *, holds_all: bool
+) -> list[Member]:
+    held = found.keys() & known.alive  # After a restart, a member serves no client until it has caught up.
+    if holds_all or not known.has_quorum:
+        held = {one.id for one in observed.members}
+    if known.has_quorum and observed.fenced and not alarms(observed):
+        held -= found.keys() - known.alive  # The finding of a member that is down does not prevent its repair.
+    return [one for one in observed.members if one.id in held or len(healthy - {one.id}) < known.needed]
 
 
 def _obstacle(observed: ClusterSnapshot, known: Facts, found: Mapping[int, Finding]) -> tuple[str, str]:

@@ -32,8 +32,13 @@ _MIN_INTERVAL = 0.1
 
 async def stored_report(endpoint: Endpoint, where: str) -> Report | None:
     """Return the report in the ConfigMap NAMESPACE/NAME, if any. Raise UnavailableError or RejectedError."""
+    return decode(await stored_data(endpoint, where), where)
+
+
+async def stored_data(endpoint: Endpoint, where: str) -> dict[str, str]:
+    """Return the data of the ConfigMap NAMESPACE/NAME. Raise UnavailableError."""
     if not where:
-        return None
+        return {}
     namespace, name = where.split("/")
     try:
         data = await endpoint.ask(GetConfigMap(namespace=namespace, name=name))
@@ -41,7 +46,7 @@ async def stored_report(endpoint: Endpoint, where: str) -> Report | None:
         raise UnavailableError(f"ConfigMap {where} could not be read") from None
     if isinstance(data, Unreachable):
         raise UnavailableError(data.reason)
-    return decode(data, where)
+    return data
 
 
 class ReportReader:

@@ -3,7 +3,7 @@
 from msgspec import Struct, field
 
 from beehive.environment import rfc3339
-from modules.etcdmanager.findings import expiry_warnings
+from modules.etcdmanager.findings import Standing, expiry_warnings, link_warnings
 from modules.etcdmanager.learners import LearnerLimits, lag, why_not_evicted, why_not_promoted
 from modules.etcdmanager.members import Evaluation
 from modules.etcdmanager.quorum import nodes_of, orphans, why_not_remove
@@ -75,6 +75,10 @@ class Report(Struct, frozen=True, rename="camel"):
     """Why it is not known whether a node may go down. All Nodes are then listed as critical, for older readers."""
     warnings: tuple[str, ...] = ()
     """The certificates that expire within 30 days."""
+    unobserved: tuple[str, ...] = ()
+    """The checks that this deployment cannot make."""
+    findings: tuple[Standing, ...] = ()
+    """The findings that the next observer must keep until it has made their checks."""
 
 
 class ReportContext(Struct, frozen=True):
@@ -91,7 +95,9 @@ class ReportContext(Struct, frozen=True):
     """The member names of the Nodes that have the annotation but have lost the labels, by Node name."""
 
 
-def blind_report(why: str, nodes: tuple[str, ...], context: ReportContext) -> Report:
+def blind_report(
+    why: str, nodes: tuple[str, ...], context: ReportContext, findings: tuple[Standing, ...] = ()
+) -> Report:
     """Build the report for a cycle in which etcd did not list its members. It replaces what an older report claims."""
     return Report(
         rfc3339(context.now),
@@ -112,6 +118,7 @@ def blind_report(why: str, nodes: tuple[str, ...], context: ReportContext) -> Re
         critical_nodes=nodes,
         node_selector=context.node_selector,
         unknown=why,
+        findings=findings,
     )
 
 
@@ -155,6 +162,8 @@ def report(observed: ClusterSnapshot, evaluation: Evaluation, context: ReportCon
         observing=context.observing,
         unknown=evaluation.quorum.unknown,
         warnings=expiry_warnings(observed, context.now),
+        unobserved=link_warnings(observed),
+        findings=evaluation.memory.findings,
     )
 
 

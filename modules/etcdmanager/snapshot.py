@@ -78,6 +78,18 @@ class Handshake(Struct, frozen=True):
     has_other_ca: bool = False
 
 
+class Links(Struct, frozen=True, rename="camel"):
+    """Whether the heartbeats of a voter's peers arrive."""
+
+    peers: frozenset[int] = frozenset()
+    complete: bool | None = None
+    """None until they have been counted for long enough."""
+    problem: str = ""
+    """Why they cannot be counted."""
+    is_served: bool = True
+    """False if this deployment has no access to the counter. The report then warns, and the gate does not wait."""
+
+
 class Inspection(Struct, frozen=True):
     """What is known about a voter beyond its response to `Status`. None stands for a check that was not made."""
 
@@ -90,8 +102,11 @@ class Inspection(Struct, frozen=True):
     hash: int | None = None
     """The hash of its keys at a revision that all compared members have."""
     connected: frozenset[int] | None = None
-    """The members to which it is connected."""
-    forces_new_cluster: bool = False
+    """The members that its gauge shows as connected."""
+    forces_new_cluster: bool | None = None
+    links: Links | None = None
+    is_local: bool = False
+    """Whether it runs on this observer's server, and no other observer can read its metrics."""
 
 
 class Progress(Struct, frozen=True):
@@ -125,6 +140,10 @@ class ClusterSnapshot(Struct, frozen=True):
     """Why the member list is not confirmed, such as etcd's refusal."""
     inspections: Mapping[int, Inspection] = {}
     own_certificates: Mapping[str, Validity] = {}
+    has_peer_ca: bool = False
+    """Whether the observer has a CA file for the peer ports."""
+    why_not_compared: str = ""
+    """Why the members' data could not be compared."""
 
 
 class Facts(Struct, frozen=True):
@@ -245,6 +264,11 @@ def own_errors(member_id: int, errors: tuple[str, ...]) -> list[str]:
 def _parse_alarm(text: str) -> Alarm | None:
     found = _ALARM.fullmatch(text)
     return Alarm(found[2], int(found[1] or 0)) if found else None
+
+
+def version_numbers(version: str) -> tuple[int, ...]:
+    """Return the numbers of a version such as `3.5.21-k3s1`."""
+    return tuple(int(one) for one in version.partition("-")[0].split(".") if one.isdecimal())
 
 
 def label(member: Member) -> str:

@@ -70,6 +70,7 @@ def verdict(report: Report, node_selector: Mapping[str, str], read_at: float = m
         voters=report.voters,
         observed_at=at,
         valid_until=at + lifetime(report),
+        versions=tuple(one.version for one in report.members if one.id),
     )
 
 

@@ -19,6 +19,7 @@ from modules.console.doctor.cluster import Cluster, Object, at
 from modules.console.doctor.findings import Check, Finding
 from modules.console.doctor.installation import EDGE_LABEL, NODES, why_not_ready
 from modules.console.output import format_duration, parse_time
+from modules.etcdmanager.findings import COUNTING
 from modules.taskmanager.cloud.plan.auto_suspension import is_auto_suspended
 from modules.taskmanager.codes import clean_version
 
@@ -191,6 +192,9 @@ async def etcd(cluster: Cluster, check: Check) -> list[Finding]:
     if stale := etcd_report.stale(report, cluster.now):
         return [*found, check.error(stale, describe)]
     found += [check.warning(one, _RENEW) for one in report.warnings]
+    found += [check.warning(one, "beehive etcd status") for one in report.unobserved]
+    if report.unknown == COUNTING:
+        return [*found, check.unknown(report.unknown, "beehive etcd status")]
     if report.unknown:
         return [*found, check.error(f"the state of etcd is unknown: {report.unknown}", "beehive etcd status")]
     text = f"{report.responding} of {report.voters} voters respond, according to {report.observer}"

@@ -16,7 +16,7 @@ function draw(report, isStale, missing, isOff) {
     : [badge(report.unknown ? "Stale" : answer === "No" ? "Failed" : "Passed", answer), " ", reason.join(": ")];
   return [
     card("May a node go down now?", h("p", { class: "lead" }, verdict),
-      [...report.alarms, ...report.troubles, ...report.warnings].map((text) => h("p", { class: "notice" }, text)),
+      [...report.alarms, ...report.troubles, ...report.warnings, ...report.unobserved].map((text) => h("p", { class: "notice" }, text)),
       h("small", {}, `Probed by ${report.observer} `, time(report.asOf), report.observing && `. Beehive only observes: ${report.observing}`, ".")),
     h("div", { class: "stats" },
       stat(`${report.living} of ${report.voters}`, "voters respond"), stat(report.needed, "needed for the quorum"),

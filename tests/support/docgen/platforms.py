@@ -23,6 +23,7 @@ _ROWS = (
         ("1.6", versions.CONTAINERD),
         "pulls, pins, imports and registry hosts; also its upgrade from 1.7 as a target, while a Pod keeps running",
     ),
+    ("etcd", (versions.PACKAGED_ETCD, versions.OLD_ETCD), "the quorum gate, also in a mixed cluster"),
     ("etcd", versions.ETCD, "the quorum gate, the conditions, a learner and the snapshot, also in a mixed cluster"),
     (
         "Helm",

@@ -12,7 +12,7 @@ import trustme
 from aetcd import rpc
 
 from tests.support.etcd.links import Links
-from tests.support.servers.build import ETCDUTL
+from tests.support.servers.build import ETCDUTL, OLD_ETCD, PACKAGED_ETCD
 from tests.support.servers.etcd import EtcdCluster
 from tests.support.servers.processes import Daemon, StartError, free_ports, wait_until
 
@@ -24,11 +24,15 @@ _CHECK = "--feature-gates=InitialCorruptCheck=true"
 class FaultyCluster(EtcdCluster):
     """Voters whose peer traffic passes through `links`."""
 
-    def __init__(self, directory, size):
-        super().__init__(directory, flags=("--unsafe-no-fsync",))
+    election_timeout = 1
+
+    def __init__(self, directory, size, program=None):
+        super().__init__(directory, program, flags=("--unsafe-no-fsync",))
         self.links = Links(self._pids)
         self.paused, self._spoiled = set(), set()
         self._channels, self._more_flags = {}, {}
+        self.disturbed = {}
+        """Which of the observers' requests are "slow" or "failing", by request and client URL."""
         self._numbers = itertools.count()
         self._snapshot = None
         """The snapshot from which `heal` must restore all members."""
@@ -52,6 +56,10 @@ class FaultyCluster(EtcdCluster):
     @property
     def voters(self):
         return list(self._urls)
+
+    def observers(self):
+        """Return the further settings of each observer."""
+        return [{}]
 
     def _pids(self):
         found = {}
@@ -125,8 +133,11 @@ class FaultyCluster(EtcdCluster):
         self[name].process.kill()
         self.paused.discard(name)
         others = [one for one in self.voters if one != name and one not in self.paused]
-        writable = _within(15, lambda: any(self.put(one) and self._lists(one, name) for one in others))
-        self.run(name, *self._more_flags.get(name, ()), _CHECK)
+        writable = _within(
+            10 + 5 * self.election_timeout, lambda: any(self.put(one) and self._lists(one, name) for one in others)
+        )
+        is_old = self[name].argv[0] in (str(OLD_ETCD.path()), str(PACKAGED_ETCD.path()))
+        self.run(name, *self._more_flags.get(name, ()), "--experimental-initial-corrupt-check" if is_old else _CHECK)
         if not writable:
             return "the others take no write"
 
@@ -159,6 +170,21 @@ class FaultyCluster(EtcdCluster):
 
     def cut_one_link(self, name):
         self.links.cut.add(frozenset((name, self.voters[self.voters.index(name) - 1])))
+
+    def freeze_one_link(self, name):
+        self.links.frozen.add(frozenset((name, self.voters[self.voters.index(name) - 1])))
+
+    def slow_hash(self, name):
+        self.disturbed["HashKV", self[name].client_url] = "slow"
+
+    def failing_hash(self, name):
+        self.disturbed["HashKV", self[name].client_url] = "failing"
+
+    def slow_metrics(self, name):
+        self.disturbed["/metrics", self[name].client_url] = "slow"
+
+    def failing_metrics(self, name):
+        self.disturbed["/metrics", self[name].client_url] = "failing"
 
     def firewall(self, name):
         self.links.firewalled.add(name)
@@ -240,6 +266,7 @@ class FaultyCluster(EtcdCluster):
     def heal(self):
         """Undo all faults as an administrator would."""
         self.links.heal()
+        self.disturbed.clear()
         while self._spoiled:
             self.issue(self._spoiled.pop())
         while self.paused:

@@ -23,6 +23,8 @@ class Links:
         """The bytes per second of each connection between this member and another."""
         self.cut: set[frozenset[str]] = set()
         """The pairs of members that cannot reach each other."""
+        self.frozen: set[frozenset[str]] = set()
+        """The pairs of members whose connections stay open but deliver nothing."""
         self.firewalled: set[str] = set()
         """The members that keep their connections but get no new ones."""
 
@@ -34,9 +36,10 @@ class Links:
         return listener.getsockname()[1]
 
     def heal(self) -> None:
-        self.rates, self.cut, self.firewalled = {}, set(), set()
+        self.rates, self.cut, self.frozen, self.firewalled = {}, set(), set(), set()
 
     def close(self) -> None:
+        self.heal()
         for listener in self._listeners:
             listener.shutdown(socket.SHUT_RDWR)
             listener.close()
@@ -63,6 +66,8 @@ class Links:
             while (data := source.recv(8192)) and pair not in self.cut:
                 if "" not in pair and (rates := [rate for name, rate in self.rates.copy().items() if name in pair]):
                     time.sleep(len(data) / min(rates))
+                while pair in self.frozen:
+                    time.sleep(0.1)
                 sink.sendall(data)
         for one in (source, sink):
             with contextlib.suppress(OSError):

@@ -124,6 +124,7 @@ PACKAGED_ETCD, PACKAGED_ETCDCTL = (
 )
 """The etcd that needs no compiler. conda-forge has it only for amd64."""
 NEW_ETCD = Published("etcd", versions.ETCD[1], "go.etcd.io/etcd/server/v3", "go.etcd.io/etcd/server/v3")
+OLD_ETCD = Published("etcd", versions.OLD_ETCD, "go.etcd.io/etcd/server/v3", "go.etcd.io/etcd/server/v3")
 TOXIPROXY = Program("toxiproxy", "v2.12.0", "toxiproxy", "github.com/Shopify/toxiproxy/v2/cmd/server")
 NATS = Program("nats-server", "v2.14.10", "nats", "github.com/nats-io/nats-server/v2")
 ZOT = Program("zot", "2024-10-20", "zot", "zotregistry.dev/zot/cmd/zot")
@@ -226,12 +227,16 @@ def _locked(path: Path) -> Iterator[None]:
 
 
 def main(arguments: list[str]) -> int:
-    """Build all of ``PROGRAMS``. Return 0 on success."""
+    """Build all of ``PROGRAMS``, or with ``--etcd`` the demo's etcd, whose directory it prints. Return 0 on success."""
     if arguments == ["--list"]:
         sys.stdout.writelines(f"{program.path()}\n" for program in PROGRAMS)
         return 0
     try:
-        provide(PROGRAMS)
+        if arguments == ["--etcd"]:
+            provide([PACKAGED_ETCD])
+            sys.stdout.write(f"{PACKAGED_ETCD.path().parent}\n")
+        else:
+            provide(PROGRAMS)
     except BuildError as problem:
         sys.stderr.write(f"failed\n{problem}\n")
         return 1

@@ -112,7 +112,7 @@ class EtcdCluster:
             "--client-cert-auth",
         ]
         argv += [
-            f"--peer-trusted-ca-file={own.ca}",
+            f"--peer-trusted-ca-file={as_peer.ca}",
             f"--peer-cert-file={as_peer.certificate}",
             f"--peer-key-file={as_peer.key}",
         ]

@@ -319,3 +319,20 @@ async def test_cycles_that_take_longer_than_the_period_leave_time_for_the_inbox(
         lead(peers)
         await asyncio.sleep(60)
         assert side.reports
+
+
+@pytest.mark.parametrize("is_lost", [False, True])
+async def test_probe_that_outlasts_a_renewal_is_written_unless_the_lease_was_lost(
+    environment, cluster, monkeypatch, is_lost
+):
+    async def slowly(*arguments, probe=cluster.probe_cluster):
+        await asyncio.sleep(14)
+        return await probe(*arguments)
+
+    monkeypatch.setattr(cluster, "probe_cluster", slowly)
+    async with alone(EtcdManager(CONFIG, environment), environment=environment) as peers:
+        (side := FakeInformer(*NODES)).behind(peers)
+        for number in range(60):
+            lead(peers, until=0.0 if is_lost and number % 4 == 0 else asyncio.get_running_loop().time() + 10)
+            await asyncio.sleep(2)
+        assert bool(side.reports) != is_lost

@@ -1,0 +1,127 @@
+"""Compare the members' data by their hashes.
+
+From 3.5 on, a member keeps the hashes of its last compactions in memory. For any other revision it scans its database,
+and applies no write meanwhile.
+"""
+
+from collections.abc import Awaitable, Callable, Mapping
+from typing import Any
+
+import anyio
+from aetcd import rpc
+from msgspec import Struct
+
+from modules.etcdmanager.channels import Channels, EtcdError
+
+_HASHED_PER_SECOND = 1e6
+"""The average number of bytes per second that an observer has each member scan."""
+_URGENCY = 10
+"""How many times as often it scans while the gate waits for the result."""
+_SLOWEST_SCAN = 20e6
+"""The bytes per second from which the timeout of a scan follows."""
+_MAX_COMPACTION_AGE = 900.0
+"""Seconds for which one compaction stands for the data. Kubernetes compacts every 300."""
+
+
+class Comparison(Struct, frozen=True):
+    """The members' hashes, or why there are none. Both are empty while the last scan still holds."""
+
+    hashes: Mapping[int, int] = {}
+    problem: str = ""
+
+
+class Databases(Struct, frozen=True):
+    """The databases to compare."""
+
+    urls: Mapping[int, str]
+    size: int
+    """The bytes in use of the largest."""
+    compacted: int
+    """The revision of the last compaction, or 0 if it is unknown."""
+    epoch: object
+    """A value that changes when a database may have been replaced."""
+
+
+class Hasher:
+    """The comparisons of one cluster. `revision` returns a recent revision that all of the given members have."""
+
+    def __init__(self, channels: Channels, revision: Callable[[Mapping[int, str]], Awaitable[int]]) -> None:
+        self._channels = channels
+        self._revision = revision
+        self._compacted, self._compacted_at = 0, 0.0
+        self._unusable = 0
+        """The compaction for which the members have no common hash."""
+        self._scanned: object = None
+        self._scanned_at = 0.0
+        self._problem = ""
+
+    async def compare(self, databases: Databases, seconds: float, *, is_suspect: bool) -> Comparison:
+        """Compare the databases. A suspected difference may be newer than the last compaction, so it needs a scan."""
+        urls, size = databases.urls, databases.size
+        if len(urls) < 2:
+            return Comparison(dict.fromkeys(urls, 0))
+        seconds += size // _SLOWEST_SCAN
+        compaction = self._usable_compaction(databases.compacted)
+        if compaction and not is_suspect:
+            hashes = await self._stored(urls, compaction, seconds)
+            if len(set(hashes.values())) != 1:
+                self._unusable = compaction
+            if hashes:
+                self._scanned = None
+                return Comparison(hashes)
+        pause = size / _HASHED_PER_SECOND / (_URGENCY if is_suspect or self._problem else 1)
+        if self._scanned == (databases.epoch, urls) and anyio.current_time() < self._scanned_at + pause:
+            return Comparison(problem=self._problem)
+        result = await self._scan(urls, seconds)
+        self._scanned, self._scanned_at, self._problem = (databases.epoch, urls), anyio.current_time(), result.problem
+        return result
+
+    def _usable_compaction(self, latest: int) -> int:
+        """Return the compaction that the previous probe saw, or 0. One that is still running has no hash yet."""
+        previous, now = self._compacted or latest, anyio.current_time()
+        if latest and latest != self._compacted:
+            self._compacted, self._compacted_at = latest, now
+        return previous if previous != self._unusable and now < self._compacted_at + _MAX_COMPACTION_AGE else 0
+
+    async def _stored(self, urls: Mapping[int, str], compaction: int, seconds: float) -> dict[int, int]:
+        """Return the hashes that the members have kept of this compaction, or nothing unless all have one."""
+        responses = {}
+        for one, url in urls.items():
+            try:
+                responses[one] = await self._hash(url, compaction, seconds)
+            except EtcdError:
+                return {}
+            if responses[one].compact_revision >= compaction:  # It has restarted since, perhaps with other data.
+                return {}
+        return _comparable(responses)
+
+    async def _scan(self, urls: Mapping[int, str], seconds: float) -> Comparison:
+        """Have one member after another scan, so that the others keep applying writes.
+
+        A compaction in between spoils an attempt. The last one asks for the latest revision, because etcd 3.4 refuses
+        that by its number when it has been compacted.
+        """
+        problem = "the members have compacted to different revisions"
+        for is_last in (False, False, True):
+            revision = 0 if is_last else await self._revision(urls)
+            try:
+                responses = {one: await self._hash(url, revision, seconds) for one, url in urls.items()}
+            except EtcdError as error:
+                problem = f"no hash from {error}"
+                if error.timed_out:
+                    break
+                continue
+            same_revision = revision or len({one.header.revision for one in responses.values()}) == 1
+            if same_revision and (hashes := _comparable(responses)):
+                return Comparison(hashes)
+        return Comparison(problem=problem)
+
+    async def _hash(self, url: str, revision: int, seconds: float) -> Any:
+        request = rpc.HashKVRequest(revision=revision)
+        return await self._channels.call(url, rpc.MaintenanceStub, "HashKV", request, seconds)
+
+
+def _comparable(responses: Mapping[int, Any]) -> dict[int, int]:
+    if len({one.compact_revision for one in responses.values()}) > 1:
+        return {}
+    return {one: int(response.hash) for one, response in responses.items()}

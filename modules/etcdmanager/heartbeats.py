@@ -1,0 +1,70 @@
+"""Decide from the heartbeats that arrive at a member whether all of its links work. No I/O is performed.
+
+Each peer sends a heartbeat on each of two streams at a fixed interval. etcd adds their sizes to one counter, which does
+not name the peer. Its gauge of active peers does, but stays at 1 for a frozen link and can stay at 0 for a healed one.
+"""
+
+import math
+from collections.abc import Collection, Mapping
+
+from msgspec import Struct
+
+from modules.etcdmanager.snapshot import Links, version_numbers
+
+_LATE, _EARLY = 1.0, 0.1
+"""Seconds by which a window is shortened before a heartbeat is missed, and lengthened before all count as arrived."""
+_MAX_SAMPLES = 200
+
+
+class Link(Struct, frozen=True):
+    """What one peer adds to the counter: `size` bytes every `interval` seconds."""
+
+    size: int
+    interval: float
+
+
+class Sample(Struct, frozen=True):
+    """One reading of the counter, which was taken between the monotonic times `asked` and `answered`."""
+
+    asked: float
+    answered: float
+    received: float
+
+
+def heartbeat_size(sender: str, receiver: str) -> int:
+    """Return the bytes that a link counts in each interval, given the versions of etcd at its ends.
+
+    One stream counts the receiver's own encoding of a heartbeat, and the other also the fields that the sender adds.
+    """
+    sends, receives = version_numbers(sender), version_numbers(receiver)
+    if receives < (3, 6):
+        return 60
+    if receives < (3, 7):
+        return 52 if sends < (3, 6) else 40
+    return 22 if sends < (3, 7) else 4
+
+
+class HeartbeatCounter:
+    """The readings of one member since it last restarted, or its peers or its gauge last changed."""
+
+    def __init__(self) -> None:
+        self._samples: list[Sample] = []
+        self._conditions: object = None
+
+    def count(self, sample: Sample, peers: Mapping[int, Link], active: frozenset[int]) -> Links:
+        """Add a reading, and judge by the shortest window that is conclusive. `active` is what the gauge shows."""
+        if self._conditions != (peers, active) or sample.received < self._samples[-1].received:
+            self._samples, self._conditions = [], (peers, active)
+        results = (_all_arrived(one, sample, peers.values()) for one in reversed(self._samples))
+        complete = next((one for one in results if one is not None), None) if peers else True
+        self._samples = [*self._samples[-_MAX_SAMPLES:], sample]
+        return Links(frozenset(peers), complete)
+
+
+def _all_arrived(first: Sample, last: Sample, links: Collection[Link]) -> bool | None:
+    arrived = last.received - first.received
+    shortest, longest = last.asked - first.answered - _LATE, last.answered - first.asked + _EARLY
+    if arrived < sum(one.size * math.floor(shortest / one.interval) for one in links):
+        return False
+    most = [one.size * math.ceil(longest / one.interval) for one in links]
+    return True if arrived > sum(most) - min(most) else None

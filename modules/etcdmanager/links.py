@@ -1,0 +1,94 @@
+"""Read each voter's metrics and flags wherever this observer can reach them, and count the heartbeats on its links."""
+
+from collections.abc import Mapping
+
+import anyio
+from msgspec import Struct
+
+from beehive.errors import UnavailableError
+from modules.etcdmanager import debugvars
+from modules.etcdmanager.config import Config
+from modules.etcdmanager.debugvars import Flags, Metrics, NotServedError
+from modules.etcdmanager.distributions import DISTRIBUTIONS, LOCAL_ENDPOINT
+from modules.etcdmanager.heartbeats import HeartbeatCounter, Link, heartbeat_size
+from modules.etcdmanager.snapshot import ClusterSnapshot, Links, probe_problem
+
+
+class Reading(Struct, frozen=True):
+    """What one member has shown over HTTP."""
+
+    metrics: Metrics | None = None
+    flags: Flags | None = None
+    problem: str = ""
+    is_served: bool = True
+    is_local: bool = False
+
+
+_ON_LOOPBACK = Reading(problem="only an observer on the same server can read the metrics", is_served=False)
+
+
+class LinkWatcher:
+    """The readings of one cluster."""
+
+    def __init__(self, config: Config) -> None:
+        self._config = config
+        preset = DISTRIBUTIONS.get(config.distribution)
+        usual = preset.metrics_url if preset else ""
+        self._only_local = "{host}" not in config.metrics_url and bool(config.metrics_url or usual)
+        self._local_url = config.metrics_url or (usual if config.local_endpoint == LOCAL_ENDPOINT else "")
+        self._served: set[str] = set()
+        self._counters: dict[int, HeartbeatCounter] = {}
+
+    async def read(self, urls: Mapping[int, str], seconds: float) -> dict[int, Reading]:
+        """Return a reading for each of the members with these client URLs."""
+        if not self._only_local:
+            readings = await anyio.gather(*(self._of_member(one, url, seconds) for one, url in urls.items()))
+            return dict(zip(urls, readings, strict=True))
+        if not (self._local_url and urls):
+            return dict.fromkeys(urls, _ON_LOOPBACK)
+        try:
+            own = await debugvars.metrics(self._local_url, self._config, seconds)
+        except UnavailableError as error:
+            return dict.fromkeys(urls, self._failure(self._local_url, error))
+        self._served.add(self._local_url)
+        return {one: Reading(own, is_local=True) if one == own.member_id else _ON_LOOPBACK for one in urls}
+
+    async def _of_member(self, member_id: int, client_url: str, seconds: float) -> Reading:
+        config = self._config
+        http_url = debugvars.on_host(config.http_url, client_url) if "{host}" in config.http_url else client_url
+        url = debugvars.on_host(config.metrics_url, client_url) or http_url
+        try:
+            metrics = await debugvars.metrics(url, config, seconds)
+            self._served.add(url)
+            if metrics.member_id != member_id:
+                return Reading(problem=f"{url}/metrics belongs to another member")
+            # A port for metrics alone shows no flags, and the client port beside it may speak only gRPC.
+            has_flags = not config.metrics_url or http_url != client_url
+            return Reading(metrics, await debugvars.flags(http_url, config, seconds) if has_flags else None)
+        except UnavailableError as error:
+            return self._failure(url, error)
+
+    def _failure(self, url: str, error: UnavailableError) -> Reading:
+        """Tell a failure from a cluster that has never had its metrics in the usual place."""
+        if isinstance(error, NotServedError) and url not in self._served and not self._config.metrics_url:
+            return Reading(problem="the metrics are not at the usual URL; set etcdmanager.metricsUrl", is_served=False)
+        return Reading(problem=error.reason)
+
+    def count(self, observed: ClusterSnapshot, readings: Mapping[int, Reading]) -> dict[int, Links]:
+        """Return the state of the links between these voters, all of which keep up with the leader."""
+        self._counters = {one: self._counters.get(one) or HeartbeatCounter() for one in readings}
+        return {one: self._count(one, observed, readings) for one in readings}
+
+    def _count(self, member_id: int, observed: ClusterSnapshot, readings: Mapping[int, Reading]) -> Links:
+        reading, probes = readings[member_id], observed.probes
+        if (metrics := reading.metrics) is None:
+            return Links(problem=reading.problem, is_served=reading.is_served)
+        learners = {one.id for one in observed.members if one.is_learner and not probe_problem(one, observed)}
+        peers = {
+            one: Link(
+                heartbeat_size(probes[one].version, probes[member_id].version),
+                (readings.get(one, reading).flags or Flags()).heartbeat_interval,
+            )
+            for one in (readings.keys() | (learners & metrics.active)) - {member_id}
+        }
+        return self._counters[member_id].count(metrics.heartbeats, peers, metrics.active)

@@ -1,0 +1,81 @@
+"""What observers learn from each other through the report's ConfigMap. No I/O is performed.
+
+The report has the findings that stand. Where only a server's own observer can read its member's metrics, as on K3s,
+each one also stores the state of that member's links under a key of its own.
+"""
+
+import contextlib
+from collections.abc import Mapping
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from beehive.errors import RejectedError
+from modules.etcdmanager.findings import Standing
+from modules.etcdmanager.snapshot import ClusterSnapshot, Inspection, Links
+from modules.etcdmanager.verdict import decode
+
+_PREFIX = "links-"
+_SLACK = 10.0
+"""Seconds that a cycle may take in addition to its period."""
+_ABSENT = "the observer on its server has not reported"
+
+
+class _Record(Struct, frozen=True):
+    at: float
+    period: float
+    links: Links
+    connected: frozenset[int] | None
+
+
+def stored_findings(data: Mapping[str, str]) -> tuple[Standing, ...]:
+    """Return the findings of the report in the ConfigMap's data."""
+    with contextlib.suppress(RejectedError):  # The next report replaces an invalid one.
+        if report := decode(data, ""):
+            return report.findings
+    return ()
+
+
+def own_links(observed: ClusterSnapshot, data: Mapping[str, str], now: float, period: float) -> dict[str, str | None]:
+    """Return the keys to write for this server's member, and None for those of members that have been removed."""
+    own = {
+        _key(member_id): msgspec.json.encode(_Record(now, period, one.links, one.connected)).decode()
+        for member_id, one in observed.inspections.items()
+        if one.is_local and one.links
+    }
+    gone = {key for key in data if key.startswith(_PREFIX)} - {_key(one.id) for one in observed.members}
+    return {**dict.fromkeys(gone), **own} if own else {}
+
+
+def with_shared_links(observed: ClusterSnapshot, data: Mapping[str, str], now: float) -> ClusterSnapshot:
+    """Add what the other servers' observers have counted. One may be absent, because a link has two ends."""
+    found = dict(observed.inspections)
+    if not any(one.is_local or _key(member_id) in data for member_id, one in found.items()):
+        return observed
+    voters = {member_id for member_id, one in found.items() if one.links}
+    unseen = [member_id for member_id, one in found.items() if one.links and not one.links.is_served]
+    records = {one: record for one in unseen if (record := _current(data.get(_key(one), ""), now))}
+    absent = Links(problem=_ABSENT, is_served=len(unseen) - len(records) > 1)
+    for one in unseen:
+        record = records.get(one)
+        found[one] = _adopt(found[one], record, voters - {one}) if record else replace(found[one], links=absent)
+    return replace(observed, inspections=found)
+
+
+def _adopt(inspection: Inspection, record: _Record, peers: set[int]) -> Inspection:
+    if not peers <= record.links.peers:  # It was counted before a member returned.
+        return replace(inspection, links=Links())
+    return replace(inspection, links=record.links, connected=record.connected)
+
+
+def _current(text: str, now: float) -> _Record | None:
+    try:
+        record = msgspec.json.decode(text, type=_Record)
+    except (msgspec.MsgspecError, RecursionError):
+        return None
+    return record if abs(now - record.at) <= record.period + _SLACK else None
+
+
+def _key(member_id: int) -> str:
+    return f"{_PREFIX}{member_id:x}.json"
