@@ -64,8 +64,12 @@ help:
 setup: .venv/.dev
 	@echo "the environment is .venv: $$($(BIN)/python --version)" >&2
 
+# The scenario with real members gets the tests' etcd if the PATH has none.
 demo: .venv/.runtime
-	@$(BIN)/beehive demo $(ARGS)
+	@if [ -n '$(findstring etcd,$(ARGS))' ] && [ "$$(uname)" = Linux ] && ! command -v etcd >/dev/null; then \
+		$(BIN)/python -c 'import rattler' 2>/dev/null || $(INSTALL) --no-deps --require-hashes -r shipping/conda.lock >&2 || exit; \
+		PATH="$$PATH:$$($(BIN)/python -m tests.support.servers.build --etcd)" || exit; \
+	fi; exec $(BIN)/beehive demo $(ARGS)
 
 check: .venv/.dev
 	@$(MAKE) -j2 -k -O unit types format-check lint imports complexity

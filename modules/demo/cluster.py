@@ -25,6 +25,8 @@ from modules.demo.children import Child, wait_until
 from modules.demo.cloud import Cloud
 
 NAMESPACE = "kubeedge"
+ETCD_REPORT = "beehive-etcd"
+_CONFIG_MAPS = f"/api/v1/namespaces/{NAMESPACE}/configmaps"
 _JOBS = f"/apis/{API_VERSION}/nodeupgradejobs"
 _ROLLOUTS = f"/apis/{noderollout.API_VERSION}/{noderollout.PLURAL}"
 
@@ -83,10 +85,15 @@ class Cluster:
     # ---- API calls --------------------------------------------------------------------------------------------------
 
     def publish_settings(self) -> None:
-        """Store the cloud's settings where the chart does, so that `beehive doctor` finds the hub's ports."""
-        header = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": "beehive-config"}}
-        data = {"cloud.yaml": self.cloud.config.read_text(encoding="utf-8")}
-        self._call("POST", f"/api/v1/namespaces/{NAMESPACE}/configmaps", {**header, "data": data})
+        """Create the chart's ConfigMaps: the settings, from which `beehive doctor` reads, and the report on etcd."""
+        settings = {"cloud.yaml": self.cloud.config.read_text(encoding="utf-8")}
+        for name, data in (("beehive-config", settings), (ETCD_REPORT, {})):
+            header = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": name}}
+            self._call("POST", _CONFIG_MAPS, {**header, "data": data})
+
+    def etcd_report(self) -> bytes:
+        """Read the ConfigMap with the report on etcd."""
+        return self._call("GET", f"{_CONFIG_MAPS}/{ETCD_REPORT}")
 
     def add_node(self, name: str, version: str) -> None:
         """Register a Ready edge node, as its kubelet would."""
@@ -108,9 +115,10 @@ class Cluster:
         patch = {"status": {"nodeInfo": {"kubeletVersion": f"v1.30.7-kubeedge-{version}"}}}
         self._call("PATCH", f"/api/v1/nodes/{name}/status", patch, "application/merge-patch+json")
 
-    def label(self, name: str, labels: dict[str, str]) -> None:
-        """Add labels to a Node."""
-        self._call("PATCH", f"/api/v1/nodes/{name}", {"metadata": {"labels": labels}}, "application/merge-patch+json")
+    def label(self, name: str, labels: dict[str, str], annotations: dict[str, str] | None = None) -> None:
+        """Add labels and annotations to a Node."""
+        metadata = {"labels": labels, "annotations": annotations or {}}
+        self._call("PATCH", f"/api/v1/nodes/{name}", {"metadata": metadata}, "application/merge-patch+json")
 
     def create_job(self, name: str, spec: dict[str, Any], kind: JobKind = UPGRADES) -> None:
         """Create the job, as `kubectl apply` would."""

@@ -60,6 +60,12 @@ class Host:
         self.name, self.directory = name, directory
         self.agent: Child | None = None
         self._cloud, self._upgrader = cloud, upgrader
+        self._wrapper: tuple[str, ...] = ()
+
+    def run_beside(self, line: str) -> None:
+        """Have each start of the program run this shell line first. The first call must precede `install`."""
+        self._write("start.sh", f'{line}\nexec "$@"\n')
+        self._wrapper = ("/bin/sh", "{root}/start.sh")
 
     def install(self, program: bytes, schema: int) -> None:
         """Write the program, its data and the agent's configuration to the host's directory."""
@@ -87,7 +93,7 @@ class Host:
                 "target": {
                     "format": "any",
                     "database": f"/{STATE}/schema",
-                    "start": ["{executable}", "--state", f"{{root}}/{STATE}"],
+                    "start": [*self._wrapper, "{executable}", "--state", f"{{root}}/{STATE}"],
                 },
                 **self._upgrader,
             },
@@ -99,6 +105,11 @@ class Host:
         """Start the program, as the service manager does at boot."""
         host = self._upgrader_host()
         host.services.start(host.service)
+
+    def stop_program(self) -> None:
+        """Stop the program. The agent keeps running."""
+        host = self._upgrader_host()
+        host.services.stop(host.service)
 
     def join(self, token_file: Path) -> None:
         """Run `beehive edge join` to obtain a certificate from the cloud's CA."""

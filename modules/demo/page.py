@@ -1,11 +1,13 @@
 """`beehive demo --ui`: a staged rollout of a release that two hosts cannot run, behind the fleet page."""
 
+import contextlib
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 
 from beehive.api import noderollout as api
 from modules.demo import hints
 from modules.demo.children import COMMAND, Child, wait_until
+from modules.demo.cluster import Cluster
 from modules.demo.runner import JOB, ScenarioRunner
 from modules.demo.scenarios import NEW, NEWEST_SCHEMA, HostPlan, Scenario
 
@@ -40,6 +42,18 @@ def run_page(runner: ScenarioRunner, tell: Callable[[str], None]) -> None:
     cluster = runner.cluster
     for name, site in _SITES.items():
         cluster.label(name, {"site": site, "ring": "early" if name in ("edge-2", "edge-3") else "standard"})
+    with serving(cluster, f"rollouts/{JOB}") as url:
+        cluster.create_rollout(JOB, _ROLLOUT)
+        tell(f" Open {url}")
+        tell(" Approve the canary there once it has soaked.")
+        tell(hints.inspection(cluster.directory, "nro,nuj", f"rollout describe {JOB}"))
+        tell(" Press Ctrl-C to stop the demo.")
+        runner.report_versions()
+
+
+@contextlib.contextmanager
+def serving(cluster: Cluster, view: str) -> Iterator[str]:
+    """Run the fleet page, and yield the URL of one of its views."""
     arguments = (*COMMAND, "ui", "--kubeconfig", str(cluster.directory / "kubeconfig"))
     page = Child("beehive ui", arguments, cluster.directory / "ui.log")
     try:
@@ -47,11 +61,6 @@ def run_page(runner: ScenarioRunner, tell: Callable[[str], None]) -> None:
             lambda: re.search(r"(http://[^\s/]+)/(#[^\s/]+)\n", page.log.read_text()), 60, "The page", page
         )
         assert address is not None
-        cluster.create_rollout(JOB, _ROLLOUT)
-        tell(f" Open {address[1]}/rollouts/{JOB}{address[2]}")
-        tell(" Approve the canary there once it has soaked.")
-        tell(hints.inspection(cluster.directory, "nro,nuj", f"rollout describe {JOB}"))
-        tell(" Press Ctrl-C to stop the demo.")
-        runner.report_versions()
+        yield f"{address[1]}/{view}{address[2]}"
     finally:
         page.end()

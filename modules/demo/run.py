@@ -17,27 +17,38 @@ from modules.console.view import summary
 from modules.demo import hints, page
 from modules.demo.cluster import running
 from modules.demo.display import Display, Lines, LiveTable, ended, rows, wants_terminal
+from modules.demo.etcd import EtcdRunner
+from modules.demo.etcd_members import Members
 from modules.demo.runner import JOB, Outcome, ScenarioRunner
 from modules.demo.scenarios import NEW, OLD, SCENARIOS, Scenario
 from modules.demo.stages import run_stages
 
+_PAGE_PAUSE = 8.0
 _UNCUT = 1000
 """The line width without a terminal, which is large enough that no message is wrapped."""
 
 
 def run(scenario_name: str, *, as_json: bool, keep: bool, ui: bool = False) -> int:
     """Run a scenario and print the result. Return 0 if it ended as expected, otherwise 1."""
-    scenario = page.SCENARIO if ui else SCENARIOS[scenario_name]
+    scenario = page.SCENARIO if ui and not SCENARIOS[scenario_name].etcd else SCENARIOS[scenario_name]
+    members = Members([one.name for one in scenario.hosts]) if scenario.etcd else None
+    sections = {"etcdmanager": members.settings()} if members else {}
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, _stop)
     # A process that a script starts in the background inherits SIGINT as ignored.
     signal.signal(signal.SIGINT, signal.default_int_handler)
-    with _directory() as directory, running(directory) as cluster:
+    with _directory() as directory, running(directory, **sections) as cluster:
         cluster.publish_settings()
-        runner = ScenarioRunner(scenario, directory, cluster)
+        runner = (
+            EtcdRunner(scenario, directory, cluster, members)
+            if members
+            else ScenarioRunner(scenario, directory, cluster)
+        )
         try:
             _print(_heading(scenario), quiet=as_json)
             runner.set_up()
+            if isinstance(runner, EtcdRunner):
+                return _run_etcd(scenario_name, runner, as_json=as_json, keep=keep, ui=ui)
             if ui:
                 with contextlib.suppress(KeyboardInterrupt, SystemExit):
                     page.run_page(runner, lambda text: _print(text, quiet=False))
@@ -67,6 +78,26 @@ def _run_rollout(name: str, runner: ScenarioRunner, as_json: bool) -> bool:
         running_now = ", ".join(f"{host.name} runs {host.reported_version()}" for host in outcome.hosts)
         _print_conclusion(name, f" Done in {outcome.seconds:.1f} s: {running_now}.", outcome.deviations())
     return not outcome.deviations()
+
+
+def _run_etcd(name: str, runner: EtcdRunner, *, as_json: bool, keep: bool, ui: bool) -> int:
+    def tell(text: str) -> None:
+        _print("\n".join(wrapped([text], columns(), 4)), quiet=as_json)
+
+    with page.serving(runner.cluster, "etcd") if ui else contextlib.nullcontext() as url:
+        if url:
+            _print(
+                f" Open {url}\n Each state lasts at least {_PAGE_PAUSE:g} s, so that you can follow it.\n", quiet=False
+            )
+        outcome = runner.play(tell, _PAGE_PAUSE if ui else 0.0)
+        if as_json:
+            seen = {"etcdIsVoter": runner.states, "waited": runner.waited}
+            print(json.dumps({"scene": name, **outcome.as_json(), **seen}), flush=True)
+        else:
+            _print_result(name, outcome, runner, as_json)
+        if keep or ui:
+            _keep_running(runner, runner.cluster.directory)
+    return 1 if outcome.deviations() else 0
 
 
 def _heading(scenario: Scenario) -> str:
@@ -133,6 +164,8 @@ def _keep_running(runner: ScenarioRunner, directory: Path) -> None:
         print("\n The demo is still running.")
         if runner.scenario.staged:
             print(hints.inspection(directory, "nro,nuj", f"rollout describe {JOB}"))
+        elif runner.scenario.etcd:
+            print(hints.inspection(directory, f"nuj {JOB}", "etcd status", f"job describe {JOB}"))
         else:
             print(hints.inspection(directory, f"{runner.kind.short_name} {JOB}", f"job describe {JOB}"))
         print(" Press Ctrl-C to stop it.", flush=True)

@@ -19,7 +19,7 @@ from modules.demo.images import write_layout
 from modules.demo.scenarios import NEW, NEWEST_SCHEMA, OLD, HostPlan, Scenario
 
 JOB = "demo"
-_TIMEOUT = 120.0
+_TIMEOUT = 240.0
 
 OnUpdate = Callable[[NodeUpgradeJob, float], None]
 """A callback that is called repeatedly with the job and the seconds since its creation."""

@@ -39,6 +39,8 @@ class Scenario(Struct, frozen=True):
     """Whether the new version keeps running but leaves its Node NotReady. The demo then plays the kubelets."""
     staged: bool = False
     """Whether a NodeRollout creates the jobs. `stages.py` then runs the scenario."""
+    etcd: bool = False
+    """Whether the hosts run real etcd members. `etcd.py` then runs the scenario."""
     settings: dict[str, str] = {}
     """The `updateFields`, if the job is a ConfigUpdateJob."""
     phase: str = api.COMPLETED
@@ -65,6 +67,14 @@ SCENARIOS = {
         (_host(1), _host(2), _host(3), _host(4, offline=True, returns=True)),
         tolerate="0",
         staged=True,
+    ),
+    "etcd": Scenario(
+        "real etcd members: a server joins and fails, and an upgrade waits for the quorum",
+        tuple(HostPlan(f"server-{number}") for number in range(1, 4)),
+        concurrency=1,
+        tolerate="0",
+        on_offline="Wait",
+        etcd=True,
     ),
     "upgrade": Scenario("a successful upgrade, two hosts at a time", tuple(_host(number) for number in range(1, 5))),
     "rollback": Scenario("one host cannot run the new version and rolls back", (_host(1), _bad(2), _host(3))),

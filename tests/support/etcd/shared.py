@@ -72,8 +72,7 @@ class Server(Host):
 
     def stop_program(self) -> None:
         """Stop the program and its member. The agent keeps running."""
-        host = self._upgrader_host()
-        host.services.stop(host.service)
+        super().stop_program()
         wait_until(lambda: not self.listens(), 60, f"the member of {self.name} has stopped")
 
     def listens(self) -> bool:
@@ -255,6 +254,8 @@ class Servers(Fleet):
     def _observer(self, settings: dict[str, Any], number: int) -> Child:
         config, url = self.observer_config(number), self.etcd.members[number].client_url
         local = {"endpoints": [url], "localEndpoint": url, "period": "1s", **self._certificates()}
+        if settings["etcdmanager"].get("distribution") != "kubeadm":
+            local["metricsUrl"] = url  # instead of the port 2381
         runtime = {"data": str(config.parent / "data"), "admin": {"port": self.observer_ports[number]}}
         config.parent.mkdir(exist_ok=True)
         config.write_text(json.dumps({**settings, "runtime": runtime, "etcdmanager": settings["etcdmanager"] | local}))
