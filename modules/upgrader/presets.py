@@ -18,6 +18,8 @@ RKE2_RUNTIME = "docker.io/rancher/rke2-runtime:{tag}"
 """The image from which RKE2 extracts containerd and the kubelet when it starts."""
 PACKAGES_IN_IMAGE = "/packages"
 """The directory of an image in which a host looks for package files."""
+SNAPSHOT = ("{executable}", "etcd-snapshot", "save", "--name", "pre-upgrade", "--data-dir", "{dataDir}")
+"""The command with which a server of K3s or RKE2 saves etcd's data."""
 _LIB = "/usr/local/lib/beehive"
 _KUBELET_HEALTH = ("healthz", "http://127.0.0.1:10248/healthz")
 
@@ -47,7 +49,6 @@ def _rancher(program: str, service: str, role: str, *, start_timeout: float, por
     """Describe a server or an agent of K3s or RKE2. `port` is where a server answers its agents."""
     etc, is_server = f"/etc/rancher/{program}", role == "server"
     environment = (f"/etc/default/{service}", f"/etc/sysconfig/{service}", f"/etc/systemd/system/{service}.service.env")
-    snapshot = ("{executable}", "etcd-snapshot", "save", "--name", "pre-upgrade", "--data-dir", "{dataDir}")
     target = Target(
         service=service,
         runs_from=("{dataDir}/data/*/bin/k3s",) if program == "k3s" else (),
@@ -56,7 +57,7 @@ def _rancher(program: str, service: str, role: str, *, start_timeout: float, por
         files=(f"{etc}/config.yaml.d/*.yaml", f"{etc}/registries.yaml", *environment),
         database="",
         start=("{executable}", role),
-        snapshot=snapshot if is_server else (),
+        snapshot=SNAPSHOT if is_server else (),
         images=(RKE2_RUNTIME,) if program == "rke2" else (),
         images_dir="{dataDir}/agent/images",
     )

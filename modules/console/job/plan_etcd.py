@@ -11,6 +11,8 @@ from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING
 from beehive.messages.etcd import QuorumEvaluated
 from modules.console.job.plan import Group, Preview
 from modules.taskmanager.cloud.plan.etcd import objection, runs_etcd
+from modules.taskmanager.cloud.plan.etcd_version import version_objection
+from modules.taskmanager.cloud.plan.model import End
 
 
 def with_verdict(expected: Preview, nodes: Mapping[str, Node], verdict: QuorumEvaluated, now: float) -> Preview:
@@ -22,8 +24,9 @@ def with_verdict(expected: Preview, nodes: Mapping[str, Node], verdict: QuorumEv
         for name in group.nodes:
             outcome = group.phase, group.why
             if group.phase == IN_PROGRESS and runs_etcd(nodes[name], verdict) and disrupts(spec, nodes[name]):
-                wait = objection(name, spec, verdict, now)
-                outcome = (PENDING, wait.reason) if wait else (IN_PROGRESS, pace)
+                held = version_objection(spec, nodes[name], verdict) or objection(name, spec, verdict, now)
+                phase = held.phase if isinstance(held, End) else PENDING
+                outcome = (phase, held.reason) if held else (IN_PROGRESS, pace)
             regrouped[outcome].append(name)
     ordered = sorted(regrouped.items(), key=lambda item: item[0][0] != IN_PROGRESS)
     return msgspec.structs.replace(expected, groups=tuple(Group(*key, tuple(names)) for key, names in ordered))

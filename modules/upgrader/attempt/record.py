@@ -61,6 +61,8 @@ class Plan(Goal, frozen=True, kw_only=True):
     """Whether a requested rollback failed and is reverting to the version that it replaced."""
     as_upgrade: bool = False
     """Whether this requested rollback is a job's Upgrade step, and its success is reported as that of an upgrade."""
+    for_restore: bool = False
+    """Whether this requested rollback leaves the service stopped, so that its datastore can be restored."""
 
     @property
     def action(self) -> str:

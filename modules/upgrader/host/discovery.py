@@ -78,6 +78,10 @@ def _of_preset(config: Config, services: ServiceManager) -> Target:
 def _of_rancher(target: Target, preset: presets.Preset, layout: Layout, unit: Unit) -> Target:
     """Complete the target of K3s or RKE2 from the program's own options."""
     options = Options(layout.below(target.config) if target.config else None, unit.argv)
+    if target.files == preset.target.files:  # RKE2 has its .env beside its unit, wherever that was installed.
+        beside = [str(PurePosixPath(one).with_suffix(".env")) for one in unit.files[:1] if "rke2" in target.preset]
+        named = [one for one in unit.environment_files if PurePosixPath(one).name == f"{target.service}.env"]
+        target = replace(target, files=tuple(dict.fromkeys((*target.files, *beside, *named))))
     if not target.data_dir:
         target = replace(target, data_dir=_data_dir(target, layout, unit, options).rstrip("/") or preset.data_dir)
     if target.images == (presets.RKE2_RUNTIME,):

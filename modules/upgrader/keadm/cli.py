@@ -103,6 +103,9 @@ def _parser() -> argparse.ArgumentParser:
     rollback = _add_action(actions, "rollback", "restore a version from its backup")
     rollback.set_defaults(command=commands.rollback)
     rollback.add_argument("--historical-version", default="", metavar="VERSION", help="default: the latest backup")
+    rollback.add_argument(
+        "--for-restore", action="store_true", help="leave the service stopped, to restore etcd's data"
+    )
     _add_config_update(actions)
     recover = actions.add_parser("recover", help="finish or roll back an interrupted operation; runs at every boot")
     recover.add_argument("what", choices=("edge",), metavar="edge", help="this host")

@@ -33,7 +33,7 @@ from modules.upgrader.keadm.reexec import is_called_by_target, run_in_unit
 from modules.upgrader.kinds.table import installer_of, kind_of
 from modules.upgrader.redaction import describe_error, sanitised
 from modules.upgrader.staging import further_images, stager
-from modules.upgrader.versions import planning
+from modules.upgrader.versions import datastore, planning
 from modules.upgrader.versions.prune import prune_staged
 from modules.upgrader.versions.report_file import report, write_report
 from modules.upgrader.versions.restore import describe_copy
@@ -64,6 +64,9 @@ def rollback(arguments: argparse.Namespace, config: Config) -> int:
     host = Host(config)
     if arguments.dry_run:
         to = arguments.historical_version or planning.last_backup(host, host.installed_or_none() or "unknown")
+        if arguments.for_restore:
+            raise RejectedError("--for-restore has no dry run; leave out one of the two flags")
+        datastore.require_readable(host, checked_version(to))
         return _print_dry_run(dry_run.rollback(host, checked_version(to)))
     with lock_host(host, "RollBack") as lock:
         finish_interrupted(host)
@@ -81,6 +84,9 @@ def rollback(arguments: argparse.Namespace, config: Config) -> int:
         try:
             to = arguments.historical_version or planning.last_backup(host, installed)
             plan = planning.rollback(host, str(uuid.uuid4()), installed, checked_version(to))
+            plan = replace(plan, for_restore=arguments.for_restore)
+            if not plan.for_restore:
+                datastore.require_readable(host, to)
             _run_hook(arguments.pre_run)
             preflight.check_rollback(host, plan.old_digest)
         except BeehiveError as error:
@@ -245,7 +251,11 @@ def _finish(host: Host, arguments: argparse.Namespace, result: AttemptResult, pl
             f" The restored data are {describe_copy(since)}."
             f" To restore the backup's data, run: {rollback_command(plan.backup, host.layout.target)}"
         )
+    if plan.for_restore:
+        more += " It is stopped; restore its datastore before you start it."
     code = _print_result(result, host, more)
+    if not result.ok and datastore.why_unreadable(host, plan.backup):
+        print(*datastore.procedure(host, plan.backup), sep="\n", file=sys.stderr)
     if record and (snapshot := record.section(VersionSection).snapshot):
         print(f"Before the upgrade, {snapshot}.")
     if record and (later := record.section(VersionSection).later_settings):

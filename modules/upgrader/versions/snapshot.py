@@ -4,15 +4,43 @@ A server can return to an earlier minor version only with the data of that versi
 itself, because that would also undo everything else that has happened in the cluster since.
 """
 
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct
+
+from beehive.api.version import numbers
 from beehive.errors import RejectedError, UnavailableError
+from modules.upgrader import presets
 from modules.upgrader.host.database import copy_database
+from modules.upgrader.host.etcd_data import cluster_version
 from modules.upgrader.host.external import fill_placeholders
+from modules.upgrader.host.files import read_json
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.probes import COMMAND, Prober, ProbeSpec
+from modules.upgrader.host.rancher import Options
 
-_ETCD, _SQLITE = "server/db/etcd/member", "server/db/state.db"
+ETCD, _SQLITE = "server/db/etcd/member", "server/db/state.db"
 _SQLITE_COPY = "server/db/snapshots/pre-upgrade-state.db"
+
+
+class Snapshot(Struct, frozen=True):
+    """The last snapshot that was taken under one minor version of Kubernetes."""
+
+    path: str = ""
+    etcd: tuple[int, int] | None = None
+    """The version of the data on which the server ran then."""
+
+
+def last_snapshot(host: Host, version: str) -> Snapshot:
+    """Return what is known of the snapshot with which the cluster can return to this version."""
+    return read_json(_note_file(host, version), Snapshot) or Snapshot()
+
+
+def _note_file(host: Host, version: str) -> Path:
+    minor = ".".join(map(str, (numbers(version) or ())[:2]))
+    return host.layout.state / "snapshots" / f"{host.service.name}-{minor}.json"
 
 
 def take_snapshot(host: Host, timeout: float) -> str:
@@ -23,7 +51,7 @@ def take_snapshot(host: Host, timeout: float) -> str:
     if not host.config.target.snapshot:
         return ""
     note, data = "", host.layout.data_dir
-    if data is None or (data / _ETCD).is_dir():
+    if data is None or (data / ETCD).is_dir():
         note = _run_command(host, timeout)
     elif (data / _SQLITE).is_file():
         host.files.directory((data / _SQLITE_COPY).parent)
@@ -41,8 +69,36 @@ def _run_command(host: Host, timeout: float) -> str:
         return f"no snapshot was taken, because {host.service.name} was not running"
     values = {"executable": str(layout.executable), "dataDir": str(layout.data_dir or ""), "root": str(layout.root)}
     argv = tuple(fill_placeholders(argument, values) for argument in host.config.target.snapshot)
+    directories = _directories(host)
+    before = _snapshots(directories)
     try:
         Prober(0.0)(ProbeSpec("snapshot", COMMAND, argv, timeout))
     except UnavailableError as error:
         raise RejectedError(f"the snapshot of the datastore failed: {error.reason}") from error
-    return "a snapshot of the datastore was taken"
+    if not (directories and layout.data_dir):
+        return "a snapshot of the datastore was taken"
+    if not (written := _snapshots(directories) - before):  # The command succeeds even if the server could not write it.
+        raise RejectedError(
+            f"the snapshot of the datastore failed: no new file is in {directories[0]}; "
+            f"see journalctl -u {host.service.name}"
+        )
+    path, note = max(written)[1], _note_file(host, host.current().version)
+    host.files.directory(note.parent)
+    host.files.replace(note, msgspec.json.encode(Snapshot(str(path), cluster_version(layout.data_dir / ETCD))))
+    return f"a snapshot of the datastore was taken: {path}"
+
+
+def _directories(host: Host) -> list[Path]:
+    """Return where the preset's command may write. Where another command does is not known."""
+    layout = host.layout
+    if layout.data_dir is None or host.config.target.snapshot[: len(presets.SNAPSHOT)] != presets.SNAPSHOT:
+        return []
+    command_lines = (host.config.target.snapshot, host.services.unit(host.service).argv)
+    given = (Options(layout.config, argv).get(name) for argv in command_lines for name in ("etcd-snapshot-dir", "dir"))
+    return [*(layout.below(one) for one in given if one), (layout.data_dir / _SQLITE_COPY).parent]
+
+
+def _snapshots(directories: list[Path]) -> set[tuple[int, Path]]:
+    """Return the time and path of each complete snapshot."""
+    paths = (path for one in directories for path in one.glob("pre-upgrade-*") if path.suffix != ".part")
+    return {(path.stat().st_mtime_ns, path) for path in paths if path.is_file() and path.stat().st_size}

@@ -8,6 +8,7 @@ import anyio.to_thread
 from msgspec import Struct
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
+from beehive.errors import RejectedError
 from modules.upgrader.attempt.executor import Attempt, Workflow
 from modules.upgrader.attempt.kind import PREFETCH, Kind, Outcome, Step
 from modules.upgrader.host import kubeadm, preflight
@@ -25,7 +26,7 @@ from modules.upgrader.host.lock import Busy, take_lock
 from modules.upgrader.staging import stager
 from modules.upgrader.staging.download import Download
 from modules.upgrader.staging.images import ImageRequest
-from modules.upgrader.versions import planning, requests
+from modules.upgrader.versions import datastore, planning, requests
 from modules.upgrader.versions.providers import check_provider, check_signable
 from modules.upgrader.versions.prune import prune_staged, sweep
 
@@ -128,6 +129,8 @@ def _check_version(step: Step) -> tuple[str, CheckFailure | None]:
     """Return the version that counts on this host, and the reason not to change it, if there is one."""
     spec, host = step.task.spec, step.host
     if spec.rollback:  # The current version may be broken, or not run at all.
+        if why := datastore.summary(host, step.version):
+            raise RejectedError(why)
         current, failure = host.current_or_none(), None
     else:
         preflight.check_service(host)

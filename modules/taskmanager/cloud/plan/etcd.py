@@ -17,6 +17,7 @@ from beehive.environment import rfc3339
 from beehive.messages.etcd import QuorumEvaluated
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.entries import moved, since
+from modules.taskmanager.cloud.plan.etcd_version import version_objection
 from modules.taskmanager.cloud.plan.model import ALLOW, Decision, PlanContext, Wait
 
 _SMALLEST_WITH_A_SPARE = 3
@@ -76,13 +77,17 @@ def one_etcd_node_at_a_time(_job: NodeUpgradeJob, entry: NodeEntry, context: Pla
 def keeps_etcd_quorum(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Make an etcd node wait until a recent enough verdict says that the quorum survives without it."""
     verdict = context.updates.quorum
-    if job.spec.allow_quorum_loss or not runs_etcd(context.nodes[entry.node_name], verdict):
+    node = context.nodes[entry.node_name]
+    if not runs_etcd(node, verdict):
+        return ALLOW
+    too_old = version_objection(job.spec, node, verdict)
+    if job.spec.allow_quorum_loss and not too_old:
         return ALLOW
     if wait := objection(entry.node_name, job.spec, verdict, context.now):
         return wait
     if verdict.observed_at is not None and verdict.observed_at < _due_at(entry, context):
         return Wait("waiting for the next probe of the etcd members", verdict.valid_until)
-    return ALLOW
+    return too_old or ALLOW
 
 
 def _due_at(entry: NodeEntry, context: PlanContext) -> float:

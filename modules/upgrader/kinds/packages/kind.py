@@ -13,7 +13,6 @@ import anyio.to_thread
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.change import MANUAL_LIMIT
 from modules.upgrader.attempt.kind import Step
-from modules.upgrader.attempt.service_workflow import ServiceWorkflow
 from modules.upgrader.host.checks import KEADM
 from modules.upgrader.host.host import Host
 from modules.upgrader.kinds.packages import target
@@ -23,6 +22,7 @@ from modules.upgrader.kinds.packages.transactions import Packages
 from modules.upgrader.staging import stager
 from modules.upgrader.staging.images import ImageRequest
 from modules.upgrader.versions.backups import VersionVerifier
+from modules.upgrader.versions.datastore import DatastoreWorkflow
 from modules.upgrader.versions.steps import Installer, version_kind
 
 
@@ -86,5 +86,5 @@ KIND = version_kind(
         describe_upgrade=_describe_upgrade,
         describe_rollback=_describe_rollback,
     ),
-    lambda attempt: ServiceWorkflow(attempt, PackageChange(attempt), VersionVerifier(attempt)),
+    lambda attempt: DatastoreWorkflow(attempt, PackageChange(attempt), VersionVerifier(attempt)),
 )

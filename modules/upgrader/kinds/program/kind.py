@@ -6,11 +6,11 @@ import anyio.to_thread
 
 from modules.upgrader.attempt.executor import Attempt
 from modules.upgrader.attempt.kind import Step
-from modules.upgrader.attempt.service_workflow import ServiceWorkflow
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.ownership import ownership_note
 from modules.upgrader.kinds.program.change import ProgramChange
 from modules.upgrader.versions.backups import VersionVerifier
+from modules.upgrader.versions.datastore import DatastoreWorkflow
 from modules.upgrader.versions.steps import Installer, version_kind
 
 
@@ -25,9 +25,9 @@ def _warn_of_package_by_hand(host: Host, _installed: str, _version: str, digest:
     return digest
 
 
-def _workflow(attempt: Attempt) -> ServiceWorkflow:
+def _workflow(attempt: Attempt) -> DatastoreWorkflow:
     change = ProgramChange(attempt)
-    return ServiceWorkflow(attempt, change, VersionVerifier(attempt), fall_back=change.backups.fall_back)
+    return DatastoreWorkflow(attempt, change, VersionVerifier(attempt), fall_back=change.backups.fall_back)
 
 
 KIND = version_kind(Installer(fetch=_warn_of_package, fetch_by_hand=_warn_of_package_by_hand), _workflow)

@@ -211,3 +211,14 @@ def test_recovery_is_ordered_before_a_unit_that_it_does_not_name(tmp_path, name,
     written = sorted(tmp_path.glob("etc/systemd/system/beehive-recover.service.d/*"))
     assert ([path.name for path in written], services.reloads) == (drop_ins, len(drop_ins))
     assert all(path.read_text() == "[Unit]\nBefore=broker.service\n" for path in written)
+
+
+@pytest.mark.parametrize("prefix", ["/usr", "/usr/local", "/opt/rke2"])
+@pytest.mark.parametrize("is_moved", [False, True])
+def test_environment_file_of_rke2_is_read_and_backed_up(tmp_path, prefix, is_moved):
+    stem = f"{prefix}/lib/systemd/system/rke2-server"
+    write(tmp_path, f"{stem}.env", "HOME=/root\nRKE2_DATA_DIR=/data\n")
+    moved = Unit(files=("/etc/systemd/system/rke2-server.service",), environment_files=(f"{stem}.env",))
+    config = Targets(settings(tmp_path, "targets: {rke2-server: {}}")).settings("rke2-server")
+    host = Host(config, services=Units({"rke2-server": moved if is_moved else Unit(files=(f"{stem}.service",))}))
+    assert (host.config.target.data_dir, f"{stem}.env" in host.config.target.files) == ("/data", True)

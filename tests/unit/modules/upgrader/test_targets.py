@@ -24,9 +24,15 @@ from tests.support.upgrader.driver import after_exit, done, upgrader
 IMAGE = "docker.io/rancher/k3s-upgrade"
 OTHER_UID = "7c2e3d45-0000-4000-8000-000000000000"
 DATA, ENVIRONMENT = "var/lib/rancher/k3s", "etc/systemd/system/k3s.service.env"
+IN_SNAPSHOTS = 'mkdir -p "$6/server/db/snapshots"; cd "$6/server/db/snapshots"'
 
 
-def k3s(version, *, manner=":", snapshot='echo "$@" >> "$6/snapshots.log"; exit 0'):
+def k3s(
+    version,
+    *,
+    manner=":",
+    snapshot=f'echo "$@" >> "$6/snapshots.log"; {IN_SNAPSHOTS}; echo x > pre-upgrade-a-1; exit 0',
+):
     """Return a script in K3s' place, which also answers `etcd-snapshot`."""
     head, rest = program(version, manner=manner).split(b"\n", 1)
     return b"\n".join((head, f'if [ "$1" = etcd-snapshot ]; then {snapshot}; fi'.encode(), rest))
@@ -152,6 +158,39 @@ def test_failed_snapshot_prevents_the_upgrade(edge, capsys):
     assert "no space left" in said
     assert "nothing was changed" in said
     assert host.starts() == [OLD]
+
+
+@pytest.mark.parametrize("leaves", [":", ": > pre-upgrade-a-2", "echo x > pre-upgrade-a-2.part", "echo x > other-a-2"])
+def test_command_that_succeeds_without_a_snapshot_prevents_the_upgrade(edge, capsys, leaves):
+    host = TwoTargets(edge(), old=k3s(OLD, snapshot=f"{IN_SNAPSHOTS}; {leaves}; exit 0"))
+    host.offer(k3s(NEW))
+    for directory in ("etcd/member", "snapshots"):
+        (host.root / DATA / "server/db" / directory).mkdir(parents=True)
+    (host.root / DATA / "server/db/snapshots/pre-upgrade-a-1").write_text("of an earlier upgrade")
+    assert (host.upgrade(), host.starts()) == (1, [OLD])
+    assert "the snapshot of the datastore failed: no new file is in" in capsys.readouterr().err
+
+
+def test_snapshot_is_found_in_the_servers_own_directory(edge, capsys):
+    host = TwoTargets(edge(), old=k3s(OLD, snapshot='echo x > "$6/pre-upgrade-a-1.zip"; exit 0'))
+    host.offer(k3s(NEW))
+    (host.root / DATA / "server/db/etcd/member").mkdir(parents=True)
+    host.k3s.layout.config.parent.mkdir(parents=True)
+    host.k3s.layout.config.write_text(f"etcd-snapshot-dir: /{DATA}")
+    assert host.upgrade() == 0
+    assert f"{DATA}/pre-upgrade-a-1.zip" in capsys.readouterr().out
+
+
+async def test_rollback_job_fails_its_check_if_etcd_could_not_start(host, monkeypatch):
+    (host.root / DATA / "server/db/etcd/member").mkdir(parents=True)
+    monkeypatch.setattr("modules.upgrader.versions.datastore.cluster_version", lambda _: (3, 6))
+    async with alone(upgrader(host.edge)) as peers:
+        for step in ("Check", "BackUp", "Upgrade"):
+            assert (await done(peers, step, target="k3s", image=IMAGE)).ok
+        await after_exit(peers)
+        ended = await done(peers, "Check", uid=OTHER_UID, target="k3s", version=OLD, rollback=True)
+    assert (ended.ok, host.starts()) == (False, [OLD, NEW])
+    assert ended.reason.endswith("--for-restore and pre-upgrade-a-1")
 
 
 def test_server_with_sqlite_gets_a_copy_instead(host):

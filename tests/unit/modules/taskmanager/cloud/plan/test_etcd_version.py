@@ -1,0 +1,39 @@
+"""The plan and the job's status both say what etcd needs before Kubernetes 1.34."""
+
+import pytest
+from msgspec.structs import replace
+
+from modules.console.job.plan import preview
+from modules.console.job.plan_etcd import with_verdict
+from modules.etcdmanager.verdict import verdict
+from tests.support.console.etcd import report_of
+from tests.support.etcd.members import THREE, WELL
+from tests.support.fakes.jobs import START, a_job, nodes, phases
+from tests.support.taskmanager.planning import begun
+
+
+@pytest.mark.parametrize(
+    ("versions", "spec", "phase"),
+    [
+        (("3.5.26", "3.5.21", "3.5.26"), {}, "Skipped/VersionSkew"),
+        (("3.5.9-k3s1",) * 3, {"allow_quorum_loss": True}, "Skipped/VersionSkew"),
+        (("3.5.26", "", "3.5.26"), {"allow_quorum_loss": True}, "Pending"),
+        (("3.5.26",) * 3, {}, "InProgress"),
+        (("3.5.21", "3.6.4", "3.5.21"), {}, "InProgress"),
+        (("3.5.21",) * 3, {"allow_version_skew": True}, "InProgress"),
+        (("3.5.21",) * 3, {"version": "v1.33.9+rke2r1"}, "InProgress"),
+    ],
+)
+def test_first_server(versions, spec, phase):
+    node = nodes("server-1")["server-1"]
+    info = replace(node.status.node_info, kubelet_version="v1.33.6+rke2r1")
+    labels = {**node.metadata.labels, "node-role.kubernetes.io/control-plane": "true"}
+    node = replace(node, metadata=replace(node.metadata, labels=labels), status=replace(node.status, node_info=info))
+    probes = {one: replace(WELL[one], version=version) for one, version in enumerate(versions, 1)}
+    fleet, quorum = {"server-1": node}, verdict(report_of(THREE, probes, now=START + 5), {})
+    job = a_job("server-1", **{"version": "v1.34.1+rke2r1", **spec})
+    status = begun(job, fleet, quorum=quorum).status
+    (group,) = with_verdict(preview(job, [], fleet, START), fleet, quorum, START).groups
+    assert (phases(status)["server-1"], group.phase) == (phase, phase.partition("/")[0])
+    for text in (group.why, f"{status.waiting} {status.node_status[0].reason}"):
+        assert ("etcd 3.5.26 or newer" in text) == (phase != "InProgress")
