@@ -4,7 +4,6 @@ What the phases do, and which one follows which, is the `Workflow` that the atte
 """
 
 import contextlib
-import errno
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -17,6 +16,7 @@ from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.manual_rollback import give_up
 from modules.upgrader.attempt.phases import MAX_INTERRUPTIONS, TERMINAL, UNDO, Phase
 from modules.upgrader.attempt.record import Plan, Record, assign_number, save_record
+from modules.upgrader.host.files import is_full
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.redaction import describe_error, sanitised
@@ -51,12 +51,12 @@ class Attempt:
         with contextlib.suppress(OSError):
             self.save()
 
-    def write_making_space(self, write: Callable[[], None]) -> None:
+    def write_making_space(self, write: Callable[[], object]) -> None:
         """Call `write`. If the disk is full, delete what is expendable and try again."""
         try:
             write()
         except OSError as error:
-            if error.errno not in (errno.ENOSPC, errno.EDQUOT) or not (self.expendable and self.expendable.exists()):
+            if not is_full(error) or not (self.expendable and self.expendable.exists()):
                 raise
             keadm_log.warning("the disk is full; deleting %s", self.expendable)
             self.host.files.remove_tree(self.expendable)

@@ -1,9 +1,9 @@
 """keadm's state machine: its phases, their transitions, and where a restarted keadm resumes. It does no I/O.
 
-An upgrade prepares, stops the service, saves the database, replaces the binary (`swap`), starts and verifies. A
+An upgrade prepares, stops the service, completes the backup, replaces the binary (`swap`), starts and verifies. A
 rollback stops, restores, starts and verifies. Before the swap the only change is that the service may be stopped, so
 rolling back just starts it. A requested rollback also saves what it replaces (see `manual_rollback.py`). A single
-program without a database keeps running until `start`, which then restarts it.
+program without data keeps running until `start`, which then restarts it.
 """
 
 import enum

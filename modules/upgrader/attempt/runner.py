@@ -109,9 +109,10 @@ class KeadmRunner:
         down = f"{self.host.service.name} was down for {record.down:.1f} s"
         if record.reboot_from or record.rollback_reboot_from:
             down = "the host was rebooted" + " twice" * bool(record.reboot_from and record.rollback_reboot_from)
-        why = "; ".join(
-            filter(None, (outcome.reason, describe_ignored_probes(record), *self._notes(self.step, record, outcome)))
-        )
+        notes = "; ".join(filter(None, (describe_ignored_probes(record), *self._notes(self.step, record, outcome))))
+        # The log has the rest of a long cause, but nothing else has the notes. A fallback's reason ends in its outcome.
+        budget = MAX_REASON if record.fallback else max(MAX_REASON // 4, MAX_REASON - len(f"; {notes}; {down}"))
+        why = "; ".join(filter(None, (shortened(outcome.reason, budget) if notes else outcome.reason, notes)))
         why = shortened(sanitised(why), MAX_REASON - len(down) - 2)
         return replace(outcome, reason=f"{why}; {down}" if why else down)
 

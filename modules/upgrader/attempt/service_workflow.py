@@ -344,6 +344,7 @@ class ServiceWorkflow(Part):
             self.record = replace(self.record, last_run=status.run)
         elif status.active or status.run != self.record.last_run:  # The old version was started again in the meantime.
             self._stop_service()
+            self._run_steps(Point.STOPPED)
             self.attempt.save()
         self.change.apply()
 

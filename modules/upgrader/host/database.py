@@ -1,6 +1,8 @@
-"""Copies and restores the target's database consistently: SQLite through its backup API, other files byte for byte."""
+"""Copies an SQLite database consistently, through its backup API, while another process may be writing to it."""
 
 import contextlib
+import errno
+import os
 from pathlib import Path
 
 from beehive.errors import RejectedError, UnavailableError
@@ -39,31 +41,19 @@ def copy_database(files: Files, source: Path, target: Path) -> None:
         files.install(source, target)
 
 
-def restore_database(files: Files, source: Path, target: Path) -> None:
-    """Replace the database with a saved copy. Raises OSError; a failure to copy leaves the current database intact.
-
-    The current database needs its WAL and journal files until the copy is ready, but SQLite must never apply them to
-    the copy. They are therefore removed between the copy and the rename. After a crash at that point, the record shows
-    an unfinished restore and the restore is repeated.
-    """
-
-    def copied(temporary: Path) -> None:
-        files.copy(source, temporary)
-        for sibling in _SIBLINGS:
-            files.remove(target.with_name(target.name + sibling))
-        files.sync(target.parent)
-
-    files.replace_with(target, copied)
+def write_copy(files: Files, source: Path, target: Path) -> None:
+    """Like `copy_database` for SQLite, but write to a new file directly."""
+    files.make(target, lambda path: _back_up(source, path))
 
 
-def set_aside(files: Files, database: Path) -> None:
-    """Rename a database that the failed version created, where none existed before, to keep it for inspection."""
-    if database.exists():
-        files.rename(database, database.with_name(f"{database.name}.failed"))
-    for sibling in _SIBLINGS:
-        files.remove(database.with_name(database.name + sibling))
-    if database.parent.is_dir():
-        files.sync(database.parent)
+def logs_of(path: str) -> tuple[str, ...]:
+    """Return the paths of the files that SQLite keeps beside a database."""
+    return tuple(path + sibling for sibling in _SIBLINGS)
+
+
+def has_log(path: str) -> bool:
+    """Return whether the database's own file may lack something, because its last writer has not closed it."""
+    return any(Path(log).exists() for log in logs_of(path))
 
 
 def _back_up(source: Path, temporary: Path) -> None:
@@ -86,7 +76,9 @@ def _back_up(source: Path, temporary: Path) -> None:
                 raise RejectedError(f"Database {source} is damaged ({found}); repair it before an upgrade")
             old.backup(new)
     except sqlite3.Error as error:
+        if error.sqlite_errorcode == sqlite3.SQLITE_FULL:
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC), str(temporary)) from error
         damaged = error.sqlite_errorcode & 0xFF in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB)
-        # Other errors, such as a full disk, do not mean that the data is damaged.
+        # Other errors, such as a lock, do not mean that the data is damaged.
         kind = RejectedError if damaged else UnavailableError
         raise kind(f"Database {source} cannot be copied: {error}") from error

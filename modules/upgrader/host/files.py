@@ -1,13 +1,16 @@
 """Extends `beehive.files` with the operations needed to back up and replace a binary."""
 
 import contextlib
+import errno
+import fcntl
 import hashlib
 import os
 import shutil
+import stat
 import threading
 from collections.abc import Callable
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, BinaryIO, TypeAlias, TypeVar
 
 import msgspec
 import yaml
@@ -17,6 +20,11 @@ from beehive import files
 _T = TypeVar("_T")
 _CHUNK = 1024 * 1024
 _SYNC_TIMEOUT = 60.0
+_FICLONE = 0x40049409
+_LABEL = "security.selinux"
+
+Attributes: TypeAlias = tuple[tuple[str, bytes], ...]
+"""A file's extended attributes in the order of their names. They include its capabilities and ACLs."""
 
 
 class Files(files.Files):
@@ -27,7 +35,7 @@ class Files(files.Files):
         with source.open("rb") as reader:
             descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
             with files.named(target), os.fdopen(descriptor, "wb") as writer:
-                shutil.copyfileobj(reader, writer, _CHUNK)
+                _copy_content(reader.fileno(), writer)
                 writer.flush()
                 _adopt(like or source, writer.fileno())
                 os.fsync(writer.fileno())
@@ -48,7 +56,15 @@ class Files(files.Files):
 
     def hard_link(self, source: Path, path: Path) -> None:
         """Give a file a second name. It is durable once its directory is synced."""
-        path.hardlink_to(source)
+        os.link(source, path, follow_symlinks=False)
+
+    def make_node(self, path: Path, mode: int, device: int) -> None:
+        """Create a named pipe or a device file. It is durable once its directory is synced."""
+        os.mknod(path, mode, device)
+
+    def remove_directory(self, path: Path) -> None:
+        """Remove an empty directory."""
+        path.rmdir()
 
     def adopt(self, path: Path, like: Path) -> None:
         """Apply the mode, owner and extended attributes of `like` to a directory."""
@@ -58,14 +74,30 @@ class Files(files.Files):
         finally:
             os.close(descriptor)
 
-    def give(self, path: Path, user: int, group: int, mode: int) -> None:
-        """Set a file's mode and, when running as root, its owner and group."""
-        descriptor = os.open(path, os.O_RDONLY | os.O_NOFOLLOW | os.O_CLOEXEC)
+    def give(self, path: Path, access: tuple[int, int, int], attributes: Attributes, mtime: int | None) -> None:
+        """Give the path itself exactly this owner, group and mode, these attributes and this time. Raises OSError."""
+        found, (user, group, mode) = path.lstat(), access
+        is_syncable = stat.S_ISREG(found.st_mode) or stat.S_ISDIR(found.st_mode)
+        descriptor = os.open(path, (os.O_RDONLY if is_syncable else os.O_PATH) | os.O_NOFOLLOW | os.O_CLOEXEC)
+        file = descriptor if is_syncable else path
         try:
-            if os.geteuid() == 0:
-                os.fchown(descriptor, user, group)
-            os.fchmod(descriptor, mode)
-            os.fsync(descriptor)
+            # A new owner removes capabilities and the set-user-ID bit, and an ACL changes the mode.
+            if os.geteuid() == 0 and (found.st_uid, found.st_gid) != (user, group):
+                os.chown(file, user, group, follow_symlinks=is_syncable)
+            present = attributes_of(file)
+            for name in dict(present).keys() - dict(attributes).keys() - {_LABEL}:
+                os.removexattr(file, name, follow_symlinks=is_syncable)
+            for name, value in set(attributes) - set(present):
+                os.setxattr(file, name, value, follow_symlinks=is_syncable)
+            if not stat.S_ISLNK(found.st_mode):
+                Path(f"/proc/self/fd/{descriptor}").chmod(mode)
+            if mtime is not None:
+                os.utime(file, ns=(found.st_atime_ns, mtime), follow_symlinks=is_syncable)
+            if is_syncable:
+                os.fsync(descriptor)
+        except OSError as error:
+            error.filename = str(path)
+            raise
         finally:
             os.close(descriptor)
 
@@ -129,6 +161,49 @@ def read_yaml(path: Path | None) -> Any:
     return None
 
 
+def is_full(error: Exception) -> bool:
+    """Return whether an error means that the disk has no space."""
+    return isinstance(error, OSError) and error.errno in (errno.ENOSPC, errno.EDQUOT)
+
+
+def attributes_of(file: Path | str | int) -> Attributes:
+    """Return the attributes of a descriptor, or of a path itself, without the one that the kernel derives."""
+    follow = isinstance(file, int)
+    try:
+        names = sorted(set(os.listxattr(file, follow_symlinks=follow)) - {"security.evm"})
+    except OSError as error:
+        if error.errno != errno.ENOTSUP:
+            raise
+        return ()
+    return tuple((name, os.getxattr(file, name, follow_symlinks=follow)) for name in names)
+
+
+def same_attributes(found: Attributes, wanted: Attributes) -> bool:
+    """Return whether a file has the wanted attributes. An SELinux label can be changed, but not removed."""
+    return wanted in (found, tuple(one for one in found if one[0] != _LABEL))
+
+
+def _copy_content(source: int, writer: BinaryIO) -> None:
+    """Share the source's blocks if the file system can, and otherwise copy all but its holes."""
+    with contextlib.suppress(OSError):
+        fcntl.ioctl(writer.fileno(), _FICLONE, source)
+        return
+    size, end = os.fstat(source).st_size, 0
+    while end < size:
+        try:
+            start = os.lseek(source, end, os.SEEK_DATA)
+            end = os.lseek(source, start, os.SEEK_HOLE)
+        except OSError as error:
+            if error.errno == errno.ENXIO:  # The rest is a hole.
+                break
+            start, end = end, size
+        writer.seek(start)
+        while start < end and (data := os.pread(source, min(_CHUNK, end - start), start)):
+            start += writer.write(data)
+    if writer.tell() < size:
+        writer.truncate(size)
+
+
 def _adopt(like: Path, descriptor: int) -> None:
     found = like.stat()
     if os.geteuid() == 0:
@@ -139,4 +214,5 @@ def _adopt(like: Path, descriptor: int) -> None:
     # The file system may lack extended attributes, or a security label may be protected.
     with contextlib.suppress(OSError):
         for name in os.listxattr(like):
-            os.setxattr(descriptor, name, os.getxattr(like, name))
+            with contextlib.suppress(OSError):
+                os.setxattr(descriptor, name, os.getxattr(like, name))

@@ -14,7 +14,8 @@ from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from modules.upgrader.config import Config
 from modules.upgrader.host import discovery, script
 from modules.upgrader.host.agent_probe import agent_version
-from modules.upgrader.host.backup import Backup, make_backup
+from modules.upgrader.host.backup import Backup
+from modules.upgrader.host.backup_writer import make_backup
 from modules.upgrader.host.external import fill_placeholders
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.kubeadm import lagging_version
@@ -76,32 +77,14 @@ class Host:
         path = os.pathsep.join((ours, *filter(None, (os.environ.get("PYTHONPATH"),))))
         return Service(f"beehive-tool@{key}", argv, _TOOL_RESTARTS, () if self.config.tool else (("PYTHONPATH", path),))
 
-    def back_up(
-        self,
-        version: str,
-        *,
-        replaced: bool = False,
-        path: Path | None = None,
-        healthy: bool | None = None,
-        attempt: str = "",
-    ) -> Backup:
+    def back_up(self, version: str, *, healthy: bool | None = None, attempt: str = "") -> Backup:
         """Back up the current version and its unit files. Raises RejectedError, UnavailableError or OSError.
 
         Its health is observed now, unless `healthy` says what the caller has observed.
         """
         healthy = self.is_healthy() if healthy is None else healthy
         unit, source = self.services.unit(self.service), self.replaced_executable(self.status())
-        return make_backup(
-            self.files,
-            self.layout,
-            version,
-            unit,
-            replaced=replaced,
-            path=path,
-            source=source,
-            healthy=healthy,
-            attempt=attempt,
-        )
+        return make_backup(self.files, self.layout, version, unit, source=source, healthy=healthy, attempt=attempt)
 
     def is_healthy(self, probes: Sequence[ProbeSpec] | None = None) -> bool:
         """Return whether the current version runs, is not in a crash loop, and passes the probes, by default all.

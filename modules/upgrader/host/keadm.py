@@ -40,11 +40,9 @@ def update_keadm(host: Host, version: str, digest: str, backup: Backup) -> None:
         )
 
 
-def restore_keadm(host: Host, saved: Path, digest: str) -> None:
-    """Put the backed-up keadm back atomically, but never replace KubeEdge's keadm with another program."""
-    installed = host.layout.keadm
-    if digest_of(installed) != digest and (is_upstream_keadm(saved) or not is_upstream_keadm(installed)):
-        host.files.install(saved, installed)
+def may_restore_keadm(host: Host, saved: Path) -> bool:
+    """Return whether the backed-up keadm may be put back. KubeEdge's keadm is never replaced with another program."""
+    return is_upstream_keadm(saved) or not is_upstream_keadm(host.layout.keadm)
 
 
 def sweep_keadm(host: Host) -> None:

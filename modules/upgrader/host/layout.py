@@ -9,6 +9,8 @@ KEADM = "keadm"
 EXECUTABLE = "/usr/local/bin/edgecore"
 """KubeEdge's default path for EdgeCore."""
 MANIFEST = "manifest.json"
+JOBS_DROP_IN = "99-beehive"
+"""The name, without its suffix, of the drop-in that configuration jobs write."""
 
 
 class Layout:
@@ -33,8 +35,10 @@ class Layout:
         self.replaced = self.backups / ".replaced"
         # A backup that was seen healthy, set aside when one of the same version that was not took its place.
         self.last_good = self.backups / ".last-good"
-        # The binary, copied in advance for the next backup.
-        self.precopied = self.backups / ".program.new"
+        # A backup that a rollback could not restore, set aside when a newer one of the same version took its place.
+        self.unrestored = self.backups / ".unrestored"
+        # The next backup, while it is being written.
+        self.draft = self.backups / ".draft.new"
         self.upgrades = self.home / "upgrade"
         self.executable = self.below(config.target.executable or EXECUTABLE)
         self.data_dir = self.below(config.target.data_dir) if config.target.data_dir else None
@@ -45,12 +49,13 @@ class Layout:
         # The packages that install the program, or none if it is replaced as a file.
         named = config.target.packages or (self.executable.name,)
         self.packages = named if config.target.install == "package" else ()
+        self.service = config.target.service
         self.file_patterns = config.target.files
         self.keadm = self.below("/usr/local/bin/keadm")
         self.link = self.below(config.target.link) if config.target.link else None
         self.tool_link = self.below(config.target.tool_link) if config.target.tool_link else None
         # The name of the binary or its directory within backup and staging directories.
-        self.program = self.link.parent.name if self.link else self.executable.name
+        self.program = (self.link.parent.name or self.link.name) if self.link else self.executable.name
         self.config = self.below(config.target.config) if config.target.config else None
         self.database = self.below(config.target.database) if config.target.database else None
         self.control = self.below(config.target.control) if config.target.control else None
@@ -61,6 +66,8 @@ class Layout:
         self.package_store = self.state / "packages"
         self.confirmations = self.state / "owner"
         self.downloads = (self.state / "targets" / self.target if self.target else self.state) / "downloads"
+        # The files that rollbacks have replaced or removed.
+        self.aside = self.downloads.with_name("replaced")
         self.identity = self.below(config.cloud.identity)
         self.running = self.state / "running"
         self.logs = self.below(config.logs)
@@ -68,6 +75,10 @@ class Layout:
     def below(self, path: str) -> Path:
         """Resolve an absolute host path under the configured root."""
         return self.root / path.lstrip("/")
+
+    def origin(self, path: Path) -> str:
+        """Reverse `below`."""
+        return str("/" / path.relative_to(self.root))
 
     def backup(self, version: str) -> Path:
         """Return the backup directory of a version."""
@@ -95,7 +106,7 @@ class Layout:
         return self.records / f"{checked_name(key)}.json"
 
     def saved_database(self, key: str) -> Path:
-        """Return the path of the database copy taken after the old version stopped."""
+        """Return the path of the database copy that releases up to 0.4.0 took after the old version stopped."""
         return self.records / f"{checked_name(key)}.database"
 
     def config_copy(self, key: str, name: str) -> Path:

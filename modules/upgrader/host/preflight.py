@@ -13,6 +13,7 @@ from beehive.errors import RejectedError
 from modules.upgrader import presets
 from modules.upgrader.host import kubeadm
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.pathset.disk import Disk
 from modules.upgrader.host.service import Unit
 
 _EXEC_TIMEOUT = 2.0
@@ -78,7 +79,7 @@ def check_file(host: Host, path: Path) -> None:
         problem = f"{path.parent} is on a read-only file system; remount it read-write"
     elif not os.access(seen.parent, os.W_OK):
         problem = f"{path.parent} is not writable; check its permissions and lsattr -d"
-    elif str(path) in _mount_points(host):
+    elif str(path) in Disk(Path("/"), (), viewer(host)).mounts:
         problem = "it is a mount point; unmount it"
     elif os.geteuid() == 0 and not seen.is_symlink() and seen.exists() and not os.access(seen, os.W_OK):
         problem = "it is immutable; run chattr -i on it"
@@ -89,18 +90,13 @@ def check_file(host: Host, path: Path) -> None:
 
 def host_view(host: Host, path: Path) -> Path:
     """Return the path as keadm's unit sees it. In the agent's own mount namespace, nearly everything is read-only."""
-    return _process(host) / "root" / path.relative_to("/")
+    return viewer(host) / "root" / path.relative_to("/")
 
 
-def _process(host: Host) -> Path:
+def viewer(host: Host) -> Path:
     """Return the /proc directory of systemd if it manages this host and may be inspected, or else our own."""
     is_managed = host.config.service_manager == "systemd" and host.layout.root == Path("/")
     return Path("/proc/1" if is_managed and os.access("/proc/1/root", os.X_OK) else "/proc/self")
-
-
-def _mount_points(host: Host) -> set[str]:
-    lines = (_process(host) / "mountinfo").read_text(encoding="utf-8", errors="replace").splitlines()
-    return {re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), line.split()[4]) for line in lines}
 
 
 def _other_program(host: Host) -> str | None:

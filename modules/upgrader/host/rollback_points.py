@@ -37,5 +37,5 @@ def note_health(files: Files, layout: Layout, path: Path, *, healthy: bool) -> N
     found = read_manifest(path)
     if found and found.is_rollback_point != healthy:
         with contextlib.suppress(RejectedError, OSError):
-            backup = load_backup(layout, found.version, path)  # KubeEdge's keadm may have replaced some files.
+            backup = load_backup(layout, found.version, path, whole=False)  # KubeEdge's keadm may replace files.
             files.replace(path / MANIFEST, encode_manifest(replace(backup, healthy=healthy)))

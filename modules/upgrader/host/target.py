@@ -1,17 +1,21 @@
 """Copies and replaces the upgrade target, which is either a single binary or a directory tree behind a symlink."""
 
 import contextlib
-import os
+import itertools
+import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Protocol
 
+from beehive.api.version import is_version
 from beehive.errors import RejectedError
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.tree import copy_tree, digest_of_tree, size_of_tree
 
 _DIGITS = 12
+_TREE = re.compile(r"(.{1,100})-([0-9a-f]{12})(?:-again)*+")
+_INSTALLERS_TREES = "/usr/local/lib/beehive"
 
 
 class Program(Protocol):
@@ -25,9 +29,6 @@ class Program(Protocol):
 
     def size(self) -> int:
         """Return the size of the installed program in bytes, or 0 if it is missing."""
-
-    def save(self, copy: Path) -> int:
-        """Copy the installed program into a backup under construction, and return the size of the copy in bytes."""
 
     def prepare(self, source: Path, version: str, *, like_installed: bool) -> None:
         """Do the slow part of `swap` while the service still runs, without affecting it. Idempotent."""
@@ -59,6 +60,12 @@ def program_of(files: Files, layout: Layout) -> Program:
     return TreeProgram(files, layout) if layout.link else FileProgram(files, layout)
 
 
+def is_agent_tree(tree: Path) -> bool:
+    """Return whether a directory among the agent's versions is one that the installer or a self-upgrade has made."""
+    name = found[1] if (found := _TREE.fullmatch(tree.name)) else tree.name
+    return is_version(name) and not tree.is_symlink() and (tree / "beehive").is_file()
+
+
 class FileProgram:
     """A program that is a single file, replaced by writing a temporary file, syncing it and renaming it."""
 
@@ -78,10 +85,6 @@ class FileProgram:
 
     def size(self) -> int:
         return self._place.stat().st_size if self._place.is_file() else 0
-
-    def save(self, copy: Path) -> int:
-        self._files.copy(self._place, copy)
-        return copy.stat().st_size
 
     def prepare(self, source: Path, version: str, *, like_installed: bool) -> None:
         self.release()
@@ -129,9 +132,10 @@ class TreeProgram:
         assert layout.link
         self._files = files
         self._link = layout.link
-        self._trees = layout.link.parent
+        self._trees = layout.link.parent.resolve()
         self._executable = layout.executable.relative_to(layout.link)
         self._tool = layout.tool_link
+        self._is_agent = self._trees == layout.below(_INSTALLERS_TREES).resolve()
         self._prepared: dict[Path, tuple[Path, str]] = {}
 
     def digest(self) -> str:
@@ -144,12 +148,6 @@ class TreeProgram:
     def size(self) -> int:
         installed = self._installed()
         return size_of_tree(installed) if installed else 0
-
-    def save(self, copy: Path) -> int:
-        installed = self._installed()
-        assert installed
-        copy_tree(self._files, installed, copy)
-        return size_of_tree(copy)
 
     def prepare(self, source: Path, version: str, *, like_installed: bool) -> None:
         del like_installed  # A tree keeps its own modes and owners.
@@ -177,17 +175,17 @@ class TreeProgram:
 
     def sweep(self) -> None:
         for left in self._trees.glob(".*.new"):
-            if left.is_symlink() or not left.is_dir():
-                self._files.remove(left)
-            else:
+            name = left.name[1:].removesuffix(".new")
+            if left.is_symlink():
+                if name in (self._link.name, self._tool and self._tool.name):
+                    self._files.remove(left)
+            elif left.is_dir() and (_TREE.fullmatch(name) or (self._is_agent and is_version(name))):
                 self._files.remove_tree(left)
 
     def prune_others(self, keep: int, newest_first: Sequence[str]) -> None:
-        needed = {one.name for one in (self._installed(), self._target_of(self._tool) if self._tool else None) if one}
-        others, budget = (
-            sorted(tree for tree in self._complete_trees() if tree.name not in needed),
-            max(0, keep - len(needed)),
-        )
+        needed = {one for one in (self._installed(), self._target_of(self._tool) if self._tool else None) if one}
+        others = sorted(tree for tree in self._own_trees() if tree not in needed)
+        budget = max(0, keep - len(needed))
         if len(others) <= budget:
             return
         age = {digest: path for path, digest in reversed(list(enumerate(newest_first)))}
@@ -201,23 +199,21 @@ class TreeProgram:
         return self._target_of(self._link)
 
     def _target_of(self, link: Path) -> Path | None:
-        try:
-            tree = self._trees / Path(os.readlink(link)).name  # noqa: PTH115 - only the last component is used
-        except OSError:
-            return None
-        return tree if tree.is_dir() and not tree.is_symlink() else None
+        return link.resolve() if link.is_symlink() and link.is_dir() else None
 
     def _tree_with(self, source: Path, version: str) -> Path:
         """Return a version directory with the same content as `source`, creating it if there is none."""
         digest = digest_of_tree(source)
         if not digest:
             raise RejectedError(f"There is no program at {source}")
-        found = next((tree for tree in self._complete_trees() if digest_of_tree(tree) == digest), None)
-        if found:
+        linked = filter(None, (self._installed(), self._target_of(self._tool) if self._tool else None))
+        if found := next(
+            (one for one in itertools.chain(linked, self._own_trees()) if digest_of_tree(one) == digest), None
+        ):
             return found
-        name, installed = f"{version}-{digest.partition(':')[2][:_DIGITS]}", self._installed()
-        # Never overwrite the installed directory, even if it is damaged, because processes may run from it.
-        tree = self._trees / (f"{name}-again" if installed and installed.name == name else name)
+        tree = self._trees / f"{version}-{_short(digest)}"
+        while tree.exists() or tree.is_symlink():  # A changed directory may hold data, and processes may run from it.
+            tree = tree.with_name(f"{tree.name}-again")
         self._copy(source, tree)
         return tree
 
@@ -235,15 +231,31 @@ class TreeProgram:
     def _point(self, link: Path, tree: Path) -> None:
         temporary = link.with_name(f".{link.name}.new")
         self._files.remove(temporary)
-        self._files.link(temporary, tree.name)
+        self._files.link(temporary, str(tree.relative_to(self._trees) if tree.is_relative_to(self._trees) else tree))
         self._files.rename(temporary, link)
         self._files.sync(link.parent)
 
-    def _complete_trees(self) -> Iterator[Path]:
-        """Yield the complete version directories."""
-        for tree in self._trees.glob("[!.]*"):
-            if tree.is_dir() and not tree.is_symlink() and (tree / self._executable).is_file():
+    def _own_trees(self) -> Iterator[Path]:
+        """Yield the directories that Beehive has made, that nobody has changed, and that no other symlink here uses.
+
+        The proof is the digest in the name. Python's caches do not count as a change.
+        """
+        found = sorted(self._trees.iterdir()) if self._trees.is_dir() else []
+        ours = (self._link.name, self._tool and self._tool.name)
+        used = [one.resolve() for one in found if one.is_symlink() and one.exists() and one.name not in ours]
+        for tree in found:
+            if tree.name.startswith(".") or tree.is_symlink() or any(one.is_relative_to(tree) for one in used):
+                continue
+            name = _TREE.fullmatch(tree.name)
+            digests = (_short(digest_of_tree(tree, without)) for without in ("", "__pycache__"))
+            if (self._is_agent and is_agent_tree(tree)) or (
+                name and (tree / self._executable).is_file() and name[2] in digests
+            ):
                 yield tree
+
+
+def _short(digest: str) -> str:
+    return digest.partition(":")[2][:_DIGITS]
 
 
 def _behind(path: Path, root: Path) -> Path:

@@ -9,13 +9,17 @@ from pathlib import Path
 from modules.upgrader.host.files import Files, digest_of
 
 
-def digest_of_tree(directory: Path) -> str:
-    """Return a `sha256:…` digest over names, file types, contents and executability, or "" if there is no directory."""
+def digest_of_tree(directory: Path, without: str = "") -> str:
+    """Return a `sha256:…` digest over names, file types, contents and executability, or "" if there is no directory.
+
+    Anything with the name `without` is left out.
+    """
     if directory.is_symlink() or not directory.is_dir():
         return ""
     found = hashlib.sha256()
     for path in walk(directory):
-        found.update(_line(path, os.fsencode(path.relative_to(directory))))
+        if without not in (name := path.relative_to(directory)).parts:
+            found.update(_line(path, os.fsencode(name)))
     return f"sha256:{found.hexdigest()}"
 
 
@@ -36,8 +40,10 @@ def copy_tree(files: Files, source: Path, target: Path) -> None:
             files.link(copy, os.readlink(path))  # noqa: PTH115 - keeps the link text unchanged
         elif path.is_dir():
             files.make_directory(copy)
-        else:
+        elif path.is_file():
             files.copy(path, copy)
+        else:  # Reading a named pipe would never end.
+            files.make_node(copy, path.lstat().st_mode, path.lstat().st_rdev)
     for directory in (source, *(path for path in walk(source) if path.is_dir() and not path.is_symlink())):
         copy = target / directory.relative_to(source)
         files.adopt(copy, directory)

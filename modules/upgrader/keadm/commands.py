@@ -23,7 +23,7 @@ from modules.upgrader.attempt.record import Plan, load_record, save_record
 from modules.upgrader.attempt.request import is_revert_pending, read_request
 from modules.upgrader.attempt.result import describe_ignored_probes, rollback_command
 from modules.upgrader.config import Config
-from modules.upgrader.host import checks, preflight
+from modules.upgrader.host import checks, preflight, restorable
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Lock
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, checked_version
@@ -36,8 +36,9 @@ from modules.upgrader.staging import further_images, stager
 from modules.upgrader.versions import datastore, planning
 from modules.upgrader.versions.prune import prune_staged
 from modules.upgrader.versions.report_file import report, write_report
-from modules.upgrader.versions.restore import describe_copy
+from modules.upgrader.versions.restore import notes_on_paths
 from modules.upgrader.versions.section import VersionSection
+from modules.upgrader.versions.unrestored import describe_copy
 
 _HOOK_TIMEOUT = 600.0
 
@@ -107,12 +108,20 @@ def backup(arguments: argparse.Namespace, config: Config) -> int:
         try:
             installed = host.current().version
             _run_hook(arguments.pre_run)
+            restorable.check_paths(host)
             made = host.back_up(installed)
         except (BeehiveError, OSError) as error:
             write_report(host.files, host.layout, report("Backup", "", installed, sanitised(str(error))))
             raise
         write_report(host.files, host.layout, report("Backup", "", installed))
     print(f"Saved {made.version}: {made.summary()} in {host.layout.backup(installed)}")
+    if note := restorable.missing_note(host):
+        print(f"Warning: {note}.", file=sys.stderr)
+    if host.layout.database and host.layout.database.is_dir() and host.status().active:
+        print(
+            f"Warning: {host.layout.database} was copied while in use; stop the service for a consistent copy.",
+            file=sys.stderr,
+        )
     if not made.is_rollback_point:
         print(f"Warning: {host.service.name} is not healthy, so this backup is not a rollback point.", file=sys.stderr)
     return _post_run(arguments)
@@ -203,6 +212,7 @@ def _upgrade_manually(host: Host, arguments: argparse.Namespace, version: str, l
             return EXIT_OK
         _run_hook(arguments.pre_run)  # The hook may be what makes the program's directory writable.
         preflight.check_replaceable(host)
+        restorable.check_paths(host)
         prune_staged(host, installed, version)
         digest = asyncio.run(_stage(host, version, arguments.image, arguments.image_digest))
         digest = installer_of(host.layout).fetch_by_hand(host, installed, version, digest)
@@ -260,6 +270,8 @@ def _finish(host: Host, arguments: argparse.Namespace, result: AttemptResult, pl
         print(f"Before the upgrade, {snapshot}.")
     if record and (later := record.section(VersionSection).later_settings):
         print(f"Configuration: {later}.")
+    for note in notes_on_paths(host.layout, record) if record else ():
+        print(f"Note: {note}.")
     if record and record.ignored_probes:
         print(f"Warning: {describe_ignored_probes(record)}.", file=sys.stderr)
     return _post_run(arguments) if code == EXIT_OK else code

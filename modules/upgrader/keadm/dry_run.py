@@ -3,30 +3,40 @@
 import asyncio
 import shlex
 import time
+from functools import partial
 from pathlib import Path
 
 from beehive.api.version import same
 from modules.upgrader.attempt.hooks import AFTER_INSTALL, AFTER_ROLLBACK, AFTER_START, BEFORE_STOP, command_of, hooks_of
 from modules.upgrader.attempt.record import open_records
-from modules.upgrader.host import checks, preflight, reboots
-from modules.upgrader.host.backup import load_backup, size_of_installed
-from modules.upgrader.host.files import digest_of
+from modules.upgrader.host import checks, covered, preflight, reboots, restorable
+from modules.upgrader.host.backup import Backup, load_backup
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Busy, current_holder
 from modules.upgrader.host.new_kubelet import check_kubelet
+from modules.upgrader.host.older_backups import listing_of
 from modules.upgrader.host.ownership import ownership_note
+from modules.upgrader.host.pathset.model import shown
+from modules.upgrader.host.pathset.restore import Differences
 from modules.upgrader.kinds.table import installer_of
 from modules.upgrader.staging import further_images, stager
-from modules.upgrader.versions.restore import describe_copy, unrestored_copy
+from modules.upgrader.versions.restore import may_stay, roles_to_restore, unsaved_note
+from modules.upgrader.versions.unrestored import describe_copy, unrestored_data
 
 _MB = 1_000_000
+_MAX_LISTED = 20
 
 
 def backup(host: Host) -> list[str]:
     """Return the steps of a backup. Raises the same precondition errors as the real command."""
     _check_free(host)
     installed = host.current().version
-    return [*_describe_interrupted(host), f"save {installed}: {_size(host)} to {host.layout.backup(installed)}"]
+    restorable.check_paths(host)
+    return [
+        *_warnings(restorable.missing_note(host)),
+        *_describe_interrupted(host),
+        f"save {installed}: {_size(host)} to {host.layout.backup(installed)}",
+    ]
 
 
 def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
@@ -39,6 +49,7 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
     if host.is_at(version, current) and not open_records(host.layout):
         return [f"{host.service.name} is already at {version}: nothing to do"]
     preflight.check_replaceable(host)
+    restorable.check_paths(host)
     staged, image_size = _describe_staging(host, version, image, pin)
     checks.require_disk_space(stager.disk_space(host, version, image_size))
     installer = installer_of(host.layout)
@@ -47,7 +58,8 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
         host, installer.describe_upgrade(host, version, request) or f"replace {_place(host)} with {version}"
     )
     return [
-        *(f"warning: {advice}" for advice in (preflight.kubeadm_advice(host), ownership_note(host)) if advice),
+        *_warnings(preflight.kubeadm_advice(host), ownership_note(host)),
+        *_warnings(restorable.missing_note(host), restorable.check_left_behind(host, version)),
         *_describe_interrupted(host),
         *staged,
         *(f"fetch {image.name}, which {version} needs" for image in further_images.missing_images(host, version)),
@@ -86,21 +98,10 @@ def rollback(host: Host, to: str) -> list[str]:
     _check_free(host)
     saved = load_backup(host.layout, to)
     preflight.check_rollback(host, saved.executable.sha256)
-    changed = [saved.executable.origin] if host.program.digest() != saved.executable.sha256 else []
-    changed += [
-        file.origin
-        for file in (*saved.files, *saved.further)
-        if file.role in ("config", "unit", "tool")
-        and file.name
-        and digest_of(host.layout.below(file.origin)) != file.sha256
-    ]
-    left = unrestored_copy(host.layout, to)
-    data = f" ({describe_copy(left[1].began)})" if left else ""
-    changed += [f"{file.origin}{data}" for file in saved.files if file.role == "database" and file.name]
-    what = ", ".join(changed) or "nothing, because the host matches the backup"
+    what, warning = _describe_differences(host, saved)
     stop, change, start = _describe_restart(host, f"restore from {host.layout.backup(to)}: {what}")
     installed = host.installed_or_none()
-    before = [*_describe_interrupted(host), *_describe_hooks(host, BEFORE_STOP, to), stop]
+    before = [*_warnings(warning), *_describe_interrupted(host), *_describe_hooks(host, BEFORE_STOP, to), stop]
     after = [
         *filter(None, (installer_of(host.layout).describe_rollback(host, to), change)),
         *_describe_later_settings(host, to, installed),
@@ -113,6 +114,24 @@ def rollback(host: Host, to: str) -> list[str]:
     path = host.layout.replaced if same(installed, to) else host.layout.backup(installed)
     keep = f"save {installed}: {_size(host)} to {path}"
     return [*before, keep, *after, f"if any step fails, restore {installed}"]
+
+
+def _describe_differences(host: Host, saved: Backup) -> tuple[str, str]:
+    """Return the paths that a rollback would change, and a warning about those that the backup lacks."""
+    layout, disk, path = host.layout, covered.disk_of(host.layout), host.layout.backup(saved.version)
+    listing = listing_of(disk, path, saved)
+    roles = roles_to_restore(host, path, saved, requested=True) - {covered.PROGRAM, covered.DATABASE}
+    others = sorted(Differences(disk, path, listing, roles, partial(may_stay, host, requested=True), {}).paths())
+    changed = [saved.executable.origin] if host.program.digest() != saved.executable.sha256 else []
+    changed += map(shown, others[:_MAX_LISTED])
+    changed += [f"{len(others) - _MAX_LISTED} more"] if len(others) > _MAX_LISTED else []
+    data = f" ({describe_copy(left.since)})" if (left := unrestored_data(layout, saved)) else ""
+    changed += [f"{shown(scope.paths[0])}{data}" for scope in listing.scopes if scope.role == covered.DATABASE]
+    return ", ".join(changed) or "nothing, because the host matches the backup", unsaved_note(host, listing)
+
+
+def _warnings(*notes: str) -> list[str]:
+    return [f"warning: {note}" for note in notes if note]
 
 
 def _describe_later_settings(host: Host, to: str, installed: str) -> list[str]:
@@ -196,4 +215,4 @@ def _place(host: Host) -> Path:
 
 
 def _size(host: Host) -> str:
-    return f"{size_of_installed(host.layout) / _MB:.1f} MB"
+    return f"{covered.size_of_installed(host.layout) / _MB:.1f} MB"

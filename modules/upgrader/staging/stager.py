@@ -15,13 +15,14 @@ from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.config import Config, Images
 from modules.upgrader.host import kubeadm, resources
-from modules.upgrader.host.backup import size_of_data, size_of_installed
 from modules.upgrader.host.checks import CheckFailure, DiskSpace, check_disk_space
+from modules.upgrader.host.covered import size_of_data, size_of_installed
 from modules.upgrader.host.files import Files, digest_of, read_json
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.keadm import is_upstream_keadm
 from modules.upgrader.host.layout import KEADM, MANIFEST, Layout
 from modules.upgrader.host.new_kubelet import check_kubelet
+from modules.upgrader.host.preflight import viewer
 from modules.upgrader.host.sequence import next_number
 from modules.upgrader.host.tree import digest_of_tree, walk
 from modules.upgrader.host.version_probe import version_of
@@ -335,7 +336,10 @@ def disk_space(host: Host, version: str, image: int) -> list[DiskSpace]:
     layout, reserve = host.layout, host.config.limits.reserve_bytes
     keadm = layout.keadm.stat().st_size if layout.is_kubeedge and is_upstream_keadm(layout.keadm) else 0
     beside = sum(path.stat().st_size for path in _installed_companions(layout))
-    needs = {"backup": size_of_installed(layout) + beside, "program": times * (host.program.size() + keadm + beside)}
+    needs = {
+        "backup": size_of_installed(layout, viewer(host)),
+        "program": times * (host.program.size() + keadm + beside),
+    }
     # One copy is taken after the old version stops, and a temporary one is needed to restore it.
     database = 2 * size_of_data(layout)
     spaces = []

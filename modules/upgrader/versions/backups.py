@@ -13,29 +13,28 @@ from modules.upgrader.attempt.manual_rollback import replaced_backup
 from modules.upgrader.attempt.phases import Observed, Phase
 from modules.upgrader.attempt.record import Record
 from modules.upgrader.attempt.verify import verify
-from modules.upgrader.host import preflight
-from modules.upgrader.host.backup import SavedFile, load_backup, precopy_program
-from modules.upgrader.host.database import copy_database
-from modules.upgrader.host.files import digest_of
+from modules.upgrader.host import covered, preflight, restorable
+from modules.upgrader.host.backup import Backup, load_backup, read_manifest
+from modules.upgrader.host.backup_writer import BackupWriter
+from modules.upgrader.host.files import is_full
 from modules.upgrader.host.keadm import is_upstream_keadm, update_keadm
 from modules.upgrader.host.names import keadm_log
+from modules.upgrader.host.pathset.aside import KEPT_ROLLBACKS, directories_in
+from modules.upgrader.host.pathset.save import remove_unused
 from modules.upgrader.host.probes import CONNECTED
+from modules.upgrader.host.resources import disk_free
 from modules.upgrader.host.rollback_points import note_health
-from modules.upgrader.host.units import is_current
 from modules.upgrader.staging import further_images
 from modules.upgrader.staging.stager import load_extracted
 from modules.upgrader.versions.planning import repair_command
+from modules.upgrader.versions.providers import is_builtin
 from modules.upgrader.versions.report_file import write_expected_report
-from modules.upgrader.versions.restore import (
-    adopt_database_copy,
-    backup_to_restore,
-    fall_back,
-    is_pointless,
-    prune_database_copies,
-    restore,
-)
-from modules.upgrader.versions.section import VersionSection
+from modules.upgrader.versions.restore import Restore, backup_to_restore, fall_back, is_pointless
+from modules.upgrader.versions.section import RUNNING, STOPPED, VersionSection
 from modules.upgrader.versions.snapshot import take_snapshot
+from modules.upgrader.versions.unrestored import prune_unrestored
+
+_ALL_BUT_PROGRAM = covered.ROLES - {covered.PROGRAM}
 
 
 class Backups(Part):
@@ -45,13 +44,16 @@ class Backups(Part):
         super().__init__(attempt)
         if is_version(self.plan.to_version):
             attempt.expendable = self.layout.upgrade(self.plan.to_version)
+        self._writer: BackupWriter | None = None
         self.extra_steps: ExtraSteps = [
             (Point.BEFORE_STOP, self._take_snapshot),
-            (Point.STOPPED, self._copy_database),
+            (Point.BEFORE_STOP, self._catch_up),
+            (Point.STOPPED, self._complete_backup),
             (Point.BEFORE_START, self._write_expected_report),
             (Point.BEFORE_REQUESTED_RESTORE, self._back_up_replaced),
             (Point.BEFORE_END, self.host.program.release),
-            (Point.ENDED, self._prune_database_copies),
+            (Point.BEFORE_END, self._drop_draft),
+            (Point.ENDED, self._prune),
         ]
 
     def observe(self) -> Observed:
@@ -66,35 +68,75 @@ class Backups(Part):
         if self.host.current_digest() != plan.old_digest or not same(self.host.current().version, plan.from_version):
             raise RejectedError(f"{self.layout.executable} changed after the upgrade was requested")
         preflight.check_replaceable(self.host)
+        restorable.check_paths(self.host)
+        notes = (restorable.missing_note(self.host), restorable.check_left_behind(self.host, plan.to_version))
+        self.record = self.record.with_section(VersionSection, unsaved="; ".join(filter(None, notes)))
 
     def prepare_upgrade(self) -> None:
         """Provide the images that the new version needs, and back up the old one."""
         plan, key = self.plan, self.attempt.key
         further_images.install(self.host, plan.to_version, plan.timeout or MANUAL_LIMIT)
-        if not (plan.job and self._is_saved()):
-            self.host.back_up(plan.from_version, attempt=key if plan.job else "")
+        if writer := self._backup_of_job():
+            writer.update(covered.ROLES, stopped=False, source=self.host.replaced_executable(self.host.status()))
+        else:
+            writer = self._begin(
+                Backup(plan.from_version, (), healthy=self.host.is_healthy(), attempt=key if plan.job else "")
+            )
+            writer.publish(self.layout.backup(plan.from_version))
+        self._writer, self.record = writer, self.record.with_section(VersionSection, saved=RUNNING)
 
-    def check_rollback(self) -> SavedFile:
-        """Require that the backup of a requested rollback can be restored, and return its program."""
-        program = load_backup(self.layout, self.plan.backup).executable
-        preflight.check_rollback(self.host, program.sha256)
-        return program
+    def check_rollback(self) -> Backup:
+        """Require that the backup of a requested rollback can be restored, and return it."""
+        backup = load_backup(self.layout, self.plan.backup)
+        preflight.check_rollback(self.host, backup.executable.sha256)
+        restorable.check_backup(self.host, backup)
+        return backup
 
     def prepare_rollback(self) -> None:
         """Begin the backup of the version that a requested rollback replaces."""
         if same(self.host.installed_or_none(), self.plan.from_version):
-            precopy_program(self.files, self.layout)
+            with contextlib.suppress(BeehiveError, OSError):  # It is tried again after the stop.
+                self._writer = self._begin_replaced()
         else:  # The installed binary is broken and cannot be a fallback.
             self.record = replace(self.record, kept=False)
 
-    def _is_saved(self) -> bool:
-        """Return whether the job's BackUp step saved the current files. Any other backup may hold stale data."""
-        try:
-            backup = load_backup(self.layout, self.plan.from_version)
-        except RejectedError:
-            return False
+    def _begin(self, backup: Backup) -> BackupWriter:
+        host = self.host
+        unit, source = host.services.unit(host.service), host.replaced_executable(host.status())
+        return BackupWriter.begin(self.files, self.layout, backup, unit, source)
+
+    def _begin_replaced(self) -> BackupWriter | None:
+        """Return None if the backup would take space that the rollback or the service needs."""
+        wanted = read_manifest(self.layout.backup(self.plan.backup))
+        size = max(covered.size_of_installed(self.layout), wanted.paths.size if wanted and wanted.paths else 0)
+        if disk_free(self.layout.backups) < size + self.host.config.limits.reserve_bytes:
+            return None
+        return self._begin(Backup(self.plan.from_version, (), replaced=True))
+
+    def _backup_of_job(self) -> BackupWriter | None:
+        """Return the backup that this attempt has already made, if it is intact."""
+        found = read_manifest(self.layout.backup(self.plan.from_version))
+        with contextlib.suppress(RejectedError):
+            if found and found.attempt == self.attempt.key and not self.layout.link:
+                return self._reopen()
+        return None
+
+    def _reopen(self) -> BackupWriter | None:
         unit = self.host.services.unit(self.host.service)
-        return backup.executable.sha256 == self.plan.old_digest and is_current(self.layout, backup, unit.files)
+        return BackupWriter.reopen(self.files, self.layout, self.plan.from_version, unit)
+
+    def _catch_up(self) -> None:
+        """Copy what has changed during the first copy and the hooks, so that little is left for the downtime."""
+        writer, self._writer = self._writer, None
+        if writer:
+            try:
+                writer.unit = self.host.services.unit(self.host.service)
+                is_one_file = self.layout.database and self.layout.database.is_file()  # It is copied again anyway.
+                writer.update(_ALL_BUT_PROGRAM - ({covered.DATABASE} if is_one_file else set()), stopped=False)
+                self._writer = writer
+            except (BeehiveError, OSError):
+                if self.plan.event == "Upgrade":
+                    raise
 
     def _take_snapshot(self) -> None:
         plan = self.plan
@@ -102,18 +144,25 @@ class Backups(Part):
             return
         if self.record.was_healthy:  # It may still have been starting when it was backed up.
             note_health(self.files, self.layout, self.layout.backup(plan.from_version), healthy=True)
+            if self._writer:
+                self._writer.backup = replace(self._writer.backup, healthy=True)
         self.record = self.record.with_section(
             VersionSection, snapshot=take_snapshot(self.host, plan.timeout or MANUAL_LIMIT)
         )
 
-    def _copy_database(self) -> None:
-        database, saved = self.layout.database, self.layout.saved_database(self.attempt.key)
-        if database is None or not database.is_file():
-            self.files.discard(saved)
-            self.record = self.record.with_section(VersionSection, saved_database="")
-        else:
-            copy_database(self.files, database, saved)
-            self.record = self.record.with_section(VersionSection, saved_database=digest_of(saved))
+    def _complete_backup(self) -> None:
+        """Bring the backup to the state in which the old version has left its files."""
+        plan, section = self.plan, self.record.section(VersionSection)
+        # When this phase is repeated, an interrupted provider or kubeadm may have changed the settings.
+        is_touched = section.saved != RUNNING and (self.layout.runs_kubeadm or not is_builtin(plan))
+        writer, self._writer = self._writer or self._reopen(), None
+        if writer is None:  # An earlier release has begun this attempt.
+            if is_touched and not self.layout.database:
+                return
+            writer = self._begin(load_backup(self.layout, plan.from_version))
+            writer.publish(self.layout.backup(plan.from_version))
+        writer.update({covered.DATABASE} if is_touched else _ALL_BUT_PROGRAM, stopped=True)
+        self._writer, self.record = writer, self.record.with_section(VersionSection, saved=STOPPED, saved_database="")
 
     def _write_expected_report(self) -> None:
         record = write_expected_report(self.files, self.layout, self.record)
@@ -122,28 +171,34 @@ class Backups(Part):
             self.attempt.save()
 
     def _back_up_replaced(self) -> None:
-        """A damaged version is skipped; any other failure cancels the rollback."""
+        """A damaged version is skipped, and so is one without space; any other failure cancels the rollback."""
+        writer, self._writer, problem = self._writer, None, "the disk is full"
         try:
-            path = replaced_backup(self.layout, self.plan)
-            self.host.back_up(self.plan.from_version, replaced=True, path=path, healthy=self.record.was_healthy)
+            if writer := writer or self._begin_replaced():
+                writer.update(_ALL_BUT_PROGRAM, stopped=True)
+                writer.backup = replace(writer.backup, healthy=self.record.was_healthy)
+                writer.publish(replaced_backup(self.layout, self.plan))
+                self._writer, self.record = writer, replace(self.record, kept=True)
+                return
         except RejectedError as error:
-            keadm_log.warning("the replaced version was not backed up: %s", error)
-            self.record = replace(self.record, kept=False)
-        else:
-            self.record = replace(self.record, kept=True)
+            problem = error.reason
+        except OSError as error:
+            if not is_full(error):
+                raise
+        self._drop_draft()
+        note = f"{self.plan.from_version} was not backed up: {problem}"
+        keadm_log.warning("%s", note)
+        self.record = replace(self.record.with_section(VersionSection, unsaved=note), kept=False)
+
+    def _drop_draft(self) -> None:
+        self.files.remove_tree(self.layout.draft)
 
     def restore(self, *, with_program: bool) -> None:
-        """Restore the backup, with the attempt's newer copy of the database."""
-        key = self.attempt.key
-        name, saved = backup_to_restore(self.layout, self.record).name, self.layout.saved_database(key)
-        self.record = self.record.with_section(
-            VersionSection, restored=tuple(dict.fromkeys((*self.record.section(VersionSection).restored, name)))
-        )
-        if self.record.fallback and self.layout.database and self.layout.database.is_file() and not saved.exists():
-            with contextlib.suppress(BeehiveError, OSError):  # Older data are about to replace these.
-                copy_database(self.files, self.layout.database, saved)
-        self.record = adopt_database_copy(self.files, self.layout, key, self.record)
-        self.attempt.write_making_space(lambda: restore(self.host, self.record, saved, with_program=with_program))
+        """Restore the backup."""
+        names = (*self.record.section(VersionSection).restored, backup_to_restore(self.layout, self.record).name)
+        self.record = self.record.with_section(VersionSection, restored=tuple(dict.fromkeys(names)))
+        known, self._writer = self._writer.saver.known_digests() if self._writer else {}, None
+        Restore(self.attempt, known).run(with_program=with_program)
 
     def fall_back(self, following: Phase, problem: str) -> Record | None:
         """Return the record changed to restore an older backup, if the rollback is of no use."""
@@ -154,8 +209,15 @@ class Backups(Part):
             return None  # A version that only cannot reach the cloud is not replaced by an older one.
         return fall_back(self.host, record, record.rollback_error or problem)
 
-    def _prune_database_copies(self) -> None:
-        prune_database_copies(self.files, self.layout, self.attempt.key, self.record, restored=self.attempt.is_restored)
+    def _prune(self) -> None:
+        self._writer = None
+        prune_unrestored(self.files, self.layout, self.record, restored=self.attempt.is_restored)
+        with contextlib.suppress(RejectedError, OSError):  # The next attempt retries the removal.
+            for directory in directories_in(self.layout.aside)[:-KEPT_ROLLBACKS]:
+                self.files.remove_tree(directory)
+            for path in (self.layout.backup(self.plan.from_version), self.layout.replaced):
+                if (backup := read_manifest(path)) and backup.paths:
+                    remove_unused(self.files, path, backup.paths)
 
 
 class VersionVerifier(Part):
@@ -175,7 +237,9 @@ class VersionVerifier(Part):
         follows = self.layout.is_kubeedge and is_upstream_keadm(self.layout.keadm)
         extracted = load_extracted(self.layout, plan.to_version) if follows else None
         if extracted and extracted.keadm and extracted.program == plan.new_digest:
-            update_keadm(self.host, plan.to_version, extracted.keadm, load_backup(self.layout, plan.backup))
+            update_keadm(
+                self.host, plan.to_version, extracted.keadm, load_backup(self.layout, plan.backup, whole=False)
+            )
 
     def verify_old(self, on_active: Callable[[], None]) -> None:
         plan, probes = self.plan, self.record.probes

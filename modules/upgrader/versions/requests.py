@@ -18,6 +18,7 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.redaction import describe_error
 from modules.upgrader.staging import stager
 from modules.upgrader.versions.planning import is_complete, last_backup, lost_from
+from modules.upgrader.versions.restore import notes_on_paths
 from modules.upgrader.versions.section import VersionSection
 
 
@@ -56,7 +57,7 @@ def _request_upgrade(keadm: KeadmRunner) -> AttemptResult | None:
 def _origin_and_digest(keadm: KeadmRunner, current: str) -> tuple[str, str]:
     """Return the version to start from and the staged program's digest. Raises RejectedError if one is missing."""
     if keadm.task.spec.rollback:
-        load_backup(keadm.host.layout, keadm.step.version)
+        load_backup(keadm.host.layout, keadm.step.version, whole=False)
         return current or keadm.step.version, ""
     extracted = stager.load_extracted(keadm.host.layout, keadm.step.version)
     if extracted is None and needs_image(keadm.host, keadm.task.spec):
@@ -137,11 +138,12 @@ def _write(keadm: KeadmRunner, from_version: str, digest: str, *, undo: bool) ->
 
 
 def _notes(step: Step, record: Record, outcome: Outcome) -> tuple[str, ...]:
-    """Return what became of later settings and the snapshot, why a delta was not used, and a warning about kubeadm."""
+    """Return the notes on later settings, saved paths, the snapshot, an unused delta, and kubeadm."""
     fetched = outcome.ok and step.task.step == UPGRADE and not step.task.spec.rollback
     staged = stager.read_manifest(step.host.layout, step.version) if fetched else None
     return (
         record.section(VersionSection).later_settings,
+        *notes_on_paths(step.host.layout, record),
         record.section(VersionSection).snapshot,
         staged.fallback if staged else "",
         preflight.kubeadm_advice(step.host),

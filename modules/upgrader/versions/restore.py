@@ -1,140 +1,173 @@
-"""Chooses a backup, and restores its binary, configuration, keadm, database and unit. Restoring is idempotent.
-
-It also manages the database copy that an attempt takes while the service is stopped. A copy that could not be restored
-is kept, and the next rollback to that version uses it, because a newer backup may contain data left by the failed
-version. The copy is deleted once a later attempt has reached another version and then completed or rolled back.
-"""
+"""Chooses a backup, and decides which of its paths a rollback restores. Restoring is idempotent."""
 
 import contextlib
+import fnmatch
+from collections.abc import Mapping, Set
+from functools import partial
 from pathlib import Path
 
 from msgspec.structs import replace
 
 from beehive.api.version import numbers, same
-from beehive.environment import rfc3339
 from beehive.errors import RejectedError
+from beehive.text import some
+from modules.upgrader import presets
+from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.manual_rollback import is_reverted, replaced_backup
-from modules.upgrader.attempt.phases import Phase
-from modules.upgrader.attempt.record import Fallback, Plan, Record, all_records
-from modules.upgrader.host.backup import Backup, load_backup, read_manifest, restore_further, restore_ownership
-from modules.upgrader.host.database import restore_database, set_aside
-from modules.upgrader.host.files import Files, digest_of
+from modules.upgrader.attempt.record import Fallback, Plan, Record
+from modules.upgrader.host import covered
+from modules.upgrader.host.backup import UNRESTORED, Backup, load_backup, read_manifest
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.keadm import restore_keadm, sweep_keadm
-from modules.upgrader.host.layout import Layout
+from modules.upgrader.host.keadm import may_restore_keadm, sweep_keadm
+from modules.upgrader.host.layout import JOBS_DROP_IN, Layout
+from modules.upgrader.host.older_backups import listing_of
+from modules.upgrader.host.pathset.aside import Aside, next_directory
+from modules.upgrader.host.pathset.disk import is_within
+from modules.upgrader.host.pathset.model import Listing, Scope
+from modules.upgrader.host.pathset.restore import TEMPORARY, Differences, Restorer
+from modules.upgrader.host.process import boot_id
 from modules.upgrader.host.rollback_points import rollback_points
-from modules.upgrader.host.units import restore_unit
-from modules.upgrader.versions.section import VersionSection
+from modules.upgrader.host.units import enable_as, misplaced_unit
+from modules.upgrader.versions.section import RUNNING, VersionSection
+from modules.upgrader.versions.unrestored import Data, copy_beside, unrestored_data
 
 
-def restore(host: Host, record: Record, saved: Path, *, with_program: bool = True) -> None:
-    """Restore the backup while the service is stopped. `saved` is the attempt's newer database copy, if it exists.
+class Restore(Part):
+    """One restore while the service is stopped. `known` has the digests of files that need not be read again."""
 
-    Raises RejectedError, UnavailableError or OSError.
-    """
-    plan, layout, files = record.plan, host.layout, host.files
-    path = backup_to_restore(layout, record)
-    backup = load_backup(layout, plan.backup, path)
-    program, config, tool = backup.executable, backup.file("config"), backup.file("tool")
-    if with_program and host.program.digest() != program.sha256:
-        host.program.swap(path / program.name, plan.backup, like_installed=False)
-    if config and layout.config and digest_of(origin := layout.below(config.origin)) != config.sha256:
-        files.directory(origin.parent)
-        files.install(path / config.name, origin)
-    restore_further(files, layout, backup, path)
-    if tool:
-        sweep_keadm(host)
-        restore_keadm(host, path / tool.name, tool.sha256)
-    if not record.data_untouched:
-        is_own = not (is_reverted(plan) or record.fallback)
-        digest = record.section(VersionSection).saved_database
-        fresh = digest and is_own and digest_of(saved) == digest
-        _restore_database(host, backup, path, saved if fresh else None)
-    restore_ownership(files, layout, backup)
-    aside = plan.event == "Upgrade" or is_reverted(plan)
-    restore_unit(files, layout, backup, path, host.services, host.service, aside=aside)
+    def __init__(self, attempt: Attempt, known: Mapping[int, str]) -> None:
+        super().__init__(attempt)
+        self._known, self._path = known, backup_to_restore(self.layout, self.record)
+        self._is_requested = self.plan.event == "Rollback" and not is_reverted(self.plan)
+        self._changed: set[str] = set()
 
+    def run(self, *, with_program: bool) -> None:
+        """Restore the attempt's backup. Raises RejectedError, UnavailableError or OSError."""
+        host, path = self.host, self._path
+        self._begin()
+        backup = load_backup(self.layout, self.plan.backup, path, whole=False)
+        roles, unit = self._roles(backup), host.services.unit(host.service)
+        if with_program:
+            self._restore_program(backup)
+        if backup.file("tool"):
+            sweep_keadm(host)
+        listing = listing_of(covered.disk_of(self.layout), path, backup)
+        if backup.file("unit") and not backup.paths:  # The unit's other files have appeared since.
+            listing = replace(listing, scopes=(*listing.scopes, Scope(covered.UNIT, unit.files)))
+        if data := self._newer_data(backup):
+            self._restore(data.directory, data.listing, roles & data.roles)
+            roles -= data.roles
+        self._restore(path, listing, roles if with_program and not self.layout.link else roles - {covered.PROGRAM})
+        if note := unsaved_note(host, listing) if self._is_requested or not backup.paths else "":
+            self.record = self.record.with_section(VersionSection, unsaved=note)
+        if problem := misplaced_unit(backup, host.service):
+            raise RejectedError(problem)
+        if self._changed & covered.UNITS or (unit.needs_reload and self.record.starts + self.record.boots > 1):
+            host.services.reload()
+            unit = host.services.unit(host.service)
+        if enable_as(host.services, host.service, unit.enablement, backup.enablement):
+            self.files.sync_all()  # systemctl does not sync the symlinks it creates.
 
-def _restore_database(host: Host, backup: Backup, path: Path, newer: Path | None) -> None:
-    """Restore the `newer` copy or else the backup's. If there was no database, rename one that has appeared since.
-
-    The backup's copy returns to where it came from, because the restored configuration names that path.
-    """
-    database, files = host.layout.database, host.files
-    entry = next((file for file in backup.files if file.role == "database"), None)
-    if database is None:
-        return
-    if newer:
-        files.directory(database.parent)
-        restore_database(files, newer, database)
-    elif entry and entry.name:
-        origin = host.layout.below(entry.origin)
-        files.directory(origin.parent)
-        restore_database(files, path / entry.name, origin)
-    elif entry and host.layout.below(entry.origin).resolve() == database.resolve():
-        set_aside(files, database)
-
-
-def adopt_database_copy(files: Files, layout: Layout, key: str, record: Record) -> Record:
-    """Adopt for a requested rollback the copy that an earlier attempt failed to restore, and return the new record.
-
-    Idempotent. Raises OSError.
-    """
-    if record.plan.event != "Rollback" or is_reverted(record.plan) or record.fallback:
-        return record
-    own = layout.saved_database(key)
-    found = unrestored_copy(layout, record.plan.to_version, own)
-    if found is None:
-        return record
-    path, before = found
-    files.rename(path, own)
-    files.sync(layout.records)
-    return record.with_section(
-        VersionSection, saved_database=before.section(VersionSection).saved_database, data_since=before.began
-    )
-
-
-def unrestored_copy(layout: Layout, version: str, *others: Path) -> tuple[Path, Record] | None:
-    """Return the newest unrestored copy of this version's database and the record of the attempt that took it.
-
-    Such a copy takes precedence over the backup. `others` are paths to which it may already have been moved.
-    """
-    for key, before in reversed(all_records(layout).items()):
-        digest = before.section(VersionSection).saved_database
-        if before.result and digest and same(_version(before.plan), version):
-            for path in (*others, layout.saved_database(key)):
-                if digest_of(path) == digest:
-                    return path, before
-    return None
-
-
-def describe_copy(since: float) -> str:
-    """Describe the data that a rollback restores from an earlier attempt's copy instead of from the backup."""
-    return f"not the backup's, but the copy of {rfc3339(since)} that a failed rollback left"
-
-
-def prune_database_copies(files: Files, layout: Layout, key: str, ended: Record, *, restored: bool) -> None:
-    """Delete obsolete database copies, keeping only the newest one that may still be needed.
-
-    `restored` means that this attempt's copy was restored and only the start of the service failed.
-    """
-    failed = is_reverted(ended.plan) or ended.fallback or (ended.phase is Phase.ROLLBACK_FAILED and not restored)
-    own = layout.saved_database(key)
-    old = [] if failed else [own]
-    # Another version has accessed the data.
-    accessed = bool(ended.section(VersionSection).saved_database) and not ended.data_untouched
-    if own.exists() if failed else ended.phase is Phase.DONE or ended.plan.event == "Rollback" or accessed:
-        others = all_records(layout).items()
-        old += [layout.saved_database(one) for one, record in others if record.result and record.number < ended.number]
-    for copy in old:
-        if copy.exists():
+    def _begin(self) -> None:
+        """Note where replaced files go, and that only the backup has the data. A full disk prevents neither."""
+        if not self.record.section(VersionSection).aside:
+            self.record = self.record.with_section(VersionSection, aside=next_directory(self.layout.aside))
+            self.attempt.save_if_possible()
+        is_intact = self.record.data_untouched or self.record.section(VersionSection).saved == RUNNING
+        if self.plan.event == "Upgrade" and not (
+            self.record.fallback or is_intact or (self._path / UNRESTORED).exists()
+        ):
             with contextlib.suppress(OSError):
-                files.discard(copy)
+                self.files.write(self._path / UNRESTORED, b"", 0o600)
+                self.files.sync(self._path)
+
+    def _roles(self, backup: Backup) -> frozenset[str]:
+        roles = roles_to_restore(
+            self.host, self._path, backup, requested=self._is_requested or bool(self.record.fallback)
+        )
+        if self.record.section(VersionSection).saved == RUNNING and not self.record.fallback:
+            return roles - covered.NAMED  # Only the old version has run, and has written more since the copy.
+        return roles - {covered.DATABASE} if self.record.data_untouched else roles
+
+    def _restore_program(self, backup: Backup) -> None:
+        """The program comes first, so that the old version can start even if the rest fails."""
+        program, saved = self.host.program, backup.executable
+        if self.layout.link and backup.paths:
+            self._restore(self._path, backup.paths, {covered.PROGRAM})
+        if program.digest() != saved.sha256:
+            try:
+                source = self._path / saved.name
+                self.attempt.write_making_space(lambda: program.swap(source, self.plan.backup, like_installed=False))
+            except OSError:
+                if self.layout.link or not backup.paths:
+                    raise
+                self._restore(self._path, backup.paths, {covered.PROGRAM})  # This copes with more, such as a full disk.
+
+    def _newer_data(self, backup: Backup) -> Data | None:
+        if is_reverted(self.plan) or self.record.fallback:
+            return None
+        data = copy_beside(self.layout, self.attempt.key, self.record, backup)
+        if self._is_requested and not data and (data := unrestored_data(self.layout, backup)):
+            self.record = self.record.with_section(VersionSection, data_since=data.since)
+        return data
+
+    def _restore(self, directory: Path, listing: Listing, roles: Set[str]) -> None:
+        stays = partial(may_stay, self.host, requested=self._is_requested)
+        found = Differences(covered.disk_of(self.layout), directory, listing, roles, stays, self._known)
+        self._changed |= set(found.paths().values())
+        place = self.layout.aside / Path(self.record.section(VersionSection).aside).name
+        aside = Aside(self.files, place, self.host.config.limits.reserve_bytes)
+        try:
+            Restorer(self.files, found, aside, self.attempt.write_making_space).run()
+        finally:
+            if aside.is_incomplete:
+                self.record = self.record.with_section(VersionSection, aside_incomplete=True)
 
 
-def _version(plan: Plan) -> str:
-    """Return the version whose data the attempt's copy contains."""
-    return plan.from_version if plan.event == "Upgrade" else plan.to_version
+def roles_to_restore(host: Host, path: Path, backup: Backup, *, requested: bool) -> frozenset[str]:
+    """Return the roles that a rollback to the backup at `path` restores."""
+    skipped = set(covered.UNITS if misplaced_unit(backup, host.service) else ())
+    if requested:  # Other services use these drop-ins too, and they may have been edited for those since.
+        skipped.add(covered.SHARED_UNIT)
+    if backup.boot != boot_id():
+        skipped.add(covered.RUNTIME_UNIT)
+    if (tool := backup.file("tool")) and not may_restore_keadm(host, path / tool.name):
+        skipped.add(covered.TOOL)
+    return covered.ROLES - skipped
+
+
+def may_stay(host: Host, path: str, role: str, *, requested: bool) -> bool:
+    """Return whether a rollback leaves a path that its backup lacks, because it holds settings that were made later.
+
+    A requested rollback can come months after the upgrade, so an administrator may have added drop-ins since.
+    """
+    if path.endswith(f"/{TEMPORARY}"):
+        return False
+    if role in covered.UNITS:
+        return requested
+    preset = presets.PRESETS.get(presets.preset_of(host.config.target))
+    if preset is None or role not in (covered.CONFIG, covered.FILES):
+        return False
+    is_setting = role == covered.CONFIG or any(fnmatch.fnmatchcase(path, one) for one in preset.target.files)
+    return Path(path).stem == JOBS_DROP_IN or (requested and is_setting)
+
+
+def unsaved_note(host: Host, listing: Listing) -> str:
+    """Name the paths of the target that a backup does not cover, or return an empty string if there are none."""
+    disk = covered.disk_of(host.layout)
+    saved = {path for scope in listing.scopes for path in scope.paths}
+    named = ((path, disk.real(path)) for _, path in covered.chosen_paths(host.config.target))
+    unsaved = [path for path, real in named if disk.stat(real) and not is_within(real, saved)]
+    return f"not in the backup, so not restored: {some(unsaved)}" if unsaved else ""
+
+
+def notes_on_paths(layout: Layout, record: Record) -> list[str]:
+    """Say what an attempt's backup lacks, and where the files are that its rollback has replaced."""
+    section = record.section(VersionSection)
+    has_kept = section.aside and (layout.aside / section.aside).is_dir()
+    kept = f"replaced files are in {layout.origin(layout.aside / section.aside)}" if has_kept else ""
+    lost = "the disk was too full to keep all replaced files" if section.aside_incomplete else ""
+    return [note for note in (section.unsaved, lost, kept) if note]
 
 
 def backup_to_restore(layout: Layout, record: Record) -> Path:

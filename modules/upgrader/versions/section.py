@@ -2,14 +2,24 @@
 
 from msgspec import Struct
 
+RUNNING, STOPPED = "running", "stopped"
+
 
 class VersionSection(Struct, frozen=True):
     """What the attempt has saved, restored and reported."""
 
     saved_database: str = ""
-    """The digest of the database copy taken while the old version was stopped, or empty if there is none."""
+    """The digest of the database copy that a release up to 0.4.0 took after the stop, or empty if there is none."""
+    saved: str = ""
+    """`RUNNING` or `STOPPED`: the state of the service when an upgrade last updated its backup."""
+    unsaved: str = ""
+    """A note on the paths that the backup lacks."""
+    aside: str = ""
+    """The name of the directory for the files that the rollback replaces."""
+    aside_incomplete: bool = False
+    """Whether some of those were given up for lack of space."""
     data_since: float = 0.0
-    """The start of the attempt whose database copy this rollback adopted, in seconds since the epoch, or 0."""
+    """When the unrestored data that this rollback has used was saved, in seconds since the epoch, or 0."""
     restored: tuple[str, ...] = ()
     """The directory names of the backups that the rollback has tried to restore."""
     snapshot: str = ""

@@ -11,12 +11,11 @@ from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.executor import Attempt, Workflow
 from modules.upgrader.attempt.kind import PREFETCH, Kind, Outcome, Step
-from modules.upgrader.host import kubeadm, preflight
+from modules.upgrader.host import kubeadm, preflight, restorable
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.checks import (
     SKIP_CODES,
     CheckFailure,
-    check_disk_space,
     check_items,
     check_tool,
     check_version,
@@ -86,7 +85,7 @@ async def _check(installer: Installer, step: Step) -> Outcome:
         await anyio.to_thread.run_sync(_clean_up, step, current or version)
         failure = await anyio.to_thread.run_sync(step.check_usage)
     if failure is None and spec.rollback:
-        failure = await anyio.to_thread.run_sync(_check_backup, step, version)
+        await anyio.to_thread.run_sync(_check_backup, step, version)
     elif failure is None:
         failure = await _stage(step, version)
     if failure:
@@ -95,7 +94,8 @@ async def _check(installer: Installer, step: Step) -> Outcome:
     has_image = not spec.rollback and requests.needs_image(host, spec)
     build = await anyio.to_thread.run_sync(stager.read_build, host.layout, version) if has_image else None
     silence = await anyio.to_thread.run_sync(installer.check, step, current)
-    note = "; ".join(filter(None, (preflight.kubeadm_advice(host), note)))
+    warnings = await anyio.to_thread.run_sync(_check_paths, step)
+    note = "; ".join(filter(None, (*warnings, preflight.kubeadm_advice(host), note)))
     return Outcome(reason=note, from_version=current, to_version=version, build=build, wait_seconds=silence)
 
 
@@ -145,10 +145,18 @@ def _check_version(step: Step) -> tuple[str, CheckFailure | None]:
     return current.version, skip
 
 
-def _check_backup(step: Step, version: str) -> CheckFailure | None:
-    """Check that the host can return to this version, and save the one that it replaces."""
-    preflight.check_rollback(step.host, load_backup(step.host.layout, version).executable.sha256)
-    return check_disk_space(stager.disk_space(step.host, version, 0))
+def _check_backup(step: Step, version: str) -> None:
+    """Check that the host can return to this version. It needs no space to save the one that it replaces."""
+    backup = load_backup(step.host.layout, version)
+    preflight.check_rollback(step.host, backup.executable.sha256)
+    restorable.check_backup(step.host, backup)
+
+
+def _check_paths(step: Step) -> list[str]:
+    """Return the warnings about what the backup will lack. The version must have been staged."""
+    if step.task.spec.rollback:
+        return []
+    return [restorable.missing_note(step.host), restorable.check_left_behind(step.host, step.version)]
 
 
 def _clean_up(step: Step, installed: str) -> None:
@@ -162,6 +170,7 @@ def _clean_up(step: Step, installed: str) -> None:
 async def _stage(step: Step, version: str) -> CheckFailure | None:
     host, spec = step.host, step.task.spec
     await anyio.to_thread.run_sync(preflight.check_replaceable, host)
+    await anyio.to_thread.run_sync(restorable.check_paths, host)
     check_signable(host, spec.upgrade_tool, spec.image)
     download = Download(host, spec.timeout_seconds, step.report, step.downloaded)
     if requests.needs_image(host, spec):
@@ -185,5 +194,7 @@ def _back_up_now(step: Step) -> Outcome:
     host.files.directory(host.layout.etc)
     with take_lock(host.layout.lock, step.holder()):
         installed = host.current().version
+        if restorable.needs_keadm(host):
+            return Outcome(True, "", "keadm makes the backup before it stops the service", installed, step.version)
         made = host.back_up(installed, attempt=step.key)
     return Outcome(True, "", f"backed up {made.summary()}", installed, step.version)

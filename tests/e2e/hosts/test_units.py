@@ -60,7 +60,7 @@ def test_rollback_reverts_a_providers_unit_changes(edge: Make) -> None:
     assert (record.result.code, record.result.ok) == ("RolledBack", True), host.explain()
     assert NEW in host.starts(), "the provider had done its work"
     assert shown(host) == before
-    assert host.machine.path(f"{UNIT}.d/99-new.conf.failed").exists()
+    assert (host.layout.aside / f"rollback-1{UNIT}.d/99-new.conf").exists()
     assert host.running() == OLD
     assert host.machine.run("systemctl", "--failed", "--plain", "--no-legend") == ""
     host.machine.pull_the_plug()

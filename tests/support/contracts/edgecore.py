@@ -17,7 +17,8 @@ import yaml
 from beehive.errors import RejectedError
 from modules.upgrader.config import Config, Target
 from modules.upgrader.host import buildinfo
-from modules.upgrader.host.backup import load_backup, make_backup
+from modules.upgrader.host.backup import load_backup
+from modules.upgrader.host.backup_writer import make_backup
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.keadm import is_upstream_keadm
 from modules.upgrader.host.layout import Layout

@@ -85,9 +85,16 @@ class RecordingFiles(Files):
         super().adopt(path, like)
         self._mode[self._number(path)] = mode_of(path)
 
-    def give(self, path: Path, user: int, group: int, mode: int) -> None:
-        super().give(path, user, group, mode)
+    def give(self, path: Path, *metadata) -> None:
+        super().give(path, *metadata)
         self._mode[self._number(path)] = mode_of(path)
+
+    def make_node(self, path: Path, mode: int, device: int) -> None:
+        raise NotImplementedError("a Tree has no form for pipes and devices")
+
+    def remove_directory(self, path: Path) -> None:
+        super().remove_directory(path)
+        self._change(f"remove {path.name}", {self._name(path): None})
 
     def remove(self, path: Path) -> None:
         there = path.exists() or path.is_symlink()

@@ -11,7 +11,7 @@ from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Plan, Record, load_record, open_records, save_record, unreported_records
 from modules.upgrader.config import Config, Target
-from modules.upgrader.host.backup import make_backup
+from modules.upgrader.host.backup_writer import make_backup
 from modules.upgrader.host.database import copy_database
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
@@ -187,7 +187,7 @@ def _but(tree: Tree, logs: str) -> Tree:
 # ---- the sweep ---------------------------------------------------------------------------------------------------
 
 
-_TIMES = re.compile(rb'"(began|stopped_at|down)": [0-9.e+-]+')
+_TIMES = re.compile(rb'"(began|stopped_at|down|mtime)": [0-9.e+-]+')
 
 
 def same_but_for_times(tree: Tree, starts: int) -> bytes:

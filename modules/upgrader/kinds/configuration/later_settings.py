@@ -22,6 +22,7 @@ from modules.upgrader.attempt.service_workflow import ServiceWorkflow
 from modules.upgrader.host.backup import read_manifest
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import keadm_log
+from modules.upgrader.host.older_backups import copy_of
 from modules.upgrader.kinds.configuration import editing
 from modules.upgrader.kinds.configuration.editing import Edit
 from modules.upgrader.kinds.configuration.location import install, is_known_to, read
@@ -54,12 +55,11 @@ def find_later(layout: Layout, version: str, leaving: str) -> Iterator[tuple[Lat
     backup = read_manifest(layout.backup(version))
     if backup is None:
         return
-    saved = {layout.below(one.origin): one.name for one in (*backup.files, *backup.further) if one.name}
     for location, updates in _updates(layout).items():
         with contextlib.suppress(RejectedError, OSError):  # A damaged file is restored as it was saved.
             found = without = read(location)
-            if name := saved.get(Path(location.path)):
-                without = (layout.backup(version) / Path(name).name).read_bytes()
+            if copy := copy_of(layout, backup, Path(location.path)):
+                without = copy.read_bytes()
             else:  # No backup has this drop-in, so only the versions tell which updates came later.
                 for ran, edit in reversed(updates):
                     if is_newer(ran, version) or (same(ran, leaving) and not same(ran, version)):

@@ -9,6 +9,7 @@ from modules.upgrader import presets
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.invocation import Invocation, next_invocation, path_of
+from modules.upgrader.host.layout import JOBS_DROP_IN
 from modules.upgrader.kinds.configuration import schema, tree
 from modules.upgrader.kinds.configuration.edgecore import EdgeCore
 from modules.upgrader.kinds.configuration.editing import Rules, covers
@@ -18,7 +19,6 @@ from modules.upgrader.kinds.configuration.plan import Location
 from modules.upgrader.kinds.configuration.rancher import Rancher
 from modules.upgrader.kinds.configuration.tree import Tree
 
-_DROP_IN = "99-beehive"
 _OWN_DIRECTORIES = ("/etc/beehive", "/var/lib/beehive")
 _MAX_SIZE = 1024 * 1024
 _ROOTS = {presets.EDGECORE: schema.EDGECORE, presets.KUBELET: schema.kubelet_root()}
@@ -74,8 +74,8 @@ def _paths(host: Host, invocation: Invocation) -> tuple[Path | None, Path | None
     elif kind in presets.PRESETS and not invocation.doubt:
         main = None if kind == presets.KUBELET else host.layout.below(presets.PRESETS[kind].target.config)
     if kind == presets.KUBELET and (directory := flags.get("config-dir")):
-        return main, path_of(host, directory, invocation.directory) / f"{_DROP_IN}.conf"
-    return main, Path(f"{main}.d/{_DROP_IN}.yaml") if main and _is_rancher(kind) else None
+        return main, path_of(host, directory, invocation.directory) / f"{JOBS_DROP_IN}.conf"
+    return main, Path(f"{main}.d/{JOBS_DROP_IN}.yaml") if main and _is_rancher(kind) else None
 
 
 def read(location: Location) -> bytes:

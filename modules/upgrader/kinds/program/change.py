@@ -6,6 +6,8 @@ from beehive.errors import RejectedError
 from modules.upgrader.attempt.change import ExtraSteps, Point
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.phases import Observed
+from modules.upgrader.host.covered import FILES, chosen_paths
+from modules.upgrader.presets import preset_of
 from modules.upgrader.versions.backups import Backups
 from modules.upgrader.versions.providers import check_provider, is_builtin, kill_provider, replace_program
 
@@ -19,7 +21,9 @@ class ProgramChange(Part):
         # That needs a target without a database, whose process keeps its own file when another is renamed over it.
         target = self.host.config.target
         is_plain = target.format == "elf" and not (target.database or target.link or target.runs_from)
-        self.applies_while_running = is_plain and is_builtin(self.plan)
+        # Its backup must also be complete before the stop. The presets' programs write no settings as they stop.
+        written = [one for one, _ in chosen_paths(target) if one == FILES or not preset_of(target)]
+        self.applies_while_running = is_plain and not written and is_builtin(self.plan)
         self.applies_at_boot = is_builtin(self.plan)  # A provider may need other services, so the old binary boots.
         self.extra_steps: ExtraSteps = [
             *self.backups.extra_steps,
@@ -34,8 +38,9 @@ class ProgramChange(Part):
     def prepare(self) -> None:
         plan, program = self.plan, self.host.program
         if plan.event == "Rollback":
-            saved = self.backups.check_rollback()
-            if program.digest() != saved.sha256:
+            backup = self.backups.check_rollback()
+            saved, returns_in_place = backup.executable, self.layout.link and backup.paths
+            if program.digest() != saved.sha256 and not returns_in_place:
                 program.prepare(self.layout.backup(plan.backup) / saved.name, plan.backup, like_installed=False)
             self.backups.prepare_rollback()
         else:

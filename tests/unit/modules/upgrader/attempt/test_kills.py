@@ -156,7 +156,7 @@ def test_rollback_removes_a_database_that_did_not_exist(tmp_path: Path) -> None:
     assert result.code == "RolledBack"
     assert host.layout.database
     assert not host.layout.database.exists()
-    assert host.layout.database.with_name("edgecore.db.failed").exists(), (
+    assert (host.layout.aside / "rollback-1/var/lib/kubeedge/edgecore.db").exists(), (
         "what the new version wrote is kept for people"
     )
 

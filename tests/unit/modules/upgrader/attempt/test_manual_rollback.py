@@ -1,5 +1,7 @@
 """Tests requested rollbacks, which revert to the replaced version and its data if they fail."""
 
+import errno
+import os
 from collections.abc import Callable
 from pathlib import Path
 
@@ -14,6 +16,7 @@ from modules.upgrader.attempt.service_workflow import ServiceWorkflow
 from modules.upgrader.config import Target
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.lock import Holder, take_lock
+from modules.upgrader.host.pathset.restore import TEMPORARY
 from modules.upgrader.keadm.attempts import finish_interrupted, run_attempt
 from modules.upgrader.versions import planning
 from tests.support.fakes.edge_host import EdgeHost, program
@@ -98,16 +101,13 @@ def test_binary_is_saved_before_the_service_stops(tmp_path: Path, target: Target
     host = MemoryHost(tmp_path, target=target)
     host.files.directory(host.layout.etc)
     host.back_up(OLD)
+    host.memory.database.write_text(MONTHS)
     host.disk.steps.clear()
     assert run_attempt(host, planning.rollback(host, "by-hand", OLD, OLD)).ok
     steps = host.disk.steps
     down = steps[steps.index("stop edgecore") : steps.index("start edgecore")]
     assert "copy edgecore" in steps
-    assert [step for step in down if step.startswith("copy")] == [
-        "copy edgecore.yaml",
-        "copy .edgecore.db.new",
-        "copy .edgecore.db.new",
-    ]
+    assert [step for step in down if step.startswith("copy")] == [f"copy {TEMPORARY}"]
     assert load_backup(host.layout, OLD, host.layout.replaced).executable.size > 0
     assert not list(host.layout.backups.glob(".*.new"))
 
@@ -129,21 +129,35 @@ def test_same_version_rollback_prints_where_the_data_was_saved(
     assert host.layout.database.read_text() == "7"
 
 
-@pytest.mark.parametrize("full_at", ["edgecore", ".edgecore.new", ".edgecore.db.new"])
-def test_rollback_on_a_full_disk_changes_nothing(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, full_at: str) -> None:
-    """The disk fills either while saving the current version or while restoring the backup."""
-    host = upgraded(tmp_path)
+def fail_copies(host, monkeypatch, name, code):
     copy = host.disk.copy
 
-    def tight(source: Path, target: Path, like: Path | None = None) -> None:
-        if target.name == full_at:
-            raise OSError(28, "No space left on device")
+    def failing(source: Path, target: Path, like: Path | None = None) -> None:
+        if target.name == name:
+            raise OSError(code, os.strerror(code))
         copy(source, target, like)
 
-    monkeypatch.setattr(host.disk, "copy", tight)
+    monkeypatch.setattr(host.disk, "copy", failing)
+
+
+@pytest.mark.parametrize(
+    ("name", "code"), [("edgecore", errno.EIO), (".edgecore.new", errno.ENOSPC), (TEMPORARY, errno.ENOSPC)]
+)
+def test_rollback_that_cannot_write_changes_nothing(tmp_path, monkeypatch, name, code) -> None:
+    """The disk fails either while saving the current version or while restoring the backup."""
+    host = upgraded(tmp_path)
+    fail_copies(host, monkeypatch, name, code)
     result = rolled_back(host)
     assert there(host) == (NEW, NEW, MONTHS)
-    assert "No space left on device" in result.reason
+    assert os.strerror(code) in result.reason
+
+
+def test_lack_of_space_for_the_replaced_version_does_not_block_a_rollback(tmp_path, monkeypatch):
+    host = upgraded(tmp_path)
+    fail_copies(host, monkeypatch, "edgecore", errno.ENOSPC)
+    assert rolled_back(host).ok
+    assert there(host) == (OLD, OLD, "data of the owner")
+    assert (host.layout.aside / "rollback-1/var/lib/kubeedge/edgecore.db").read_text() == MONTHS
 
 
 @pytest.mark.parametrize("broken", ["", "v9.9.9 another's"])
@@ -183,7 +197,7 @@ def test_rollback_killed_during_prepare_is_resumed(
 def test_revert_recorded_by_an_older_release_is_resumed(tmp_path: Path) -> None:
     """An older record has no `turned` field, so only its versions show the revert."""
     host = upgraded(tmp_path, f"{OLD} crash")
-    host.back_up(NEW, replaced=True)
+    host.back_up(NEW)
     record = Record(plan=planning.rollback(host, "by-hand", NEW, OLD), kept=True, phase=Phase.UNDO_STOP)
     fields = msgspec.to_builtins(begin_revert(record, f"{OLD} exited with code 1"))
     del fields["order"]["turned"]

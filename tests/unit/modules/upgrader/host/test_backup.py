@@ -10,11 +10,13 @@ import pytest
 from beehive.errors import RejectedError
 from modules.upgrader.config import Config
 from modules.upgrader.host import files
-from modules.upgrader.host.backup import backup_digests, load_backup, make_backup, size_of_installed
-from modules.upgrader.host.database import restore_database
+from modules.upgrader.host.backup import backup_digests, load_backup
+from modules.upgrader.host.backup_writer import make_backup
+from modules.upgrader.host.covered import size_of_installed
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.layout import Layout
 from tests.support.fakes.memory_host import KillableFiles, Killed
+from tests.support.upgrader.restoring import restore_data
 
 VERSION = "v1.22.0"
 
@@ -84,7 +86,7 @@ def test_restore_discards_the_current_wal(layout: Layout) -> None:
     make_backup(Files(), layout, VERSION)
     layout.database.unlink()
     writer = write_rows(layout.database, "new", "newer")  # A crashed new version leaves its WAL behind.
-    restore_database(Files(), layout.backup(VERSION) / "edgecore.db", layout.database)
+    restore_data(Files(), layout, VERSION)
     assert rows(layout.database) == [("old",)]
     writer.close()
 

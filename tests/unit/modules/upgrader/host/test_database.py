@@ -5,12 +5,13 @@ from pathlib import Path
 import pytest
 
 from beehive.messages.host import AttemptResult
-from modules.upgrader.host.database import restore_database
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.lock import Holder, take_lock
+from modules.upgrader.host.pathset.restore import TEMPORARY
 from modules.upgrader.keadm.attempts import run_attempt
 from tests.support.fakes.memory_host import NEW, OLD, MemoryHost
-from tests.support.fakes.sqlite_data import OWNERS, leave, said
+from tests.support.fakes.sqlite_data import OWNERS, leave, migrate, said
+from tests.support.upgrader.restoring import restore_data
 
 LEFT = [("wal", False), ("delete", True), ("delete", False)]
 NAMES = ["rows in the log only", "killed in a transaction", "at rest"]
@@ -36,12 +37,16 @@ def upgraded(host: MemoryHost) -> AttemptResult:
 def test_failed_restore_leaves_the_database_intact(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, mode: str, hot: bool
 ) -> None:
-    database = tmp_path / "edgecore.db"
+    host = MemoryHost(tmp_path)
+    database = host.layout.database
+    leave(database, "delete", False)
+    migrate(database, "last year")
+    host.back_up(OLD)
     leave(database, mode, hot)
     files = Files()
     monkeypatch.setattr(files, "copy", full)
     with pytest.raises(OSError, match="No space"):
-        restore_database(files, tmp_path / "saved", database)
+        restore_data(files, host.layout, OLD)
     assert said(database) == OWNERS
 
 
@@ -66,7 +71,7 @@ def test_failed_swap_keeps_the_old_version_and_its_data(
     copy = host.disk.copy
 
     def tight(source: Path, target: Path, like: Path | None = None) -> None:
-        if target.name in (".edgecore.new", ".edgecore.db.new"):
+        if target.name in (".edgecore.new", TEMPORARY):
             full()
         copy(source, target, like)
 

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from modules.upgrader.attempt.executor import Executor
 from modules.upgrader.attempt.record import Record, all_records, load_record, prune_records, save_record
-from modules.upgrader.host.backup import make_backup
+from modules.upgrader.host.backup_writer import make_backup
 from modules.upgrader.host.sequence import next_number, sort_key
 from modules.upgrader.keadm.attempts import executor_of, finish
 from modules.upgrader.kinds.table import workflow_of

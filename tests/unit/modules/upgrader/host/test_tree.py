@@ -10,7 +10,8 @@ from msgspec.structs import replace
 from beehive.errors import RejectedError
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.record import load_record, open_records, save_record
-from modules.upgrader.host.backup import load_backup, make_backup
+from modules.upgrader.host.backup import load_backup
+from modules.upgrader.host.backup_writer import make_backup
 from modules.upgrader.host.tree import digest_of_tree
 from modules.upgrader.keadm.attempts import executor_of, finish
 from modules.upgrader.keadm.recovery import at_boot
@@ -153,18 +154,43 @@ def test_modes_and_links_survive_backup_and_restore(tmp_path: Path) -> None:
     assert os.readlink(now / "lib" / "same") == "part"
 
 
+def made_by_beehive(trees: Path, version: str, written: int) -> Path:
+    lay_tree(trees / version, f"{version} good")
+    os.utime(trees / version, (written, written))
+    return (trees / version).rename(trees / f"{version}-{digest_of_tree(trees / version)[7:19]}")
+
+
+def test_only_unchanged_and_unused_directories_of_beehive_are_pruned(tmp_path: Path) -> None:
+    host = tree_host(tmp_path)
+    trees = host.layout.link.parent
+    with_data, linked_to, with_cache = (made_by_beehive(trees, f"v1.{number}.0", 0) for number in range(3))
+    (with_data / "queue").write_text("messages")
+    (trees / "staging").symlink_to(linked_to.name)
+    (with_cache / "__pycache__").mkdir()
+    for name in ("edgecore-test", "v1.5.0-0123456789ab", ".draft.new"):
+        lay_tree(trees / name, GOOD)
+    before = set(trees.iterdir())
+    host.program.sweep()
+    host.program.prune_others(1, [])
+    assert before - set(trees.iterdir()) == {with_cache}
+    assert run(host).step == "Upgrade"
+    assert host.layout.link.resolve() not in before, "another installation of the new version is not taken over"
+
+
 def test_old_version_directories_are_pruned(tmp_path: Path) -> None:
     host = tree_host(tmp_path)
     assert host.layout.link
     assert host.layout.tool_link
     trees = host.layout.link.parent
     for number in range(5):
-        lay_tree(trees / f"v1.{number}.0-abc", f"v1.{number}.0 good")
-        os.utime(trees / f"v1.{number}.0-abc", (number, number))
+        made_by_beehive(trees, f"v1.{number}.0", number)
+    previous = made_by_beehive(trees, OLD, 0)
     (trees / "notes").mkdir()
     assert_good(host, run(host))
     left = {tree.name for tree in trees.iterdir() if not tree.is_symlink()}
-    assert left == {host.layout.link.resolve().name, "0-installed", "notes"}, "the last two, and what is not ours"
+    assert left == {host.layout.link.resolve().name, previous.name, "0-installed", "notes"}, (
+        "the last two, and what is not ours"
+    )
     assert host.layout.tool_link.resolve() == host.layout.link.resolve()
 
 
@@ -174,15 +200,14 @@ def test_pruning_uses_sequence_numbers_not_timestamps(tmp_path: Path) -> None:
     assert host.layout.link
     trees = host.layout.link.parent
     used = replace(host.record(), reported=True, result=AttemptResult("Upgrade", True, "", "", OLD, NEW))
-    for number, (name, written) in enumerate({"v1.8.0-a": 2_000_000_000, "v1.9.0-b": 60}.items(), start=1):
-        lay_tree(trees / name, f"{name} good")
-        plan = replace(used.plan, uid=f"u{number}", new_digest=digest_of_tree(trees / name))
+    for number, (name, written) in enumerate({"v1.8.0": 2_000_000_000, "v1.9.0": 60}.items(), start=1):
+        last = made_by_beehive(trees, name, written)
+        plan = replace(used.plan, uid=f"u{number}", new_digest=digest_of_tree(last))
         save_record(host.disk, host.layout, f"u{number}-0", replace(used, plan=plan, number=number))
-        os.utime(trees / name, (written, written))
-    lay_tree(trees / "v1.0.0-never-used", "v1.0.0 good")
+    made_by_beehive(trees, "v1.0.0", 100)
     prune_versions(host, replace(used.plan, new_digest=""))
     left = {tree.name for tree in trees.iterdir() if not tree.is_symlink()}
-    assert left == {"0-installed", "v1.9.0-b"}
+    assert left == {"0-installed", last.name}
 
 
 def test_keadm_link_stays_on_the_last_verified_version(tmp_path: Path) -> None:

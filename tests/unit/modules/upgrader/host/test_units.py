@@ -89,7 +89,7 @@ def test_rollback_restores_the_unit_before_the_start(tmp_path: Path) -> None:
     last_start = len(steps) - 1 - steps[::-1].index("start edgecore")
     assert steps.index("rename edgecore.service") < steps.index("reload") < last_start
     assert steps.index("enable edgecore") < steps.index("sync all") < last_start, "nobody else makes its links durable"
-    assert (tmp_path / f"{UNIT}.d/99-new.conf.failed").exists(), "what somebody wrote is not lost"
+    assert (host.layout.aside / f"rollback-1/{UNIT}.d/99-new.conf").exists(), "what somebody wrote is not lost"
 
 
 def test_upgrade_does_not_change_the_unit(tmp_path: Path) -> None:

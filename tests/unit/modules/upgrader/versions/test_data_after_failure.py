@@ -10,6 +10,7 @@ from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.record import Plan
 from modules.upgrader.host.backup import load_backup
 from modules.upgrader.host.lock import Holder, take_lock
+from modules.upgrader.host.pathset.restore import TEMPORARY
 from modules.upgrader.keadm.attempts import finish_interrupted, run_attempt
 from modules.upgrader.versions import planning
 from tests.support.fakes.memory_host import NEW, OLD, MemoryHost
@@ -59,7 +60,7 @@ def no_room(*_: object, **__: object) -> None:
     raise OSError(28, "No space left on device")
 
 
-def full(host: MemoryHost, patch: pytest.MonkeyPatch, at: str = ".edgecore.db.new") -> None:
+def full(host: MemoryHost, patch: pytest.MonkeyPatch, at: str = TEMPORARY) -> None:
     """Make every later copy to a file with this name fail with ENOSPC."""
     copy = host.disk.copy
 
@@ -107,7 +108,7 @@ def test_next_rollback_restores_the_unrestored_copy(
     assert mended
     assert mended.ok
     assert (host.memory.running, data(host)) == (OLD, TODAY)
-    assert not list(host.layout.records.glob("*.database")), "it has done its duty"
+    assert not list(host.layout.backups.rglob("*unrestored")), "it has done its duty"
 
 
 def test_successful_upgrade_supersedes_the_unrestored_copy(host: MemoryHost, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -130,12 +131,14 @@ def test_successful_rollback_supersedes_the_unrestored_copy(host: MemoryHost, mo
     assert (host.memory.running, data(host)) == (OLD, "data of July")
 
 
-@pytest.mark.parametrize("at", ["edgecore", ".at-once-0.database.new", "the swap"])
+@pytest.mark.parametrize("at", ["edgecore", ".edgecore.db.next", "the swap"])
 def test_early_failure_keeps_the_unrestored_copy(host: MemoryHost, monkeypatch: pytest.MonkeyPatch, at: str) -> None:
     """The disk is still full, so the second attempt never starts the new version."""
     failed = left(host, monkeypatch)
     with monkeypatch.context() as patch:
         full(host, patch, at)
+        stop = host.memory.stop
+        patch.setattr(host.memory, "stop", lambda one: host.memory.database.write_text("last words") and stop(one))
         if at == "the swap":
             patch.setattr(host.program, "swap", no_room)
         result = again(host, "at-once")
@@ -150,7 +153,7 @@ def test_failed_start_after_restore_suggests_a_restart(host: MemoryHost) -> None
     failed = run(host, host.plan())
     assert (failed.code, host.memory.running) == ("RollbackFailed", "")
     assert failed.reason.endswith("to fix: systemctl restart edgecore")
-    assert not list(host.layout.records.glob("*.database")), "it would be older than the next backup"
+    assert not list(host.layout.backups.rglob("*unrestored")), "it would be older than the next backup"
     assert typed(host, failed) is None
     assert (host.memory.running, data(host)) == (OLD, TODAY)
 

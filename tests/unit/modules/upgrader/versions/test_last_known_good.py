@@ -95,7 +95,7 @@ def test_rollback_that_does_not_come_up_is_followed_by_the_last_healthy_backup(t
     assert result.reason.startswith(f"{NEW} exited with code 1")
     assert result.reason.endswith(f"restored the last healthy backup, {OLDER}, with its data")
     assert (host.memory.running, host.layout.database.read_text()) == (OLDER, "older data")
-    assert host.layout.saved_database("6b1f-0").read_text() == "newer data", "the newer data are not lost"
+    assert (host.layout.backup(OLD) / "edgecore.db").read_text() == "newer data", "the newer data are not lost"
     assert fault == "damaged backup" or points(host) == [OLDER]
 
 

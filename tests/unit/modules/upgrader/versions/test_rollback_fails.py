@@ -5,6 +5,8 @@ from collections.abc import Callable
 
 import pytest
 
+from modules.upgrader.host.backup_writer import make_backup
+from modules.upgrader.host.pathset.restore import Restorer
 from modules.upgrader.keadm import main
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program
 from tests.support.upgrader.keadm import keadm, settings
@@ -66,6 +68,7 @@ def test_intact_backup_is_suggested(
 
     with monkeypatch.context() as patch:
         patch.setattr(type(host.host.program), "swap", full)
+        patch.setattr(Restorer, "_put", lambda *_: full(None, None, OLD, like_installed=False))
         assert keadm(host, "upgrade", "edge", "--toVersion", NEW, "--force") == 1
     said = str(host.report()["errorMessage"])
     assert "rollback failed: No space left on device" in said
@@ -74,6 +77,8 @@ def test_intact_backup_is_suggested(
     )
     assert host.layout.database
     assert host.layout.database.read_text() == "9\n"
+    host.layout.database.write_text("6")
+    make_backup(host.host.files, host.layout, OLD, source=host.layout.backup(OLD) / "edgecore")
     assert keadm(host, "rollback", "edge", "--historical-version", OLD, "--dry-run") == 0
     assert "edgecore.db (not the backup's, but the copy of 2" in capsys.readouterr().out
     assert typed(host, said) == 0
@@ -89,4 +94,4 @@ def test_intact_backup_is_suggested(
     )
     assert keadm(host, *shlex.split(back)[2:]) == 0
     assert "the backup's" not in capsys.readouterr().out
-    assert host.layout.database.read_text() == "7"
+    assert host.layout.database.read_text() == "6"

@@ -1,0 +1,125 @@
+"""Keeps the files that a restore replaces or removes, as far as the disk has space for them."""
+
+import contextlib
+import itertools
+import os
+import re
+import stat
+from collections.abc import Iterable
+from pathlib import Path
+
+from modules.upgrader.host.files import Files, digest_of, is_full
+from modules.upgrader.host.resources import disk_free
+
+KEPT_ROLLBACKS = 2
+_LEAST_FREE = 1024 * 1024
+_NAME = re.compile(r"rollback-(\d+)")
+
+
+def directories_in(home: Path) -> list[Path]:
+    """Return the directories of the rollbacks that have kept something, oldest first."""
+    numbered = ((int(name[1]), path) for path in home.glob("*") if (name := _NAME.fullmatch(path.name)))
+    return [path for _, path in sorted(numbered)]
+
+
+def next_directory(home: Path) -> str:
+    """Return the name of the directory for another rollback."""
+    return f"rollback-{1 + max((int(one.name.partition('-')[2]) for one in directories_in(home)), default=0)}"
+
+
+class Aside:
+    """One rollback's directory, in which each file has its whole path. `reserve` bytes of the disk are to stay free."""
+
+    def __init__(self, files: Files, directory: Path, reserve: int) -> None:
+        self._files, self.directory, self._reserve = files, directory, reserve
+        self._touched: set[Path] = set()
+        self.is_incomplete = False
+        """Whether something was given up for lack of space."""
+
+    def keep(self, source: Path, path: str, *, by_copy: bool = False) -> None:
+        """Keep a file or a symlink, which stays where it is. Other types hold no data. Raises OSError."""
+        found = source.lstat()
+        if stat.S_IFMT(found.st_mode) not in (stat.S_IFREG, stat.S_IFLNK):
+            return
+        try:
+            if place := self._place(source, path):
+                self._files.directory(place.parent)
+                self._touched.add(place.parent)
+                self._put(source, place, found, by_copy=by_copy)
+        except OSError as error:
+            if not is_full(error):
+                raise
+            self.is_incomplete = True
+
+    def sync(self) -> None:
+        """Make what was kept durable."""
+        while self._touched:
+            self._files.sync(self._touched.pop())
+
+    def _place(self, source: Path, path: str) -> Path | None:
+        """Return a free place, or None if the file is kept already. One attempt can restore several times."""
+        for number in itertools.count(1):
+            place = self.directory / (f"again-{number}" if number > 1 else "") / path.lstrip("/")
+            parents = itertools.takewhile(lambda one: one != self.directory, place.parents)
+            if place.parent not in self._touched and any(one.is_symlink() or one.is_file() for one in parents):
+                continue
+            if not os.path.lexists(place):
+                return place
+            if _content(place) == _content(source):
+                break
+        return None
+
+    def _put(self, source: Path, place: Path, found: os.stat_result, *, by_copy: bool) -> None:
+        if stat.S_ISLNK(found.st_mode):
+            self._files.link(place, os.readlink(source))
+            return
+        if not by_copy and found.st_nlink == 1:  # Through another name, the kept file could still change.
+            with contextlib.suppress(OSError):
+                self._files.hard_link(source, place)
+                return
+        if disk_free(place.parent) - found.st_blocks * 512 < self._reserve:
+            self.is_incomplete = True
+            return
+        temporary = place.with_name(".beehive.new")
+        try:
+            self._files.copy(source, temporary)
+        except OSError:
+            self._files.remove(temporary)
+            raise
+        self._files.rename(temporary, place)
+
+    def make_space(self, place: Path, needed: int) -> None:
+        """Give up kept files until `place` has that much space: earlier rollbacks' first, and the largest first."""
+        if _has_space(place, needed) or not self._shares_disk(place):
+            return
+        for directory in directories_in(self.directory.parent):
+            for _, path in sorted(_sizes((directory,)), reverse=True):
+                if _has_space(place, needed):
+                    return
+                self._files.discard(Path(path))
+                self.is_incomplete |= directory == self.directory
+
+    def leave_reserve(self) -> None:
+        """Free the space that the restored service needs, since the kept files may be what has filled the disk."""
+        home = self.directory.parent
+        if home.is_dir() and not _has_space(home, max(self._reserve, _LEAST_FREE)):
+            possible = disk_free(home) + sum(size for size, _ in _sizes(directories_in(home)))
+            self.make_space(home, max(self._reserve if possible >= self._reserve else 0, _LEAST_FREE))
+
+    def _shares_disk(self, place: Path) -> bool:
+        home = self.directory.parent
+        return home.is_dir() and home.stat().st_dev == place.stat().st_dev
+
+
+def _has_space(place: Path, needed: int) -> bool:
+    found = os.statvfs(place)
+    return disk_free(place) >= needed and (found.f_favail >= min(100, found.f_files // 10))
+
+
+def _sizes(directories: Iterable[Path]) -> list[tuple[int, str]]:
+    paths = (f"{parent}/{name}" for one in directories for parent, _, names in os.walk(one) for name in names)
+    return [(os.lstat(path).st_blocks * 512, path) for path in paths]
+
+
+def _content(path: Path) -> tuple[bool, str]:
+    return (True, os.readlink(path)) if path.is_symlink() else (False, digest_of(path))

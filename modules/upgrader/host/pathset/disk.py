@@ -1,0 +1,186 @@
+"""Finds the paths of a set on a host's disk. Paths are strings as the host names them, because a set can have many."""
+
+import contextlib
+import errno
+import fnmatch
+import functools
+import glob
+import os
+import re
+import stat
+from collections.abc import Collection, Iterable, Iterator
+from os.path import dirname, split
+from pathlib import Path
+
+from modules.upgrader.host.files import attributes_of
+from modules.upgrader.host.pathset.model import Entry, Scope, entry_of
+
+_MAX_LINKS = 40
+_GONE = (FileNotFoundError, NotADirectoryError)
+
+
+def ancestors(path: str) -> Iterator[str]:
+    """Yield the directories above a path, the nearest first, without the root."""
+    while path := path.rpartition("/")[0]:
+        yield path
+
+
+def is_within(path: str, places: Collection[str]) -> bool:
+    """Return whether the path is one of these places, or lies below one."""
+    return path in places or any(one in places for one in ancestors(path))
+
+
+def stamp_of(found: os.stat_result) -> int:
+    """Return a number that identifies a file and the time of its last change, which no program can set."""
+    return found.st_ctime_ns << 128 | found.st_dev << 64 | found.st_ino
+
+
+class Disk:
+    """The files below `root`, as the process with the /proc directory `process` sees them."""
+
+    def __init__(self, root: Path, excluded: Iterable[str] = (), process: Path = Path("/proc/self")) -> None:
+        self._root, self._process = os.path.realpath(root).rstrip("/"), process
+        self._prefix = self._root if process.name == "self" else f"{process}/root{self._root}"
+        self.excluded = frozenset(map(self.real, excluded))
+        """The paths that no set includes. A file below one is included only if it is named."""
+
+    def at(self, path: str) -> str:
+        """Return the path by which this process reaches a path of the host."""
+        return self._prefix + path
+
+    def stat(self, path: str) -> os.stat_result | None:
+        """Return the status of the path itself, or None if it does not exist. Raises OSError if that is unknown."""
+        try:
+            return os.lstat(self._prefix + path)
+        except _GONE:
+            return None
+
+    def type_of(self, path: str) -> int:
+        """Return the path's type, such as `stat.S_IFDIR`, or 0 if it does not exist."""
+        found = self.stat(path)
+        return stat.S_IFMT(found.st_mode) if found else 0
+
+    def names(self, path: str) -> list[str]:
+        """Return the names in a directory, or none if there is no directory."""
+        try:
+            return sorted(os.listdir(self.at(path or "/")))
+        except _GONE:
+            return []
+
+    def entry(self, path: str, role: str, found: os.stat_result) -> Entry:
+        """Return the entry of a path, without its content."""
+        link = os.readlink(self.at(path)) if stat.S_ISLNK(found.st_mode) else ""
+        return entry_of(path, role, found, attributes_of(self.at(path)), link)
+
+    @functools.cached_property
+    def _all_mounts(self) -> dict[str, str]:
+        lines = os.fsdecode((self._process / "mountinfo").read_bytes()).split("\n")[:-1]
+        found = ((line.split(" ")[4], line.partition(" - ")[2].split()[0]) for line in lines)
+        return {re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), path): kind for path, kind in found}
+
+    @functools.cached_property
+    def mounts(self) -> set[str]:
+        """The mount points, without the root."""
+        return {path.removeprefix(self._root) for path in self._all_mounts if path.startswith(f"{self._root}/")} - {"/"}
+
+    def file_system(self, path: str) -> str:
+        """Return the type of the file system that holds the path, such as `ext4`, or an empty string."""
+        places = (self._root + path, *ancestors(self._root + path), "/")
+        return next((self._all_mounts[one] for one in places if one in self._all_mounts), "")
+
+    def real(self, path: str) -> str:
+        """Return the path with all symlinks resolved."""
+        return self.chain(path, set())[-1]
+
+    def chain(self, path: str, passed: set[str]) -> list[str]:
+        """Return the path and, if it is a symlink, each that it leads to. Symlinks among parents go into `passed`."""
+        chain, done, links, left = [], "", 0, _reversed_parts(path)
+        while left:
+            name = left.pop()
+            following = done.rpartition("/")[0] if name == ".." else f"{done}/{name}"
+            if not following or self.type_of(following) != stat.S_IFLNK:
+                done = following
+                continue
+            if (links := links + 1) > _MAX_LINKS:
+                raise OSError(errno.ELOOP, os.strerror(errno.ELOOP), path)
+            if left:
+                passed.add(following)
+            else:
+                chain.append(following)
+            text = os.readlink(self.at(following))
+            done = "" if text.startswith("/") else done
+            left += _reversed_parts(text.removeprefix(f"{self._root}/"))
+        return [*chain, done or "/"]
+
+    def matches(self, pattern: str) -> list[str]:
+        """Return the existing paths that a pattern matches. `*` also matches a leading dot."""
+        found = [""]
+        for part in reversed(_reversed_parts(pattern)):
+            if glob.has_magic(part):
+                found = [f"{one}/{name}" for one in found for name in fnmatch.filter(self.names(self.real(one)), part)]
+            else:
+                found = [f"{one}/{part}" for one in found if self.stat(f"{self.real(one)}/{part}")]
+        return found
+
+    def resolve(self, scope: Scope, passed: set[str]) -> Scope:
+        """Return the scope with the places to which its symlinks lead now. `passed` is that of `chain`."""
+        named, patterns = list(scope.paths), list(scope.patterns)
+        for above, last in map(split, scope.patterns):
+            for parent in self.matches(above):
+                real = self.chain(f"{parent}/*", passed)[-1].removesuffix("/*")
+                patterns.append(f"{glob.escape(real)}/{last}")
+                with contextlib.suppress(*_GONE), os.scandir(self.at(f"{real}/")) as items:
+                    links = sorted(item.name for item in items if item.is_symlink())
+                    named += [f"{real}/{name}" for name in fnmatch.filter(links, last)]
+        paths = (path for one in named for path in reversed(self.chain(one, passed)) if path != "/dev/null")
+        return Scope(scope.role, tuple(dict.fromkeys(paths)), tuple(dict.fromkeys(patterns)))
+
+    def walk(
+        self, scopes: Iterable[Scope], roles: Collection[str] | None = None
+    ) -> Iterator[tuple[str, str, os.stat_result]]:
+        """Yield the path, role and status of everything in resolved scopes, once. No symlink is followed."""
+        taken = set(self.excluded)
+        roots: set[str] = set()
+        for scope in scopes:
+            is_open = functools.cache(lambda parent: self.real(parent) == parent and not is_within(parent, roots))
+            is_excluded = functools.cache(lambda parent: is_within(parent, self.excluded))
+            for path in sorted((*scope.paths, *(one for pattern in scope.patterns for one in self.matches(pattern)))):
+                parent = dirname(path)
+                if path in taken or not is_open(parent):
+                    continue
+                taken.add(path)
+                found = self.stat(path)
+                is_directory = found is not None and stat.S_ISDIR(found.st_mode)
+                if found is None or (is_directory and is_excluded(parent)):
+                    continue
+                if is_directory:
+                    roots.add(path)
+                if roles is None or scope.role in roles:
+                    yield path, scope.role, found
+                    yield from self._below(path, scope.role, taken) if is_directory else ()
+
+    def _below(self, top: str, role: str, taken: set[str]) -> Iterator[tuple[str, str, os.stat_result]]:
+        directories = [top]
+        while directories:
+            directory = directories.pop()
+            try:
+                descriptor = os.open(self.at(directory), os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+            except _GONE:
+                continue
+            try:
+                for name in os.listdir(descriptor):
+                    if (path := f"{directory}/{name}") in taken:
+                        continue
+                    try:
+                        found = os.lstat(name, dir_fd=descriptor)
+                    except FileNotFoundError:  # The service is running.
+                        continue
+                    yield path, role, found
+                    if stat.S_ISDIR(found.st_mode):
+                        directories.append(path)
+            finally:
+                os.close(descriptor)
+
+
+def _reversed_parts(path: str) -> list[str]:
+    return [name for name in reversed(path.split("/")) if name not in ("", ".")]

@@ -1,0 +1,225 @@
+"""Copies a set of paths into a directory, and later copies only what has changed.
+
+A file counts as unchanged without being read only if its change time proves that. A write through `mmap` sets that time
+only when it makes a clean page dirty, so each file is flushed before it is read. Some file systems, such as tmpfs, may
+not set it even then, and their files are always compared by content.
+"""
+
+import contextlib
+import itertools
+import os
+import stat
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from beehive.errors import UnavailableError
+from modules.upgrader.host import database
+from modules.upgrader.host.files import Files, attributes_of, digest_of
+from modules.upgrader.host.pathset.disk import Disk, ancestors, stamp_of
+from modules.upgrader.host.pathset.model import (
+    COPIES,
+    Entry,
+    Listing,
+    Scope,
+    entries_of,
+    entry_of,
+    pending,
+    shown,
+    verified_copy,
+    write_index,
+)
+
+RELIABLE_TIMES = frozenset({"ext3", "ext4", "xfs", "btrfs", "f2fs"})
+SETTLED_NS = 2_000_000_000
+"""How old a change must be for the next one to get another time. Some file systems count whole seconds."""
+MAX_INLINE = 2000
+"""The number of entries from which they are written to an index."""
+_THREADS, _BATCH, _FEW = 8, 512, 24
+
+
+class Selection(Struct, frozen=True, kw_only=True):
+    """What to save."""
+
+    scopes: tuple[Scope, ...]
+    names: Mapping[str, str] = {}
+    """The names of the copies that other programs must find, by real path."""
+    sources: Mapping[str, Path] = {}
+    """The files whose content is to be taken from elsewhere."""
+    sqlite: str = ""
+    """The real path of an SQLite database, which is saved as one file with its log applied."""
+
+
+class Saver:
+    """The saved set in one directory. The stored listing stays valid until the caller has replaced it."""
+
+    def __init__(self, files: Files, directory: Path, listing: Listing | None = None) -> None:
+        self.directory, self.listing = directory, listing or Listing(())
+        self.entries = {entry.path: entry for entry in entries_of(directory, self.listing)}
+        self._files = files
+        self._stamps: dict[str, int] = {}
+        self._amended = {*self.listing.removed, *(entry.path for entry in self.listing.entries)}
+        self._waiting: list[Path] = []
+        self._has_new_copies = False
+        self._numbers = itertools.count(1 + max((int(name) for name in self._copies() if name.isdecimal()), default=0))
+        for entry in self.entries.values():  # An earlier run may have ended between its listing and `commit`.
+            is_waiting = entry.copy and "/" not in entry.copy and pending(directory / entry.copy).exists()
+            if is_waiting and verified_copy(directory, entry).name != entry.copy:
+                self._waiting.append(directory / entry.copy)
+        self.commit()
+
+    def update(self, disk: Disk, selection: Selection, roles: Collection[str] | None = None, *, stopped: bool) -> bool:
+        """Bring the copies of these roles up to date, durably, and return whether `listing` has changed.
+
+        The caller then stores the listing and calls `commit`. Raises BeehiveError or OSError, which ends this object.
+        """
+        passed: set[str] = set()
+        kept = {one.role: one for one in self.listing.scopes if roles is not None and one.role not in roles}
+        scopes = tuple(kept.get(one.role) or disk.resolve(one, passed) for one in selection.scopes)
+        gone = {path for path, entry in self.entries.items() if entry.role not in kept}
+        logs = database.logs_of(selection.sqlite) if selection.sqlite else ()
+
+        def changed() -> Iterator[tuple[str, str]]:
+            for path, role, found in disk.walk(scopes, roles):
+                if self._stamps.get(path) == stamp_of(found):
+                    gone.discard(path)
+                elif path not in logs and path not in selection.sources:
+                    yield path, role
+            yield from ((path, scopes[0].role) for path in selection.sources)
+
+        for entry in self._each(lambda one: self._save(disk, selection, *one, stopped=stopped), changed()):
+            gone.discard(entry.path)
+            if entry != self.entries.get(entry.path):
+                self.entries[entry.path] = entry
+                self._amended.add(entry.path)
+        for path in gone:
+            del self.entries[path]
+            self._stamps.pop(path, None)
+        self._amended |= gone
+        before, self.listing = self.listing, self._listed(disk, scopes, passed)
+        if self._has_new_copies:
+            self._files.sync(self.directory / COPIES)
+            self._has_new_copies = False
+        if self.listing != before:
+            self._files.sync(self.directory)
+        return self.listing != before
+
+    def commit(self) -> None:
+        """Give the new copies their fixed names."""
+        waiting, self._waiting = self._waiting, []
+        for copy in waiting:
+            self._files.rename(pending(copy), copy)
+        if waiting:
+            self._files.sync(self.directory)
+
+    def known_digests(self) -> dict[int, str]:
+        """Return the digests of the files that need not be read again, by `stamp_of`."""
+        return {stamp: self.entries[path].sha256 for path, stamp in self._stamps.items() if path in self.entries}
+
+    def _copies(self) -> list[str]:
+        return os.listdir(self.directory / COPIES) if (self.directory / COPIES).is_dir() else []
+
+    @staticmethod
+    def _each(save: Callable[[tuple[str, str]], Entry | None], paths: Iterator[tuple[str, str]]) -> Iterator[Entry]:
+        """Save many files in threads, so that the file system can combine their syncs."""
+        with ThreadPoolExecutor(_THREADS) as pool:
+            while batch := list(itertools.islice(paths, _BATCH)):
+                yield from filter(None, pool.map(save, batch) if len(batch) > _FEW else map(save, batch))
+
+    def _save(self, disk: Disk, selection: Selection, path: str, role: str, *, stopped: bool) -> Entry | None:
+        """Return the path's entry, or None if the running service has removed it."""
+        source, found = selection.sources.get(path), disk.stat(path)
+        has_changed = self._stamps.pop(path, None) is not None
+        try:
+            if not source and not (found and stat.S_ISREG(found.st_mode)):
+                return disk.entry(path, role, found) if found else None
+            # The owner and the content come from one descriptor, because the service can replace the path at any time.
+            descriptor = os.open(
+                source or disk.at(path), os.O_RDONLY | os.O_NONBLOCK | (0 if source else os.O_NOFOLLOW)
+            )
+        except FileNotFoundError:
+            return None
+        try:
+            now, found = time.time_ns(), os.fstat(descriptor)
+            if not stat.S_ISREG(found.st_mode):
+                raise UnavailableError(f"{shown(path)} changed its type while it was being saved; try again")
+            entry, name = entry_of(path, role, found, attributes_of(descriptor)), selection.names.get(path, "")
+            if path == selection.sqlite and (not stopped or database.has_log(disk.at(path))):
+                return self._store(entry, name, lambda to: database.write_copy(self._files, Path(disk.at(path)), to))
+            if now - found.st_ctime_ns > SETTLED_NS and disk.file_system(path) in RELIABLE_TIMES:
+                with contextlib.suppress(OSError):
+                    os.fdatasync(descriptor)
+                    self._stamps[path] = stamp_of(found)
+            content = Path(f"/proc/self/fd/{descriptor}")
+            present = None if has_changed and not name else self._present(entry, name, content, found.st_size)
+            return present or self._store(entry, name, lambda to: self._files.copy(content, to))
+        finally:
+            os.close(descriptor)
+
+    def _present(self, entry: Entry, name: str, content: Path, size: int) -> Entry | None:
+        """Return the entry with a copy that already has this content, if there is one."""
+        old = self.entries.get(entry.path)
+        if old and old.copy and (old.copy == name if name else old.copy.startswith(f"{COPIES}/")):
+            name, digest = old.copy, old.sha256 if old.size == size else ""
+        else:
+            digest = name and digest_of(self.directory / name)
+        return replace(entry, copy=name, size=size, sha256=digest) if digest and digest == digest_of(content) else None
+
+    def _store(self, entry: Entry, name: str, write: Callable[[Path], None]) -> Entry:
+        name = name or self._new_name()
+        copy = self.directory / name
+        if copy.exists():
+            self._waiting.append(copy)
+            copy = pending(copy)
+            self._files.remove(copy)
+        write(copy)
+        return replace(entry, copy=name, size=copy.stat().st_size, sha256=digest_of(copy))
+
+    def _new_name(self) -> str:
+        if not self._has_new_copies:
+            self._files.make_directory(self.directory / COPIES)
+            self._has_new_copies = True
+        return f"{COPIES}/{next(self._numbers)}"
+
+    def _above(self) -> set[str]:
+        """Return the directories above the set, and the symlinks that earlier updates have passed."""
+        holders = {path.rpartition("/")[0] for path in self.entries} - self.entries.keys()
+        links = {one.path for one in self.listing.parents if one.link}
+        return links | {one for holder in holders for one in ancestors(f"{holder}/")}
+
+    def _listed(self, disk: Disk, scopes: tuple[Scope, ...], passed: set[str]) -> Listing:
+        listing, entries = self.listing, self.entries
+        if len(self._amended) > MAX_INLINE:
+            index = self._new_name()
+            self._files.make(self.directory / index, lambda path: write_index(path, entries.values()))
+            listing, self._amended = (
+                replace(listing, index=index, index_sha256=digest_of(self.directory / index)),
+                set(),
+            )
+        above = passed | self._above()
+        found = ((path, disk.stat(path)) for path in sorted(above) if path not in entries)
+        sizes = [entry.size for entry in entries.values() if entry.copy]
+        return replace(
+            listing,
+            scopes=scopes,
+            entries=tuple(entries[path] for path in sorted(self._amended) if path in entries),
+            removed=tuple(path for path in sorted(self._amended) if path not in entries),
+            parents=tuple(replace(disk.entry(path, "", status), mtime=None) for path, status in found if status),
+            mounts=tuple(sorted(path for path in disk.mounts if path in above or path in entries)),
+            count=len(sizes),
+            size=sum(sizes),
+        )
+
+
+def remove_unused(files: Files, directory: Path, listing: Listing) -> None:
+    """Delete the copies that updates have replaced. That can be slow, so it is not done while a service is down."""
+    if (directory / COPIES).is_dir():
+        used = {listing.index, *(entry.copy for entry in entries_of(directory, listing))}
+        for name in os.listdir(directory / COPIES):
+            if f"{COPIES}/{name}" not in used:
+                files.remove(directory / COPIES / name)
+        files.sync(directory / COPIES)
