@@ -2,7 +2,7 @@
 
 It needs root and the programs of the `cluster` test tier. One host with the release tarball alternates between two
 kubelet versions, and after each upgrade the same version is restarted. Downtime is the longest gap between two
-successful requests to the kubelet's `/healthz`, which is polled every 10 ms.
+successful requests to the kubelet's `/healthz`, which is polled every 10 ms. `downtime_with_data.py` follows.
 """
 
 import subprocess
@@ -10,6 +10,7 @@ import sys
 import tempfile
 from pathlib import Path
 
+from benchmarks import downtime_with_data
 from benchmarks.measure import Goal, ratio, spread, table, write
 from tests.support.cluster.cluster import SLEEP, Cluster
 from tests.support.cluster.node import Node
@@ -21,7 +22,7 @@ from tests.support.servers.shipped import tarball
 
 VERSIONS = ("1.33.4", "1.34.3")
 ROUNDS = 6
-GOAL = Goal("upgrade / restart", "upgrade", "restart", 1.5, at_least=False)
+GOAL = Goal("upgrade / restart", "upgrade", "restart", 1.1, at_least=False)
 _POLL = """
 import select, sys, time, urllib.request
 last, longest = time.monotonic(), 0.0
@@ -87,6 +88,7 @@ def main() -> None:
     rows.append([GOAL.text, str(result), f"at most {GOAL.bound}: {'met' if GOAL.reached(result.median) else 'missed'}"])
     sys.stdout.write(f"{table(['kubelet downtime', 'median [range]', 'goal'], rows)}\n")
     write("downtime", seconds)
+    downtime_with_data.main()
 
 
 if __name__ == "__main__":

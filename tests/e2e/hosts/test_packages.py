@@ -2,17 +2,9 @@
 
 import functools
 import re
-import uuid
 
 import pytest
-from msgspec.structs import replace
 
-from beehive.api.nodeupgradejob import DEFAULT_IMAGE
-from beehive.journal import Journal
-from beehive.messages.tasks import TaskSpec
-from modules.taskmanager.edge.module import RECORD
-from modules.taskmanager.edge.state import Attempt
-from modules.taskmanager.edge.state import Record as Kept
 from tests.support.hosts.edge import NEW, OLD, PYTHON
 from tests.support.hosts.machine import wait_until
 from tests.support.hosts.packages import (
@@ -29,6 +21,8 @@ from tests.support.hosts.packages import (
     SLOW,
     DebHost,
     RpmHost,
+    give_job,
+    results,
 )
 from tests.support.servers.images import OciLayout
 from tests.support.servers.standins import Variant, standin
@@ -56,22 +50,6 @@ def host(forge, request):
         yield made
     finally:
         made.machine.remove()
-
-
-def give_job(host, version, **spec):
-    """Start the agent, in its sandbox, with an accepted task."""
-    host.machine.run("systemctl", "stop", AGENT)
-    journal = Journal(host.machine.path("/var/lib/beehive/journal/taskmanager"))
-    asked = TaskSpec(version=version, **{"image": DEFAULT_IMAGE, **spec})
-    attempt = Attempt(job="north", uid=str(uuid.uuid4()), attempt=0, spec=asked)
-    journal.save(RECORD, replace(journal.load(RECORD, Kept) or Kept(), attempt=attempt))
-    host.machine.run("systemctl", "start", "--no-block", AGENT)
-
-
-def results(host):
-    """Wait for the agent's final report, and return its results by step."""
-    wait_until(lambda: host.edge.agent().attempt is None, "the attempt ends", 300, host.explain)
-    return {one.action: one for one in host.edge.agent().finished[-1].report.results}
 
 
 def assert_at(host, version):

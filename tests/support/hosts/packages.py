@@ -6,10 +6,19 @@ The packages are built and installed inside the host, so no command here can rea
 import abc
 import json
 import shutil
+import uuid
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from msgspec.structs import replace
+
+from beehive.api.nodeupgradejob import DEFAULT_IMAGE
+from beehive.journal import Journal
+from beehive.messages.tasks import TaskSpec
+from modules.taskmanager.edge.module import RECORD
+from modules.taskmanager.edge.state import Attempt
+from modules.taskmanager.edge.state import Record as Kept
 from tests.support.hosts.edge import OLD, PYTHON, Edge
 from tests.support.hosts.forge import HostFactory
 from tests.support.hosts.machine import copy_image, wait_until
@@ -318,3 +327,19 @@ class RpmHost(PackageHost):
     def damaged(self) -> list[str]:
         found = self.machine.say("rpm", "--verify", "broker", "libbroker")
         return [line for line in (found.stdout + found.stderr).splitlines() if CONFIG not in line]
+
+
+def give_job(host, version, **spec):
+    """Start the agent, in its sandbox, with an accepted task."""
+    host.machine.run("systemctl", "stop", "beehive-edge.service")
+    journal = Journal(host.machine.path("/var/lib/beehive/journal/taskmanager"))
+    asked = TaskSpec(version=version, **{"image": DEFAULT_IMAGE, **spec})
+    attempt = Attempt(job="north", uid=str(uuid.uuid4()), attempt=0, spec=asked)
+    journal.save(RECORD, replace(journal.load(RECORD, Kept) or Kept(), attempt=attempt))
+    host.machine.run("systemctl", "start", "--no-block", "beehive-edge.service")
+
+
+def results(host):
+    """Wait for the agent's final report, and return its results by step."""
+    wait_until(lambda: host.edge.agent().attempt is None, "the attempt ends", 300, host.explain)
+    return {one.action: one for one in host.edge.agent().finished[-1].report.results}

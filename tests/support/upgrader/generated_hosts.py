@@ -60,7 +60,7 @@ def is_file(path):
 
 
 class Case:
-    """One host. `data` has the places that its service may change, and `patterns` those of which it owns the content."""
+    """One host. `data` has the places that its service may change, and `patterns` those whose content it owns."""
 
     def __init__(self, directory, seed):
         self.random, self.directory, self.root = random.Random(seed), directory, directory / "host"

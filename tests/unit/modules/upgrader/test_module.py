@@ -56,10 +56,7 @@ async def test_crashing_version_is_rolled_back_with_its_last_log_line(edge: Make
         failed = await done(peers, "Upgrade")
         assert (failed.ok, failed.code) == (False, "RolledBack")
         assert lifetime_in(failed.reason, "v1.23.0 exited with code 1") < time.monotonic() - began
-        kept = "replaced files are in /var/lib/beehive/upgrader/replaced/rollback-1"
-        assert re.search(
-            rf': "cannot open database: schema 7"; {kept}; edgecore was down for [0-9]+\.[0-9] s$', failed.reason
-        )
+        assert re.search(r': "cannot open database: schema 7"; edgecore was down for [0-9]+\.[0-9] s$', failed.reason)
         back = await done(peers, "RollBack")
         assert (back.ok, back.code, back.reason) == (True, "RolledBack", failed.reason)
         assert (back.from_version, back.to_version) == (OLD, OLD)

@@ -19,9 +19,10 @@ from modules.upgrader.attempt.request import request_of, write_request
 from modules.upgrader.config import Target
 from modules.upgrader.host.files import Files
 from modules.upgrader.keadm import attempts, logfile, recovery
-from tests.support.fakes.cut_disk import RecordingFiles, lay
+from tests.support.fakes.cut_disk import RecordingFiles, lay, read
 from tests.support.fakes.memory_host import FILE, K3S, KUBELET, NEW, OLD, TREE
 from tests.support.fakes.sqlite_data import OWNERS, said
+from tests.support.upgrader.broker import put
 from tests.support.upgrader.power_cuts import (
     ALL,
     AS_BEFORE,
@@ -34,6 +35,9 @@ from tests.support.upgrader.power_cuts import (
     MIGRATING,
     NONE,
     CutHost,
+    CutServices,
+    Sweep,
+    assert_recorded,
     execute_plan,
     prepared,
     sweep,
@@ -58,6 +62,7 @@ def quick(monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture) -> 
     caplog.set_level("CRITICAL", logger="beehive.tool")
 
 
+RECORD = "var/lib/beehive/upgrader/records/6b1f-0.json"
 CASES = [(MIGRATING, False), (CRASHING, False), (GOOD, True)]
 NAMES = ["upgrade", "upgrade that is rolled back", "rollback"]
 
@@ -208,3 +213,52 @@ def test_any_cut_with_a_target_that_is_replaced_while_it_runs(place: Path, new: 
     made = sweep(place, new, FEW, target=KUBELET)
     assert made.states > 60
     assert set(made.ends) == {end}
+
+
+@pytest.mark.system
+@pytest.mark.timeout(1200)
+@pytest.mark.parametrize("most", [1, pytest.param(4, marks=pytest.mark.exhaustive)])
+@pytest.mark.parametrize("requested", [False, True], ids=["automatic", "requested"])
+def test_any_cut_restores_a_directory(place, monkeypatch, most, requested):
+    target, boot, stop = replace(FILE, files=("/spool",)), CutServices.boot, CutServices.stop
+    for name in ("changed", "flushed", "deep/deleted", "becomes-a-directory"):
+        put(place / "host/spool" / name, "old")
+    expected = read(place / "host/spool")
+
+    def damage(files, spool):
+        if (spool / "deep/deleted").exists():
+            files.write(spool / "changed", b"migrated", 0o600)
+            files.discard(spool / "deep/deleted")
+            files.remove_directory(spool / "deep")
+            files.discard(spool / "becomes-a-directory")
+            files.directory(spool / "becomes-a-directory")
+            files.replace(spool / "becomes-a-directory/added", b"new")
+
+    def damaging(services):
+        boot(services)
+        if services.starts[-1] == NEW:
+            damage(services._files, services._files.root / "spool")
+
+    def flushing(services, service):
+        if services.running == OLD and not requested:
+            services._files.catch_up(put(services._files.root / "spool/flushed", "old"), put(services.database, OWNERS))
+        return stop(services, service)
+
+    new = GOOD if requested else CRASHING
+    plan = prepared(place / "host", new, target, rollback=requested, wanted=f"{OLD} good", data="", failed=False)
+    if requested:
+        damage(Files(), place / "host/spool")
+    else:
+        for name in ("spool/flushed", "var/lib/kubeedge/edgecore.db"):
+            put(place / "host" / name, "not yet")
+    monkeypatch.setattr(CutServices, "boot", damaging)
+    monkeypatch.setattr(CutServices, "stop", flushing)
+    host, made = execute_plan(place / "host", plan, target), Sweep(place / "cut", plan, target)
+    assert_recorded(host)
+    for cut, starts in made.cuts_of(host, most):
+        has_flushed = cut.tree["var/lib/kubeedge/edgecore.db"][1] != b"not yet"
+        if has_flushed or b'"phase": "stop"' not in cut.tree.get(RECORD, (0, b""))[1]:  # Or else it never will.
+            made.recover(cut, starts)
+            assert read(place / "cut/spool") == expected, cut.after
+    assert made.ends.keys() == {OLD}
+    assert made.ends[OLD] > 60

@@ -1,0 +1,62 @@
+"""Today's keadm restores a released one's backup, and a released one restores today's or rejects it as a whole."""
+
+import json
+import subprocess
+import sys
+
+import pytest
+
+from tests.compat.released import RELEASES, Released
+from tests.support.fakes.cut_disk import read
+from tests.support.upgrader.broker import put
+
+PROGRAM = '#!/bin/sh\n[ "$1" = --version ] && echo KubeEdge v1.0.0 && exit\nwhile [ -e "$0" ]; do sleep 0.1; done\n'
+TODAY = (sys.executable,)
+
+
+@pytest.fixture(
+    scope="module",
+    params=[*(pytest.param(one, marks=pytest.mark.exhaustive) for one in RELEASES[:-1]), RELEASES[-1]],
+    ids=str,
+)
+def earlier(request, tmp_path_factory):
+    return Released(request.param, tmp_path_factory.mktemp("released")).python
+
+
+@pytest.fixture
+def keadm(tmp_path):
+    target = {"executable": "/bin/app", "service": "app", "format": "any", "config": "/app/conf", "database": "/app/db"}
+    upgrader = {"root": str(tmp_path), "serviceManager": "process", "soak": "0s", "target": target}
+    settings = put(tmp_path / "edge.yaml", json.dumps({"upgrader": upgrader}))
+    put(tmp_path / "bin/app", PROGRAM).chmod(0o755)
+    put(tmp_path / "app/conf", "old").chmod(0o640)
+
+    def run(python, action):
+        version = ("--historical-version", "v1.0.0") if action == "rollback" else ()
+        command = (*python, "-m", "modules.upgrader.tool", action, "edge", *version, "--settings", settings)
+        done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, check=False)
+        return done.stdout
+
+    yield run
+    (tmp_path / "bin/app").unlink()  # This ends the service.
+
+
+@pytest.mark.parametrize("is_saved_today", [False, True])
+def test_single_files_are_restored_by_the_other_release(tmp_path, keadm, earlier, is_saved_today):
+    saver, restorer = (TODAY, earlier) if is_saved_today else (earlier, TODAY)
+    put(tmp_path / "app/db", "old")
+    before = read(tmp_path / "app")
+    assert "v1.0.0" in keadm(saver, "backup")
+    for name in ("conf", "db"):
+        put(tmp_path / "app" / name, "new").chmod(0o666)
+    said = keadm(restorer, "rollback")
+    assert read(tmp_path / "app") == before, said
+
+
+def test_directory_is_never_taken_for_absent(tmp_path, keadm, earlier):
+    queue = put(tmp_path / "app/db/queue", "messages")
+    keadm(earlier, "backup")
+    assert "not in the backup, so not restored: /app/db" in keadm(TODAY, "rollback")
+    keadm(TODAY, "backup")
+    assert "this-backup-needs-beehive-0.5.0-or-later" in keadm(earlier, "rollback")
+    assert queue.read_text() == "messages"
