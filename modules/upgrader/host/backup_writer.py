@@ -141,6 +141,10 @@ class BackupWriter:
             kept = layout.last_good
         elif (path / UNRESTORED).exists():
             kept = layout.unrestored
+        elif path.exists() and not (path / MANIFEST).exists():  # KubeEdge's keadm or an administrator has made it.
+            names = (path.with_name(f".{path.name}{'.foreign' * count}") for count in itertools.count(1))
+            kept = next(one for one in names if not one.exists())
+        files.remove_tree(path.with_name(f".{path.name}.new"))
         if (kept or path).exists():
             files.discard_tree(kept or path)
         if kept:
@@ -189,7 +193,7 @@ class BackupWriter:
         origin, copy = layout.origin(layout.executable), self.saver.directory / layout.program
         if not layout.link:
             return self._saved_file("executable", origin, disk.real(origin))
-        self.saver.commit()  # Only a draft gets here, and a file may have changed since the directory was copied.
+        self.saver.commit()  # A file may have changed since the directory was copied.
         return SavedFile("executable", layout.program, origin, size_of_tree(copy), digest_of_tree(copy))
 
     def _saved_file(self, role: Role, origin: str, real: str) -> SavedFile:

@@ -124,9 +124,10 @@ def _sweep(host: Host) -> None:
     """Delete temporary files left by a power loss. The caller must hold the host lock."""
     layout = host.layout
     with contextlib.suppress(OSError):
-        for directory in (layout.records, layout.requests, layout.config_copies, layout.etc):
+        for directory in (layout.records, layout.requests, layout.config_copies):
             for left in directory.glob(".*.new"):
                 host.files.remove(left)
+        host.files.remove(layout.report.with_name(f".{layout.report.name}.new"))
         for left in layout.backups.glob(".*.new"):
             host.files.remove_tree(left)
         host.program.sweep()

@@ -140,7 +140,7 @@ def prune(host: Host, versions: Iterable[str]) -> None:
     """Delete the archives that keadm has installed, except those of these versions."""
     with contextlib.suppress(OSError, RejectedError):
         kept = {_file_name(image) for version in versions for image in needed_images(host, version)}
-        for archive in host.layout.images_dir.glob(f"{_PREFIX}*.tar") if host.layout.images_dir else ():
+        for archive in host.layout.images_dir.glob(f"{_PREFIX}*_*_*.tar") if host.layout.images_dir else ():
             if archive.name not in kept:
                 host.files.discard(archive)
 

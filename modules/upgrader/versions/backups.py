@@ -19,7 +19,7 @@ from modules.upgrader.host.backup_writer import BackupWriter
 from modules.upgrader.host.files import is_full
 from modules.upgrader.host.keadm import is_upstream_keadm, update_keadm
 from modules.upgrader.host.names import keadm_log
-from modules.upgrader.host.pathset.aside import KEPT_ROLLBACKS, directories_in
+from modules.upgrader.host.pathset.aside import KEPT_ROLLBACKS, Aside, directories_in, next_directory
 from modules.upgrader.host.pathset.save import remove_unused
 from modules.upgrader.host.probes import CONNECTED
 from modules.upgrader.host.resources import disk_free
@@ -90,6 +90,9 @@ class Backups(Part):
         backup = load_backup(self.layout, self.plan.backup)
         preflight.check_rollback(self.host, backup.executable.sha256)
         restorable.check_backup(self.host, backup)
+        with contextlib.suppress(OSError):  # What earlier rollbacks have kept must not block the program's copy.
+            aside = Aside(self.files, self.layout.aside / next_directory(self.layout.aside), 0)
+            aside.make_space(self.layout.executable.resolve().parent, backup.executable.size)
         return backup
 
     def prepare_rollback(self) -> None:
@@ -117,7 +120,7 @@ class Backups(Part):
         """Return the backup that this attempt has already made, if it is intact."""
         found = read_manifest(self.layout.backup(self.plan.from_version))
         with contextlib.suppress(RejectedError):
-            if found and found.attempt == self.attempt.key and not self.layout.link:
+            if found and found.attempt == self.attempt.key and found.executable.sha256 == self.plan.old_digest:
                 return self._reopen()
         return None
 

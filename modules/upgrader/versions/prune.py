@@ -4,9 +4,11 @@ import contextlib
 from collections.abc import Iterable, Sequence, Set
 from pathlib import Path
 
+from msgspec import Struct
+
 from beehive.api.version import canonical
 from modules.upgrader.attempt.record import Plan, all_records
-from modules.upgrader.host.files import Files
+from modules.upgrader.host.files import Files, read_json
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import MANIFEST, Layout
 from modules.upgrader.host.names import checked_version
@@ -93,4 +95,14 @@ def _programs_newest_first(layout: Layout) -> list[str]:
 def list_versions(location: Path) -> list[str]:
     """Return the versions that are backed up or staged in this directory, newest first."""
     manifests = sorted(location.glob(f"[!.]*/{MANIFEST}"), key=sort_key, reverse=True)
-    return [path.parent.name for path in manifests if not path.parent.is_symlink()]
+    return [path.parent.name for path in manifests if _is_own(path.parent)]
+
+
+class _Manifest(Struct):
+    version: str = ""
+
+
+def _is_own(directory: Path) -> bool:
+    """A copy that an administrator has made under another name is not Beehive's to delete."""
+    version = (read_json(directory / MANIFEST, _Manifest) or _Manifest()).version
+    return not directory.is_symlink() and version.removeprefix("v") in ("", directory.name.removeprefix("v"))

@@ -85,7 +85,8 @@ class Restore(Part):
         roles = roles_to_restore(
             self.host, self._path, backup, requested=self._is_requested or bool(self.record.fallback)
         )
-        if self.record.section(VersionSection).saved == RUNNING and not self.record.fallback:
+        section = self.record.section(VersionSection)
+        if section.saved == RUNNING and len(section.restored) == 1 and not self.record.fallback:
             return roles - covered.NAMED  # Only the old version has run, and has written more since the copy.
         return roles - {covered.DATABASE} if self.record.data_untouched else roles
 

@@ -21,7 +21,7 @@ from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.layout import MANIFEST, Layout
 from modules.upgrader.host.older_backups import listing_of_files
 from modules.upgrader.host.pathset.model import Listing
-from modules.upgrader.versions.section import STOPPED, VersionSection
+from modules.upgrader.versions.section import RUNNING, VersionSection
 
 
 class Data(Struct, frozen=True):
@@ -71,7 +71,7 @@ def prune_unrestored(files: Files, layout: Layout, ended: Record, *, restored: b
     failed = is_reverted(ended.plan) or ended.fallback or (ended.phase is Phase.ROLLBACK_FAILED and not restored)
     if failed or any(one.number > ended.number for one in records.values()):
         return
-    accessed = (section.saved == STOPPED or bool(section.saved_database)) and not ended.data_untouched
+    accessed = bool(section.restored) and section.saved != RUNNING and not ended.data_untouched
     supersedes = accessed or ended.phase is Phase.DONE or ended.plan.event == "Rollback"
     copies = [layout.saved_database(key) for key, one in records.items() if supersedes or one.number == ended.number]
     with contextlib.suppress(OSError):

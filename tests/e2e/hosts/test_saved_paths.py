@@ -69,7 +69,7 @@ def test_jobs_give_back_what_the_agent_can_neither_see_nor_write(host, tmp_path)
     service = "--state=/var/lib/broker\nExecStopPost=/bin/sh -c 'echo stop >> /srv/spool/stops'"
     stops = put(host.machine.path("/srv/spool/stops"))
     target = {"config": "/etc/default/broker", "database": DATA, "files": ["/srv/spool/*", "/srv/typo"]}
-    serve(host, standin(OLD), service, hooks={"afterInstall": [{"command": ["/bin/sh", "-c", damage]}]}, **target)
+    serve(host, standin(OLD), service, hooks={"afterInstall": [{"run": ["/bin/sh", "-c", damage]}]}, **target)
     host.shell("systemctl set-property broker TasksMax=99; chmod 700 /etc/beehive")
     changes = copied(host, tmp_path)
 
@@ -106,7 +106,7 @@ def test_data_that_a_package_has_migrated_returns(host, tmp_path):
 def test_etcd_keeps_its_keys_on_a_volume(host):
     shutil.copy(build(ETCDCTL), host.machine.path("/usr/bin/etcdctl"))
     host.shell("mkdir /srv/etcd-data; mount -t tmpfs none /srv/etcd-data")
-    hooks = {"afterInstall": [{"command": ["/bin/rm", "-r", "/srv/etcd-data/member"]}]}
+    hooks = {"afterInstall": [{"run": ["/bin/rm", "-r", "/srv/etcd-data/member"]}]}
     serve(host, build(ETCD), "--data-dir /srv/etcd-data\nType=notify", database="/srv/etcd-data", hooks=hooks)
     host.shell("etcdctl --command-timeout 60s put greeting hello")
     assert job(host, BAD, standin(BAD, Variant.CRASHING)).action == "RollBack"

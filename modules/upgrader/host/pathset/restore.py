@@ -5,7 +5,7 @@ Directories are never renamed or replaced as a whole, because they can be mount 
 
 import os
 import stat
-from collections import defaultdict
+from collections import Counter
 from collections.abc import Callable, Collection, Mapping
 from functools import partial
 from pathlib import Path
@@ -33,8 +33,7 @@ def check_places(disk: Disk, listing: Listing) -> None:
         before = disk.real(os.path.join(os.path.dirname(parent.path), parent.link)) if parent.link else parent.path
         if disk.stat(parent.path) and (now := disk.real(parent.path)) != before:
             raise RejectedError(
-                f"{shown(parent.path)} leads to {shown(now)}, but the backup is of {shown(before)}; put it back, or "
-                "use a bind mount instead of a symlink"
+                f"{shown(parent.path)} leads to {shown(now)}, unlike in the backup; undo that, or use a bind mount"
             )
 
 
@@ -67,10 +66,8 @@ class Differences:
         self.intact: dict[object, str] = {}
         """For each file with several names, one that is right."""
         self._owners: dict[tuple[int, int], object] = {}
-        self._names: dict[object, int] = defaultdict(int)
         left = {entry.path: entry for entry in entries_of(directory, listing)}
-        for entry in left.values():
-            self._names[entry.shared] += 1
+        self._with_outside_name = self._find_outside_names(left.values())
         foreign = {path for path in disk.mounts if path not in left}
         staying = set(disk.excluded)
         for path, role, found in disk.walk(listing.scopes, roles):
@@ -85,6 +82,16 @@ class Differences:
             self.added.pop(holder, None)
         self.missing = [one for one in left.values() if one.role in roles and self._can_return(one, left)]
 
+    def _find_outside_names(self, entries: Collection[Entry]) -> dict[object, int]:
+        """Return the inode of each file that also had a name outside the set, and that the set still has."""
+        names, inodes = Counter(entry.shared for entry in entries), dict[object, int]()
+        for entry in entries:
+            if entry.shared and entry.shared[2] > names[entry.shared]:
+                found = self.disk.stat(entry.path)
+                if found and found.st_ino == entry.shared[1] and found.st_nlink > 1:
+                    inodes[entry.shared] = found.st_ino
+        return inodes
+
     def _can_return(self, entry: Entry, missing: Collection[str]) -> bool:
         """Only its listener can make a socket again, and a directory may have been excluded since it was saved."""
         is_excluded = any(one in missing and one in self.disk.excluded for one in (entry.path, *ancestors(entry.path)))
@@ -98,12 +105,7 @@ class Differences:
         if entry.is_directory:
             self.directories.append(entry)
             return
-        has_outside_name = bool(
-            entry.shared
-            and entry.shared[2] > self._names[entry.shared]
-            and entry.shared[1] == found.st_ino
-            and found.st_nlink > 1
-        )
+        has_outside_name = self._with_outside_name.get(entry.shared) == found.st_ino
         is_pinned = (
             entry.is_file and stat.S_ISREG(found.st_mode) and (has_outside_name or entry.path in self.disk.mounts)
         )
@@ -133,6 +135,8 @@ class Differences:
     def _claim(self, entry: Entry, found: os.stat_result) -> bool:
         """Return whether the path shares its inode with the same paths as before, among those seen so far."""
         file = _identity(entry)
+        if self._with_outside_name.get(entry.shared, found.st_ino) != found.st_ino:
+            return False
         if found.st_nlink > 1 and self._owners.setdefault((found.st_dev, found.st_ino), file) != file:
             return False
         if not entry.shared:

@@ -1,17 +1,21 @@
 """A rollback gives back what a target names, whatever its shape, or the check says why it could not."""
 
 import os
+import shutil
 import socket
 import time
 
 import pytest
+from msgspec.structs import replace
 
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.record import all_records
+from modules.upgrader.attempt.request import request_of
 from modules.upgrader.host import restorable
 from modules.upgrader.host.pathset import save
 from modules.upgrader.host.pathset.disk import Disk
 from modules.upgrader.keadm import dry_run
+from modules.upgrader.keadm.attempts import run_attempt, run_request
 from modules.upgrader.versions.restore import notes_on_paths
 from tests.support.fakes.cut_disk import read
 from tests.support.fakes.memory_host import KillableFiles
@@ -161,7 +165,7 @@ def test_restore_never_follows_a_parent_that_has_become_a_symlink(tmp_path, data
     host.memory.on_crash = lambda: (data.rename(tmp_path / "moved"), data.symlink_to(other))
     result = host.upgrade(SECOND, "crash")
     assert (result.code, os.listdir(other)) == ("RollbackFailed", ["file"])
-    assert f"{DATA} leads to /srv/other" in result.reason
+    assert f"rollback failed: {DATA} " in result.reason
 
 
 def test_socket_among_the_data_is_left_to_its_listener(tmp_path, data, monkeypatch):
@@ -197,3 +201,24 @@ def test_only_changed_files_are_read_while_the_service_is_down(tmp_path, data, m
     assert steps[steps.index("stop broker") : steps.index("start broker")].count("read") == 1
     assert sorted(path.read_text() for path in data.iterdir()) == ["messages", "new", *["old"] * 38]
     assert len(os.listdir(host.layout.backup(FIRST) / "copies")) == 41, "the files and their index"
+
+
+def test_backups_that_others_have_made_are_not_deleted(tmp_path):
+    host = Broker(tmp_path)
+    put(host.layout.backup(FIRST) / "notes", "without a manifest")
+    assert host.upgrade().ok
+    copy = shutil.copytree(host.layout.backup(FIRST), host.layout.backups / f"{FIRST}-keep")
+    assert all(host.upgrade(f"v2.{minor}.0").ok for minor in range(3))
+    assert (host.layout.backup(FIRST).exists(), copy.exists()) == (False, True)
+    assert (host.layout.backups / f".{FIRST}.foreign/notes").exists()
+
+
+def test_backup_after_a_reverted_success_is_not_outranked_by_the_earlier_one(tmp_path, data):
+    host = Broker(tmp_path, database=DATA)
+    plan = host.stage(SECOND)
+    assert run_attempt(host, plan).ok
+    assert run_request(host, replace(request_of(plan, host.config), undo=True, revert=True)).code == "RolledBack"
+    put(data / "queue", "later")
+    host.back_up(FIRST)
+    assert host.roll_back().ok
+    assert (data / "queue").read_text() == "later"

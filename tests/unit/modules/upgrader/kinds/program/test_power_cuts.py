@@ -246,19 +246,20 @@ def test_any_cut_restores_a_directory(place, monkeypatch, most, requested):
 
     new = GOOD if requested else CRASHING
     plan = prepared(place / "host", new, target, rollback=requested, wanted=f"{OLD} good", data="", failed=False)
+    # A service that the cut has ended will not be stopped again, so it counts as having written these just before.
+    flushed = {name: read(place / "host")[name] for name in ("spool/flushed", "var/lib/kubeedge/edgecore.db")}
     if requested:
         damage(Files(), place / "host/spool")
     else:
-        for name in ("spool/flushed", "var/lib/kubeedge/edgecore.db"):
+        for name in flushed:
             put(place / "host" / name, "not yet")
     monkeypatch.setattr(CutServices, "boot", damaging)
     monkeypatch.setattr(CutServices, "stop", flushing)
     host, made = execute_plan(place / "host", plan, target), Sweep(place / "cut", plan, target)
     assert_recorded(host)
     for cut, starts in made.cuts_of(host, most):
-        has_flushed = cut.tree["var/lib/kubeedge/edgecore.db"][1] != b"not yet"
-        if has_flushed or b'"phase": "stop"' not in cut.tree.get(RECORD, (0, b""))[1]:  # Or else it never will.
-            made.recover(cut, starts)
-            assert read(place / "cut/spool") == expected, cut.after
+        is_stopping = b'"phase": "stop"' in cut.tree.get(RECORD, (0, b""))[1]
+        made.recover(cut._replace(tree={**cut.tree, **flushed}) if is_stopping else cut, starts)
+        assert read(place / "cut/spool") == expected, cut.after
     assert made.ends.keys() == {OLD}
     assert made.ends[OLD] > 60
