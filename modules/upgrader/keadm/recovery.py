@@ -127,7 +127,8 @@ def _sweep(host: Host) -> None:
         for directory in (layout.records, layout.requests, layout.config_copies):
             for left in directory.glob(".*.new"):
                 host.files.remove(left)
-        host.files.remove(layout.report.with_name(f".{layout.report.name}.new"))
+        for left in layout.report.parent.glob(f".{layout.report.name}.new"):
+            host.files.remove(left)
         for left in layout.backups.glob(".*.new"):
             host.files.remove_tree(left)
         host.program.sweep()

@@ -343,12 +343,12 @@ def disk_space(host: Host, version: str, image: int) -> list[DiskSpace]:
     # One copy is taken after the old version stops, and a temporary one is needed to restore it.
     database = 2 * size_of_data(layout)
     spaces = []
-    if _device(target := (layout.link or layout.executable.resolve()).parent) != _device(layout.etc):
+    if _device(target := (layout.link or layout.executable.resolve()).parent) != _device(layout.home):
         spaces.append(_space_on(target, {"program": host.program.size()}))
-    if _device(layout.etc) == _device(layout.state):
-        return [_space_on(layout.etc, {"image": image, **needs, "database": database, "reserve": reserve}), *spaces]
+    if _device(layout.home) == _device(layout.state):
+        return [_space_on(layout.home, {"image": image, **needs, "database": database, "reserve": reserve}), *spaces]
     return [
-        _space_on(layout.etc, {**needs, "reserve": reserve}),
+        _space_on(layout.home, {**needs, "reserve": reserve}),
         _space_on(layout.state, {"image": image, "database": database, "reserve": reserve}),
         *spaces,
     ]

@@ -73,7 +73,7 @@ class Restore(Part):
         if not self.record.section(VersionSection).aside:
             self.record = self.record.with_section(VersionSection, aside=next_directory(self.layout.aside))
             self.attempt.save_if_possible()
-        is_intact = self.record.data_untouched or self.record.section(VersionSection).saved == RUNNING
+        is_intact = self.record.section(VersionSection).saved == RUNNING
         if self.plan.event == "Upgrade" and not (
             self.record.fallback or is_intact or (self._path / UNRESTORED).exists()
         ):

@@ -74,9 +74,14 @@ def prune_unrestored(files: Files, layout: Layout, ended: Record, *, restored: b
     accessed = bool(section.restored) and section.saved != RUNNING and not ended.data_untouched
     supersedes = accessed or ended.phase is Phase.DONE or ended.plan.event == "Rollback"
     copies = [layout.saved_database(key) for key, one in records.items() if supersedes or one.number == ended.number]
-    with contextlib.suppress(OSError):
-        for path in (*copies, *(layout.backups.glob(f"*/{UNRESTORED}") if supersedes else ())):
+    _delete(files, layout, copies, section.restored, everything=supersedes)
+
+
+def _delete(files: Files, layout: Layout, copies: list[Path], restored: tuple[str, ...], *, everything: bool) -> None:
+    with contextlib.suppress(OSError):  # The next attempt retries the removal.
+        marks = layout.backups.glob(f"*/{UNRESTORED}")
+        for path in (*copies, *(one for one in marks if everything or one.parent.name in restored)):
             if path.exists():
                 files.discard(path)
-        if supersedes and layout.unrestored.exists():
+        if everything and layout.unrestored.exists():
             files.discard_tree(layout.unrestored)

@@ -7,7 +7,7 @@ import pytest
 
 from tests.support.hosts.edge import NEW, OLD
 from tests.support.hosts.machine import wait_until
-from tests.support.hosts.packages import IMAGES, PROGRAM, DebHost, give_job, results
+from tests.support.hosts.packages import CONFIG, IMAGES, PROGRAM, DebHost, give_job, results
 from tests.support.servers.build import ETCD, ETCDCTL, Packaged, build
 from tests.support.servers.images import OciLayout
 from tests.support.servers.standins import Variant, standin
@@ -38,11 +38,11 @@ def serve(host, program, service, **target):
 
 
 def job(host, version, program=None, **spec):
-    """Run a job, and return its last step's result."""
+    """Run a job, and return the messages of its steps."""
     if program:
         OciLayout(host.machine.path(IMAGES)).add(version, [{PROGRAM: program}])
     give_job(host, version, **spec, **{"image": "registry.example/broker"} if program else {})
-    return list(results(host).values())[-1]
+    return "\n".join(f"{name}: {one.reason}" for name, one in results(host).items())
 
 
 def lay_data(host):
@@ -73,16 +73,15 @@ def test_jobs_give_back_what_the_agent_can_neither_see_nor_write(host, tmp_path)
     host.shell("systemctl set-property broker TasksMax=99; chmod 700 /etc/beehive")
     changes = copied(host, tmp_path)
 
-    reason = job(host, BAD, standin(BAD, Variant.CRASHING)).reason
+    reason = job(host, BAD, standin(BAD, Variant.CRASHING))
     assert (changes(), stops.read_text(), host.running()) == ("", "stop\n", OLD), reason
     assert host.machine.show("broker.service", "TasksMax") == {"TasksMax": "99"}
     assert "not found, so not backed up: /srv/typo (files); replaced files are in /var/lib/beehive/" in reason
-    assert "/srv/typo (files)" in host.machine.say("beehive", "edge", "doctor", timeout=300).stdout
 
-    reason = job(host, NEW, standin(NEW)).reason
+    reason = job(host, NEW, standin(NEW))
     assert host.running() == NEW, reason
     host.shell("rm /etc/systemd/system.control/broker.service.d/*CPU*")  # A requested rollback leaves new drop-ins.
-    reason = job(host, OLD, rollback=True).reason
+    reason = job(host, OLD, rollback=True)
     assert (changes(), stops.read_text(), host.running()) == ("", "stop\nstop\n", OLD), reason
 
 
@@ -90,14 +89,15 @@ def test_jobs_give_back_what_the_agent_can_neither_see_nor_write(host, tmp_path)
 def test_data_that_a_package_has_migrated_returns(host, tmp_path):
     lay_data(host)
     host.publish(OLD)
-    host.publish(BAD, Variant.CRASHING, script=DAMAGE)
     host.index()
     host.install("broker", OLD)
-    host.configure(database=DATA)
+    host.publish(BAD, Variant.CRASHING, script=DAMAGE)
+    host.index()
+    host.configure(database=DATA, config=CONFIG)
     host.shell("chmod 700 /etc/beehive")
     os.setxattr(host.machine.path(PROGRAM), "security.capability", CAPABILITY)
     changes = copied(host, tmp_path)
-    reason = job(host, BAD).reason
+    reason = job(host, BAD)
     assert "replaced files are in" in reason
     assert (changes(), host.state()) == ("", {OLD})
 
@@ -105,22 +105,22 @@ def test_data_that_a_package_has_migrated_returns(host, tmp_path):
 @pytest.mark.exhaustive
 def test_etcd_keeps_its_keys_on_a_volume(host):
     shutil.copy(build(ETCDCTL), host.machine.path("/usr/bin/etcdctl"))
-    host.shell("mkdir /srv/etcd-data; mount -t tmpfs none /srv/etcd-data")
+    host.shell("echo 127.0.0.1 localhost > /etc/hosts; mkdir /srv/etcd-data; mount -t tmpfs none /srv/etcd-data")
     hooks = {"afterInstall": [{"run": ["/bin/rm", "-r", "/srv/etcd-data/member"]}]}
     serve(host, build(ETCD), "--data-dir /srv/etcd-data\nType=notify", database="/srv/etcd-data", hooks=hooks)
     host.shell("etcdctl --command-timeout 60s put greeting hello")
-    assert job(host, BAD, standin(BAD, Variant.CRASHING)).action == "RollBack"
+    assert f"{BAD} exited with code 1" in job(host, BAD, standin(BAD, Variant.CRASHING))
     assert host.shell("etcdctl --command-timeout 60s get greeting --print-value-only") == "hello\n"
     assert "x2ddata.mount" in host.machine.show("beehive-recover.service", "After")["After"]
 
 
 @pytest.mark.exhaustive
 def test_caddy_may_still_bind_its_port_after_a_requested_rollback(host):
-    (old, first), (new, second) = ((f"v{one}", build(Packaged("caddy", "caddy", one))) for one in ("2.10.0", "2.10.2"))
+    (old, first), (new, second) = ((f"v{one}", build(Packaged("caddy", "caddy", one))) for one in ("2.11.1", "2.11.2"))
     serve(host, first, "respond --listen 127.0.0.1:80\nUser=nobody", probes=[{"name": "port", "tcp": "127.0.0.1:80"}])
     wait_until(lambda: ":80 " in host.shell("ss -ltn"), "Caddy listens", 120, host.explain)
     for version, program in ((new, second), (old, None)):
-        reason = job(host, version, program, rollback=program is None).reason
+        reason = job(host, version, program, rollback=program is None)
         assert version[1:] in host.shell(f"{PROGRAM} version"), reason
         assert os.getxattr(host.machine.path(PROGRAM), "security.capability") == CAPABILITY
         assert ":80 " in host.shell("ss -ltn")

@@ -39,7 +39,7 @@ SETTLED_NS = 2_000_000_000
 """How old a change must be for the next one to get another time. Some file systems count whole seconds."""
 MAX_INLINE = 2000
 """The number of entries from which they are written to an index."""
-_THREADS, _BATCH, _FEW = 8, 512, 24
+_THREADS, _BATCH, _FEW = 8, 512, 16
 
 
 class Selection(Struct, frozen=True, kw_only=True):
@@ -125,32 +125,36 @@ class Saver:
 
     @staticmethod
     def _each(save: Callable[[tuple[str, str]], Entry | None], paths: Iterator[tuple[str, str]]) -> Iterator[Entry]:
-        """Save many files in threads, so that the file system can combine their syncs."""
+        """Save all but the first few in threads, so that the search goes on and the file system combines syncs."""
+        yield from filter(None, map(save, itertools.islice(paths, _FEW)))
         with ThreadPoolExecutor(_THREADS) as pool:
-            while batch := list(itertools.islice(paths, _BATCH)):
-                yield from filter(None, pool.map(save, batch) if len(batch) > _FEW else map(save, batch))
+            while batch := list(pool.map(save, itertools.islice(paths, _BATCH))):
+                yield from filter(None, batch)
 
     def _save(self, disk: Disk, selection: Selection, path: str, role: str, *, stopped: bool) -> Entry | None:
         """Return the path's entry, or None if the running service has removed it."""
-        source, found = selection.sources.get(path), disk.stat(path)
+        now, source, found = time.time_ns(), selection.sources.get(path), disk.stat(path)
         has_changed = self._stamps.pop(path, None) is not None
         try:
             if not source and not (found and stat.S_ISREG(found.st_mode)):
+                if found and _is_settled(disk, path, found, now):
+                    self._stamps[path] = stamp_of(found)
                 return disk.entry(path, role, found) if found else None
             # The owner and the content come from one descriptor, because the service can replace the path at any time.
             descriptor = os.open(
                 source or disk.at(path), os.O_RDONLY | os.O_NONBLOCK | (0 if source else os.O_NOFOLLOW)
             )
         except FileNotFoundError:
+            self._stamps.pop(path, None)
             return None
         try:
-            now, found = time.time_ns(), os.fstat(descriptor)
+            found = os.fstat(descriptor)
             if not stat.S_ISREG(found.st_mode):
                 raise UnavailableError(f"{shown(path)} changed its type while it was being saved; try again")
             entry, name = entry_of(path, role, found, attributes_of(descriptor)), selection.names.get(path, "")
             if path == selection.sqlite and (not stopped or database.has_log(disk.at(path))):
                 return self._store(entry, name, lambda to: database.write_copy(self._files, Path(disk.at(path)), to))
-            if now - found.st_ctime_ns > SETTLED_NS and disk.file_system(path) in RELIABLE_TIMES:
+            if _is_settled(disk, path, found, now):
                 with contextlib.suppress(OSError):
                     os.fdatasync(descriptor)
                     self._stamps[path] = stamp_of(found)
@@ -213,6 +217,11 @@ class Saver:
             count=len(sizes),
             size=sum(sizes),
         )
+
+
+def _is_settled(disk: Disk, path: str, found: os.stat_result, now: int) -> bool:
+    """Return whether any later change will give the path another stamp. `now` is from before its status was read."""
+    return now - found.st_ctime_ns > SETTLED_NS and disk.file_system(path) in RELIABLE_TIMES
 
 
 def remove_unused(files: Files, directory: Path, listing: Listing) -> None:

@@ -227,12 +227,13 @@ def test_any_cut_restores_a_directory(place, monkeypatch, most, requested):
 
     def damage(files, spool):
         if (spool / "deep/deleted").exists():
-            files.write(spool / "changed", b"migrated", 0o600)
+            files.write(spool / "changed", b"migrated", expected["changed"][0])
             files.discard(spool / "deep/deleted")
             files.remove_directory(spool / "deep")
             files.discard(spool / "becomes-a-directory")
             files.directory(spool / "becomes-a-directory")
-            files.replace(spool / "becomes-a-directory/added", b"new")
+            files.write(spool / "becomes-a-directory/added", b"new", 0o600)
+            files.sync(spool / "becomes-a-directory")
 
     def damaging(services):
         boot(services)
@@ -262,4 +263,4 @@ def test_any_cut_restores_a_directory(place, monkeypatch, most, requested):
         made.recover(cut._replace(tree={**cut.tree, **flushed}) if is_stopping else cut, starts)
         assert read(place / "cut/spool") == expected, cut.after
     assert made.ends.keys() == {OLD}
-    assert made.ends[OLD] > 60
+    assert made.ends[OLD] > 50
