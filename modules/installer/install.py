@@ -7,7 +7,7 @@ from typing import NamedTuple
 
 from beehive.errors import BeehiveError, RejectedError
 from modules.edgehub.config import Config as Uplink
-from modules.installer import host, units, versions
+from modules.installer import file_contexts, host, units, versions
 from modules.installer.host import say, systemctl
 from modules.installer.layout import AGENT, COMMANDS, PROGRAM, RECOVER, Layout, link_text
 from modules.installer.package import Package
@@ -76,6 +76,7 @@ def place_files(files: Files, layout: Layout, package: Package) -> bool:
     for directory in (layout.lib, layout.bin, layout.units):
         _make_directory(files, directory, 0o755)
     changed = versions.switch(files, layout.lib, package.tree, version)
+    file_contexts.add_rule(layout)
     _put(files, layout.lib / "uninstall.sh", (package.directory / "uninstall.sh").read_text(), 0o755)
     for link in links:
         if not link.is_symlink():

@@ -2,7 +2,7 @@
 
 import contextlib
 
-from modules.installer import host
+from modules.installer import file_contexts, host
 from modules.installer.layout import AGENT, COMMANDS, PROGRAM, RECOVER, RECOVER_AGAIN, TOOL, Layout, link_text
 from modules.upgrader.host.files import Files
 
@@ -27,6 +27,7 @@ def uninstall(layout: Layout, *, purge: bool) -> None:
     for link in (layout.bin / name for name in COMMANDS):
         if link_text(link) == PROGRAM:
             files.remove(link)
+    file_contexts.remove_rule(layout)
     # The program comes last: it may be the one that is running, and it can repeat an interrupted removal.
     for directory in (*([layout.etc] if purge else []), layout.lib, layout.pod_copy):
         (files.remove if directory.is_symlink() else files.remove_tree)(directory)

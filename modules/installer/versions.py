@@ -7,6 +7,7 @@ import shutil
 from pathlib import Path
 
 from modules.installer.layout import link_text
+from modules.upgrader.host import selinux
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.tree import digest_of_tree, walk
 
@@ -18,6 +19,7 @@ def switch(files: Files, lib: Path, tree: Path, version: str) -> bool:
     is_missing = digest_of_tree(lib / name) != digest
     if is_missing:
         _replace(files, tree, lib / name)
+    is_relabelled = selinux.label(lib / name, lib / name / "beehive")
     for link in ("current", "tool"):  # A version that was installed by hand is trusted to run keadm.
         if link_text(lib / link) != name:
             files.replace_with(lib / link, lambda new: files.link(new, name))
@@ -25,7 +27,7 @@ def switch(files: Files, lib: Path, tree: Path, version: str) -> bool:
         for old in lib.iterdir():
             if old.is_dir() and not old.is_symlink() and old.name not in (name, was) and not _is_running(old):
                 files.remove_tree(old)
-    return is_missing or was != name
+    return is_missing or is_relabelled or was != name
 
 
 def _name_for(lib: Path, version: str, digest: str) -> str:

@@ -101,6 +101,12 @@ func copyPackage(own string) error {
 			return err
 		}
 	}
+	// With SELinux, systemd does not run a program unconfined that has the type of a library.
+	if _, err := os.Stat(hostRoot + "/sys/fs/selinux/enforce"); err == nil {
+		if err := runInUnit("/usr/bin/chcon", "-t", "bin_t", hostCopy+"/beehive/beehive"); err != nil {
+			return err
+		}
+	}
 	return os.WriteFile(hostRoot+copiedFile, checksums, 0o600)
 }
 

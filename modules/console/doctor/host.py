@@ -17,6 +17,7 @@ from beehive.text import some
 from modules import control, upgrader
 from modules.console.doctor.findings import Check, Finding
 from modules.console.doctor.host_images import registries
+from modules.console.doctor.host_selinux import labels_and_denials
 from modules.console.output import format_duration, until
 from modules.edgehub import identity, renewal
 from modules.edgehub.clock import SET_CLOCK, hub_time
@@ -54,6 +55,7 @@ class HostDoctor:
             "clock": self._clock,
             "identity": self._identity,
             "registry": lambda check: registries(self._hosts, check),
+            "selinux": lambda check: labels_and_denials(self._hosts.layout.root, time.time(), _output, check),
             "disk": self._disk,
             "targets": self._targets,
             "probes": self._probes,

@@ -9,6 +9,7 @@ from typing import Protocol
 
 from beehive.api.version import is_version
 from beehive.errors import RejectedError
+from modules.upgrader.host import selinux
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.tree import copy_tree, digest_of_tree, size_of_tree
@@ -152,6 +153,8 @@ class TreeProgram:
     def prepare(self, source: Path, version: str, *, like_installed: bool) -> None:
         del like_installed  # A tree keeps its own modes and owners.
         tree = self._tree_with(source, version)
+        if self._tool:
+            selinux.label(tree, tree / self._executable)
         self._prepared = {source: (tree, digest_of_tree(tree))}
 
     def prepared(self, source: Path) -> str:

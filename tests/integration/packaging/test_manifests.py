@@ -198,6 +198,7 @@ def test_etcd_presets_agree_with_etcdmanager(rendered: Callable[..., list[Object
     pod, preset = of(documents, "DaemonSet", "beehive-etcd")["spec"]["template"]["spec"], DISTRIBUTIONS[distribution]
     assert pod["nodeSelector"] == cloud.node_selector == observer.node_selector
     assert (cloud.report, observer.report, observer.period) == ("other/beehive-etcd", "other/beehive-etcd", 5)
+    assert pod["securityContext"]["seLinuxOptions"] == {"type": "spc_t"}
     assert [one["hostPath"]["path"] for one in pod["volumes"] if "hostPath" in one] == [preset.certificates]
     assert (Path(observer.ca_file).name, Path(observer.key_file).name) == (preset.ca, f"{preset.client}.key")
 

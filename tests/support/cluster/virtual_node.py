@@ -33,9 +33,9 @@ _CLIENT = f"exec 3<>/dev/tcp/{ADDRESS}/23 && cat >&3 && cat <&3"
 class VirtualNode:
     """The machine. Its files are below `root` until it boots for the first time."""
 
-    def __init__(self, cluster, name):
+    def __init__(self, cluster, name, packages=_PACKAGES, size="6G"):
         self.name, self._cluster = name, cluster
-        self._disk = cluster.add_disk(base_image(_PACKAGES, "6G", versions.VIRTUAL_MACHINE))
+        self._disk = cluster.add_disk(base_image(packages, size, versions.VIRTUAL_MACHINE))
         self.root = self._disk.mount()
         self._kernel, self._initrd = (
             shutil.copy(next(self.root.glob(f"boot/{one}-*")), self._disk.directory)
@@ -44,6 +44,7 @@ class VirtualNode:
         self._qemu = None
         for place, text in {**_FILES, "etc/hostname": name, "etc/hosts": f"{HOSTS_FILE}{ADDRESS} {name}\n"}.items():
             self.write(place, text)
+        (self.root / "etc/ssl/certs").mkdir(parents=True, exist_ok=True)
         with (self.root / "etc/ssl/certs/ca-certificates.crt").open("a") as trusted:
             trusted.write(cluster.registry.ca_file.read_text())
         (self.root / "opt/cni").mkdir()
@@ -67,13 +68,13 @@ class VirtualNode:
         done = self._cluster.network.run("chroot", self.root, "sh", "-ec", script)
         assert done.returncode == 0, done.stdout + done.stderr
 
-    def boot(self):
+    def boot(self, options=""):
         """Without random addresses, qemu can reuse its translation of a program, which more than doubles its speed."""
         self._disk.unmount()
         self._qemu = self._cluster.network.start(
             self.name, "qemu-system-x86_64", "-accel", "tcg", "-cpu", "Westmere", "-m", "3G", "-nodefaults",
             "-display", "none", "-serial", "stdio", "-kernel", self._kernel, "-initrd", self._initrd,
-            "-append", "root=/dev/vda rw console=ttyS0 net.ifnames=0 mitigations=off norandmaps quiet",
+            "-append", f"root=/dev/vda rw console=ttyS0 net.ifnames=0 mitigations=off norandmaps quiet {options}",
             "-drive", f"file={self._disk.disk},format=raw,if=virtio",
             "-netdev", "tap,id=lan,ifname=vm,script=no,downscript=no", "-device", "virtio-net-pci,netdev=lan,romfile=",
         )  # fmt: skip

@@ -33,6 +33,7 @@ spec:
       securityContext:
         runAsUser: 0 # only root may read the client key
         runAsGroup: 0
+        seLinuxOptions: { type: spc_t } # an ordinary container may not read etcd's certificates
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: beehive
