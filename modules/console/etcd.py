@@ -151,7 +151,7 @@ def lines(report: Report, now: float, screen: int | None = None) -> list[str]:
     if report.observing:
         notes.append(f"Beehive only observes: {report.observing}.")
     go_down, add = report.may_go_down, "Yes." if report.may_add == "yes" else f"No: {report.may_add}."
-    if report.unknown:
+    if report.unknown and report.unknown == report.may_add:
         add = go_down
     if why := stale(report, now):
         notes.append(why)

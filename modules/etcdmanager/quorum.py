@@ -55,6 +55,7 @@ def quorum(
     """
     healthy = {one.id for one in known.voters if one.id not in found and _is_certainly_healthy(one, observed)}
     obstacle, unknown = _obstacle(observed, known, found)
+    not_added = unknown or why_not_add(observed, known, silent_before) or _listed(known, found)
     critical = _critical(observed, known, found, healthy, holds_all=bool(obstacle or unknown))
     running = [one for one in known.voters if one.id in known.alive and one not in critical]
     if running and (why := unchecked(observed, known)):
@@ -72,7 +73,7 @@ def quorum(
         _critical_nodes(observed, critical),
         frozenset(one.id for one in critical),
         obstacle or unknown or state,
-        unknown or why_not_add(observed, known, silent_before) or _listed(known, found),
+        not_added,
         unknown,
     )
 
