@@ -16,6 +16,7 @@ from socketserver import ThreadingMixIn
 from typing import Any, NamedTuple, TypeVar
 from wsgiref.simple_server import WSGIRequestHandler, WSGIServer, make_server
 
+from beehive import ports
 from beehive.errors import RuntimeFailedError
 from beehive.metrics import exposition
 from beehive.supervisor import Supervisor
@@ -73,9 +74,11 @@ def _is_loopback(address: str) -> bool:
 class _Server(ThreadingMixIn, WSGIServer):
     daemon_threads = True
 
-
-class _Server6(_Server):
-    address_family = socket.AF_INET6
+    def server_bind(self) -> None:
+        self.socket.close()
+        self.socket = ports.bind(str(self.server_address[0]), self.server_address[1])
+        self.server_name, self.server_port = self.socket.getsockname()[:2]
+        self.setup_environ()
 
 
 class _Quiet(WSGIRequestHandler):
@@ -101,7 +104,7 @@ class Admin:
         self._tracing = tracing or Tracing(supervisor.bus)
         is_6 = ":" in address
         try:
-            self._server = make_server(address, port, self._answer, _Server6 if is_6 else _Server, _Quiet)
+            self._server = make_server(address, port, self._answer, _Server, _Quiet)
         except OSError as error:
             raise RuntimeFailedError(
                 f"Port {port} on {address} is taken or not allowed ({error.strerror}). "

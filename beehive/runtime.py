@@ -44,7 +44,7 @@ class AdminConfig(Struct, frozen=True, kw_only=True, rename="camel"):
     enable: bool = True
     """If false, the process serves no probes or metrics."""
     address: str = "127.0.0.1"
-    """Address to listen on. In a container, use `0.0.0.0`, or `::` for IPv6."""
+    """Address to listen on. In a container, use `0.0.0.0`, which means all IPv4 and IPv6 addresses."""
     port: Port = 10350
     """The default becomes 10360 where this host's EdgeCore configuration claims 10350. 0 asks the kernel for a free
     port. The port in use is written to `admin.address` in the data directory."""

@@ -179,7 +179,7 @@ groups:
       runbook: docs/operations.md#beehivenodesgone
       runbook_url: docs/operations.md#beehivenodesgone
   - alert: BeehiveHandshakesRefused
-    expr: sum by (instance, reason) (rate(beehive_handshakes_refused_total{reason!="standby"}[10m])) * 600 > 20
+    expr: sum by (instance, reason) (rate(beehive_handshakes_refused_total{reason!~"standby|no_certificate|other"}[10m])) * 600 > 20
     labels: {severity: warning}
     annotations:
       summary: "{{ $labels.instance }} is rejecting connections: {{ $labels.reason }}."

@@ -140,6 +140,8 @@ tests:
   input_series:
   - {series: 'up{job="beehive",instance="a"}', values: '1x200'}
   - {series: 'beehive_handshakes_refused_total{reason="expired",instance="a"}', values: '0x9 0+5x20'}
+  - {series: 'beehive_handshakes_refused_total{reason="other",instance="a"}', values: '0+50x30'}
+  - {series: 'beehive_handshakes_refused_total{reason="no_certificate",instance="a"}', values: '0+50x30'}
   - {series: 'beehive_handshakes_refused_total{reason="standby",instance="a"}', values: '0+50x30'}
   - {series: 'beehive_connected_nodes{peer="beehive",instance="a"}', values: '1000x19 600x60'}
   - {series: 'beehive_reports_pending{instance="a"}', values: '0x9 3 0 4 0x8 7x60'}

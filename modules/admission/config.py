@@ -43,7 +43,7 @@ class Config(Settings, frozen=True, kw_only=True):
     FORMER_NAMES: ClassVar = {"look": "resync_interval", "retry_first": "initial_backoff", "retry_cap": "max_backoff"}
 
     address: str = "0.0.0.0"  # noqa: S104 - the API server connects from another host
-    """Address to listen on; use `::` for IPv6."""
+    """Address to listen on. The default means all IPv4 and IPv6 addresses."""
     port: Port = 9443
     """TCP port. With 0, the kernel chooses a free port, which is logged."""
     names: tuple[str, ...] = ("127.0.0.1", "localhost")

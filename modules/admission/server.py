@@ -19,6 +19,7 @@ from starlette.responses import PlainTextResponse, Response
 from starlette.routing import Route
 from uvicorn.protocols.http.h11_impl import H11Protocol
 
+from beehive import ports
 from beehive.api.crd import CONVERT_PATH
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
@@ -71,17 +72,11 @@ def bind_port(address: str, port: int) -> socket.socket:
 
     Raise RuntimeFailedError if the port cannot be bound.
     """
-    family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    # IPPROTO_TCP is explicit because asyncio sets TCP_NODELAY only on sockets that have it.
-    sock = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
-    sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
     try:
-        sock.bind((address, port))
+        return ports.bind(address, port)
     except OSError as error:
-        sock.close()
         text = error.strerror or error
         raise RuntimeFailedError(f"Port {port} on {address} cannot be used: {text}. Set admission.port.") from None
-    return sock
 
 
 class Webhook:

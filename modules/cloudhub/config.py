@@ -16,7 +16,7 @@ class Listen(Struct, frozen=True, kw_only=True, rename="camel"):
     """The address and port of a listener."""
 
     address: str = "0.0.0.0"  # noqa: S104 - edge hosts connect from the network
-    """Address to listen on; use `::` for IPv6."""
+    """Address to listen on. The default means all IPv4 and IPv6 addresses."""
     port: Port = 0
     """TCP port. With 0, the kernel chooses a free port, which is logged."""
 

@@ -10,6 +10,7 @@ import errno
 import socket
 from collections.abc import Awaitable, Callable
 
+from beehive import ports
 from beehive.errors import RuntimeFailedError
 from modules.cloudhub.fair_queue import Capacity, FairQueue, origin
 
@@ -31,6 +32,8 @@ class Listener:
         self.port: int = self._socket.getsockname()[1]
         self.rejected = 0
         """The number of connections that were closed at once, because the port was shut or the queue was full."""
+        self.overflowed = 0
+        """How many of those were closed because the queue was full."""
         self._receive: Receive | None = None
         self._queue: FairQueue[socket.socket] = FairQueue(Capacity(0, 0))
         self._busy: set[asyncio.Task[None]] = set()
@@ -96,6 +99,7 @@ class Listener:
             if out is not None:
                 out.close()
                 self.rejected += 1
+                self.overflowed += self._receive is not None
             self._resume_reading()
 
     def _resume_reading(self) -> None:
@@ -118,10 +122,9 @@ class Listener:
 
 
 def _bound(what: str, address: str, port: int) -> socket.socket:
-    family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    both = address == "::" and socket.has_dualstack_ipv6()
     try:
-        bound = socket.create_server((address, port), family=family, backlog=BACKLOG, dualstack_ipv6=both)
+        bound = ports.bind(address, port)
+        bound.listen(BACKLOG)
     except OSError as error:
         why = "it is in use" if error.errno == errno.EADDRINUSE else error.strerror or str(error)
         raise RuntimeFailedError(

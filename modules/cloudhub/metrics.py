@@ -120,10 +120,11 @@ def connected(sessions: tuple[Session, ...]) -> dict[Labels, float]:
     return {("beehive",): len(sessions) - legacy, ("legacy",): legacy}
 
 
-def refused(counters: Mapping[str, int], full: int) -> dict[Labels, float]:
-    """Count rejected connections by reason. `full` is the number that the listeners closed without handling them."""
+def refused(counters: Mapping[str, int], full: int, shut: int = 0) -> dict[Labels, float]:
+    """Count rejected connections by reason. `full` and `shut` count those that the listeners closed at once."""
     result: dict[Labels, float] = {(reason,): 0.0 for reason in sorted(REASONS)}
     result["full",] += full
+    result["standby",] += shut
     for name, count in counters.items():
         reason = _NAMED.get(name) or _tls(name)
         if reason:

@@ -198,7 +198,11 @@ class Running:
         registry.derived(metrics.CONNECTED, lambda: metrics.connected(fleet.sessions.all()))
         registry.derived(
             metrics.REFUSED,
-            lambda: metrics.refused(dict(fleet.counters), sum(listener.rejected for listener in self._listeners)),
+            lambda: metrics.refused(
+                dict(fleet.counters),
+                full=sum(listener.overflowed for listener in self._listeners),
+                shut=sum(listener.rejected - listener.overflowed for listener in self._listeners),
+            ),
         )
         registry.set(metrics.MAX_NODES, self._config.max_nodes)
         registry.set(metrics.CAPACITY, self._capacity)

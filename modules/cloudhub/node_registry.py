@@ -39,6 +39,8 @@ from modules.cloudhub.revocations import Revocations
 from modules.cloudhub.sessions import Sessions
 
 log = logging.getLogger(__name__)
+_HUNG_UP = ("reset", "broken_pipe", "disconnected", "not_connected", "unexpected_eof")
+"""Parts of the errors for a peer that has closed its connection, as the health checks of load balancers do all day."""
 
 _MINUTE = 60.0
 _HANDSHAKES_PER_SECOND = 300.0
@@ -412,7 +414,10 @@ class NodeRegistry:
         reason = "_".join(why.lower().split())[:60]
         self.counters["handshakes_failed"] += 1
         self.counters[f"handshake_{reason}"] += 1
-        self.warn(address, f"TLS handshake with {address} failed: {why}")
+        if any(part in reason for part in _HUNG_UP):
+            log.debug("%s closed its connection before the end of the TLS handshake", address)
+        else:
+            self.warn(address, f"TLS handshake with {address} failed: {why}")
 
     def warn(self, peer_name: str, text: str) -> None:
         """Log a warning at most once a minute per peer, and for at most a thousand peers a minute."""

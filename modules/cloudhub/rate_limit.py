@@ -35,8 +35,8 @@ class HandshakeLimiter:
     async def receive(self, one: socket.socket, address: str) -> None:
         """Handle a connection, and return only when its slot may be reused."""
         if one.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, 1) != _ESTABLISHED:
+            self._failed(address, "the peer gave up while it was queued" if _has_sent(one) else "the peer disconnected")
             one.close()
-            self._failed(address, "the peer disconnected while it was queued")
         elif not await self._receive(one, address) and self._limit.rate > 0:
             await asyncio.sleep(self._charge(address, asyncio.get_running_loop().time()))
 
@@ -46,3 +46,10 @@ class HandshakeLimiter:
         if len(self._paid_at) > _MAX_ADDRESSES:
             del self._paid_at[next(iter(self._paid_at))]
         return max(0.0, paid_at - now - self._limit.burst / self._limit.rate)
+
+
+def _has_sent(connection: socket.socket) -> bool:
+    try:
+        return bool(connection.recv(1, socket.MSG_DONTWAIT))
+    except OSError:
+        return False
