@@ -127,6 +127,7 @@ TIERS = {
             "prometheus": "prometheus",
             "lua5.1": "lua5.1",
             "squid": "squid",
+            "haproxy": "haproxy",
             "containerd": "containerd",
             "chromium": "chromium",
             "zsh": "zsh",

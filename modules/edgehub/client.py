@@ -22,6 +22,7 @@ from beehive.errors import UnavailableError
 from beehive.messages import wire
 from beehive.messages.tasks import FEATURES
 from beehive.text import shortened
+from modules.edgehub import untrusted
 from modules.net import trust
 from modules.net.proxy import for_hub
 
@@ -123,7 +124,8 @@ async def dial(to: Dial, context: ssl.SSLContext) -> Connection:
         text = shortened((error.response.body or b"").decode(errors="replace").strip(), 200)
         raise UnavailableError(f"{to.server} responded with {error.response.status_code}: {text}") from None
     except ssl.SSLCertVerificationError as error:
-        raise UnavailableError(f"{to.server} is not trusted: {error.verify_message}") from None
+        whose = await untrusted.explanation(error, f"https://{to.server}", to.proxy)
+        raise UnavailableError(f"{to.server} is not trusted: {error.verify_message}{whose}") from None
     except InvalidProxyStatus as error:
         assert proxy
         raise UnavailableError(f"{to.server}: {proxy.refusal(error.response.status_code)}") from None

@@ -5,6 +5,7 @@ from email.utils import parsedate_to_datetime
 
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError, UnavailableError
+from modules.edgehub import untrusted
 from modules.net import http, trust
 from modules.net.proxy import for_hub
 
@@ -43,7 +44,7 @@ async def hub_time(url: str, context: ssl.SSLContext, proxy_setting: str = "") -
         ):
             status, date = response.status_code, response.headers.get("date", "")
     except (httpx.HTTPError, httpx.InvalidURL) as error:
-        text = http.explain(error, proxy)
+        text = http.explain(error, proxy) + await untrusted.explanation(error, url, proxy_setting)
         raise (RejectedError if "CERTIFICATE_VERIFY_FAILED" in text else UnavailableError)(text) from None
     if status != 200:
         raise UnavailableError(f"it responded with {status}")

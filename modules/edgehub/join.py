@@ -28,7 +28,7 @@ from beehive.files import Files
 from beehive.journal import write_durably
 from beehive.messages import wire
 from beehive.text import shortened
-from modules.edgehub import clock, identity
+from modules.edgehub import clock, identity, untrusted
 from modules.net import http, trust
 from modules.net.proxy import for_hub
 
@@ -201,8 +201,11 @@ async def _get(url: str, through: Through, headers: dict[str, str] | None = None
     except httpx.LocalProtocolError:  # Its message quotes the header.
         raise RejectedError("the token contains characters that no token has") from None
     except (httpx.HTTPError, httpx.InvalidURL, ValueError, TimeoutError) as error:
-        raise UnavailableError(f"{url} is unreachable: {http.explain(error, proxy)}") from None
+        whose = await untrusted.explanation(error, url, through.proxy)
+        raise UnavailableError(f"{url} is unreachable: {http.explain(error, proxy)}{whose}") from None
     text = shortened(content.decode(errors="replace").strip(), 300) if answer.status_code != 200 else ""
+    if answer.status_code != 200 and through.context.verify_mode == ssl.CERT_NONE:
+        text += await untrusted.other_server(url, through.proxy)
     if answer.status_code in (400, 401, 403, 404, 413):
         raise RejectedError(f"the cloud rejected the request: {text or answer.status_code}")
     if answer.status_code != 200:

@@ -1,0 +1,78 @@
+"""Says whose certificate is presented at an address of the hub, which OpenSSL's error does not."""
+
+import contextlib
+import ssl
+import time
+from typing import Any
+
+from beehive.text import shortened
+from modules.net import http
+from modules.net.proxy import for_hub
+
+PASSTHROUGH = "if an ingress, a load balancer or a proxy ends TLS there, set it to TLS passthrough"
+_UNKNOWN_ISSUER = (18, 19, 20, 21)
+"""OpenSSL's codes for a chain that does not end at a trusted CA."""
+_TIMEOUT, _KEPT_FOR = 5.0, 300.0
+_known: dict[str, tuple[float, str]] = {}
+"""The last explanation for each address, so that a fleet that is locked out does not double its handshakes."""
+
+
+class _PresentedError(Exception):
+    """Carries the certificate, and ends the connection before anything is sent to its holder."""
+
+
+def has_unknown_issuer(error: BaseException | None) -> bool:
+    """Return whether this error, or one that caused it, is about a certificate from a CA that is not trusted."""
+    while error is not None and not isinstance(error, ssl.SSLCertVerificationError):
+        error = error.__cause__ or error.__context__
+    return error is not None and error.verify_code in _UNKNOWN_ISSUER
+
+
+async def explanation(error: BaseException, url: str, proxy_setting: str) -> str:
+    """Return what to append to the error of a connection to `url`. It is empty unless the issuer was unknown."""
+    if not has_unknown_issuer(error):
+        return ""
+    if url not in _known or _known[url][0] < time.monotonic():
+        _known[url] = time.monotonic() + _KEPT_FOR, _describe(await _certificate_at(url, proxy_setting))
+    return _known[url][1]
+
+
+async def other_server(url: str, proxy_setting: str) -> str:
+    """Return what to append to an unexpected response over an unverified connection. It is empty if a hub gave it."""
+    text = _describe(await _certificate_at(url, proxy_setting))
+    return text if text.endswith(PASSTHROUGH) else ""
+
+
+async def _certificate_at(url: str, proxy_setting: str) -> bytes:
+    import httpx  # noqa: PLC0415 - slow to import
+
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+
+    async def trace(event: str, details: dict[str, Any]) -> None:
+        if event.endswith("start_tls.complete"):
+            session = details["return_value"].get_extra_info("ssl_object")
+            if session.context is context:  # and not that of a proxy
+                certificate = session.getpeercert(binary_form=True)
+                await details["return_value"].aclose()
+                raise _PresentedError(certificate)
+
+    with contextlib.suppress(httpx.HTTPError, httpx.InvalidURL, OSError):
+        async with httpx.AsyncClient(timeout=_TIMEOUT, **http.options(context, for_hub(url, proxy_setting))) as client:
+            try:
+                await client.head(url, extensions={"trace": trace})
+            except _PresentedError as presented:
+                return bytes(presented.args[0] or b"")
+    return b""
+
+
+def _describe(der: bytes) -> str:
+    from cryptography import x509  # noqa: PLC0415 - a connected agent does not need it
+
+    try:
+        certificate = x509.load_der_x509_certificate(der)
+        subject, issuer = (shortened(name.rfc4514_string(), 120) for name in (certificate.subject, certificate.issuer))
+    except (ValueError, TypeError, KeyError, x509.InvalidVersion):
+        return f"; {PASSTHROUGH}"
+    advice = "that is a hub with another CA, so run beehive doctor" if "CN=Beehive hub" in subject else PASSTHROUGH
+    return f"; it presented the certificate {subject!r}, issued by {issuer!r}; {advice}"
