@@ -79,6 +79,14 @@ webhooks:
     resources:
     - noderebootjobs
     scope: Cluster
+  matchConditions:
+  - name: needs-review
+    expression: '!(request.operation == ''UPDATE'' && has(object.spec) && has(oldObject.spec)
+      && (has(object.metadata.annotations) ? object.metadata.annotations : {}) ==
+      (has(oldObject.metadata.annotations) ? oldObject.metadata.annotations : {})
+      && oldObject.spec.all(key, key in object.spec) && object.spec.all(key, key in
+      oldObject.spec && object.spec[key] == oldObject.spec[key] || key in [''suspend'',
+      ''abort''] && object.spec[key] == true))'
   failurePolicy: Ignore
   matchPolicy: Equivalent
   sideEffects: None
@@ -117,6 +125,14 @@ webhooks:
     resources:
     - noderollouts
     scope: Cluster
+  matchConditions:
+  - name: needs-review
+    expression: '!(request.operation == ''UPDATE'' && has(object.spec) && has(oldObject.spec)
+      && (has(object.metadata.annotations) ? object.metadata.annotations : {}) ==
+      (has(oldObject.metadata.annotations) ? oldObject.metadata.annotations : {})
+      && oldObject.spec.all(key, key in object.spec) && object.spec.all(key, key in
+      oldObject.spec && object.spec[key] == oldObject.spec[key] || key in [''suspend'',
+      ''abort''] && object.spec[key] == true))'
   failurePolicy: Ignore
   matchPolicy: Equivalent
   sideEffects: None

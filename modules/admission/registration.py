@@ -25,6 +25,17 @@ _WEBHOOK_NAMES = {VALIDATING: f"{PLURAL}.admission.beehive", MUTATING: f"{PLURAL
 _REGISTRATIONS = "/apis/admissionregistration.k8s.io/v1"
 _DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 _TIMEOUT_SECONDS = 5
+_ONLY_STOPS = (
+    "request.operation == 'UPDATE' && has(object.spec) && has(oldObject.spec)"
+    " && (has(object.metadata.annotations) ? object.metadata.annotations : {})"
+    " == (has(oldObject.metadata.annotations) ? oldObject.metadata.annotations : {})"
+    " && oldObject.spec.all(key, key in object.spec) && object.spec.all(key,"
+    " key in oldObject.spec && object.spec[key] == oldObject.spec[key]"
+    " || key in ['suspend', 'abort'] && object.spec[key] == true)"
+)
+"""CEL for an update that at most suspends or aborts, which is not sent to the webhooks. If they cannot be reached, the
+API server would wait for them anew after each write of the status, so a busy rollout could not be stopped.
+"""
 _RESOURCES = ((GROUP, VERSION, PLURAL), (noderollout.GROUP, noderollout.VERSION, noderollout.PLURAL))
 _VALIDATED = (*_RESOURCES, *((one.group, one.api_version.partition("/")[2], one.plural) for one in OPTIONAL_KINDS))
 OPTIONAL_CRD = f"{_DEFINITIONS}/{PULLS.crd_name}"
@@ -93,6 +104,7 @@ def webhooks(kind: str, client: Client) -> list[dict[str, Any]]:
                 }
                 for group, version, plural in (_VALIDATED if validating else _RESOURCES)
             ],
+            "matchConditions": [{"name": "needs-review", "expression": f"!({_ONLY_STOPS})"}],
             "failurePolicy": "Ignore",
             "matchPolicy": "Equivalent",
             "sideEffects": "None",

@@ -4,6 +4,7 @@ The reflectors, the writers, leader election and the operator commands all use t
 """
 
 import asyncio
+import copy
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager
@@ -30,6 +31,9 @@ _MAX_LINE_BYTES = 16 * 1024 * 1024
 _HEADERS = {"Accept": JSON, "Accept-Encoding": "identity", "User-Agent": "beehive"}
 _ERRORS = (aiohttp.ClientError, TimeoutError, OSError, ValueError)
 _VERBS = {"POST": "create", "PUT": "update", "PATCH": "patch", "DELETE": "delete"}
+_REVIEWED = ("/apis/operations.kubeedge.io/", "/apis/beehive.kubeedge.io/")
+_REVIEW_FACTOR = 3
+"""How much longer a write to a job or a rollout may take. The API server may wait for two unreachable webhooks."""
 
 
 class Stream:
@@ -65,6 +69,7 @@ class Client:
     def __init__(self, connection: Connection, timeout: float, now: Callable[[], datetime] | None = None) -> None:
         self._connection = connection
         self._timeout = timeout
+        self._user = ""
         self._now = now or (lambda: datetime.now(UTC))
         self.calls: Counter[tuple[str, ...]] = Counter()
         """The number of calls by verb and HTTP status. The status `none` means that there was no response."""
@@ -75,6 +80,12 @@ class Client:
     def where(self) -> str:
         """A description of the server for use in messages."""
         return f"the API server at {self._connection.url}"
+
+    def impersonating(self, user: str) -> "Client":
+        """Return a client on the same connection that acts as this user."""
+        other = copy.copy(self)
+        other._user = user
+        return other
 
     async def get(self, path: str, timeout: float | None = None) -> Reply:
         """Read the current state of one object."""
@@ -158,7 +169,10 @@ class Client:
     ) -> Reply:
         """Send a request. Retry once after a 401, and honor the Retry-After of a 429 while the timeout allows."""
         loop = asyncio.get_running_loop()
-        limit = CallDeadline(loop, loop.time() + (self._timeout if timeout is None else timeout), leader_until)
+        timeout = self._timeout if timeout is None else timeout
+        if method in ("POST", "PATCH") and path.startswith(_REVIEWED) and not path.endswith("/status"):
+            timeout = max(timeout, _REVIEW_FACTOR * self._timeout)
+        limit = CallDeadline(loop, loop.time() + timeout, leader_until)
         renewed = False
         while True:
             limit.deadline += await self._log_in(loop.time)
@@ -222,7 +236,8 @@ class Client:
         return response
 
     def _headers(self, body: bytes, kind: str) -> dict[str, str]:
-        return {**_HEADERS, **self._connection.headers(), **({"Content-Type": kind} if body else {})}
+        user = {"Impersonate-User": self._user} if self._user else {}
+        return {**_HEADERS, **self._connection.headers(), **user, **({"Content-Type": kind} if body else {})}
 
     def _no_response(self, verb: str, error: Exception) -> UnavailableError:
         self.calls[verb, "none"] += 1
