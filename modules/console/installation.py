@@ -1,11 +1,12 @@
 """Finds the namespace in which Beehive is installed, and the names that its settings give to its objects."""
 
+import re
 from typing import Any
 from urllib.parse import quote
 
 import msgspec
 from msgspec import Struct
-from msgspec.structs import replace
+from msgspec.structs import asdict, replace
 
 from beehive import documents
 from beehive.errors import RejectedError, UnavailableError
@@ -15,6 +16,7 @@ from modules.kube.client import Client
 from modules.kube.responses import Reply, error_message, succeeded
 
 _SETTINGS = "beehive-config"
+_REFERENCE = re.compile(r"\$\((\w++)\)")
 _FORBIDDEN, _NOT_FOUND = 403, 404
 
 
@@ -71,10 +73,15 @@ async def locate(client: Client, settings: dict[str, Any], *, search: bool) -> d
             "Give its namespace with --namespace NAME, or the cloud side's settings with --config FILE."
         )
     namespace, names = found[0].metadata.namespace, _names_in(found[0])
+    reply = await _get(client, f"/apis/apps/v1/namespaces/{namespace}/deployments/beehive")
+    variables = variables_of(msgspec.json.decode(reply.body) if succeeded(reply) else None)
     if hub.secrets == Secrets():
-        hub = replace(hub, secrets=replace(names.cloudhub.secrets, **await _renamed_by_env(client, namespace)))
+        secrets = asdict(names.cloudhub.secrets)
+        renamed = {key: variables.get(f"BEEHIVE_CLOUDHUB_SECRETS_{key.upper()}", secrets[key]) for key in secrets}
+        hub = replace(hub, secrets=Secrets(**renamed))
     if etcd.report == EtcdConfig().report:
-        etcd = replace(etcd, report=names.etcdmanager.report or etcd.report)
+        report = variables.get("BEEHIVE_ETCDMANAGER_REPORT", names.etcdmanager.report)
+        etcd = replace(etcd, report=report or etcd.report)
     informer = replace(settings["informer"], namespace=namespace)
     return {**settings, "informer": informer, "cloudhub": hub, "etcdmanager": etcd}
 
@@ -91,13 +98,18 @@ async def _find(client: Client, group: str, plural: str, name: str, namespace: s
         raise UnavailableError(f"the API server's {plural} cannot be read: {error}") from None
 
 
-async def _renamed_by_env(client: Client, namespace: str) -> dict[str, str]:
-    """Return the names of Secrets that the chart's value `env` sets, which outrank those of the ConfigMap."""
-    reply = await _get(client, f"/apis/apps/v1/namespaces/{namespace}/deployments/beehive")
-    pod = msgspec.json.decode(reply.body)["spec"]["template"]["spec"] if succeeded(reply) else {"containers": []}
-    values = {entry["name"]: entry.get("value") for one in pod["containers"] for entry in one.get("env", ())}
-    names = {field: values.get(f"BEEHIVE_CLOUDHUB_SECRETS_{field.upper()}") for field in Secrets.__struct_fields__}
-    return {field: name for field, name in names.items() if name}
+def variables_of(deployment: dict[str, Any] | None) -> dict[str, str]:
+    """Return the environment of the cloud side, which outranks its ConfigMap, as far as its Deployment shows it."""
+    found: dict[str, str] = {}
+    if deployment is None:
+        return found
+    for container in deployment["spec"]["template"]["spec"]["containers"]:
+        for entry in container.get("env", ()) if container["name"] == "beehive" else ():
+            if "value" in entry:
+                found[entry["name"]] = _REFERENCE.sub(lambda name: found.get(name[1], name[0]), entry["value"])
+            elif entry.get("valueFrom", {}).get("fieldRef", {}).get("fieldPath") == "metadata.namespace":
+                found[entry["name"]] = deployment["metadata"]["namespace"]
+    return found
 
 
 async def _get(client: Client, path: str) -> Reply:

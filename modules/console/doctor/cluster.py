@@ -1,5 +1,6 @@
 """Reads a cluster for the checks, and remembers what it has read for the bundle."""
 
+import shlex
 from collections.abc import Iterator
 from typing import Any, TypeVar
 
@@ -13,6 +14,7 @@ from modules.kube.responses import Reply, error_message, succeeded
 Object = dict[str, Any]
 T = TypeVar("T")
 CHART = "configs/helm/beehive"
+_APPS = "/apis/apps/v1"
 
 
 class _NotServedError(BeehiveError):
@@ -56,9 +58,16 @@ class Cluster:
         return f"kubectl -n {self.namespace} {arguments}"
 
     def helm(self, *values: str) -> str:
-        """Return the command that applies the chart again, with these values changed."""
+        """Return the command that applies the chart again with these values, or else what to change in its source."""
+        metadata = at(self._objects.get(self.path("deployments", "beehive", _APPS)), "metadata")
+        release = at(metadata, "annotations", "meta.helm.sh/release-name") if metadata else "beehive"
+        subchart = at(metadata, "annotations", "beehive/subchart")
+        if subchart or not release or at(metadata, "labels", "helm.toolkit.fluxcd.io/name"):
+            below = f" below {subchart}" if subchart else ""
+            change = f"set the chart values {' and '.join(values)}{below}, and " if values else ""
+            return f"{change}apply or sync {f'the release {release}' if release else 'the manifests'} again"
         changed = "".join(f" --set {one}" for one in values)
-        return f"helm upgrade beehive {CHART} -n {self.namespace} --reset-then-reuse-values{changed}"
+        return f"helm upgrade {shlex.quote(release)} {CHART} -n {self.namespace} --reset-then-reuse-values{changed}"
 
     async def get(self, path: str) -> Object | None:
         """Return an object, or None if it does not exist."""
@@ -83,7 +92,7 @@ class Cluster:
 
     async def workload(self, plural: str, name: str) -> Object | None:
         """Return one of the chart's workloads, or None if it does not exist."""
-        return await self.get(self.path(plural, name, "/apis/apps/v1"))
+        return await self.get(self.path(plural, name, _APPS))
 
     async def pods(self, component: str) -> Iterator[Object]:
         """Return the chart's Pods of `cloud`, `hub`, `nats`, `agent` or `etcd`."""

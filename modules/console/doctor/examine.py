@@ -11,9 +11,10 @@ from beehive.api.node import Node
 from beehive.config import Source, load
 from beehive.errors import BeehiveError, ConfigError, UnavailableError
 from beehive.runtime import sections
-from modules.console.doctor import fleet, hub, installation, kubeedge, permissions
+from modules.console.doctor import dry_runs, fleet, hub, installation, kubeedge, permissions
 from modules.console.doctor.cluster import Cluster, Object, at
 from modules.console.doctor.findings import Check, Finding
+from modules.console.installation import variables_of
 from modules.kube.responses import error_message, succeeded
 from modules.registry import MODULES
 
@@ -23,6 +24,7 @@ _CHECKS: tuple[tuple[str, Examination, bool], ...] = (
     ("kubernetes", installation.kubernetes, False),
     ("crds", installation.crds, False),
     ("cloud", installation.cloud, False),
+    ("pods", dry_runs.pods, True),
     ("permissions", permissions.permissions, False),
     ("limits", permissions.limits, True),
     ("leader", installation.leader, True),
@@ -67,8 +69,9 @@ async def _own_settings(cluster: Cluster) -> str:
 
 async def _adopt_settings(cluster: Cluster, check: Check) -> list[Finding]:
     if text := await _own_settings(cluster):
+        variables = variables_of(await cluster.workload("deployments", "beehive"))
         try:
-            cluster.settings = load(sections(MODULES), Source("the ConfigMap beehive-config", text))
+            cluster.settings = load(sections(MODULES), Source("the ConfigMap beehive-config", text, variables))
             cluster.has_settings = True
         except ConfigError as error:
             return [check.error(str(error), f"correct the chart value config, then: {cluster.helm()}")]

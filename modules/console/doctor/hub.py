@@ -3,6 +3,7 @@
 import asyncio
 import base64
 import re
+import ssl
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 
@@ -18,6 +19,7 @@ from modules.console.doctor.cluster import Cluster, at
 from modules.console.doctor.findings import Check, Finding
 from modules.console.doctor.installation import NODES
 from modules.console.output import parse_time, until
+from modules.edgehub import untrusted
 from modules.edgehub.clock import hub_time
 from modules.net import trust
 
@@ -57,7 +59,7 @@ async def hub(cluster: Cluster, check: Check) -> list[Finding]:
     if any(one.level == "error" for one in found):
         return found
     tried = await asyncio.gather(
-        *(_https(cluster, check, url, ca) for url in urls), *(_port(cluster, check, one) for one in servers)
+        *(_https(cluster, check, url, ca) for url in urls), *(_port(cluster, check, one, ca) for one in servers)
     )
     return [*found, *tried]
 
@@ -80,27 +82,39 @@ def _advertise(cluster: Cluster, name: str) -> str:
     )
 
 
-async def _https(cluster: Cluster, check: Check, url: str, ca: bytes) -> Finding:
+def _trusting(ca: bytes) -> ssl.SSLContext:
     context = trust.client_context()
     context.load_verify_locations(cadata=ca)
+    return context
+
+
+async def _https(cluster: Cluster, check: Check, url: str, ca: bytes) -> Finding:
     try:
-        await hub_time(url, context)
+        await hub_time(url, _trusting(ca))
     except RejectedError as error:
-        return check.error(f"another server than this hub responds at {url}: {error}", cluster.kubectl("get services"))
+        return _other_server(cluster, check, url, str(error))
     except UnavailableError as error:
         return _unreachable(cluster, check, url, error)
     return check.ok(f"{url} responds with the hub's certificate")
 
 
-async def _port(cluster: Cluster, check: Check, server: str) -> Finding:
+async def _port(cluster: Cluster, check: Check, server: str, ca: bytes) -> Finding:
     try:
         address = urlsplit(f"//{server}")
         async with asyncio.timeout(5):
-            _, writer = await asyncio.open_connection(address.hostname, address.port or 443)
+            _, writer = await asyncio.open_connection(address.hostname, address.port or 443, ssl=_trusting(ca))
+    except ssl.SSLCertVerificationError as error:
+        whose = await untrusted.explanation(error, f"https://{server}", "")
+        return _other_server(cluster, check, server, error.verify_message + whose)
     except (OSError, ValueError) as error:
         return _unreachable(cluster, check, server, error)
-    writer.close()
-    return check.ok(f"{server} accepts connections")
+    writer.transport.abort()
+    return check.ok(f"{server} accepts connections with the hub's certificate")
+
+
+def _other_server(cluster: Cluster, check: Check, address: str, why: str) -> Finding:
+    text = f"another server than this hub responds at {address}: {why}"
+    return check.error(text, cluster.kubectl("get services,ingresses"))
 
 
 def _unreachable(cluster: Cluster, check: Check, address: str, error: Exception) -> Finding:

@@ -24,6 +24,7 @@ DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 WEBHOOKS = tuple(
     f"/apis/admissionregistration.k8s.io/v1/{one}webhookconfigurations" for one in ("validating", "mutating")
 )
+_KUBELET_PORT = 10250
 _OLDEST = (1, 27, 0)
 _NEWEST_TESTED = (1, 37)
 
@@ -198,10 +199,18 @@ async def webhooks(cluster: Cluster, check: Check) -> list[Finding]:
             found.append(check.warning(f"{name} is outdated, and omits {', '.join(missing)}", cluster.helm()))
     spec = {"version": "v1.0.0", "nodeNames": ["beehive-doctor"]}
     job = {"apiVersion": f"{GROUP}/v1alpha1", "kind": KIND, "metadata": {"generateName": "doctor-"}, "spec": spec}
-    reply = await cluster.client.create(f"/apis/{GROUP}/v1alpha1/{PLURAL}?dryRun=All", msgspec.json.encode(job))
+    # The API server gives up after `timeout`, and otherwise would wait longer for a conversion than this command.
+    path = f"/apis/{GROUP}/v1alpha1/{PLURAL}?dryRun=All&timeout=10s"
+    reply = await cluster.client.create(path, msgspec.json.encode(job))
     if reply.status >= 500:
+        why, port = error_message(reply), cluster.settings["admission"].port
         fix = cluster.kubectl(f"describe service {register.service}") if register.service else logs
-        found.append(check.error(f"the API server cannot call the webhook: {error_message(reply)}", fix))
+        if register.service and (reply.status == 504 or "timeout" in why.lower().replace("?timeout", "")):
+            why += f". A firewall must let the control plane reach port {port} of the Pods"
+            if port != _KUBELET_PORT:
+                why += f"; most allow {_KUBELET_PORT}"
+                fix = cluster.helm(f"webhook.securePort={_KUBELET_PORT}")
+        found.append(check.error(f"the API server cannot call the webhook: {why}", fix))
     elif not (succeeded(reply) or found):
         raise RejectedError(error_message(reply))
     return check.or_ok(found, "the API server reaches the webhook")

@@ -12,6 +12,7 @@ from beehive.api.nodeupgradejob import COMPLETED, FAILURE
 from beehive.errors import RejectedError
 from beehive.text import some
 from modules.console.doctor.cluster import Cluster, Object, at
+from modules.console.doctor.dry_runs import try_limits
 from modules.console.doctor.findings import Check, Finding
 from modules.console.doctor.fleet import JOBS, ROLLOUTS
 from modules.kube.responses import error_message, succeeded
@@ -105,11 +106,22 @@ async def limits(cluster: Cluster, check: Check) -> list[Finding]:
     rules = at(await cluster.get("/apis/rbac.authorization.k8s.io/v1/clusterroles/beehive-operator"), "rules") or ()
     if any("hold" in rule["verbs"] for rule in rules) and not await _is_enforced(cluster, "beehive-holds"):
         found.append(check.error("without the admission policy beehive-holds, beehive-operator can edit Nodes", fix))
-    user = f"system:serviceaccount:{cluster.namespace}:beehive"
+    account = at(await cluster.workload("deployments", "beehive"), "spec", "template", "spec", "serviceAccountName")
+    user = f"system:serviceaccount:{cluster.namespace}:{account or 'beehive'}"
     if len(await _denied(cluster, user, (Need("get list", "secrets", namespaced=True),))) < 2:
         fix = f"take {cluster.namespace} out of pullSecrets.namespaces, and remove other roles that grant this"
         found.append(check.warning(f"the cloud side can read every Secret in {cluster.namespace}", fix))
-    return check.or_ok(found, "admission policies limit the cloud side's account")
+    if found:
+        return found
+    refused = await try_limits(cluster, user)
+    fix = "install from the chart or the Kustomize base, whose policies follow the namespace"
+    found = [
+        check.warning(f"the admission policy {name} does not stop {user}, which can {_UNGUARDED[name]}", fix)
+        for name in refused
+        if not refused[name]
+    ]
+    tried = ", ".join(name.removeprefix("beehive-") for name in refused)
+    return check.or_ok(found, f"admission policies limit the cloud side's account, as dry runs show for {tried}")
 
 
 async def _is_enforced(cluster: Cluster, name: str) -> bool:
