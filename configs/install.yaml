@@ -5864,10 +5864,10 @@ metadata:
   name: beehive-hub
   namespace: kubeedge
   labels:
-    app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/name: beehive
+    app.kubernetes.io/version: 0.5.0
 spec:
   type: LoadBalancer
   externalTrafficPolicy: Local
@@ -5959,6 +5959,25 @@ spec:
         runAsGroup: 65532
         fsGroup: 65532
         seccompProfile: { type: RuntimeDefault }
+      topologySpreadConstraints:
+        - labelSelector:
+            matchLabels:
+              app.kubernetes.io/component: cloud
+              app.kubernetes.io/name: beehive
+          maxSkew: 1
+          topologyKey: kubernetes.io/hostname
+          whenUnsatisfiable: ScheduleAnyway
+      affinity:
+        nodeAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            nodeSelectorTerms:
+            - matchExpressions:
+              - key: node-role.kubernetes.io/edge
+                operator: DoesNotExist
+      tolerations:
+      - effect: NoSchedule
+        key: node-role.kubernetes.io/control-plane
+        operator: Exists
       containers:
         - name: beehive
           image: beehive:0.5.0
@@ -5992,25 +6011,6 @@ spec:
       volumes:
         - { name: config, configMap: { name: beehive-config } }
         - { name: data, emptyDir: {} }
-      topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels:
-              app.kubernetes.io/name: beehive
-              app.kubernetes.io/component: cloud
-      affinity:
-        nodeAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            nodeSelectorTerms:
-            - matchExpressions:
-              - key: node-role.kubernetes.io/edge
-                operator: DoesNotExist
-      tolerations:
-        - effect: NoSchedule
-          key: node-role.kubernetes.io/control-plane
-          operator: Exists
 ---
 # Source: beehive/templates/webhook.yaml
 apiVersion: admissionregistration.k8s.io/v1
@@ -6027,6 +6027,14 @@ webhooks:
       path: /mutate
       port: 443
   failurePolicy: Ignore
+  matchConditions:
+  - expression: '!(request.operation == ''UPDATE'' && has(object.spec) && has(oldObject.spec)
+      && (has(object.metadata.annotations) ? object.metadata.annotations : {}) ==
+      (has(oldObject.metadata.annotations) ? oldObject.metadata.annotations : {})
+      && oldObject.spec.all(key, key in object.spec) && object.spec.all(key, key in
+      oldObject.spec && object.spec[key] == oldObject.spec[key] || key in [''suspend'',
+      ''abort''] && object.spec[key] == true))'
+    name: needs-review
   matchPolicy: Equivalent
   name: nodeupgradejobs.defaults.beehive
   reinvocationPolicy: Never
@@ -6067,6 +6075,14 @@ webhooks:
       path: /validate
       port: 443
   failurePolicy: Ignore
+  matchConditions:
+  - expression: '!(request.operation == ''UPDATE'' && has(object.spec) && has(oldObject.spec)
+      && (has(object.metadata.annotations) ? object.metadata.annotations : {}) ==
+      (has(oldObject.metadata.annotations) ? oldObject.metadata.annotations : {})
+      && oldObject.spec.all(key, key in object.spec) && object.spec.all(key, key in
+      oldObject.spec && object.spec[key] == oldObject.spec[key] || key in [''suspend'',
+      ''abort''] && object.spec[key] == true))'
+    name: needs-review
   matchPolicy: Equivalent
   name: nodeupgradejobs.admission.beehive
   rules:

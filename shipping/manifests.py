@@ -1,6 +1,7 @@
 """Renders the Helm chart to the plain manifests in configs/: `python shipping/manifests.py --helm HELM`."""
 
 import argparse
+import json
 import subprocess
 import sys
 from collections.abc import Sequence
@@ -10,6 +11,7 @@ SOURCE = Path(__file__).resolve().parents[1]
 CHART = SOURCE / "configs" / "helm" / "beehive"
 INSTALL = SOURCE / "configs" / "install.yaml"
 POLICIES = SOURCE / "configs" / "policies.yaml"
+KUSTOMIZED = SOURCE / "configs" / "kustomize" / "cloud.yaml"
 KUBERNETES = "1.34.4"
 """The Kubernetes version to render for. The chart declares which versions it supports."""
 _WITHOUT_POLICIES = ("--kube-version", "1.29.0")
@@ -27,12 +29,24 @@ _POLICIES_HEAD = """\
 # Apply it after configs/install.yaml or configs/rbac.yaml, and only on Kubernetes 1.30 and later:
 #   kubectl apply --server-side -f configs/policies.yaml
 """
+_KUSTOMIZED_HEAD = "# The part of configs/kustomization.yaml that `make manifests` generates; do not edit it.\n"
+_OWN_NAMESPACE = [
+    {"name": "POD_NAMESPACE", "valueFrom": {"fieldRef": {"fieldPath": "metadata.namespace"}}},
+    {"name": "BEEHIVE_INFORMER_NAMESPACE", "value": "$(POD_NAMESPACE)"},
+    {"name": "BEEHIVE_ADMISSION_REGISTER_NAMESPACE", "value": "$(POD_NAMESPACE)"},
+    {"name": "BEEHIVE_ETCDMANAGER_REPORT", "value": "$(POD_NAMESPACE)/beehive-etcd"},
+]
+_ACCOUNT = "request.userInfo.username == 'system:serviceaccount:kubeedge:beehive'"
+_ACCOUNT_IN_ANY_NAMESPACE = (
+    "request.userInfo.username.matches('^system:serviceaccount:[^:]+:beehive$') && "
+    "authorizer.group('beehive.kubeedge.io').resource('noderollouts').subresource('status').check('patch').allowed()"
+)
 
 
-def render(helm: Path, *options: str) -> str:
+def render(helm: Path, *options: str, release: str = "beehive") -> str:
     """Return the output of `helm template` for the chart. Raises SystemExit with Helm's error if it fails."""
     where = ("--namespace", "kubeedge", "--kube-version", KUBERNETES)
-    command: list[str | Path] = [helm, "template", "beehive", CHART, *where, *options]
+    command: list[str | Path] = [helm, "template", release, CHART, *where, *options]
     done = subprocess.run(command, capture_output=True, text=True, check=False)
     if done.returncode:
         sys.exit(f"helm template: {done.stderr.strip()}")
@@ -52,6 +66,12 @@ def policies(helm: Path) -> str:
     return _POLICIES_HEAD + "".join(sorted(added, key=lambda one: "kind: ClusterRole" in one))
 
 
+def kustomized(helm: Path) -> str:
+    """Return the objects of the Kustomize base. Kustomize changes no namespace within a text, so none relies on one."""
+    rendered = render(helm, "--set-json", f"env={json.dumps(_OWN_NAMESPACE)}")
+    return _KUSTOMIZED_HEAD + "".join(_documents(rendered.replace(_ACCOUNT, _ACCOUNT_IN_ANY_NAMESPACE)))
+
+
 def _documents(rendered: str) -> list[str]:
     """Split Helm's output into its documents, without the labels that name Helm."""
     lines = (line for line in rendered.splitlines() if "managed-by:" not in line and "helm.sh/chart:" not in line)
@@ -64,6 +84,7 @@ def main(arguments: Sequence[str]) -> int:
     helm = parser.parse_args(arguments).helm
     INSTALL.write_text(install(helm), encoding="utf-8")
     POLICIES.write_text(policies(helm), encoding="utf-8")
+    KUSTOMIZED.write_text(kustomized(helm), encoding="utf-8")
     return 0
 
 

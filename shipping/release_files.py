@@ -32,8 +32,8 @@ def pin_configs(directory: Path, version: str, cloud: str, agent: str) -> None:
         repository, _, tag = name.rpartition(":")
         section.update(repository=repository, tag=f"{tag}@{digest}")
     yaml.dump(values, directory / _CHART / "values.yaml")
-    install = directory / "install.yaml"
-    install.write_text(install.read_text("utf-8").replace(f"image: beehive:{version}", f"image: {cloud}"), "utf-8")
+    for file in (directory / "install.yaml", directory / "kustomize/cloud.yaml"):
+        file.write_text(file.read_text("utf-8").replace(f"image: beehive:{version}", f"image: {cloud}"), "utf-8")
 
 
 def collect(directory: Path, configs: Path, version: str, architectures: Sequence[str]) -> list[str]:

@@ -13,6 +13,7 @@ COPIES = (
     "README.md",
     "configs/helm/beehive/Chart.yaml",
     "configs/install.yaml",
+    "configs/kustomize/cloud.yaml",
     "configs/policies.yaml",
     "docs/**/*.md",
 )

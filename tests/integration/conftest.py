@@ -4,6 +4,9 @@ A test that starts its own processes must use ``tests.support.servers.processes.
 environment variable ``BEEHIVE_TEST_SESSION``. The check at the end of the session uses it to find leftover processes.
 """
 
+import ctypes
+import os
+import subprocess
 import tempfile
 import uuid
 from collections.abc import Callable, Iterator
@@ -19,6 +22,8 @@ from tests.support.servers.build import PROGRAMS
 from tests.support.servers.etcd import EtcdCluster
 from tests.support.servers.processes import PORTS
 from tests.support.servers.registry import Registry
+
+_CLONE_NEWNET = 0x40000000
 
 
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
@@ -125,3 +130,18 @@ def etcd_place(own_apiserver: ApiServer, etcd_cluster: EtcdCluster, tmp_path: Pa
         yield made
     finally:
         made.end()
+
+
+@pytest.fixture
+def own_network():
+    """Give this thread and the processes that it starts a private loopback interface with no route out."""
+    libc = ctypes.CDLL(None, use_errno=True)
+    with open("/proc/thread-self/ns/net") as before:
+        assert libc.unshare(_CLONE_NEWNET) == 0, f"this test needs root: {os.strerror(ctypes.get_errno())}"
+        try:
+            # kube-apiserver does not start without a default route. This one leads to the namespace's own loopback.
+            for words in ("link set lo up", "address add 192.0.2.1/32 dev lo", "route add default dev lo"):
+                subprocess.run(["ip", *words.split()], check=True)
+            yield
+        finally:
+            assert libc.setns(before.fileno(), _CLONE_NEWNET) == 0

@@ -1,5 +1,17 @@
 # Every value is checked against values.schema.json.
 
+# For the `condition` of a chart that depends on this one. This chart itself ignores it.
+enabled: true
+
+global:
+  # Labels for the workloads and the other objects that have Beehive's own labels.
+  commonLabels: {}
+
+crds:
+  # Only for tools that render the chart, such as Argo CD; Helm and Flux install crds/. With true, the templates have all
+  # CRDs, and with false none. By default they repeat the two that name the namespace, if that is not kubeedge.
+  enabled: null
+
 image:
   # Repository of the image built from the Dockerfile's `cloud` target.
   repository: beehive
@@ -14,6 +26,8 @@ image:
 
 # One replica is the leader. The others serve the webhooks and can take over.
 replicas: 2
+# The name that other charts have for `replicas`. If it is set, it takes precedence.
+replicaCount: null
 
 # The endpoint to which edge hosts connect.
 hub:
@@ -45,6 +59,14 @@ hub:
     externalTrafficPolicy: ""
     # Annotations for your cloud's load balancer.
     annotations: {}
+    # More labels of the Service.
+    labels: {}
+    # The next five are the Service's fields of these names.
+    loadBalancerClass: ""
+    loadBalancerIP: "" # as above
+    loadBalancerSourceRanges: [] # as above
+    ipFamilyPolicy: "" # as above; PreferDualStack gives it an address of each family
+    ipFamilies: [] # as above
     # Port for the agents' websocket sessions.
     websocketPort: 10000
     # Port on which hosts join and renew their certificates.
@@ -119,6 +141,10 @@ webhook:
   enabled: true
   # While no replica responds, Fail rejects jobs, and Ignore leaves validation to the CRD and the controller.
   failurePolicy: Ignore
+  # The Pods' port, which the API server must reach. The firewalls of private clusters usually allow 10250.
+  securePort: 9443
+  # How long the API server waits for each of the two webhooks, at most 10.
+  timeoutSeconds: 5
 
 # A DaemonSet on the etcd Nodes that probes the members. Jobs need its verdict to upgrade those Nodes; see docs/etcd.md.
 etcd:
@@ -177,9 +203,30 @@ allowDrain: false
 affinity: {}
 # More environment variables of the container, such as HTTPS_PROXY: [{ name: …, value: … }], or with valueFrom.
 env: []
+# The name that other charts have for `env`. Both lists apply.
+extraEnv: []
 # Tolerations of the Pods. The default lets them run on control-plane nodes too.
 tolerations:
   - { key: node-role.kubernetes.io/control-plane, operator: Exists, effect: NoSchedule }
 # Added to the Pods; labels that the chart sets itself are rejected.
 podAnnotations: {}
 podLabels: {} # as above
+# Annotations of the cloud side's Deployment.
+deploymentAnnotations: {}
+# Metadata of the cloud side's ServiceAccount.
+serviceAccount: { annotations: {}, labels: {} }
+# More volumes for the cloud side and the hubs, and where to mount them.
+volumes: []
+volumeMounts: [] # as above
+
+# The remaining values apply to the Pods of the cloud side, the hubs and NATS.
+# Replaces the Pods' security context. The default has the user 65532, except on OpenShift, which assigns one.
+securityContext: {}
+# Replaces the containers' security context, which by default is read-only and without capabilities.
+containerSecurityContext: {}
+# Replaces the default spread over Nodes. A constraint without a labelSelector gets that of its workload.
+topologySpreadConstraints: []
+# The Pods' fields hostAliases, dnsPolicy and dnsConfig.
+hostAliases: []
+podDnsPolicy: "" # as above
+podDnsConfig: {} # as above

@@ -20,10 +20,10 @@ from modules.etcdmanager.config import effective
 from modules.etcdmanager.distributions import DISTRIBUTIONS
 from modules.informer.leader_label import LABEL, LEADER
 from modules.registry import MODULES
-from shipping.manifests import CHART, INSTALL, POLICIES, install, policies, render
+from shipping.manifests import CHART, INSTALL, KUSTOMIZED, POLICIES, install, kustomized, policies, render
 from tests.support import versions
 from tests.support.servers.apiserver import ApiServer
-from tests.support.servers.build import HELM
+from tests.support.servers.build import HELM, KUBECTL
 from tests.support.servers.processes import wait_until
 
 TOP = CHART.parents[2]
@@ -47,6 +47,19 @@ VALUES: dict[str, Object] = {
         "mirror": {"enabled": True, "pullSecret": "pull"}, "affinity": ZONES, "podLabels": {"team": "edge"},
     },
     "separate hubs with an existing NATS": {"hub": {"replicas": 1}, "nats": {"servers": ["nats.example:4222"]}},
+    "usual names": {
+        "enabled": True, "global": {"commonLabels": {"team": "edge"}}, "replicaCount": 3,
+        "hub": {"replicas": 1, "service": {"loadBalancerClass": "example.com/nlb", "ipFamilyPolicy": "PreferDualStack",
+                                           "loadBalancerSourceRanges": ["192.0.2.0/24"]}},
+        "nats": {"servers": ["nats.example:4222"]}, "webhook": {"securePort": 10250, "timeoutSeconds": 2},
+        "serviceAccount": {"annotations": {"role": "edge"}}, "deploymentAnnotations": {"a": "b"},
+        "securityContext": {"runAsNonRoot": True, "seccompProfile": {"type": "RuntimeDefault"}},
+        "extraEnv": [{"name": "TZ", "value": "UTC"}], "hostAliases": [{"ip": "192.0.2.7", "hostnames": ["registry"]}],
+        "volumes": [{"name": "more", "emptyDir": {}}], "volumeMounts": [{"name": "more", "mountPath": "/more"}],
+        "topologySpreadConstraints": [{"maxSkew": 1, "topologyKey": "zone", "whenUnsatisfiable": "DoNotSchedule"}],
+        "podDnsConfig": {"options": [{"name": "ndots", "value": "1"}]},
+        "config": {"runtime": {"admin": {"address": "::"}}},
+    },
     "etcd observers": {"etcd": {"distribution": "kubeadm"}},
     "everything": {
         "replicas": 3, "image": {"digest": f"sha256:{'a' * 64}", "pullSecrets": [{"name": "registry"}]},
@@ -119,6 +132,37 @@ def test_kube_apiserver_accepts_the_plain_manifest(cluster: ApiServer) -> None:
 def test_plain_manifest_matches_chart(helm: Path) -> None:
     assert INSTALL.read_text(encoding="utf-8") == install(helm), "run make manifests"
     assert POLICIES.read_text(encoding="utf-8") == policies(helm), "run make manifests"
+    assert KUSTOMIZED.read_text(encoding="utf-8") == kustomized(helm), "run make manifests"
+
+
+def test_kustomize_base_has_every_crd_and_can_be_moved(helm, tmp_path):
+    (tmp_path / "configs").symlink_to(TOP / "configs")
+    (tmp_path / "kustomization.yaml").write_text("{namespace: platform, resources: [configs]}")
+    built = subprocess.check_output([KUBECTL.path(), "kustomize", tmp_path], text=True)
+    assert built.count("\nkind: CustomResourceDefinition") == len(list((TOP / "configs/crd").iterdir()))
+    objects = json.dumps(list(yaml.load_all(built, yaml.CSafeLoader)))
+    assert ('"namespace": "kubeedge"' in objects, ":kubeedge:" in objects) == (False, False)
+
+
+def test_usual_values_reach_their_fields(rendered):
+    values = VALUES["usual names"]
+    objects = {(one["kind"], one["metadata"]["name"]): one for one in rendered(values)}
+    assert values["hub"]["service"].items() <= objects["Service", "beehive-hub"]["spec"].items()
+    assert objects["ServiceAccount", "beehive"]["metadata"]["annotations"] == {"role": "edge"}
+    assert objects["Deployment", "beehive"]["spec"]["replicas"] == 3
+    assert ": 9443" not in json.dumps(list(objects.values()))
+    for name in ("beehive", "beehive-hub"):
+        pod = objects["Deployment", name]["spec"]["template"]["spec"]
+        assert objects["Deployment", name]["metadata"]["labels"]["team"] == "edge"
+        assert (pod["securityContext"], pod["hostAliases"]) == (values["securityContext"], values["hostAliases"])
+        assert pod["topologySpreadConstraints"][0]["labelSelector"] == objects["Deployment", name]["spec"]["selector"]
+        assert values["extraEnv"][0] in pod["containers"][0]["env"]
+        assert values["volumeMounts"][0] in pod["containers"][0]["volumeMounts"]
+
+
+def test_openshift_assigns_the_user(helm):
+    assert "65532" in render(helm)
+    assert "65532" not in render(helm, "--set=hub.replicas=1,nats.createSecrets=false", "-a=security.openshift.io/v1")
 
 
 @pytest.mark.parametrize(

@@ -1,7 +1,6 @@
 """Run the guide "Run everything by hand" as written, in a network namespace because it uses the fixed ports."""
 
 import contextlib
-import ctypes
 import os
 import re
 import signal
@@ -14,26 +13,10 @@ from tests.support.fleet import TOP
 from tests.support.servers.apiserver import ApiServer, remove_directory
 from tests.support.servers.build import KUBECTL
 
-_CLONE_NEWNET = 0x40000000
 _LOOK = """
 python3 -c 'import urllib.request as u; print(u.urlopen("http://127.0.0.1:10350/readyz?verbose").read().decode())'
 kubectl get nodeupgradejobs.v1alpha1.operations.kubeedge.io first || echo v1alpha1 was refused
 """
-
-
-@pytest.fixture
-def own_network():
-    """Give this thread and the processes that it starts a private loopback interface with no route out."""
-    libc = ctypes.CDLL(None, use_errno=True)
-    with open("/proc/thread-self/ns/net") as before:
-        assert libc.unshare(_CLONE_NEWNET) == 0, f"this test needs root: {os.strerror(ctypes.get_errno())}"
-        try:
-            # kube-apiserver does not start without a default route. This one leads to the namespace's own loopback.
-            for words in ("link set lo up", "address add 192.0.2.1/32 dev lo", "route add default dev lo"):
-                subprocess.run(["ip", *words.split()], check=True)
-            yield
-        finally:
-            assert libc.setns(before.fileno(), _CLONE_NEWNET) == 0
 
 
 @pytest.fixture

@@ -54,7 +54,7 @@ class ApiServer:
     automatically. Use ``process`` to pause, resume, stop or kill the server, and ``start`` to restart it.
     """
 
-    def __init__(self, directory: Path, etcd: Etcd, port: int, program: Packaged = KUBE_APISERVER) -> None:
+    def __init__(self, directory: Path, etcd: Etcd, port: int, program: Packaged = KUBE_APISERVER, flags=()) -> None:
         self.etcd = etcd
         self.url = f"https://127.0.0.1:{port}"
         self.admin_token = secrets.token_hex(16)
@@ -66,6 +66,7 @@ class ApiServer:
         argv: list[str | Path] = [
             program.path(),
             *_FLAGS,
+            *flags,
             f"--etcd-servers={etcd.url}",
             f"--secure-port={port}",
             f"--cert-dir={directory}",
@@ -80,12 +81,12 @@ class ApiServer:
         self.kubeconfig = self.kubeconfig_for(self.admin_token, "admin")
 
     @classmethod
-    def started(cls, directory: Path, program: Packaged = KUBE_APISERVER) -> "ApiServer":
+    def started(cls, directory: Path, program: Packaged = KUBE_APISERVER, flags=()) -> "ApiServer":
         """Start an API server on an empty etcd, and wait until it is ready and has its default namespace."""
         etcd = Etcd.started(directory)
 
         def start(ports: list[int]) -> ApiServer:
-            server = cls(directory, etcd, ports[0], program)
+            server = cls(directory, etcd, ports[0], program, flags)
             server.start()
             return server
 

@@ -5,10 +5,15 @@ app.kubernetes.io/component: cloud
 
 {{- define "beehive.labels" -}}
 {{ include "beehive.selector" . }}
-app.kubernetes.io/instance: {{ .Release.Name }}
+app.kubernetes.io/instance: {{ .Release.Name | toYaml }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
+{{- range $key, $value := (.Values.global).commonLabels }}
+{{- if not (regexMatch "^(app[.]kubernetes[.]io/(name|component|instance|version|managed-by)$|helm[.]sh/|beehive/)" $key) }}
+{{ $key | quote }}: {{ $value | quote }}
+{{- end }}
+{{- end }}
 {{- end -}}
 
 {{- define "beehive.image" -}}
@@ -47,7 +52,7 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
   "informer" (dict "namespace" .Release.Namespace)
   "cloudhub" (dict "websocket" (dict "port" 10000) "https" (dict "port" 10002) "advertise" .Values.hub.advertise)
   "etcdmanager" (include "beehive.etcd.shared" . | fromYaml)
-  "admission" (dict "port" 9443 "register" $register)
+  "admission" (dict "port" (include "beehive.webhookPort" . | int) "register" $register)
 -}}
 {{- if (.Values.agent).enabled -}}
 {{- $_ := set $known.cloudhub "agentAccount" (printf "%s/beehive-agent" .Release.Namespace) -}}

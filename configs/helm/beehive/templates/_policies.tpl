@@ -13,7 +13,7 @@
   "BEEHIVE_CLOUDHUB_SECRETS_REVOKED" ((($config.cloudhub).secrets).revoked | default "beehive-revoked")
   "BEEHIVE_ADMISSION_SECRET" (($config.admission).secret | default "beehive-admission")
 -}}
-{{- range .Values.env -}}
+{{- range concat (.Values.env | default list) (.Values.extraEnv | default list) -}}
 {{- if hasKey $names .name -}}
 {{- $_ := set $names .name (required (printf "env: %s needs a literal value, because the chart grants access to that Secret by its name" .name) .value) -}}
 {{- end -}}

@@ -4,8 +4,14 @@ metadata:
   name: beehive
   namespace: {{ .Release.Namespace }}
   labels: {{- include "beehive.labels" . | nindent 4 }}
+  {{- $annotations := deepCopy (.Values.deploymentAnnotations | default dict) }}
+  {{- /* `beehive doctor` must not advise upgrading the parent's release with this chart. */}}
+  {{- if contains "/charts/" .Template.BasePath }}{{ $_ := set $annotations "beehive/subchart" .Chart.Name }}{{ end }}
+  {{- with $annotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
 spec:
-  replicas: {{ .Values.replicas }}
+  replicas: {{ .Values.replicaCount | default .Values.replicas }}
   # Replace one Pod at a time, and always keep one available.
   strategy: { type: RollingUpdate, rollingUpdate: { maxUnavailable: 0, maxSurge: 1 } }
   selector:
@@ -21,19 +27,7 @@ spec:
     spec:
       serviceAccountName: beehive
       terminationGracePeriodSeconds: 60
-      enableServiceLinks: false # a Service's variables must not be mistaken for BEEHIVE_… settings
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.priorityClassName }}
-      priorityClassName: {{ . }}
-      {{- end }}
-      securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        seccompProfile: { type: RuntimeDefault }
+      {{- include "beehive.unprivileged" (dict "root" . "selector" (include "beehive.selector" .)) | nindent 6 }}
       containers:
         - name: beehive
           image: {{ include "beehive.image" . }}
@@ -43,19 +37,16 @@ spec:
             - name: BEEHIVE_INFORMER_POD # its label beehive/role shows whether it is the leader
               valueFrom: { fieldRef: { fieldPath: metadata.name } }
             - { name: TMPDIR, value: /var/lib/beehive } # the root file system is read-only
-            {{- with .Values.env }}{{ toYaml . | nindent 12 }}{{ end }}
+            {{- with concat (.Values.env | default list) (.Values.extraEnv | default list) }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - { name: websocket, containerPort: 10000 }
             - { name: https, containerPort: 10002 }
-            - { name: webhook, containerPort: 9443 }
+            - { name: webhook, containerPort: {{ include "beehive.webhookPort" . }} }
             - { name: admin, containerPort: 10350 }
           startupProbe: { httpGet: { path: /livez, port: admin }, periodSeconds: 2, failureThreshold: 30 }
           livenessProbe: { httpGet: { path: /livez, port: admin }, periodSeconds: 10, timeoutSeconds: 8, failureThreshold: 3 }
           readinessProbe: { httpGet: { path: /readyz, port: admin }, periodSeconds: 5, timeoutSeconds: 5 }
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
+          securityContext: {{- include "beehive.containerSecurityContext" . | nindent 12 }}
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - { name: config, mountPath: /etc/beehive, readOnly: true }
@@ -67,7 +58,9 @@ spec:
             {{- range $name, $place := .Values.secretMounts }}
             - { name: {{ printf "secret-%s" $name | quote }}, mountPath: {{ $place | quote }}, readOnly: true }
             {{- end }}
+            {{- with .Values.volumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
+        {{- with .Values.volumes }}{{ toYaml . | nindent 8 }}{{ end }}
         - { name: config, configMap: { name: beehive-config } }
         - { name: data, emptyDir: {} }
         {{- if include "beehive.separate" . }}
@@ -77,18 +70,3 @@ spec:
         {{- range $name, $_ := .Values.secretMounts }}
         - { name: {{ printf "secret-%s" $name | quote }}, secret: { secretName: {{ $name | quote }} } }
         {{- end }}
-      topologySpreadConstraints:
-        - maxSkew: 1
-          topologyKey: kubernetes.io/hostname
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: {{- include "beehive.selector" . | nindent 14 }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with include "beehive.affinity" . }}
-      affinity: {{- . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
-      {{- end }}

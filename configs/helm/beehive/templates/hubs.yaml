@@ -37,6 +37,7 @@ spec:
         checksum/config: {{ include "beehive.hub.config" . | sha256sum }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
     spec:
+      automountServiceAccountToken: false
       {{- include "beehive.unprivileged" (dict "root" . "selector" (include "beehive.hub.selector" .)) | nindent 6 }}
       terminationGracePeriodSeconds: 60
       containers:
@@ -46,7 +47,7 @@ spec:
           args: [--mode, hub, --config, /etc/beehive/hub.yaml]
           env:
             - { name: TMPDIR, value: /var/lib/beehive } # the root file system is read-only
-            {{- with .Values.env }}{{ toYaml . | nindent 12 }}{{ end }}
+            {{- with concat (.Values.env | default list) (.Values.extraEnv | default list) }}{{ toYaml . | nindent 12 }}{{ end }}
           ports:
             - { name: websocket, containerPort: 10000 }
             - { name: https, containerPort: 10002 }
@@ -54,10 +55,7 @@ spec:
           startupProbe: { httpGet: { path: /livez, port: admin }, periodSeconds: 2, failureThreshold: 30 }
           livenessProbe: { httpGet: { path: /livez, port: admin }, periodSeconds: 10, timeoutSeconds: 8, failureThreshold: 3 }
           readinessProbe: { httpGet: { path: /readyz, port: admin }, periodSeconds: 5, timeoutSeconds: 5 }
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
+          securityContext: {{- include "beehive.containerSecurityContext" . | nindent 12 }}
           resources: {{- toYaml .Values.hub.resources | nindent 12 }}
           volumeMounts:
             - { name: config, mountPath: /etc/beehive, readOnly: true }
@@ -67,7 +65,9 @@ spec:
             {{- range $name, $place := .Values.hub.secretMounts }}
             - { name: {{ printf "secret-%s" $name | quote }}, mountPath: {{ $place | quote }}, readOnly: true }
             {{- end }}
+            {{- with .Values.volumeMounts }}{{ toYaml . | nindent 12 }}{{ end }}
       volumes:
+        {{- with .Values.volumes }}{{ toYaml . | nindent 8 }}{{ end }}
         - { name: config, configMap: { name: beehive-hub-config } }
         - { name: data, emptyDir: {} }
         - { name: nats, secret: { secretName: beehive-nats-hub } }

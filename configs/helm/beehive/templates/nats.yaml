@@ -75,6 +75,7 @@ spec:
       annotations:
         checksum/config: {{ list $config $certificates | toJson | sha256sum }}
     spec:
+      automountServiceAccountToken: false
       {{- include "beehive.unprivileged" (dict "root" . "selector" (include "beehive.nats.selector" .)) | nindent 6 }}
       containers:
         - name: nats
@@ -88,10 +89,7 @@ spec:
             - { name: monitor, containerPort: 8222 }
           livenessProbe: { httpGet: { path: /healthz, port: monitor }, initialDelaySeconds: 10, timeoutSeconds: 8 }
           readinessProbe: { httpGet: { path: /healthz, port: monitor }, periodSeconds: 5, timeoutSeconds: 5 }
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: { drop: [ALL] }
+          securityContext: {{- include "beehive.containerSecurityContext" . | nindent 12 }}
           resources: {{- toYaml .Values.nats.resources | nindent 12 }}
           volumeMounts:
             - { name: config, mountPath: /etc/nats/config, readOnly: true }

@@ -20,7 +20,7 @@ spec:
   policyTypes: [Ingress]
   ingress:
     # Edge hosts and the API server come from outside the Pod network, so no selector can match them.
-    - ports: [{ port: 10000 }, { port: 10002 }, { port: 9443 }]
+    - ports: [{ port: 10000 }, { port: 10002 }, { port: {{ include "beehive.webhookPort" . }} }]
     {{- include "beehive.metricsIngress" . | nindent 4 }}
 {{- if include "beehive.separate" . }}
 ---

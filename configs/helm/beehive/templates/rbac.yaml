@@ -4,5 +4,10 @@
 {{- if not (contains "kind: Namespace\n" .) }}
 ---
 {{ include "beehive.shipped" (dict "text" . "root" $root) | replace $defaults (include "beehive.secrets" $root) }}
+{{- if eq (fromYaml .).kind "ServiceAccount" }}
+{{- range $field, $value := $root.Values.serviceAccount }}
+{{- with $value }}{{ dict $field . | toYaml | nindent 2 }}{{ end }}
+{{- end }}
+{{- end }}
 {{- end }}
 {{- end }}

@@ -4,7 +4,7 @@ kind: Service
 metadata:
   name: beehive-hub
   namespace: {{ .Release.Namespace }}
-  labels: {{- include "beehive.labels" . | nindent 4 }}
+  labels: {{- merge (include "beehive.labels" . | fromYaml) (.Values.hub.service.labels | default dict) | toYaml | nindent 4 }}
   {{- with .Values.hub.service.annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
@@ -12,6 +12,9 @@ spec:
   type: {{ .Values.hub.service.type }}
   {{- if ne .Values.hub.service.type "ClusterIP" }}
   externalTrafficPolicy: {{ .Values.hub.service.externalTrafficPolicy | default (eq .Values.hub.service.type "LoadBalancer" | ternary "Local" "Cluster") }}
+  {{- end }}
+  {{- range $field, $value := pick .Values.hub.service "loadBalancerClass" "loadBalancerIP" "loadBalancerSourceRanges" "ipFamilyPolicy" "ipFamilies" }}
+  {{- with $value }}{{ dict $field . | toYaml | nindent 2 }}{{ end }}
   {{- end }}
   selector:
     {{- if include "beehive.separate" . }}

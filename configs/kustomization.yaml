@@ -1,0 +1,10 @@
+# A Kustomize base for Kubernetes 1.30 and later, which works in any namespace; see docs/guides/production.md.
+apiVersion: kustomize.config.k8s.io/v1beta1
+kind: Kustomization
+resources:
+  - crd/configupdatejobs.yaml
+  - crd/imageprepulljobs.yaml
+  - crd/noderebootjobs.yaml
+  - crd/noderollouts.yaml
+  - crd/nodeupgradejobs.yaml
+  - kustomize/cloud.yaml
