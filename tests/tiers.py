@@ -90,6 +90,7 @@ _HOST_PROGRAMS = {
     "systemd-nspawn": "systemd-container",
     "mkfs.ext4": "e2fsprogs",
     "mount": "mount",
+    "rsync": "rsync",
     "nsenter": "util-linux",
     "ip": "iproute2",
     "docker-registry": "docker-registry",
@@ -101,7 +102,7 @@ _HOST_PROGRAMS = {
 TIERS = {
     "unit": Tier(
         ("tests/unit", "tests/scenarios", "tests/architecture", "tests/compat"),
-        programs={"pgrep": "procps", "setpriv": "util-linux"},
+        programs={"pgrep": "procps", "setpriv": "util-linux", "rsync": "rsync"},
         checks=(
             "mypy",
             "ruff format --check -q .",
@@ -126,6 +127,9 @@ TIERS = {
             "etcd": "etcd-server",
             "prometheus": "prometheus",
             "lua5.1": "lua5.1",
+            "rsync": "rsync",
+            "mkfs.xfs": "xfsprogs",
+            "mkfs.ext4": "e2fsprogs",
             "squid": "squid",
             "haproxy": "haproxy",
             "containerd": "containerd",

@@ -286,10 +286,10 @@ metadata:
   name: beehive-hub
   namespace: kubeedge
   labels:
+    app.kubernetes.io/name: beehive
     app.kubernetes.io/component: cloud
     app.kubernetes.io/instance: beehive
-    app.kubernetes.io/name: beehive
-    app.kubernetes.io/version: 0.5.0
+    app.kubernetes.io/version: "0.5.0"
 spec:
   type: LoadBalancer
   externalTrafficPolicy: Local

@@ -197,21 +197,21 @@ groups:
       runbook: docs/operations.md#beehiveduplicateidentity
       runbook_url: docs/operations.md#beehiveduplicateidentity
   - alert: BeehiveHostsLockedOut
-    expr: max by (nodes) (beehive_trust_problem{reason="HostsLockedOut"}) > 0
+    expr: max by (subject) (beehive_trust_problem{reason="HostsLockedOut"}) > 0
     for: 1m
     labels: {severity: critical}
     annotations:
-      summary: "These hosts trust a CA that the hub lacks, and cannot connect: {{ $labels.nodes }}."
+      summary: "These hosts trust a CA that the hub lacks, and cannot connect: {{ $labels.subject }}."
       action: "Restore their CA with beehive ca restore BACKUP.yaml."
       description: "Restore their CA with beehive ca restore BACKUP.yaml."
       runbook: docs/operations.md#beehivehostslockedout
       runbook_url: docs/operations.md#beehivehostslockedout
   - alert: BeehiveSecretLost
-    expr: max by (reason, secret) (beehive_trust_problem{reason!="HostsLockedOut"}) > 0
+    expr: max by (reason, subject) (beehive_trust_problem{reason!="HostsLockedOut"}) > 0
     for: 1m
     labels: {severity: warning}
     annotations:
-      summary: "The Secret {{ $labels.secret }} was deleted or damaged ({{ $labels.reason }})."
+      summary: "The Secret {{ $labels.subject }} was deleted or damaged ({{ $labels.reason }})."
       action: "Run beehive doctor before any Pod of Beehive restarts, and find out what changed the Secret."
       description: "Run beehive doctor before any Pod of Beehive restarts, and find out what changed the Secret."
       runbook: docs/operations.md#beehivesecretlost

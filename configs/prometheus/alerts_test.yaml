@@ -166,12 +166,12 @@ tests:
   name: lost Secrets
   input_series:
   - {series: 'up{job="beehive",instance="a"}', values: '1x20'}
-  - {series: 'beehive_trust_problem{instance="a",reason="SecretRestored",secret="beehive-ca"}', values: '1x20'}
-  - {series: 'beehive_trust_problem{instance="a",reason="HostsLockedOut",secret="beehive-ca",nodes="n1, n2"}', values: '_x5 1x9'}
+  - {series: 'beehive_trust_problem{instance="a",reason="SecretRestored",subject="beehive-ca"}', values: '1x20'}
+  - {series: 'beehive_trust_problem{instance="a",reason="HostsLockedOut",subject="n1, n2"}', values: '_x5 1x9'}
   promql_expr_test:
   - {expr: 'count(ALERTS{alertname="BeehiveHostsLockedOut"}) or vector(0)', eval_time: 3m, exp_samples: [{labels: '{}', value: 0}]}
   - {expr: 'sum by (alertname) (ALERTS{alertname="BeehiveSecretLost",alertstate="firing"})', eval_time: 9m, exp_samples: [{labels: '{alertname="BeehiveSecretLost"}', value: 1}]}
-  - {expr: 'sum by (alertname) (ALERTS{alertname="BeehiveHostsLockedOut",nodes="n1, n2",alertstate="firing"})', eval_time: 9m, exp_samples: [{labels: '{alertname="BeehiveHostsLockedOut"}', value: 1}]}
+  - {expr: 'sum by (alertname) (ALERTS{alertname="BeehiveHostsLockedOut",subject="n1, n2",alertstate="firing"})', eval_time: 9m, exp_samples: [{labels: '{alertname="BeehiveHostsLockedOut"}', value: 1}]}
 - interval: 1m
   name: rollouts
   input_series:

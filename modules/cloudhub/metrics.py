@@ -26,9 +26,10 @@ DUPLICATES = Metric(
 TRUST_PROBLEMS = Metric(
     "beehive_trust_problem",
     GAUGE,
-    "1 for each problem with the Secret of the CA or of the revocations: `HostsLockedOut` (`nodes` names up to ten), "
+    "1 for each problem with the Secret of the CA or of the revocations: `HostsLockedOut` "
+    "(`subject` then names up to ten hosts instead of the Secret), "
     "`SecretMissing`, `SecretDamaged`, or `SecretRestored` for a day after the hub has written it back",
-    ("reason", "secret", "nodes"),
+    ("reason", "subject"),
 )
 REFUSED = Metric(
     "beehive_handshakes_refused",

@@ -30,7 +30,7 @@ class TrustMonitor:
         self.stale = asyncio.Event()
         """Set when the Secrets may have changed."""
         registry.derived(
-            metrics.TRUST_PROBLEMS, lambda: {(one.reason, one.secret, one.nodes): 1 for one in self._problems}
+            metrics.TRUST_PROBLEMS, lambda: {(one.reason, one.nodes or one.secret): 1 for one in self._problems}
         )
 
     async def run(self) -> None:

@@ -69,7 +69,7 @@ def test_deleted_secrets_are_reported_and_restored(fleet, tmp_path):
     if fleet.hub is not fleet.cloud:
         fleet.hub.start()
     wait_for_event("HostsLockedOut", "that they trust: edge-1")
-    assert 'nodes="edge-1"' in metrics()
+    assert 'subject="edge-1"' in metrics()
     assert findings() == [("error", "beehive ca restore BACKUP.yaml")]
     assert not host.is_connected()
     fleet.operate(COMMAND, "ca", "restore", str(backup))

@@ -4,7 +4,9 @@ kind: Service
 metadata:
   name: beehive-hub
   namespace: {{ .Release.Namespace }}
-  labels: {{- merge (include "beehive.labels" . | fromYaml) (.Values.hub.service.labels | default dict) | toYaml | nindent 4 }}
+  labels:
+    {{- include "beehive.labels" . | nindent 4 }}
+    {{- with .Values.hub.service.labels }}{{ toYaml . | nindent 4 }}{{ end }}
   {{- with .Values.hub.service.annotations }}
   annotations: {{- toYaml . | nindent 4 }}
   {{- end }}
