@@ -6,6 +6,7 @@ against each other. A section that derives from `Settings` can list the former n
 """
 
 import functools
+import logging
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from pathlib import Path
@@ -14,6 +15,7 @@ from typing import Any, Protocol, TypeVar, runtime_checkable
 import msgspec
 import yaml
 from msgspec import Struct
+from msgspec.structs import replace
 
 from beehive import documents
 from beehive.errors import ConfigError, Problem
@@ -49,7 +51,25 @@ class SelfValidating(Protocol):
         """Yield the key of each inconsistent setting, with what is wrong and what to write instead."""
 
 
+_OPTIONAL_SUFFIX = ".yml"
 _MAX_DURATION = 36525 * 86400
+
+
+class InvalidDropIn(Struct, frozen=True):
+    """A drop-in that is left out because of its problems."""
+
+    name: str
+    text: str | None
+    """None if it cannot be read."""
+    problems: tuple[Problem, ...]
+
+    def describe(self) -> str:
+        return f"{self.name} is invalid, and is left out: {describe_problem(self.problems[0])}"
+
+
+def describe_problem(problem: Problem) -> str:
+    """Return a problem as one line."""
+    return ": ".join(filter(None, problem))
 
 
 class Source(Struct, frozen=True):
@@ -63,6 +83,8 @@ class Source(Struct, frozen=True):
     """Values from the command line, keyed by dotted path."""
     drop_ins: tuple[tuple[str, str], ...] = ()
     """The name and text of each file that supplies what the file leaves out. A later one outranks an earlier one."""
+    invalid: tuple[InvalidDropIn, ...] = ()
+    """The `.yml` drop-ins that are left out. Earlier releases ignored them all, so none may stop a process."""
 
 
 def load(sections: Mapping[str, type[Struct]], source: Source, *, others: bool = False) -> dict[str, Any]:
@@ -70,13 +92,42 @@ def load(sections: Mapping[str, type[Struct]], source: Source, *, others: bool =
 
     Raises ConfigError with all problems.
     """
+    usable = without_invalid(sections, source, others=others)
+    for one in usable.invalid[len(source.invalid) :]:
+        logging.getLogger(__name__).warning("%s", one.describe())
+    loaded, problems = _validated(sections, usable, others)
+    if problems:
+        raise ConfigError(source.name, problems)
+    return loaded
+
+
+def without_invalid(sections: Mapping[str, type[Struct]], source: Source, *, others: bool = False) -> Source:
+    """Return the source with each `.yml` drop-in that causes a problem moved to `invalid`."""
+    optional = [one for one in source.drop_ins if one[0].endswith(_OPTIONAL_SUFFIX)]
+    problems = _validated(sections, source, others)[1] if optional else []
+    for name, text in reversed(optional) if problems else ():
+        rest = replace(source, drop_ins=tuple(one for one in source.drop_ins if one[0] != name))
+        # Places are not compared, because a problem may be reported at a group that several files have.
+        remaining = {one[1:] for one in _validated(sections, rest, others)[1]}
+        remaining -= {one[1:] for one in _validated(sections, Source(drop_ins=((name, text),)), others)[1]}
+        if caused := tuple(_within(name, one) for one in problems if one[1:] not in remaining):
+            invalid = (*source.invalid, InvalidDropIn(name, text, caused))
+            return without_invalid(sections, replace(rest, invalid=invalid), others=others)
+    return source
+
+
+def _within(name: str, problem: Problem) -> Problem:
+    return problem if problem.where.startswith(name) else problem._replace(where=name)
+
+
+def _validated(
+    sections: Mapping[str, type[Struct]], source: Source, others: bool
+) -> tuple[dict[str, Any], list[Problem]]:
     reader = Reader()
     loaded = _loaded(sections, source, reader, others)
     for name, section in loaded.items():
         reader.problems += _inconsistencies(section, name, reader)
-    if reader.problems:
-        raise ConfigError(source.name, reader.problems)
-    return loaded
+    return loaded, reader.problems
 
 
 def where(sections: Mapping[str, type[Struct]], source: Source, path: str) -> str:
@@ -101,7 +152,11 @@ def text_of(source: Source, path: str) -> str:
 def _document(source: Source, reader: Reader) -> yaml.Node | None:
     """Return the file merged over its drop-ins."""
     layers = (*(reader.parse(text, name) for name, text in source.drop_ins), reader.parse(source.text))
-    return functools.reduce(_merged, layers)
+    for (name, _), layer in zip(source.drop_ins, layers, strict=False):
+        if layer is not None and not isinstance(layer, yaml.MappingNode) and name.endswith(_OPTIONAL_SUFFIX):
+            reader.mapping(layer, "")
+    # From the top, so that a misshapen value which is outranked does not hide the groups of the files before it.
+    return functools.reduce(lambda upper, lower: _merged(lower, upper), reversed(layers))
 
 
 def _merged(lower: yaml.Node | None, upper: yaml.Node | None) -> yaml.Node | None:
@@ -261,15 +316,23 @@ def _override(values: dict[str, Any], kind: type[Struct], section: str, source: 
 
 
 def drop_in_directory(path: Path) -> Path:
-    """Return the directory whose `*.yaml` files are the drop-ins of a settings file."""
+    """Return the directory whose `*.yaml` and `*.yml` files are the drop-ins of a settings file."""
     return path.with_name(f"{path.name}.d")
 
 
 def read_source(path: Path) -> Source:
-    """Return a settings file with its drop-ins. Raises ConfigError if one of them cannot be read."""
+    """Return a settings file with its drop-ins. Raises ConfigError if it or a `.yaml` drop-in cannot be read."""
     text, directory = read_file(path), drop_in_directory(path)
-    found = sorted(directory.glob("[!.]*.yaml"))
-    return Source(str(path), text, drop_ins=tuple((f"{directory.name}/{one.name}", read_file(one)) for one in found))
+    drop_ins, invalid = [], []
+    for one in sorted(one for one in directory.glob("[!.]*") if one.suffix in (".yaml", _OPTIONAL_SUFFIX)):
+        name = f"{directory.name}/{one.name}"
+        try:
+            drop_ins.append((name, read_file(one)))
+        except ConfigError as error:
+            if one.suffix != _OPTIONAL_SUFFIX:
+                raise
+            invalid.append(InvalidDropIn(name, None, (Problem(name, "", error.problems[0].text),)))
+    return Source(str(path), text, drop_ins=tuple(drop_ins), invalid=tuple(invalid))
 
 
 def read_file(path: Path) -> str:

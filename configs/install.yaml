@@ -3682,7 +3682,8 @@ spec:
                           such as "5%"
                     soakSeconds:
                       description: Seconds for which the stage's upgraded nodes must
-                        stay Ready after its last job has ended. Default 0.
+                        stay Ready, and their target healthy, after its last job has
+                        ended. Default 0.
                       type: integer
                       default: 0
                       format: int32
@@ -3759,6 +3760,17 @@ spec:
             required:
             - selector
             - template
+            x-kubernetes-validations:
+            - rule: '!(!has(oldSelf.stages) || oldSelf.stages.all(one, has(one.size)
+                || !has(one.selector) || (has(one.selector.matchLabels) && size(one.selector.matchLabels)
+                > 0) || (has(one.selector.matchExpressions) && size(one.selector.matchExpressions)
+                > 0) || one.name == oldSelf.stages[size(oldSelf.stages) - 1].name))
+                || !has(self.stages) || self.stages.all(one, has(one.size) || !has(one.selector)
+                || (has(one.selector.matchLabels) && size(one.selector.matchLabels)
+                > 0) || (has(one.selector.matchExpressions) && size(one.selector.matchExpressions)
+                > 0) || one.name == self.stages[size(self.stages) - 1].name)'
+              message: an empty selector would give a stage before the last every
+                node; add a label with a value, or a size such as 3
           status:
             description: The progress of the rollout. Only the controller writes it.
             type: object
@@ -3921,7 +3933,7 @@ spec:
                       type: integer
                     unhealthy:
                       description: The number of its nodes that did not stay Ready
-                        during the soak.
+                        during the soak, or whose target did not stay healthy.
                       type: integer
                       default: 0
                     unhealthyNodes:
@@ -3951,6 +3963,14 @@ spec:
                     approvedBy:
                       description: The user who approved it, if the admission webhook
                         saw the approval.
+                      type: string
+                    notObserved:
+                      description: What its soak could not observe, such as the target's
+                        health on nodes with older agents.
+                      type: string
+                    askedTime:
+                      description: When its hosts were first asked for their health
+                        after the soak, in RFC 3339, UTC.
                       type: string
                   required:
                   - name
@@ -4105,6 +4125,13 @@ spec:
         - rule: size(self.metadata.name) <= 63
           message: the name of a rollout has at most 63 characters, because it is
             a label of its jobs
+        - rule: (has(self.status) && has(self.status.observedGeneration) && self.status.observedGeneration
+            > 0) || !has(self.spec.stages) || self.spec.stages.all(one, has(one.size)
+            || !has(one.selector) || (has(one.selector.matchLabels) && size(one.selector.matchLabels)
+            > 0) || (has(one.selector.matchExpressions) && size(one.selector.matchExpressions)
+            > 0) || one.name == self.spec.stages[size(self.spec.stages) - 1].name)
+          message: 'spec.stages: an empty selector would give a stage before the last
+            every node; add a label with a value, or a size such as 3'
 
 ---
 # Source: beehive/crds/nodeupgradejobs.yaml

@@ -12,6 +12,7 @@ from typing import Any
 
 from msgspec.structs import astuple, replace
 
+from beehive.config import InvalidDropIn
 from beehive.module import Make, ModuleSpec
 from modules import (
     admission,
@@ -44,11 +45,12 @@ MODULES = (
 )
 
 
-def arranged(settings: dict[str, Any]) -> Sequence[ModuleSpec]:
+def arranged(settings: dict[str, Any], invalid: tuple[InvalidDropIn, ...] = ()) -> Sequence[ModuleSpec]:
     """Return the modules for these settings.
 
     The informer watches only the hub's Secrets. With `bridge.servers`, the bridge takes the hub's place in the cloud.
-    Offline hosts are labelled only where the installer's DaemonSet is in use.
+    Offline hosts are labelled only where the installer's DaemonSet is in use. The upgrader is told of the
+    `invalid` files that were left out.
     """
     hub: cloudhub.Config = settings["cloudhub"]
     secrets = hub.secrets
@@ -62,4 +64,8 @@ def arranged(settings: dict[str, Any]) -> Sequence[ModuleSpec]:
             read_only_secrets=(secrets.revoked,),
             agent_account=hub.agent_account,
         )
-    return [replace(spec, cloud=makers.get(spec.name, spec.cloud)) for spec in MODULES]
+    on_edge: dict[str, Make] = {"upgrader": functools.partial(upgrader.make, invalid=invalid)}
+    return [
+        replace(spec, cloud=makers.get(spec.name, spec.cloud), edge=on_edge.get(spec.name, spec.edge))
+        for spec in MODULES
+    ]

@@ -20,6 +20,34 @@ TARGET_HISTORY = "history.beehive/"
 """The prefix of the annotations like `HISTORY` for the targets other than the default one. The name follows it."""
 AGENT_TARGET = "beehive"
 """The name of the target that is the agent itself."""
+HEALTHY, DEGRADED, UNHEALTHY, DOWN, UNKNOWN_HEALTH = "Healthy", "Degraded", "Unhealthy", "Down", "Unknown"
+HEALTH_STATES = (HEALTHY, DEGRADED, UNHEALTHY, DOWN, UNKNOWN_HEALTH)
+MAX_HEALTH_TEXT = 160
+
+
+class Health(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
+    """What an agent observes of a target's service."""
+
+    state: str = UNKNOWN_HEALTH
+    """`Down` if it does not run steadily, `Unhealthy` if it fails a probe that has passed before, and `Degraded` if it
+    fails only others, such as those that the last change left out. Any value but these and `Healthy` is unknown."""
+    reason: str = ""
+    """Why it is not healthy."""
+    failure: str = ""
+    """A crash or a failed probe since the last change, even if the service has recovered."""
+    failed_at: int = 0
+    """When the agent noticed that, in seconds since the epoch, by the cloud's clock as far as the agent knows it."""
+    asked_at: float = 0
+    """When the cloud sent the last request that this observation answers. It is not stored on the Node.
+    Without one it is the integer 0, which unlike 0.0 is left out of the encoding."""
+
+    @property
+    def is_broken(self) -> bool:
+        return self.state in (DOWN, UNHEALTHY)
+
+    @property
+    def is_working(self) -> bool:
+        return self.state in (HEALTHY, DEGRADED)
 
 
 class TargetInfo(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
@@ -52,6 +80,8 @@ class TargetInfo(Struct, frozen=True, kw_only=True, rename="camel", omit_default
     """With `runs_kubeadm`, whether the host has the static Pods of a control plane."""
     unfinished: str = ""
     """The version to which an upgrade of this host's control plane has begun, until it has succeeded."""
+    health: Health | None = None
+    """None if the agent or its hub is too old to report it."""
 
 
 class Inventory(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
@@ -93,7 +123,11 @@ def encoded(inventory: Inventory) -> str:
 
 def inventory_of(node: Node) -> Inventory | None:
     """Return the Node's inventory, or None if it has none or the annotation is damaged."""
-    text = (node.metadata.annotations or {}).get(INVENTORY)
+    return parsed((node.metadata.annotations or {}).get(INVENTORY))
+
+
+def parsed(text: str | None) -> Inventory | None:
+    """Return the inventory with this encoding, or None if the text is empty or damaged."""
     if not text:
         return None
     return _usual(text) if len(text) <= _USUAL_LENGTH else _long(text)

@@ -89,7 +89,8 @@ class Stage(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tru
     """A number of nodes for this stage, or a percentage such as 5% of the rollout's nodes for this stage and the
     earlier ones together. Each stage but the last needs a size, a selector or both. The last takes the rest."""
     soak_seconds: int = 0
-    """Seconds for which the stage's upgraded nodes must stay Ready after its last job has ended. Default 0."""
+    """Seconds for which the stage's upgraded nodes must stay Ready, and their target healthy, after its last job has
+    ended. Default 0."""
     checks: tuple[Check, ...] | None = None
     """Queries that run from the end of the stage's last job until the stage passes. Any result fails the stage."""
     approval: str = AUTOMATIC
@@ -147,7 +148,7 @@ class StageStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
     prefetched: int | None = None
     """While the stage before it soaks, the number of its nodes that have the image. It needs template.prefetch."""
     unhealthy: int = 0
-    """The number of its nodes that did not stay Ready during the soak."""
+    """The number of its nodes that did not stay Ready during the soak, or whose target did not stay healthy."""
     unhealthy_nodes: tuple[str, ...] | None = None
     """The names of up to 200 of those nodes. They are removed when the stage passes."""
     start_time: str | None = None
@@ -162,6 +163,10 @@ class StageStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
     """A hash of the size and the selector with which its soak began. If an edit adds nodes, the soak begins again."""
     approved_by: str = ""
     """The user who approved it, if the admission webhook saw the approval."""
+    not_observed: str = ""
+    """What its soak could not observe, such as the target's health on nodes with older agents."""
+    asked_time: str | None = None
+    """When its hosts were first asked for their health after the soak, in RFC 3339, UTC."""
 
 
 class Failure(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):

@@ -57,6 +57,19 @@ _SIZE = (
 )
 """The webhook checks the percentage. Kubernetes 1.29 estimates any pattern on an int-or-string as too expensive."""
 _RESERVED = (f"!(self in {list(rules.RESERVED_STAGES)})", "reserved for jobs outside the stages; write one like rest")
+_LIMITED = (
+    "!has({0}.stages) || {0}.stages.all(one, has(one.size) || !has(one.selector)"
+    " || (has(one.selector.matchLabels) && size(one.selector.matchLabels) > 0)"
+    " || (has(one.selector.matchExpressions) && size(one.selector.matchExpressions) > 0)"
+    " || one.name == {0}.stages[size({0}.stages) - 1].name)"
+)
+_LIMITED_IF_NEW = (
+    "(has(self.status) && has(self.status.observedGeneration) && self.status.observedGeneration > 0) || "
+    + _LIMITED.format("self.spec"),
+    f"spec.stages: {rules.EMPTY_SELECTOR}",
+)
+_STAYS_LIMITED = (f"!({_LIMITED.format('oldSelf')}) || {_LIMITED.format('self')}", rules.EMPTY_SELECTOR)
+"""These two spare a rollout that an earlier release has stored. Kubernetes 1.29 would refuse every write to it."""
 _OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
     **schema_rules.OF_FIELDS,
     NodeRolloutSpec: {
@@ -114,15 +127,15 @@ def rollout_crd_yaml() -> str:
 def rollout_schema() -> Schema:
     """Return the structural schema."""
     converter = _Converter(_OF_FIELDS, schema_rules.OF_OBJECTS)
-    spec = converter.struct(NodeRolloutSpec)
+    spec = converter.struct(NodeRolloutSpec) | _validations(_STAYS_LIMITED)
     spec["properties"]["template"] = _template(spec["properties"]["template"])
     # Flux takes an object without a status for healthy, so a new rollout needs one that is out of date.
     status = {**converter.struct(RolloutStatus), "default": {"observedGeneration": -1}}
     too_long = (
         f"the name of a rollout has at most {rules.MAX_NAME_LENGTH} characters, because it is a label of its jobs"
     )
-    name_rule = _validations((f"size(self.metadata.name) <= {rules.MAX_NAME_LENGTH}", too_long))
-    return object_schema(NodeRollout, spec, status) | name_rule
+    checks = _validations((f"size(self.metadata.name) <= {rules.MAX_NAME_LENGTH}", too_long), _LIMITED_IF_NEW)
+    return object_schema(NodeRollout, spec, status) | checks
 
 
 def _template(job_spec: Schema) -> Schema:

@@ -24,6 +24,9 @@ MAX_HISTORY = 1000
 STAGE_NAME = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 RESERVED_STAGES = (api.CATCH_UP_STAGE, api.ROLLBACK_STAGE)
 ON_FAILURE, APPROVALS = (api.HALT, api.ROLL_BACK), (api.AUTOMATIC, api.MANUAL)
+EMPTY_SELECTOR = (
+    "an empty selector would give a stage before the last every node; add a label with a value, or a size such as 3"
+)
 _EXAMPLE_VERSION = "v1.23.1"
 _ADVICE = {
     "version": f"is not a version; write one like {_EXAMPLE_VERSION}",
@@ -34,6 +37,20 @@ _ADVICE = {
 
 def rollout_problems(name: str, spec: NodeRolloutSpec) -> list[str]:
     """Return all validation errors, each with its field. The list is empty for a valid rollout."""
+    return [*stored_problems(name, spec), *unlimited_stages(spec)]
+
+
+def unlimited_stages(spec: NodeRolloutSpec) -> list[str]:
+    """Return an error for each early stage whose empty selector takes every node. Earlier releases accepted that."""
+    return [
+        f"spec.stages[{index}].selector: {EMPTY_SELECTOR}"
+        for index, one in enumerate(spec.all_stages()[:-1])
+        if one.size is None and one.selector and not (one.selector.match_labels or one.selector.match_expressions)
+    ]
+
+
+def stored_problems(name: str, spec: NodeRolloutSpec) -> list[str]:
+    """Return the errors with which a stored rollout cannot even be undone."""
     found = [*_selector("spec.selector", spec.selector), *_template(spec.template), *_stages(spec.stages or ())]
     if len(name) > MAX_NAME_LENGTH:
         found.append(

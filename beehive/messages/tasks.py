@@ -240,5 +240,24 @@ class PrefetchReport(Command, frozen=True, kw_only=True, gc=False, tag="tasks.pr
     """For a reboot, the reason code with which its check has ended."""
 
 
+class WatchHealth(Command, frozen=True, kw_only=True, gc=False, tag="tasks.watch-health"):
+    """Sent by the cloud during a soak or a verification, to have a host run all of a target's probes for a time.
+
+    Only an agent whose inventory has a health understands it. If it is lost, the cloud repeats it.
+    """
+
+    job: str
+    """The name of the job or the rollout."""
+    uid: str
+    target: str
+    sent_at: float
+    """The cloud's time, in seconds since the epoch."""
+    seconds: float
+    needs_answer: bool = False
+    """Whether the host observes the target now, and sends its inventory with `sent_at` as `Health.asked_at`."""
+    attempt: int = 0
+    """Always 0, as in `PrefetchTask`."""
+
+
 Upstream: TypeAlias = TaskReport | LeaseRequest | PrefetchReport
-Downstream: TypeAlias = StartTask | CancelTask | RollBackTask | SendSnapshot | ReportAck | PrefetchTask
+Downstream: TypeAlias = StartTask | CancelTask | RollBackTask | SendSnapshot | ReportAck | PrefetchTask | WatchHealth

@@ -4,26 +4,34 @@ from pathlib import Path
 
 import click
 
+from beehive.config import load
 from beehive.errors import ConfigError
+from beehive.runtime import sections
 from beehive_cli import doctor_output, edge_local
+from beehive_cli.serve import read, warnings
 from modules.console.doctor.findings import Check
+from modules.registry import MODULES
 
 
 @click.command()
 @edge_local.agent_config_option
 @doctor_output.options
 def doctor(file: str | None, output: str | None, bundle: Path | None) -> int:
-    """Check this host's clock, proxy, hub, registries, disk, targets and probes. Run it as root.
+    """Check this host's settings, clock, proxy, hub, registries, disk, targets and probes. Run it as root.
 
     It changes nothing. It exits with 1 if a finding is an error.
     """
     from modules.console.doctor.host import HostDoctor  # noqa: PLC0415 - only this command needs it
 
+    file, check = edge_local.settings_file(file), Check("settings")
     try:
-        settings = edge_local.AgentAddress.of(file, None).settings
+        source = read(file, {})
+        settings = load(sections(MODULES), source)
     except ConfigError as error:
-        finding = Check("settings").error(str(error), f"beehive config check {error.source}")
+        finding = check.error(str(error), f"beehive config check {error.source}")
         return doctor_output.finish([finding], output, bundle, {})
-    assert settings
+    fix = "correct it, then: systemctl restart beehive-edge"
+    findings = [check.error(one.describe(), fix) for one in source.invalid]
+    findings += [check.warning(line, fix) for line in warnings(file, source, settings)]
     host = HostDoctor(settings)
-    return doctor_output.finish(host.examine(), output, bundle, host.collect() if bundle else {})
+    return doctor_output.finish([*findings, *host.examine()], output, bundle, host.collect() if bundle else {})

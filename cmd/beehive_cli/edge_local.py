@@ -36,6 +36,11 @@ socket_option: Callable[[Any], Any] = click.option(
 )
 
 
+def settings_file(given: str | None) -> str | None:
+    """Return the agent's configuration file, or None if none is given and the usual one does not exist."""
+    return given or (str(_SETTINGS) if _SETTINGS.exists() else None)
+
+
 class AgentAddress(NamedTuple):
     """The socket of this host's agent, and the settings that locate its data."""
 
@@ -47,8 +52,7 @@ class AgentAddress(NamedTuple):
     def of(cls, file: str | None, socket: Path | None) -> "AgentAddress":
         if socket:
             return cls(socket, None)
-        found = file or (str(_SETTINGS) if _SETTINGS.exists() else None)
-        settings = load(sections(MODULES), read(found, {}))
+        settings = load(sections(MODULES), read(settings_file(file), {}))
         return cls(control.socket_path(settings["control"], Path(settings["runtime"].data)), settings)
 
     def ask(self, request: ControlRequest) -> ControlResponse:

@@ -11,9 +11,10 @@ import msgspec
 
 from beehive.api.kinds import OPTIONAL_KINDS, find_kind
 from beehive.config import Duration, former_paths, load
+from beehive.errors import ConfigError
 from beehive.runtime import sections
 from beehive_cli import edition
-from beehive_cli.serve import read
+from beehive_cli.serve import read, warnings
 from modules.console.output import serialized
 from modules.console.routes import mermaid, table
 from modules.net.proxy import without_credentials
@@ -70,9 +71,13 @@ def _one(file: str | None, option: str | None) -> str | None:
 @config.command()
 @_file
 def check(file: str | None, option: str | None) -> None:
-    """Validate FILE and the environment, and list every problem."""
+    """Validate FILE and the environment, and list every problem and every setting that has no effect."""
     file = _one(file, option)
-    load(sections(MODULES), read(file, {}))
+    source = read(file, {})
+    for line in warnings(file, source, load(sections(MODULES), source)):
+        click.echo(f"Warning: {line}", err=True)
+    if source.invalid:
+        raise ConfigError(source.name, [problem for one in source.invalid for problem in one.problems])
     click.echo(f"{file or 'The configuration'} is valid.")
 
 

@@ -1,15 +1,20 @@
 """`beehive --mode cloud|hub|edge`."""
 
+import logging
 import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
+from typing import Any
 
 import click
 from msgspec.structs import replace
 
 from beehive import runtime
-from beehive.config import Source, read_source
+from beehive.config import Source, read_source, without_invalid
+from beehive.errors import BeehiveError
+from beehive.module import ModuleSpec
 from beehive_cli.admin_port import avoiding_edgecore
+from beehive_cli.unused_settings import unread_files, unused_settings
 from modules.digests.config import with_mirror_layout
 from modules.inventory.config import with_offline_after
 from modules.registry import MODULES, arranged
@@ -22,9 +27,32 @@ def read(file: str | None, flags: Mapping[str, str]) -> Source:
         flags = {**context.meta.get("--set", {}), **flags}  # given before the subcommand
     source = Source() if file is None else read_source(Path(file))
     source = replace(source, name="the configuration" if file is None else file, environment=os.environ, flags=flags)
+    source = without_invalid(runtime.sections(MODULES), source)
     return avoiding_edgecore(with_offline_after(with_mirror_layout(with_agent_proxy(source))))
+
+
+def warnings(file: str | None, source: Source, settings: dict[str, Any], *, on_host: bool = True) -> list[str]:
+    """Name each file that is not read and each setting that has no effect. `on_host` also examines the targets."""
+    lines = list(unread_files(Path(file), source)) if file else []
+    unused = list(unused_settings(settings, source))
+    if on_host:
+        from modules.upgrader.agent.unused_settings import find_unused  # noqa: PLC0415 - the cloud does not need it
+
+        try:
+            unused += find_unused(settings["upgrader"])
+        except (BeehiveError, OSError) as error:
+            lines.append(f"the settings of this host's targets cannot be examined: {error}")
+    return [*lines, *(f"{path} has no effect: {why}" for path, why in unused)]
 
 
 def serve(mode: str, file: str | None, only: Sequence[str], flags: Mapping[str, str], trace: bool) -> None:
     """Run the mode's modules until the process is told to stop."""
-    runtime.run(MODULES, mode, read(file, flags), only, trace=trace, arrange=arranged)
+    source = read(file, flags)
+
+    def arrange(settings: dict[str, Any]) -> Sequence[ModuleSpec]:
+        invalid = [one.describe() for one in source.invalid]
+        for line in (*invalid, *warnings(file, source, settings, on_host=mode == "edge")):
+            logging.getLogger("beehive.config").warning("%s", line)
+        return arranged(settings, source.invalid)
+
+    runtime.run(MODULES, mode, source, only, trace=trace, arrange=arrange)

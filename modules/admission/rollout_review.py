@@ -6,8 +6,8 @@ from typing import Any
 import msgspec
 
 from beehive.api.noderollout import APPROVAL_PREFIX, APPROVER_PREFIX, GROUP, PLURAL, NodeRollout
-from beehive.api.noderollout_validate import rollout_problems, rollout_warnings
-from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.noderollout_validate import rollout_warnings, stored_problems, unlimited_stages
+from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec
 from beehive.api.validate import printable
 from modules.admission.review_types import Request, Response, Status
 
@@ -33,9 +33,13 @@ def evaluate(request: Request) -> Response:
         return _denied(request, [f"{path.rstrip('`') or 'spec'}: {text}"])
     except RecursionError:
         return _denied(request, ["the object is nested too deeply"])
-    if problems := [*rollout_problems(rollout.metadata.name, rollout.spec), *_dropped_labels(rollout)]:
+    problems = [*stored_problems(rollout.metadata.name, rollout.spec), *_dropped_labels(rollout)]
+    of_stages = _dropped_stage_labels(rollout) or unlimited_stages(rollout.spec)
+    if _at(new, "spec", "stages") != _at(old, "spec", "stages"):  # Those that an earlier release accepted may stay.
+        problems += of_stages
+    if problems:
         return _denied(request, problems)
-    return Response(request.uid, True, warnings=tuple(rollout_warnings(rollout.spec)))
+    return Response(request.uid, True, warnings=(*rollout_warnings(rollout.spec), *of_stages))
 
 
 def read_templates(request: Request) -> tuple[NodeUpgradeJobSpec | None, NodeUpgradeJobSpec | None]:
@@ -73,13 +77,31 @@ def record_approvers(request: Request) -> Iterator[dict[str, Any]]:
 
 def _dropped_labels(rollout: NodeRollout) -> list[str]:
     """Reject a selector from which `kubectl apply` has removed a label without a value, and so selects more nodes."""
-    try:
-        written = msgspec.json.decode((rollout.metadata.annotations or {}).get(_LAST_APPLIED, "{}"))
-    except (msgspec.MsgspecError, RecursionError):
-        return []
-    labels, kept = _at(written, "spec", "selector", "matchLabels"), rollout.spec.selector.match_labels or {}
+    return _dropped("spec", _as_written(rollout), rollout.spec.selector)
+
+
+def _dropped_stage_labels(rollout: NodeRollout) -> list[str]:
+    written = _at(_as_written(rollout), "stages")
     return [
-        f'spec.selector.matchLabels: {printable(key)} has no value; write "" for an empty one'
+        problem
+        for index, stage in enumerate(rollout.spec.stages or ())
+        for one in (written if isinstance(written, list) else ())
+        if stage.selector and _at(one, "name") == stage.name
+        for problem in _dropped(f"spec.stages[{index}]", one, stage.selector)
+    ]
+
+
+def _as_written(rollout: NodeRollout) -> Any:
+    try:
+        return _at(msgspec.json.decode((rollout.metadata.annotations or {}).get(_LAST_APPLIED, "{}")), "spec")
+    except (msgspec.MsgspecError, RecursionError):
+        return None
+
+
+def _dropped(field: str, written: Any, selector: LabelSelector) -> list[str]:
+    labels, kept = _at(written, "selector", "matchLabels"), selector.match_labels or {}
+    return [
+        f'{field}.selector.matchLabels: {printable(key)} has no value; write "" for an empty one'
         for key, value in (labels.items() if isinstance(labels, dict) else ())
         if value is None and key not in kept
     ]

@@ -4,9 +4,11 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from beehive.api import nodeupgradejob as api
+from beehive.api.health import IGNORED_PROBES, find_ignored_probes
 from beehive.api.kinds import UPGRADES, JobKind, kind_of
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.api.reasons import ReasonCode
+from beehive.text import some
 from modules.console.output import aligned, cut, parse_time, relative
 from modules.taskmanager.cloud.plan.summary import step_of
 
@@ -186,6 +188,14 @@ def _current_action(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
     kind = kind_of(job) if job else UPGRADES
     change = "rolling back" if job and job.spec.rollback is not None else f"{kind.verb.removesuffix('e')}ing"
     return {api.BACK_UP: "backing up", kind.change: change}.get(step_of(entry, kind), "")
+
+
+def probe_warnings(entries: Sequence[NodeEntry]) -> list[str]:
+    """Return a line that names the nodes on which probes did not verify the change, if there are any."""
+    found = {one.node_name: remark for one in entries if (remark := find_ignored_probes(one.reason))}
+    probes = sorted({name for remark in found.values() for name in remark.removeprefix(IGNORED_PROBES).split(", ")})
+    text = f"Warning: probes that already failed were left out on {some(list(found))}: {some(probes)}."
+    return [text] if found else []
 
 
 def details_of(entry: NodeEntry) -> list[str]:

@@ -22,6 +22,7 @@ from beehive.messages.tasks import (
     RollBackTask,
     StartTask,
     TaskReport,
+    WatchHealth,
 )
 from beehive.messages.uplink import CloudLost, CloudReached, Link, LinkState, SendToCloud
 from beehive.module import Endpoint
@@ -49,7 +50,17 @@ class EdgeHub:
     """The module that connects this host to the cloud. Tests can replace the network through `dialling`."""
 
     accepts = (SendToCloud, LinkState, HostDescribed)
-    sends = (StartTask, CancelTask, RollBackTask, PrefetchTask, RejectTask, ReportAck, CloudReached, CloudLost)
+    sends = (
+        StartTask,
+        CancelTask,
+        RollBackTask,
+        PrefetchTask,
+        WatchHealth,
+        RejectTask,
+        ReportAck,
+        CloudReached,
+        CloudLost,
+    )
     asks = ()
 
     def __init__(

@@ -64,6 +64,13 @@ VERSIONS = Metric(
     "inventory has the target `unknown`",
     ("target", "version"),
 )
+HEALTH = Metric(
+    "beehive_target_health_nodes",
+    GAUGE,
+    "Nodes by target and its health: `Healthy`, `Degraded`, `Unhealthy`, `Down`, `Unknown`, or `NotReported` for an "
+    "older agent. Beyond the 100 most common pairs, both are `other`",
+    ("target", "state"),
+)
 UNANSWERED = Metric(
     "beehive_dispatch_unanswered_seconds",
     GAUGE,
@@ -109,6 +116,7 @@ ALL = (
     TASK_JOBS,
     TASK_NODES,
     VERSIONS,
+    HEALTH,
     UNANSWERED,
     CALLS,
     LATENCY,

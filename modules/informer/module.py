@@ -58,7 +58,7 @@ from modules.informer.leader_election import LeaderElector
 from modules.informer.leader_label import LeaderLabel
 from modules.informer.monitor import JobMonitor
 from modules.informer.node_lookups import get_lease_renewal, get_node_lease, list_pods
-from modules.informer.node_metrics import VersionCount
+from modules.informer.node_metrics import VersionCount, health_states
 from modules.informer.patcher import Patcher
 from modules.informer.pull_secrets import read_logins
 from modules.informer.recorder import Recorder
@@ -204,6 +204,8 @@ class _Run:
         self._monitor.derive(client)
         self._versions = VersionCount()
         metrics.derived(declared.VERSIONS, self._versions.series)
+        self._health = VersionCount(health_states)
+        metrics.derived(declared.HEALTH, self._health.series)
         self._rollouts = RolloutStore(client, config, environment, leader_until, self._publish_rollouts)
         self._handlers = self._request_handlers(config, nodes, UncachedObjects(client, config.namespace))
         self._cloudcore = CloudCoreDetector(client, lambda found: endpoint.publish(CloudCoreDetected(present=found)))
@@ -348,6 +350,7 @@ class _Run:
 
     def _publish_nodes(self, changes: list[Change[Node]]) -> None:
         self._versions.update(changes)
+        self._health.update(changes)
         self._publish(changes, lambda node: NodeChanged(node=node), NodeGone)
 
     def _on_restored(self) -> None:

@@ -1,9 +1,10 @@
-"""Count the Nodes by target and version, with a bounded number of series whatever the hosts report."""
+"""Count the Nodes by target and version or health, with a bounded number of series whatever the hosts report."""
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from functools import lru_cache
 
+from beehive.api.health import health_of
 from beehive.api.inventory import inventory_of, running_version
 from beehive.api.node import Node, is_edge, version_of
 from beehive.module_metrics import Labels
@@ -15,7 +16,9 @@ MAX_SERIES = 100
 class VersionCount:
     """Follows the changes of the Nodes, so that a scrape need not decode every inventory."""
 
-    def __init__(self) -> None:
+    def __init__(self, labels_of: Callable[[Node], list[Labels]] | None = None) -> None:
+        """`labels_of` returns other pairs to count than those of target and version."""
+        self._labels_of = labels_of or _versions
         self._by_node: dict[str, tuple[Labels, ...]] = {}
         self._counts: Counter[Labels] = Counter()
 
@@ -24,7 +27,7 @@ class VersionCount:
             if isinstance(change, Gone):
                 self._move(self._by_node.pop(change.name, ()), ())
                 continue
-            name, new = change.object.metadata.name, tuple(_versions(change.object))
+            name, new = change.object.metadata.name, tuple(self._labels_of(change.object))
             if new != (old := self._by_node.get(name, ())):
                 self._by_node[name] = _shared(new)
                 self._move(old, new)
@@ -57,3 +60,10 @@ def _versions(node: Node) -> list[Labels]:
     if inventory is None:
         return [("unknown", version_of(node)[:63] or "unknown")] if is_edge(node) else []
     return [(one.name[:63], running_version(node, one.name)[:63] or "unknown") for one in inventory.targets]
+
+
+def health_states(node: Node) -> list[Labels]:
+    """Return the Node's targets with their health. It is `NotReported` if the agent is too old."""
+    inventory = inventory_of(node)
+    found = ((one.name, one.health and health_of(node, one.name)) for one in (inventory.targets if inventory else ()))
+    return [(name[:63], health.state if health else "NotReported") for name, health in found]

@@ -1,5 +1,6 @@
 """Pure functions that decide what must be written to a Node, given what the hub knows about its agent."""
 
+from beehive.api.health import without_answers
 from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, is_connected
 from beehive.api.node import OFFLINE_LABEL, Node, NodeCondition
 from beehive.environment import rfc3339
@@ -21,12 +22,13 @@ def inventory_patch(node: Node, session: Session | None) -> PatchNode | None:
     operations: tuple[PatchOperation, ...] = ()
     if session is None or session.duplicate:
         return None
+    reported = without_answers(session.inventory)
     if TARGETS_FEATURE not in session.features:
         operations = () if stored is None else (PatchOperation("remove", _PATH),)
-    elif session.inventory and meta.annotations is None:
-        operations = (PatchOperation("add", "/metadata/annotations", {INVENTORY: session.inventory}),)
-    elif session.inventory and session.inventory != stored:
-        operations = (PatchOperation("add", _PATH, session.inventory),)
+    elif reported and meta.annotations is None:
+        operations = (PatchOperation("add", "/metadata/annotations", {INVENTORY: reported}),)
+    elif reported and reported != stored:
+        operations = (PatchOperation("add", _PATH, reported),)
     if not operations:
         return None
     return PatchNode(name=meta.name, uid=meta.uid, resource_version=meta.resource_version, operations=operations)

@@ -1,10 +1,20 @@
 """Follow the Nodes and the sessions from their events, and tell each pass which nodes have changed since the last."""
 
+from typing import NamedTuple
+
 from beehive.api.node import Node
 from beehive.message import Lagged, Message
-from beehive.messages.fleet import ListOnline, NodeOffline, NodeOnline, PresenceChanged
+from beehive.messages.fleet import InventoryReported, ListOnline, NodeOffline, NodeOnline, PresenceChanged
+from beehive.messages.health_requests import HealthRequests
 from beehive.messages.kubernetes import ListNodes, NodeChanged, NodeGone, StoreRestored
 from beehive.module import Endpoint
+
+
+class _Seen(NamedTuple):
+    """A session, with its inventory if the event or the list had one."""
+
+    epoch: int
+    inventory: str
 
 
 class FleetView:
@@ -13,12 +23,16 @@ class FleetView:
     def __init__(self) -> None:
         self.nodes: dict[str, Node] = {}
         self.online: set[str] = set()
+        self.reported: dict[str, str] = {}
+        """By connected node, the inventory of its current session, or an empty string before the first."""
+        self.requests = HealthRequests()
+        self._epochs: dict[str, int] = {}
         self.has_all_sessions = False
         """Whether every hub had reported its sessions when they were last listed."""
         self._node_events: dict[str, Node | None] | None = None
         """By name, the latest state of each changed Node. It is None if the Nodes must be listed."""
-        self._session_events: dict[str, bool] | None = None
-        """By name, whether each changed node is connected now. It is None if the sessions must be listed."""
+        self._session_events: dict[str, _Seen | None] | None = None
+        """By name, the session that each changed node has now. It is None if the sessions must be listed."""
 
     def handle(self, event: Message) -> None:
         """Keep an event for the next `refresh`."""
@@ -27,8 +41,13 @@ class FleetView:
                 self._node_events[node.metadata.name] = node
             case NodeGone(name=name) if self._node_events is not None:
                 self._node_events[name] = None
-            case NodeOnline(node=name) | NodeOffline(node=name) if self._session_events is not None:
-                self._session_events[name] = isinstance(event, NodeOnline)
+            case NodeOnline(node=name, epoch=epoch) if self._session_events is not None:
+                known = self._session_events.get(name)
+                self._session_events[name] = known if known and known.epoch == epoch else _Seen(epoch, "")
+            case InventoryReported(node=name, epoch=epoch) if self._session_events is not None:
+                self._session_events[name] = _Seen(epoch, event.inventory)
+            case NodeOffline(node=name) if self._session_events is not None:
+                self._session_events[name] = None
             case PresenceChanged() if event.relist or not (event.open_since and self.has_all_sessions):
                 self._session_events = None
             case Lagged() | StoreRestored():
@@ -44,7 +63,7 @@ class FleetView:
         Events that arrive during a list are applied after it, because they may be newer.
         """
         nodes: dict[str, Node | None] = {}
-        sessions: dict[str, bool] = {}
+        sessions: dict[str, _Seen | None] = {}
         if self._node_events is None:
             self._node_events = {}
             listed = await endpoint.ask(ListNodes(), timeout)
@@ -52,24 +71,39 @@ class FleetView:
         if self._session_events is None:
             self._session_events = {}
             found = await endpoint.ask(ListOnline(), timeout)
-            online, self.has_all_sessions = {one.node for one in found.sessions}, bool(found.open_since)
-            sessions = {name: name in online for name in online ^ self.online}
+            self.has_all_sessions = bool(found.open_since)
+            sessions = dict.fromkeys(self.online) | {
+                one.node: _Seen(one.epoch, one.inventory) for one in found.sessions
+            }
         if self._node_events:
             nodes, self._node_events = nodes | self._node_events, {}
+        changed = self._apply_nodes(nodes) | self._apply_sessions(sessions)
         if self._session_events:
-            sessions, self._session_events = sessions | self._session_events, {}
-        return self._apply(nodes, sessions)
+            changed |= self._apply_sessions(self._session_events)
+            self._session_events = {}
+        return changed
 
-    def _apply(self, nodes: dict[str, Node | None], sessions: dict[str, bool]) -> set[str]:
+    def _apply_nodes(self, nodes: dict[str, Node | None]) -> set[str]:
         changed = {name for name, node in nodes.items() if node is not self.nodes.get(name)}
         for name in changed:
             if (node := nodes[name]) is None:
                 del self.nodes[name]
             else:
                 self.nodes[name] = node
-        for name, is_online in sessions.items():
-            if is_online:
-                self.online.add(name)
-            else:
+        return changed
+
+    def _apply_sessions(self, sessions: dict[str, _Seen | None]) -> set[str]:
+        before = {name: self.reported.get(name) for name in sessions}
+        for name, session in sessions.items():
+            if session is None or session.epoch != self._epochs.get(name):
                 self.online.discard(name)
-        return changed.union(sessions)
+                self.reported.pop(name, None)
+                self._epochs.pop(name, None)
+                self.requests.forget(name)
+            if session is not None:
+                self.online.add(name)
+                self.reported[name], self._epochs[name] = (
+                    session.inventory or self.reported.get(name, ""),
+                    session.epoch,
+                )
+        return {name for name, inventory in before.items() if inventory != self.reported.get(name)}

@@ -16,7 +16,7 @@ from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, NodeUpgr
 from beehive.backoff import doubling
 from beehive.environment import Environment
 from beehive.message import Lagged, Message
-from beehive.messages.fleet import ListOnline, NodeOffline, NodeOnline, PresenceChanged
+from beehive.messages.fleet import InventoryReported, ListOnline, NodeOffline, NodeOnline, PresenceChanged, SendToNode
 from beehive.messages.kubernetes import (
     DeleteJob,
     JobChanged,
@@ -69,12 +69,13 @@ class RolloutModule:
         NodeGone,
         NodeOnline,
         NodeOffline,
+        InventoryReported,
         PresenceChanged,
         LeadershipChanged,
         StoreRestored,
         Lagged,
     )
-    sends: Kinds = (RecordEvent,)
+    sends: Kinds = (RecordEvent, SendToNode)
     asks: Kinds = (
         ListRollouts,
         ListJobs,
@@ -138,7 +139,7 @@ class RolloutModule:
 
     def _handle(self, body: Message, reconciler: Reconciler) -> None:
         match body:
-            case NodeChanged() | NodeGone() | NodeOnline() | NodeOffline() | PresenceChanged():
+            case NodeChanged() | NodeGone() | NodeOnline() | NodeOffline() | InventoryReported() | PresenceChanged():
                 if reconciler.rollouts:
                     self._schedule(_routine_delay(reconciler))
             case JobChanged(job=job):

@@ -9,6 +9,7 @@ import asyncio
 import functools
 import logging
 from collections.abc import Sequence
+from itertools import islice
 
 from msgspec.structs import replace
 
@@ -48,6 +49,8 @@ _LARGE_FLEET = 20_000
 """The number of Nodes from which a rollout is planned in a thread, so that the event loop can still renew the Lease."""
 _WAITS_FOR_HUBS = 10
 """How many times a new leader of a large fleet postpones its first pass by a second."""
+_MAX_REQUESTS, _REQUESTS_AT_ONCE, _REQUEST_PAUSE = 20_000, 200, 0.05
+"""How many hosts are asked for their health in one pass, and between two pauses of so many seconds."""
 _PEER_ERRORS = (RequestTimeoutError, PeerFailedError, UndeliverableError, InboxFullError)
 _STOPPED = "/metadata/labels/" + api.STOPPED_LABEL.replace("/", "~1")
 _log = logging.getLogger("beehive.rollout")
@@ -132,6 +135,7 @@ class Reconciler:
                 now=self._environment.now(),
                 nodes=self.fleet.nodes,
                 online=self.fleet.online,
+                reported=self.fleet.reported,
                 checks=self._checks.results(uid),
                 rejection=self._rejections.get(uid, ""),
             )
@@ -182,9 +186,20 @@ class Reconciler:
                 await self._create(rollout, decision.create),
                 *[await self._delete(job) for job in decision.prune],
             ]
+            await self._ask_hosts(decision)
         errors.append(self._failed("its status cannot be written", stored))
         errors.append(self._failed("it cannot be annotated", marked) if marked else "")
         return next(filter(None, errors), "")
+
+    async def _ask_hosts(self, decision: Decision) -> None:
+        """Send the requests for the nodes' health, at a rate at which the inboxes have room for the answers."""
+        due = list(islice(self.fleet.requests.due(decision.health_requests), _MAX_REQUESTS))
+        for nth, command in enumerate(due, 1):
+            await self._endpoint.send(command)
+            if nth % _REQUESTS_AT_ONCE == 0:
+                await asyncio.sleep(_REQUEST_PAUSE)
+        if len(due) == _MAX_REQUESTS:
+            self.wake_at = self._environment.now()
 
     async def _store(self, rollout: NodeRollout, decision: Decision) -> WriteResult:
         """Write a changed status. A conflict updates the informer's cache, and that starts the next pass."""

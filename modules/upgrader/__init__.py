@@ -5,6 +5,7 @@ each change and rolls it back in a separate process. ARCHITECTURE.md lists its l
 The taskmanager module orders and journals the steps, and the edgehub module connects to the cloud.
 """
 
+from beehive.config import InvalidDropIn
 from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.messages.host import ConfirmationResult, GiveConfirmation, HostState, LogLines
@@ -14,11 +15,11 @@ from modules.upgrader.config import Config
 __all__ = ["Config", "decide_on", "logs_on", "make", "state_on"]
 
 
-def make(config: Config, world: Environment, journal: Journal) -> Module:
+def make(config: Config, world: Environment, journal: Journal, *, invalid: tuple[InvalidDropIn, ...] = ()) -> Module:
     """Create the upgrader module. Its state is kept in keadm's records, so the journal is not used."""
     from modules.upgrader.module import Upgrader  # noqa: PLC0415 - only the agent needs the image client
 
-    return Upgrader(config, world)
+    return Upgrader(config, world, invalid=invalid)
 
 
 # ---- Access without a running agent ---------------------------------------------------------------------------------

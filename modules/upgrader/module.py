@@ -12,6 +12,7 @@ import anyio.to_thread
 
 from beehive.api.nodeupgradejob import ROLL_BACK
 from beehive.api.reasons import ReasonCode
+from beehive.config import InvalidDropIn
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.message import Envelope
@@ -32,11 +33,13 @@ from beehive.messages.host import (
     WatchStep,
 )
 from beehive.messages.logins import GiveLogins
+from beehive.messages.tasks import WatchHealth
 from beehive.messages.uplink import CloudReached, HubMirror, SendToCloud
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from modules.upgrader import metrics
 from modules.upgrader.agent import status
+from modules.upgrader.agent.health import IDLE_INTERVAL, HealthMonitor
 from modules.upgrader.agent.inventory import Describer
 from modules.upgrader.agent.prefetch import Prefetcher
 from modules.upgrader.agent.steps import STOPPABLE, StepRunner
@@ -50,8 +53,6 @@ from modules.upgrader.staging import hub_mirror
 from modules.upgrader.staging.logins import LoginStore
 from modules.upgrader.targets import NoSuchTargetError
 
-_DESCRIBE_INTERVAL = 15.0
-"""Seconds between two checks for a target that was changed by hand."""
 _UNTOUCHED = ObservedState(installed="", healthy=True, complete=True, unit_runs=False)
 
 
@@ -74,6 +75,7 @@ class Upgrader:
         StopStep,
         RunPrefetch,
         GiveLogins,
+        WatchHealth,
         Inspect,
         GetHostState,
         ReadLogs,
@@ -83,10 +85,21 @@ class Upgrader:
     sends = (StepDone, StepProgress, ConfirmationGiven, HostDescribed, SendToCloud)
     asks = ()
 
-    def __init__(self, config: Config, environment: Environment, host: Host | None = None) -> None:
+    def __init__(
+        self,
+        config: Config,
+        environment: Environment,
+        host: Host | None = None,
+        *,
+        invalid: tuple[InvalidDropIn, ...] = (),
+    ) -> None:
         self._config, self._environment = config, environment
+        self._invalid = invalid
         self._hosts = Hosts(config, host)
         self._describer = Describer(self._hosts)
+        self._monitor = HealthMonitor(self._hosts, environment.now)
+        self._changing: str | None = None
+        """The `spec.target` of the step that keadm is running."""
         self._boundary = ErrorBoundary("the inventory", environment, logging.getLogger(__name__))
         self._downloaded: Counter[str] = Counter()
         self.metrics = ModuleMetrics(*metrics.ALL)
@@ -104,6 +117,7 @@ class Upgrader:
 
     async def run(self, endpoint: Endpoint) -> None:
         self._describing, watching = anyio.Lock(), anyio.CancelScope()
+        self._sleep = anyio.CancelScope()
         self._logins = LoginStore()
         async with anyio.create_task_group() as group:
             self._prefetcher = Prefetcher(self._hosts, endpoint, group, self._environment.now, self._downloaded)
@@ -119,6 +133,9 @@ class Upgrader:
                         self._prefetcher.handle(prefetch, self._task.job if self._task else busy)
                     case GiveLogins() as given:
                         self._logins.keep(given)
+                    case WatchHealth() as watch:
+                        self._monitor.watch(watch)
+                        self._sleep.cancel()
                     case Inspect() as request:
                         group.start_soon(_reply, endpoint, envelope, self._observe, request)
                     case GetHostState():
@@ -130,6 +147,7 @@ class Upgrader:
                         group.start_soon(self._decide, endpoint, envelope, decision)
                     case CloudReached(mirror=mirror):
                         await self._remember(mirror)
+                        self._monitor.forget_questions()
                         self._has_connected, self._described = True, None
                         group.start_soon(self._describe, endpoint)
             watching.cancel()
@@ -159,16 +177,26 @@ class Upgrader:
     async def _watch_targets(self, endpoint: Endpoint, scope: anyio.CancelScope) -> None:
         with scope:
             while True:
-                await anyio.sleep(_DESCRIBE_INTERVAL)
+                self._observe_within(IDLE_INTERVAL)
+                with self._sleep:
+                    await anyio.sleep_forever()
+                self._sleep = anyio.CancelScope()
                 await self._describe(endpoint)
 
+    def _observe_within(self, seconds: float) -> None:
+        self._sleep.deadline = min(self._sleep.deadline, anyio.current_time() + seconds)
+
     async def _describe(self, endpoint: Endpoint) -> None:
-        """Publish the description of this host if it has changed."""
-        if not self._has_connected:
-            return
+        """Observe the targets, also without a cloud, and publish the description of this host if it has changed."""
         async with self._describing:
+            health = None
             with self._boundary.guarding():
-                found = await anyio.to_thread.run_sync(self._describer.describe, abandon_on_cancel=True)
+                health = await anyio.to_thread.run_sync(self._monitor.observe, self._changing, abandon_on_cancel=True)
+                self._observe_within(self._monitor.interval)
+            if not self._has_connected:
+                return
+            with self._boundary.guarding():
+                found = await anyio.to_thread.run_sync(self._describer.describe, health, abandon_on_cancel=True)
                 if found != self._described:
                     self._described = found
                     endpoint.publish(found)
@@ -201,7 +229,11 @@ class Upgrader:
         try:
             runner = self._running = await self._runner_for(endpoint, task)
             with scope:
+                if task.step not in STOPPABLE:  # Until the result, the cloud must not take the target for healthy.
+                    self._changing = task.spec.target
+                    self._sleep.cancel()
                 done = await runner.run()
+                self._changing = None
                 if task.step not in STOPPABLE:  # The next job should find the new version in the inventory.
                     await self._describe(endpoint)
             if done is None and not endpoint.inbox.closed:
@@ -209,7 +241,7 @@ class Upgrader:
         except NoSuchTargetError as error:
             done = step_done(task, Outcome(False, code=ReasonCode.NO_SUCH_TARGET, reason=error.reason))
         finally:
-            self._task = self._running = None
+            self._task = self._running = self._changing = None
         if done is not None:
             endpoint.publish(done)
 
@@ -225,7 +257,9 @@ class Upgrader:
             host = known
         else:
             host = await anyio.to_thread.run_sync(hosts.of_attempt, spec.target, task.uid, task.attempt)
-        return StepRunner(Step(host, task, endpoint.publish, self._environment.now, self._downloaded), hosts.installed)
+        return StepRunner(
+            Step(host, task, endpoint.publish, self._environment.now, self._downloaded), hosts.installed, self._invalid
+        )
 
     def _stop(self, stop: StopStep) -> None:
         current = self._task

@@ -92,6 +92,10 @@ class Targets:
         names = dict.fromkeys((self.default, self.own, *sorted(self._entries)))
         return [name for name in names if self._is_enabled(name)]
 
+    def entry(self, name: str) -> NamedTarget:
+        """Return what the installer's file and `upgrader.targets` together say about a target."""
+        return self._entries.get(name, NamedTarget())
+
     def _is_enabled(self, name: str) -> bool:
         entry = self._entries.get(name)
         return name == self.own if entry is None else entry.enabled is not False
@@ -103,7 +107,7 @@ class Targets:
             raise NoSuchTargetError(
                 f"this host has no target {name[:64]!r}; it has {', '.join(self.names()) or 'none'} (upgrader.targets)"
             )
-        entry = self._entries.get(name, NamedTarget())
+        entry = self.entry(name)
         config = self._config if name == self.own else _from_preset(self._config, name, entry)
         return _apply_entry(config, entry)
 

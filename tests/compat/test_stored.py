@@ -118,11 +118,19 @@ def test_the_released_code_reads_todays_frames(released, tmp_path):
     assert list(formats.lost({name: one["read"] for name, one in wire.items()}, read)) == []
 
 
+def relays_health(release):
+    """`WatchHealth` goes only to a session whose inventory has a health, which a hub that does not know it removes."""
+    return (release, "inventory") in SAMPLES and '"health"' in json.dumps(release.recorded("samples/inventory.json"))
+
+
 def test_the_released_code_reads_every_value_that_todays_code_can_store(released, tmp_path):
     """After a rollback it has to. It ignores a new field, but a new value of an enum makes the file unreadable."""
     (tmp_path / "samples").mkdir()
     for name in formats.FORMATS:
-        (tmp_path / f"samples/{name}.json").write_text(json.dumps(formats.samples(name)))
+        samples = formats.samples(name)
+        if name == "bridge-to-hub" and not relays_health(released.release):
+            samples = [one for one in samples if "tasks.watch-health" not in json.dumps(one)]
+        (tmp_path / f"samples/{name}.json").write_text(json.dumps(samples))
     found = json.loads(released.run("tests.compat.formats", tmp_path))
     assert found == {"read": sorted(name for old, name in SAMPLES if old == released.release), "problems": []}
 

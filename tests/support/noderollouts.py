@@ -43,6 +43,10 @@ INVALID: dict[str, tuple[dict[str, Any], str, str, bool]] = {
     "size above all": (_first(size="101%"), "spec.stages[0].size", '"5%"', False),
     "size in words": (_first(size="half"), "spec.stages[0].size", '"5%"', True),
     "no size": (manifest(stages=[{"name": "a"}, REST]), "spec.stages[0]", '"5%"', False),
+    "empty stage selector": (
+        manifest(stages=[{"name": "a", "selector": {"matchLabels": {}}}, REST]),
+        "spec.stages", "a size such as 3", True,
+    ),
     "falling percentages": (
         manifest(stages=[{"name": "a", "size": "20%"}, {"name": "b", "size": "5%"}, REST]),
         "spec.stages[1].size", '"25%"', False,

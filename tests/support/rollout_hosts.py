@@ -6,6 +6,7 @@ The inventory comes from the agent's own functions. This file also runs on relea
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
+from beehive.api import inventory as inventory_api
 from beehive.api.inventory import Inventory, TargetInfo
 from beehive.messages.tasks import FEATURES
 from tests.compat.internals import internal
@@ -15,12 +16,14 @@ try:
 except ImportError:
     provenance = None
 
+Health = getattr(inventory_api, "Health", None)
 Plan = internal("modules.upgrader.tool.record:Plan")
 versions_to_delete = internal("modules.upgrader.tool.prune:outdated")
 
 CURRENT, SECOND, FIRST = "current", "0.2.0", "0.1.0"
 """The agents. That of 0.2.0 reports only versions, and that of 0.1.0 nothing."""
 BY_ROLLOUT, BY_UNDO, BY_HAND = "rollout", "undo", "hand"
+EXIT = "exited with code 3"
 BROKER = "broker"
 """A second target, whose version the Node does not show."""
 
@@ -42,10 +45,16 @@ class Program:
     """Newest first."""
     plans: list[Plan] = field(default_factory=list)
     changes: list[Change] = field(default_factory=list)
+    health: dict = field(default_factory=lambda: {"state": "Healthy"})
+
+    def crash(self, now: float, *, restarts: bool = False) -> None:
+        state = {"state": "Healthy"} if restarts else {"state": "Down", "reason": EXIT}
+        self.health = state | {"failure": EXIT, "failed_at": int(now)}
 
     def install(self, version: str, by: str, *, rollback: bool = False, origin: Any = None) -> None:
         """Run keadm with success."""
         old, self.version = self.version, version
+        self.health = {"state": "Healthy"}
         self.changes.append(Change(old, version, by))
         about = {"event": "Rollback" if rollback else "Upgrade"} | ({"origin": origin} if origin else {})
         self.plans.append(
@@ -65,13 +74,13 @@ class Host:
     def program(self, target: str | None = None) -> Program:
         return self.programs[target or "edgecore"]
 
-    def inventory(self) -> Inventory | None:
+    def inventory(self, asked_at: float = 0.0) -> Inventory | None:
         if self.agent == FIRST:
             return None
-        targets = tuple(self._target(name, program) for name, program in self.programs.items())
+        targets = tuple(self._target(name, program, asked_at) for name, program in self.programs.items())
         return Inventory(capabilities=FEATURES, targets=targets, default_target="edgecore")
 
-    def _target(self, name: str, program: Program) -> TargetInfo:
+    def _target(self, name: str, program: Program, asked_at: float) -> TargetInfo:
         more = {}
         if self.agent == CURRENT and provenance:
             more = {
@@ -79,4 +88,6 @@ class Host:
                 "installation": provenance.find_installation(program.plans),
                 "withdrawn": provenance.find_withdrawn(program.plans, program.version),
             }
+        if self.agent == CURRENT and Health:
+            more["health"] = Health(**program.health, asked_at=asked_at or 0)
         return TargetInfo(name=name, version=program.version, shown_by_node=name == "edgecore", **more)

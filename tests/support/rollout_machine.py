@@ -38,6 +38,8 @@ EDITS = st.sampled_from(
     ]
 )  # fmt: skip
 _TRUE, _UNDONE = "RolledBack is true of the hosts", "an undone release is not installed without a retry"
+NO_LATER_STAGE = "no later stage starts while an earlier one's failure is visible on a host"
+NO_BLIND_PASS = "a stage does not pass with crashed nodes, even if their agents are lost"
 FAULTS = {
     "job rollback during the soak": ("a stage passes only while a node runs the release", "roll_back_by_job approve"),
     "edit, approve and undo": (_TRUE, "edit_template approve undo"),
@@ -110,6 +112,8 @@ class Operator(RuleBasedStateMachine):
     def begin_attempt(self):
         self.since_attempt = {name: len(self.program(name).changes) for name in NAMES}
         self.tried, self.replaceable = set(), set()
+        self.crashed = {}
+        """The canaries that have crashed in this attempt, each with the number of its changes at that time."""
 
     def program(self, name):
         return self.sim.hosts[name].program(self.target)
@@ -159,6 +163,9 @@ class Operator(RuleBasedStateMachine):
         is_reverting = self.had_version(name) and job.metadata.labels[api.STAGE_LABEL] == api.CATCH_UP_STAGE
         if sim.stage_phases()[0] == api.PASSED:
             self.after_approval.add(name)
+            if job.metadata.labels[api.STAGE_LABEL] != api.CATCH_UP_STAGE:
+                visible = [one for one in self.crashed_canaries() if self.is_known(one)]
+                self.require(len(visible) <= self.tolerated(), NO_LATER_STAGE)
         elif not is_reverting:
             self.after_approval.discard(name)
             running = {entry.node_name for one, entry in sim.in_flight() if one.spec.version == self.version}
@@ -168,6 +175,14 @@ class Operator(RuleBasedStateMachine):
             self.require(
                 len(counted) <= sim.rollout.spec.stages[0].size, "no node beyond an unapproved stage gets the release"
             )
+
+    def crashed_canaries(self):
+        crashed = (name for name, changes in self.crashed.items() if changes == len(self.program(name).changes))
+        return [name for name in crashed if name in self.sim.nodes]
+
+    def tolerated(self):
+        """Return how many canaries may fail: half of them at most, and by default none of so few."""
+        return self.sim.status.stages[0].total // 2 if self.sim.rollout.spec.template.failure_tolerate == "50%" else 0
 
     def has_returned(self, name):
         changes = self.program(name).changes
@@ -185,6 +200,7 @@ class Operator(RuleBasedStateMachine):
         running = [name for name in self.sim.nodes if self.program(name).version == self.version]
         in_doubt = self.changed_unseen | (set(NAMES) - self.sim.online)
         self.require(running or in_doubt, "a stage passes only while a node runs the release")
+        self.require(len(self.crashed_canaries()) <= self.tolerated(), NO_BLIND_PASS)
 
     def check_settled(self):
         sim, status, version = self.sim, self.sim.status, self.version
@@ -367,6 +383,19 @@ class Operator(RuleBasedStateMachine):
     @operation(name=NAME)
     def disconnect(self, name):
         self.sim.online ^= {name}
+
+    @operation(nth=st.integers(0, 4), restarts=st.booleans(), loses_agent=st.sampled_from([True, False]))
+    def crash(self, nth, restarts, loses_agent):
+        """Have the target exit on an upgraded host whose agent can tell. Its Node stays Ready."""
+        sim, busy = self.sim, {entry.node_name for _, entry in self.sim.in_flight()}
+        names = [name for name in NAMES if self.has_release(name) and sim.hosts[name].agent == CURRENT]
+        if names and (name := names[nth % len(names)]) not in busy:
+            program = self.program(name)
+            program.crash(sim.now, restarts=restarts)
+            is_canary = [one.stage for one in sim.started if one.node == name][-1] == "canary"
+            if is_canary and len(program.changes) > self.since_attempt[name]:
+                self.crashed[name] = len(program.changes)
+            sim.online -= {name} if loses_agent else set()
 
     @operation(name=NAME)
     def break_host(self, name):

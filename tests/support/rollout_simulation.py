@@ -40,7 +40,7 @@ from modules.taskmanager.cloud.plan.phases import registry_to_query
 from modules.taskmanager.cloud.plan.planner import plan
 from tests.support.fakes.jobs import HOUR_AGO, OLD, START, a_node, rolled_back, success
 from tests.support.noderollouts import decoded, manifest
-from tests.support.rollout_hosts import BROKER, BY_HAND, BY_ROLLOUT, BY_UNDO, CURRENT, Host, Program
+from tests.support.rollout_hosts import BROKER, BY_HAND, BY_ROLLOUT, BY_UNDO, CURRENT, Health, Host, Program
 
 try:
     from modules.rollout.plan.claims import Claims
@@ -83,6 +83,11 @@ class Simulation:
         self.online: set[str] = set()
         self.lagging: set[str] = set()
         """The hosts whose inventory is not written to their Nodes for now."""
+        self.silent: set[str] = set()
+        """The hosts whose agents have died without the hub noticing, so that their sessions remain."""
+        self.reported: dict[str, str] = {}
+        self._asked_at: dict[str, float] = {}
+        self._last_reported: dict[str, str] = {}
         self.keeps_records = True
         """Whether the cloud records a rollout's attempts with the nodes, which 0.2.0 did not."""
         self.on_start: Callable[[NodeUpgradeJob, str], None] = lambda _job, _name: None
@@ -260,7 +265,7 @@ class Simulation:
             self.reconcile()
         self.manage_jobs()
         self.finish_hosts()
-        for name in self.online - self.lagging:
+        for name in self.online - self.lagging - self.silent:
             self.publish(name)
         self.now += 1
 
@@ -271,6 +276,7 @@ class Simulation:
         for name, rollout in list(self.rollouts.items()):
             checks = self._checks.pop(name, {})
             observed = Observed(now=self.now, nodes=self.nodes, online=self.online, checks=checks)
+            observed = replace(observed, reported=self.reported) if Health else observed
             indexes = [self._indexes[rollout.metadata.uid]] if record_patch else []
             known = list(self.jobs.values()) if jobs is None else jobs
             decision = decide(rollout, known, claimed[rollout.metadata.uid], observed, *indexes)
@@ -283,12 +289,30 @@ class Simulation:
                 effect()
             if writes >= len(effects):
                 self._checks[name] = {query: self.prometheus(query) for query in decision.queries}
+                self._ask_hosts(decision)
+
+    def _ask_hosts(self, result: Any) -> None:
+        for name, request in getattr(result, "health_requests", ()):
+            assert self.hosts[name].agent == CURRENT, "an older agent would not understand it"
+            if request.needs_answer and name not in self.silent:
+                self._asked_at[name] = request.sent_at
+
+    def _receive_inventories(self) -> None:
+        """Bring the sessions' inventories up to date. An answer does not outlive its session."""
+        self._asked_at = {name: at for name, at in self._asked_at.items() if name in self.online}
+        self.reported = {name: self.reported.get(name, "") for name in self.online}
+        for name in self.online - self.silent if Health else ():
+            if inventory := self.hosts[name].inventory(self._asked_at.get(name, 0.0)):
+                self.reported[name] = encoded(inventory)
 
     def _follow_fleet(self) -> dict[str, Any]:
         """Tell the indexes which nodes have changed, as the events do, and return the claims."""
         (nodes, online), self._last_fleet = self._last_fleet, (dict(self.nodes), set(self.online))
         changed = {name for name in nodes | self.nodes if nodes.get(name) is not self.nodes.get(name)}
         changed |= online ^ self.online
+        self._receive_inventories()
+        changed |= {name for name, _ in self.reported.items() ^ self._last_reported.items()}
+        self._last_reported = dict(self.reported)
         uids = [one.metadata.uid for one in self.rollouts.values()]
         self._indexes = {uid: self._indexes.get(uid) or Indexes() for uid in uids}
         for indexes in self._indexes.values():
@@ -349,7 +373,9 @@ class Simulation:
             for name in self.online
             if self.hosts[name].inventory()
         }
-        fleet = replace(fleet, sessions=self._sessions) if record_patch else fleet
+        self._receive_inventories()
+        sessions = {name: replace(one, inventory=self.reported[name]) for name, one in self._sessions.items()}
+        fleet = replace(fleet, sessions=sessions) if record_patch else fleet
         before = {(job.metadata.uid, entry.node_name) for job, entry in self.in_flight()}
         digests = {uid: {"amd64": self.digest} for uid, job in jobs.items() if registry_to_query(job)}
         prefetches = {uid: dict.fromkeys(self.online, "") for uid, job in jobs.items() if job.spec.prefetch}
@@ -358,6 +384,7 @@ class Simulation:
         )
         planned = plan(jobs, self.nodes, fleet, updates, self.now)
         self._reports = {}
+        self._ask_hosts(planned)
         for uid, status in planned.statuses.items():
             self.jobs[jobs[uid].metadata.name] = replace(jobs[uid], status=status)
         for job, entry in self.in_flight():
@@ -402,7 +429,8 @@ class Simulation:
         if template.windows:
             clock = f"{datetime.fromtimestamp(self.now, UTC):%H:%M}"
             assert any(one.start <= clock < one.end for one in template.windows), "no start outside a window"
-        if (budget := template.disruption_budget) and is_ready(self.nodes[name]):
+        is_down = self.hosts[name].program(spec.target).health["state"] == "Down"
+        if (budget := template.disruption_budget) and is_ready(self.nodes[name]) and not is_down:
             down = {node for _, node in running} | {node for node in self.nodes if not is_ready(self.nodes[node])}
             if not self.nodes[name].spec.unschedulable:
                 down |= {key for key, node in self.nodes.items() if node.spec.unschedulable and not cordon_of(node)}
@@ -420,7 +448,7 @@ class Simulation:
         """Let each connected host that is in progress finish and report."""
         for job, entry in self.in_flight():
             name = entry.node_name
-            if entry.reason_code or not (everyone or name in self.online - self.slow):
+            if entry.reason_code or not (everyone or name in self.online - self.slow - self.silent):
                 continue
             reports = self._reports.setdefault(job.metadata.uid, {})
             reports[name] = reports.get(name) or (self._run_task(job, entry),)

@@ -19,6 +19,7 @@ from beehive.messages.tasks import (
     StartTask,
     TaskReport,
     Upstream,
+    WatchHealth,
 )
 from beehive.messages.wire.frame import (
     CA_CHANGED,
@@ -43,6 +44,7 @@ OPERATIONS: dict[type, str] = {
     RollBackTask: "RollBackTask",
     SendSnapshot: "SendSnapshot",
     PrefetchTask: "PrefetchTask",
+    WatchHealth: "WatchHealth",
     ReportAck: RESPONSE,
 }
 """The operation of each cloud-to-node message. An upstream EdgeCore crashes on those that KubeEdge does not have."""

@@ -6,7 +6,7 @@ import msgspec
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from beehive.api.inventory import Inventory, TargetInfo
+from beehive.api.inventory import MAX_HEALTH_TEXT, Health, Inventory, TargetInfo
 from beehive.api.rollout_records import is_plausible
 from beehive.errors import RejectedError
 from beehive.messages.wire.frame import Header, Other, Outgoing, Route, decoded, encode
@@ -15,6 +15,7 @@ INVENTORY = "Inventory"
 """The operation. The content is the `Inventory`."""
 _MAX_BYTES = 16 * 1024
 _MAX_TARGETS, _MAX_LISTED, _MAX_TEXT = 32, 16, 63
+_MAX_TIME = 2**35
 _NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 _DIGEST = re.compile(r"[0-9a-f]{64}")
 _DECODER = msgspec.json.Decoder(Inventory)
@@ -57,8 +58,19 @@ def _target(target: TargetInfo) -> TargetInfo:
         withdrawn=_text(target.withdrawn),
         unfinished=_text(target.unfinished),
         package=_text(target.package),
+        health=target.health and _health(target.health),
     )
 
 
-def _text(text: str) -> str:
-    return "".join(character if character.isprintable() else " " for character in text[:_MAX_TEXT]).strip()
+def _health(health: Health) -> Health:
+    return replace(
+        health,
+        state=_text(health.state),
+        reason=_text(health.reason, MAX_HEALTH_TEXT),
+        failure=_text(health.failure, MAX_HEALTH_TEXT),
+        failed_at=min(max(0, health.failed_at), _MAX_TIME),
+    )
+
+
+def _text(text: str, limit: int = _MAX_TEXT) -> str:
+    return "".join(character if character.isprintable() else " " for character in text[:limit]).strip()

@@ -2,11 +2,19 @@
 
 from collections.abc import Iterator, Sequence
 
-from beehive.api.inventory import AGENT_TARGET, TARGET_HISTORY, Inventory, TargetInfo, inventory_of
+from beehive.api.inventory import (
+    AGENT_TARGET,
+    HEALTHY,
+    TARGET_HISTORY,
+    UNKNOWN_HEALTH,
+    Inventory,
+    TargetInfo,
+    inventory_of,
+)
 from beehive.api.node import HISTORY, Node
 from beehive.api.version import is_newer, same
 from beehive.api.warnings import ownership_warning
-from modules.console.node.summary import JobEntry, NodeSummary
+from modules.console.node.summary import HealthSummary, JobEntry, NodeSummary
 from modules.console.output import parse_time, relative, since, table, until
 from modules.taskmanager.codes import one_line
 
@@ -19,12 +27,13 @@ def listing(nodes: Sequence[NodeSummary], now: float, *, wide: bool = False) -> 
     has_holds = any(one.hold is not None for one in nodes)
     rows = [header + (["ARCH", "CERTIFICATE ENDS", "OS"] if wide else []) + (["HELD"] if has_holds else [])]
     for one in nodes:
-        targets = ",".join(f"{name}={version or '?'}" for name, version in one.targets.items() if name != AGENT_TARGET)
+        names = (name for name in one.targets if name != AGENT_TARGET)
+        targets = ",".join(f"{name}={one.targets[name] or '?'}{_health_mark(one, name)}" for name in names)
         row = [
             one.name,
             _connection(one, now),
             _readiness(one),
-            one.agent_version or _NONE,
+            (one.agent_version or _NONE) + _health_mark(one, AGENT_TARGET),
             targets or _NONE,
             _brief(one.current_job),
             _brief(one.last_result),
@@ -65,6 +74,7 @@ def _fact_rows(one: NodeSummary, inventory: Inventory | None, now: float) -> lis
         ["Connected:", _connection(one, now)],
         ["Ready:", _readiness(one)],
         *([] if one.hold is None else [["Held:", _hold(one)]]),
+        *(["Health:", f"{name} is {_health_text(health)}"] for name, health in one.health.items()),
         ["Agent:", one.agent_version or unknown],
         ["Platform:", ", ".join(filter(None, (one.os, one.architecture))) or _NONE],
         *([["Kernel:", one.kernel]] if one.kernel else []),
@@ -72,6 +82,21 @@ def _fact_rows(one: NodeSummary, inventory: Inventory | None, now: float) -> lis
         ["Certificate ends:", f"{one.certificate_ends} ({_expiry(one, now)})" if one.certificate_ends else _NONE],
         *(["Trusted CA:", one_line(digest)] for digest in (inventory.trusted_cas if inventory else ())),
     ]
+
+
+def _health_mark(one: NodeSummary, name: str) -> str:
+    """Return what follows a target's version. That an absent agent's targets are unknown needs no mention."""
+    health = one.health.get(name)
+    if health is None or (health.state == UNKNOWN_HEALTH and not one.connected):
+        return ""
+    return f"({health.state})" if health.state != HEALTHY else "(Recovered)" if health.failure else ""
+
+
+def _health_text(health: HealthSummary) -> str:
+    earlier = (
+        f"; a failure since its last change: {health.failure}" if health.failure not in ("", health.reason) else ""
+    )
+    return ": ".join(filter(None, (health.state, health.reason))) + earlier
 
 
 def _packaged(inventory: Inventory | None) -> list[TargetInfo]:

@@ -5,6 +5,7 @@ from collections.abc import Container, Iterable, Mapping
 
 from msgspec import Struct
 
+from beehive.api.health import health_of
 from beehive.api.inventory import Inventory, connection_of, inventory_of, running_version
 from beehive.api.kinds import reference
 from beehive.api.node import Node, hold_of, is_ready
@@ -28,6 +29,14 @@ class JobEntry(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
     reason_code: str
     message: str
     since: str
+
+
+class HealthSummary(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
+    """A target's health, as in `Health`."""
+
+    state: str
+    reason: str
+    failure: str
 
 
 class NodeSummary(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
@@ -55,6 +64,8 @@ class NodeSummary(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
     kernel: str = ""
     reboot_pending: bool = False
     reboot_unknown: bool = False
+    health: dict[str, HealthSummary] = {}
+    """The health of each target whose agent reports it."""
 
 
 def entries_by_node(jobs: Iterable[NodeUpgradeJob], names: Container[str] | None = None) -> dict[str, list[JobEntry]]:
@@ -102,5 +113,16 @@ def summary(node: Node, entries: Mapping[str, list[JobEntry]]) -> NodeSummary:
         kernel=one_line(inventory.kernel),
         reboot_pending=inventory.reboot_pending,
         reboot_unknown=inventory.reboot_unknown,
+        health=_health_by_target(node, inventory),
         hold=None if (reason := hold_of(node)) is None else one_line(reason),
     )
+
+
+def _health_by_target(node: Node, inventory: Inventory) -> dict[str, HealthSummary]:
+    return {
+        one_line(target.name): HealthSummary(
+            state=one.state, reason=one_line(one.reason), failure=one_line(one.failure)
+        )
+        for target in inventory.targets
+        if target.health and (one := health_of(node, target.name))
+    }

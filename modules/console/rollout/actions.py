@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from beehive.api import noderollout as api
 from beehive.api.noderollout import NodeRollout
-from beehive.api.noderollout_validate import rollout_problems
+from beehive.api.noderollout_validate import stored_problems, unlimited_stages
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.api.validate import printable
 from beehive.api.version import normalised, same
@@ -53,7 +53,7 @@ def with_release(rollout: NodeRollout, patch: Patch) -> NodeRollout:
     """Return the rollout as the patch of `set_release` leaves it. Raise RejectedError if it is then invalid."""
     template = msgspec.to_builtins(rollout.spec.template) | patch.get("spec", {}).get("template", {})
     spec = replace(rollout.spec, template=msgspec.convert(template, NodeUpgradeJobSpec))
-    if problems := rollout_problems(rollout.metadata.name, spec):
+    if problems := stored_problems(rollout.metadata.name, spec):
         raise invalid(rollout.metadata.name, problems)
     return replace(rollout, spec=spec)
 
@@ -84,7 +84,8 @@ def retry(rollout: NodeRollout, revision: int | None = None) -> Patch:
 
 def undo(rollout: NodeRollout, revision: int | None = None) -> Patch:
     """Return the patch that stops the revision and rolls its nodes back, or repeats a rollback that left some."""
-    _must_be_current(rollout, revision)
+    is_plannable = bool(unlimited_stages(rollout.spec)) and not stored_problems(rollout.metadata.name, rollout.spec)
+    _must_be_current(rollout, revision, may_be_invalid=is_plannable)
     name, status = rollout.metadata.name, rollout.status
     failure = status.failure
     is_repeated = failure is not None and failure.roll_back
@@ -154,9 +155,9 @@ def advice(rollout: NodeRollout) -> str:
     return again if status.phase in (api.FAILED, api.ROLLED_BACK) else ""
 
 
-def _must_be_current(rollout: NodeRollout, revision: int | None) -> None:
+def _must_be_current(rollout: NodeRollout, revision: int | None, *, may_be_invalid: bool = False) -> None:
     name = rollout.metadata.name
-    if rollout.status.phase == api.INVALID:
+    if rollout.status.phase == api.INVALID and not may_be_invalid:
         raise RejectedError(f"Rollout {name} is invalid: {rollout.status.waiting}")
     if api.is_revised(rollout):
         raise RejectedError(

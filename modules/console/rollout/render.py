@@ -82,11 +82,17 @@ def waiting(rollout: NodeRollout, now: float) -> str:
     return relative(one_line(rollout.status.waiting, _MAX_LINE_LENGTH), now)
 
 
+def gaps(rollout: NodeRollout) -> list[str]:
+    """Return a sentence for each stage whose soak could not observe everything."""
+    rows = (row for row in rollout.status.stages or () if row.not_observed)
+    return [one_line(f"Not observed in stage {row.name}: {row.not_observed}.", _MAX_LINE_LENGTH) for row in rows]
+
+
 def overview(rollout: NodeRollout, now: float, screen: int | None) -> list[str]:
     """Format the headline, what the rollout waits for, and a row per stage. On a terminal, the rows have bars."""
     conflict = condition(rollout.status.conditions or (), api.CONFLICT)
     lost = conflict.message if conflict and conflict.message not in rollout.status.waiting else ""
-    notes = (waiting(rollout, now), one_line(lost, _MAX_LINE_LENGTH), advice(rollout))
+    notes = (waiting(rollout, now), one_line(lost, _MAX_LINE_LENGTH), *gaps(rollout), advice(rollout))
     head = wrapped([headline(rollout), *(f"  {note}" for note in notes if note)], screen)
     return [*head, "", *_stage_table(rollout, now, screen)]
 

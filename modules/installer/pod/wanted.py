@@ -11,7 +11,7 @@ import yaml
 from msgspec.structs import replace
 
 from beehive import documents
-from beehive.config import Source, load, read_source
+from beehive.config import Source, load, read_source, without_invalid
 from beehive.errors import RejectedError
 from beehive.runtime import sections
 from modules.installer.install import PLACEHOLDER, unit_files
@@ -85,7 +85,8 @@ def source(layout: Layout, wanted: Wanted) -> Source:
     drop_ins = dict(found.drop_ins)
     if text := wanted.get(layout.drop_in):
         drop_ins[str(layout.drop_in.relative_to(layout.etc))] = text
-    return replace(found, text=wanted.get(layout.settings) or found.text, drop_ins=tuple(sorted(drop_ins.items())))
+    whole = replace(found, text=wanted.get(layout.settings) or found.text, drop_ins=tuple(sorted(drop_ins.items())))
+    return without_invalid(sections(MODULES), whole)
 
 
 def validated(layout: Layout, wanted: Wanted) -> dict[str, Any]:

@@ -6,7 +6,7 @@ from beehive.api.noderollout import CATCH_UP_STAGE, Failure
 from beehive.api.tolerance import tolerance
 from beehive.api.version import is_newer
 from beehive.api.warnings import listed
-from modules.rollout.plan import model
+from modules.rollout.plan import health, model
 from modules.rollout.plan.classify import (
     CHANGED,
     DECLINED,
@@ -48,10 +48,23 @@ def advance(snapshot: Snapshot) -> Step:
         message = f"no node runs {snapshot.status.version} any more; these were changed by hand: {listed(changed)}"
         failure = Failure(stage=CATCH_UP_STAGE, reason=model.NODES_CHANGED, message=message)
         return Step(reason=failure.reason, failure=failure)
-    step = _continue(snapshot, snapshot.find(QUEUED, DUE)) or Step(reason=model.UP_TO_DATE, waiting=_explain(snapshot))
+    names, idle = snapshot.find(QUEUED, DUE), None
+    if names and (idle := _wait_for_recovery(snapshot, counts[UPDATED])):
+        names = list(health.find_broken(snapshot, names))  # The version may still repair these.
+    step = _continue(snapshot, names) or idle or Step(reason=model.UP_TO_DATE, waiting=_explain(snapshot))
     if step.failure is None and (unreturned := _explain_unreturned(snapshot)):
         return replace(step, reason=model.NODES_NOT_RETURNED, waiting=unreturned)
     return replace(step, reason=model.CATCHING_UP) if step.reason == model.UPGRADING else step
+
+
+def _wait_for_recovery(snapshot: Snapshot, updated: int) -> Step | None:
+    """Give the version to no further node while it is broken on more nodes than are tolerated, or on all."""
+    broken = health.find_broken(snapshot, health.find_troubled(snapshot))
+    tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(len(snapshot.selected))
+    if not broken or len(broken) <= min(tolerated, updated - 1):
+        return None
+    waiting = f"waiting for nodes to recover: {listed(list(broken))}; {health.explain(snapshot, broken)}"
+    return Step(reason=model.TARGETS_DOWN, waiting=waiting)
 
 
 def _continue(snapshot: Snapshot, names: list[str]) -> Step | None:
@@ -78,6 +91,7 @@ def _explain(snapshot: Snapshot) -> str:
     notes = (
         ("waiting for offline nodes to return", snapshot.find(DUE, OFFLINE)),
         (f"changed by hand, and left alone until `{retry}` or a new release", snapshot.find(CHANGED)),
+        ("at the version, but down or unhealthy", list(health.find_broken(snapshot, health.find_troubled(snapshot)))),
         ("held", snapshot.find(HELD)),
         ("newer, and left alone", snapshot.find(NEWER)),
     )

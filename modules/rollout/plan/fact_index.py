@@ -20,6 +20,8 @@ class FactIndex:
 
     def __init__(self) -> None:
         self.nodes: dict[str, ObservedNode] = {}
+        self.troubled: set[str] = set()
+        """The nodes whose target is broken, or has failed since its last change."""
         self._stale: set[str] = set()
         self._claim: Claim | None = None
         self._unrecorded = ""
@@ -75,12 +77,15 @@ class FactIndex:
 
     def _remember(self, name: str, facts: ObservedNode) -> None:
         self.nodes[name] = facts
+        if facts.health and (facts.health.is_broken or facts.health.failure):
+            self.troubled.add(name)
         if facts.valid_until < math.inf:
             self._expiring.setdefault(facts.valid_until, set()).add(name)
         if facts.recheck_at:
             self._recheck_at[name] = facts.recheck_at
 
     def _forget(self, name: str) -> None:
+        self.troubled.discard(name)
         self._deleted.discard(name)
         self._recheck_at.pop(name, None)
         if (facts := self.nodes.pop(name, None)) and (names := self._expiring.get(facts.valid_until)):

@@ -8,13 +8,17 @@ from msgspec import Struct
 from beehive.api.node import Node
 from beehive.api.noderollout import Failure, RolloutStatus, StageStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.messages.tasks import WatchHealth
 
 # The reasons for which a rollout waits.
 UPGRADING, SOAKING, CHECKING, AWAITING_APPROVAL = "Upgrading", "Soaking", "Checking", "AwaitingApproval"
 FINISHING, CATCHING_UP, UP_TO_DATE = "FinishingEarlierJobs", "CatchingUp", "AllStagesPassed"
 NO_NODE_UPGRADED, CHECK_UNAVAILABLE, JOB_REJECTED = "NoNodeUpgraded", "CheckUnavailable", "JobRejected"
 NODES_NOT_RETURNED, RESTORED = "NodesNotReturned", "Held"
-HELD = frozenset({NO_NODE_UPGRADED, CHECK_UNAVAILABLE, JOB_REJECTED, NODES_NOT_RETURNED, RESTORED})
+HEALTH_UNKNOWN, TARGETS_DOWN = "HealthUnknown", "TargetsDown"
+HELD = frozenset(
+    {HEALTH_UNKNOWN, TARGETS_DOWN, NO_NODE_UPGRADED, CHECK_UNAVAILABLE, JOB_REJECTED, NODES_NOT_RETURNED, RESTORED}
+)
 """The reasons that may need an operator, although nothing has failed."""
 # The reasons for which a revision stops.
 TOO_MANY_FAILURES, NODES_UNHEALTHY = "TooManyFailures", "NodesUnhealthy"
@@ -42,6 +46,8 @@ class Observed(Struct, frozen=True, kw_only=True):
     nodes: Mapping[str, Node]
     online: AbstractSet[str] = frozenset()
     """The nodes whose agents are connected."""
+    reported: Mapping[str, str] = {}
+    """By connected node, the inventory of its current session, if it has sent one."""
     checks: Mapping[str, CheckResult] = {}
     """The latest result of each query in the rollout's previous `Decision.queries`."""
     rejection: str = ""
@@ -74,6 +80,7 @@ class Step(Struct, frozen=True, kw_only=True):
     """Whether nodes are returning from an abandoned release, which they do before the stages."""
     create: NodeUpgradeJob | None = None
     queries: tuple[str, ...] = ()
+    health_requests: tuple[tuple[str, WatchHealth], ...] = ()
     soak_end: float = 0.0
     wake_at: float | None = None
 
@@ -95,6 +102,8 @@ class Decision(Struct, frozen=True, kw_only=True):
     prune: tuple[NodeUpgradeJob, ...] = ()
     queries: tuple[str, ...] = ()
     """The queries whose results the rollout needs regularly."""
+    health_requests: tuple[tuple[str, WatchHealth], ...] = ()
+    """The nodes whose health it needs, each with its request."""
     soak_end: float = 0.0
     """The time at which those queries must be sent once more, in seconds since the epoch."""
     wake_at: float | None = None

@@ -12,8 +12,9 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.api import nodeupgradejob as job_api
+from beehive.api.health import health_of, latest_inventory
 from beehive.api.installation import SUCCEEDED, Installation
-from beehive.api.inventory import TargetInfo, history_of, running_version, target_of
+from beehive.api.inventory import INVENTORY, Health, TargetInfo, history_of, running_version, target_of
 from beehive.api.kubeadm import upgrades_control_plane
 from beehive.api.limits import MAX_VERSION_LENGTH
 from beehive.api.node import CORDON, Node, is_ready
@@ -53,6 +54,10 @@ class ObservedNode(Struct, frozen=True, kw_only=True, gc=False):
     """The versions that the host can return to, or None if it has not listed them since the last attempt."""
     withdrawn: str = ""
     """The version from which somebody last rolled the node back, without a rollout."""
+    health: Health | None = None
+    """The health of `version` on this node, or None if its agent is too old to report it."""
+    can_answer: bool = False
+    """Whether that is from the agent's current session."""
     is_in_progress: bool = False
     unstarted: JobEntry | None = None
     """Its entry in the newest job that has it, if that job has skipped it or has yet to start it."""
@@ -128,6 +133,7 @@ def _observe_node(
 
     is_in_doubt = record is not None and target is not None and not same(target.version, version)
     settles_later = freshness.settles_at > observed.now
+    health, can_answer = _find_health(node, wanted, version, record, observed)
     return ObservedNode(
         node=node,
         version=version,
@@ -138,10 +144,32 @@ def _observe_node(
         last_success=_own_record(on_host, name),
         backups=target.backups if target and freshness.is_reported else None,
         withdrawn=_find_withdrawn(record, target, history, version),
+        health=health,
+        can_answer=can_answer,
         is_in_progress=started is not None and started.entry.phase == job_api.IN_PROGRESS,
         recheck_at=freshness.settles_at if is_in_doubt and settles_later else None,
         valid_until=freshness.settles_at if settles_later else math.inf,
     )
+
+
+def _find_health(
+    node: Node, wanted: str | None, version: str, record: Installation | None, observed: Observed
+) -> tuple[Health | None, bool]:
+    """Return `ObservedNode.health` and `can_answer`. Only the first release's agent has no inventory."""
+    meta = node.metadata
+    reported = observed.reported.get(meta.name, "")
+    inventory = latest_inventory(node, reported)
+    if inventory is None:
+        is_recreated = record is not None and "" < record.ended < (meta.creation_timestamp or "")
+        is_lost = wanted or INVENTORY in (meta.annotations or {}) or (is_recreated and meta.name not in observed.online)
+        return Health(reason="its inventory is missing or damaged") if is_lost else None, False
+    target, health = inventory.target(wanted), health_of(node, wanted, reported)
+    if target is None:
+        is_lost = wanted or any(one.health for one in inventory.targets)
+        return Health(reason="its agent no longer reports the target") if is_lost else None, False
+    if health and target.version and target.version != version and not same(target.version, version):
+        return Health(reason=f"its agent reports {target.version}"), bool(reported)
+    return health, bool(reported and health)
 
 
 def _own_record(record: Installation | None, rollout: str) -> Installation | None:

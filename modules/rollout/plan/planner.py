@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from beehive.api import noderollout as api
 from beehive.api.node import hold_of
 from beehive.api.noderollout import Failure, NodeRollout, RolloutStatus, StageStatus
-from beehive.api.noderollout_validate import rollout_problems
+from beehive.api.noderollout_validate import stored_problems, unlimited_stages
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.warnings import listed
 from beehive.environment import rfc3339
@@ -36,7 +36,7 @@ def decide(
 
     `indexes` are those of the earlier passes. Without them, every node is observed and classified.
     """
-    if problems := rollout_problems(rollout.metadata.name, rollout.spec):
+    if problems := stored_problems(rollout.metadata.name, rollout.spec):
         changes = (change_of(one, close=False, suspend=True) for one in owned_jobs(rollout, jobs) if one.is_open)
         status = summary.summarise_invalid(rollout, problems, claim, observed.now)
         return Decision(status=status, changes=tuple(filter(None, changes)))
@@ -57,6 +57,7 @@ def decide(
         create=step.create or prefetch_job,
         prune=(*unneeded, *find_prunable(snapshot)),
         queries=step.queries,
+        health_requests=step.health_requests,
         soak_end=step.soak_end,
         wake_at=min(filter(None, (step.wake_at, snapshot.facts.recheck_at())), default=None),
     )
@@ -96,11 +97,14 @@ def _advance(snapshot: Snapshot, shares: Sequence[Share]) -> tuple[RolloutStatus
 
 def _advance_stages(snapshot: Snapshot, rows: list[StageStatus], shares: Sequence[Share]) -> Step | None:
     """Update the rows until a stage has to wait or fails, and return its step. Return None once all have passed."""
+    if problems := unlimited_stages(snapshot.rollout.spec):
+        return Step(reason=api.INVALID, waiting="; ".join(problems))
     for index, share in enumerate(shares):
         row = rows[index]
         if row.phase == api.PASSED:
-            failure = stage.check_passed(snapshot, share)
-            step = Step(reason="", failure=failure)
+            step = stage.check_passed(snapshot, row, share)
+            if step.reason == model.TARGETS_DOWN:
+                return step
         elif earlier := [one for one in snapshot.owned if one.is_open and one not in snapshot.find_open_jobs(row.name)]:
             step = wait_for_jobs(earlier)
         else:

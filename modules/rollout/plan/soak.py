@@ -3,7 +3,8 @@
 Health and checks still count while the stage waits for its approval.
 """
 
-from collections.abc import Container, Sequence
+import math
+from collections.abc import Container, Mapping, Sequence
 
 import msgspec
 
@@ -15,7 +16,8 @@ from beehive.api.noderollout import Failure, Stage, StageStatus
 from beehive.api.version import same
 from beehive.api.warnings import listed
 from beehive.environment import rfc3339
-from modules.rollout.plan import model
+from beehive.messages.health_requests import ANSWER_INTERVAL, RENEWAL_INTERVAL
+from modules.rollout.plan import health, model
 from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.jobs import list_entries, seconds
 from modules.rollout.plan.model import Step
@@ -25,6 +27,8 @@ _CLOCK_SKEW = 30.0
 """Seconds by which a node's clock may be ahead, without its return from the upgrade looking like a later one."""
 _CHANGE_DELAY = 30.0
 """Seconds in which a Node and its inventory may not show the result of another job yet."""
+_ANSWER_DELAY = 60.0
+"""Seconds for which a stage waits for the answers of connected hosts, even if it could tolerate their failure."""
 _replace = msgspec.structs.replace
 
 
@@ -34,14 +38,52 @@ def advance(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequenc
     starts = {name: max(row.soak_start_time or "", _find_upgrade_time(snapshot, name)) for name in watched}
     periods = {start: (rfc3339(seconds(start) + _CLOCK_SKEW), rfc3339(now)) for start in set(starts.values())}
     known, nodes = set(row.unhealthy_nodes or ()), snapshot.observed.nodes
+    troubled = snapshot.facts.troubled.intersection(watched)
+    findings = health.find_broken(snapshot, troubled) | health.find_failures(snapshot, row, troubled)
+    known.update(findings)
     unhealthy = [name for name, start in starts.items() if name in known or _has_lapsed(nodes[name], *periods[start])]
     row = _replace(
-        row, phase=api.SOAKING, unhealthy=len(unhealthy), unhealthy_nodes=tuple(unhealthy[:_MAX_NAMED]) or None
+        row,
+        phase=api.SOAKING,
+        unhealthy=len(unhealthy),
+        unhealthy_nodes=tuple(unhealthy[:_MAX_NAMED]) or None,
+        not_observed=health.describe_gaps(snapshot, watched),
     )
-    if failure := _check_health(row, unhealthy, len(watched), tolerated) or _check_queries(snapshot, stage, begun):
+    failure = check_health(snapshot, row, unhealthy, findings, len(watched), tolerated)
+    if failure := failure or _check_queries(snapshot, stage, begun):
         return Step(reason=failure.reason, row=row, failure=failure)
     end = seconds(min(periods)) + stage.soak_seconds  # One node at least must have run the version for that long.
-    return _wait_or_pass(snapshot, stage, row, watched, end)
+    step = _wait_or_pass(snapshot, stage, row, watched, end)
+    if step.reason:
+        requests = health.build_requests(snapshot, watched, end, needs_answers=False)
+        wake_at = min(step.wake_at or math.inf, now + RENEWAL_INTERVAL) if requests else step.wake_at
+        return _replace(step, health_requests=requests, wake_at=wake_at)
+    if not stage.soak_seconds and stage.name == snapshot.rollout.spec.all_stages()[-1].name:
+        return step  # Its jobs have verified its nodes, and no other stage depends on it.
+    others = sorted(set(watched).difference(unhealthy))
+    return _confirm(snapshot, step, row, others, tolerated - len(unhealthy) - row.failed - row.rolled_back)
+
+
+def _confirm(snapshot: Snapshot, passing: Step, row: StageStatus, names: Sequence[str], tolerated: int) -> Step:
+    """Let the stage pass only if it would even though each host that has not answered since the soak had failed."""
+    assert passing.row
+    now, end = snapshot.observed.now, passing.soak_end
+    unknown = health.find_unknown(snapshot, names, end)
+    doubts = {name: why for name, why in unknown.items() if why != health.UNANSWERED}
+    row = _replace(row, asked_time=max(row.asked_time or rfc3339(now), rfc3339(end)))
+    is_early = now < seconds(row.asked_time) + _ANSWER_DELAY
+    if len(unknown) <= tolerated and len(unknown) < len(names) and not (is_early and len(doubts) < len(unknown)):
+        gaps = health.describe_gaps(snapshot, names, unknown)
+        return _replace(passing, row=_replace(passing.row, not_observed=gaps, asked_time=None))
+    first = min(doubts or unknown)
+    return _replace(
+        passing,
+        row=row,
+        reason=model.CHECKING if is_early and not doubts else model.HEALTH_UNKNOWN,
+        waiting=f"the target's health is unknown on {listed(list(unknown))} ({first}: {unknown[first]})",
+        health_requests=health.build_requests(snapshot, names, end, needs_answers=True),
+        wake_at=now + ANSWER_INTERVAL,
+    )
 
 
 def _wait_or_pass(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequence[str], end: float) -> Step:
@@ -99,11 +141,21 @@ def _has_lapsed(node: Node, start: str, now: str) -> bool:
     return not is_ready(node) or start < ready_changed_at(node) <= now
 
 
-def _check_health(row: StageStatus, unhealthy: Sequence[str], observed: int, tolerated: int) -> Failure | None:
-    """Fail the stage if its failed and unhealthy nodes together exceed the tolerance, or if no node stayed Ready."""
+def check_health(
+    snapshot: Snapshot,
+    row: StageStatus,
+    unhealthy: Sequence[str],
+    findings: Mapping[str, str],
+    observed: int,
+    tolerated: int,
+) -> Failure | None:
+    """Fail the stage if its failed and unhealthy nodes together exceed the tolerance, or if none stayed healthy."""
     if len(unhealthy) + row.failed + row.rolled_back <= tolerated and len(unhealthy) < observed:
         return None
-    message = f"{len(unhealthy):,} of {observed:,} nodes did not stay Ready after their upgrade: {listed(unhealthy)}"
+    state, why = ("healthy", f"; {health.explain(snapshot, findings)}") if findings else ("Ready", "")
+    message = (
+        f"{len(unhealthy):,} of {observed:,} nodes did not stay {state} after their upgrade: {listed(unhealthy)}{why}"
+    )
     return Failure(stage=row.name, reason=model.NODES_UNHEALTHY, message=message)
 
 

@@ -12,7 +12,7 @@ from beehive.api.noderollout import Failure, Stage, StageStatus
 from beehive.api.tolerance import tolerance
 from beehive.api.warnings import listed
 from beehive.environment import rfc3339
-from modules.rollout.plan import model, soak
+from modules.rollout.plan import health, model, soak
 from modules.rollout.plan.allocation import Share, choose
 from modules.rollout.plan.claims import explain_conflict
 from modules.rollout.plan.classify import (
@@ -75,6 +75,8 @@ def advance(snapshot: Snapshot, row: StageStatus, share: Share) -> Step:
         failure = _fail_by_hand(snapshot, share)
     if failure:
         return Step(reason=failure.reason, row=row, failure=failure)
+    if is_upgrading and (step := _check_targets(snapshot, row, tolerated, row.total)):
+        return step
     if open_jobs or share.wanted:
         spec = (lambda: build_upgrade_spec(snapshot, choose(snapshot, share, JOB_SIZE))) if share.wanted else None
         jobs = continue_jobs(snapshot, stage.name, share.queued, tolerated - row.failed, spec, share.reached)
@@ -117,9 +119,29 @@ def check_failures(snapshot: Snapshot, row: StageStatus, share: Share) -> tuple[
     return find_failure(snapshot, row.name, failed, tolerated, row.total), tolerated
 
 
-def check_passed(snapshot: Snapshot, share: Share) -> Failure | None:
-    """Return the failure of a stage that has passed, if the version was since taken off all nodes that it upgraded."""
-    return None if share.counts[UPDATED] or share.counts[IN_PROGRESS] else _fail_by_hand(snapshot, share)
+def check_passed(snapshot: Snapshot, row: StageStatus, share: Share) -> Step:
+    """Return the step of a stage that has passed. It has a reason if the later stages may not go on.
+
+    That is so if the version was since taken off all nodes that it upgraded, or if it no longer works on them.
+    """
+    if not (share.counts[UPDATED] or share.counts[IN_PROGRESS]) and (failure := _fail_by_hand(snapshot, share)):
+        return Step(reason="", failure=failure)
+    row = count_nodes(snapshot, row, share)
+    tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(row.total)
+    return _check_targets(snapshot, row, tolerated, row.upgraded) or Step(reason="")
+
+
+def _check_targets(snapshot: Snapshot, row: StageStatus, tolerated: int, total: int) -> Step | None:
+    """Outside the soak, fail a stage for crashes. Only wait for stopped services, as that may be maintenance."""
+    troubled = health.find_troubled(snapshot, row.name)
+    failed = health.find_failures(snapshot, row, troubled)
+    if failed and (failure := soak.check_health(snapshot, row, list(failed), failed, total, tolerated)):
+        return Step(reason=failure.reason, row=replace(row, unhealthy=len(failed)), failure=failure)
+    found = failed | health.find_broken(snapshot, troubled)
+    if found and soak.check_health(snapshot, row, list(found), found, total, tolerated):
+        waiting = f"waiting for nodes of stage {row.name} to recover: {listed(sorted(found))}"
+        return Step(reason=model.TARGETS_DOWN, row=row, waiting=f"{waiting}; {health.explain(snapshot, found)}")
+    return None
 
 
 def _fail_by_hand(snapshot: Snapshot, share: Share) -> Failure | None:

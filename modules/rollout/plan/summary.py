@@ -66,6 +66,8 @@ def _find_phase(rollout: NodeRollout, status: RolloutStatus, step: Step) -> tupl
         return api.SUSPENDED, model.RESTORED, f"{held}; to release it, {resume}"
     if failure := status.failure:
         return _find_stopped_phase(rollout, failure, step)
+    if step.reason == api.INVALID:
+        return api.INVALID, step.reason, step.waiting
     if step.reason == model.UP_TO_DATE:
         return api.COMPLETED, step.reason, step.waiting
     if rollout.spec.suspend:

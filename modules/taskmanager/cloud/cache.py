@@ -7,9 +7,11 @@ API server.
 from collections import OrderedDict
 from collections.abc import Container, Iterable, Iterator, Mapping
 
+from msgspec.structs import replace
+
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import IN_PROGRESS, KIND, PENDING, NodeEntry, NodeUpgradeJob
-from beehive.messages.fleet import NodeOffline, NodeOnline, Online, Session
+from beehive.messages.fleet import InventoryReported, NodeOffline, NodeOnline, Online, Session
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager.cloud.job_state import JobState, is_older
 from modules.taskmanager.cloud.plan import Fleet
@@ -91,11 +93,16 @@ class ClusterCache:
         if known is not None and known.metadata.uid == node.metadata.uid and is_older(node, known):
             return
         self.nodes[name] = node
-        self.index.put(node)
+        self._index(name)
         if has_cordon(node):
             self.cordoned.setdefault(name)
         else:
             self.cordoned.pop(name, None)
+
+    def _index(self, name: str) -> None:
+        if node := self.nodes.get(name):
+            session = self.sessions.get(name)
+            self.index.put(node, session.inventory if session else "")
 
     def drop_node(self, name: str, uid: str = "") -> None:
         """Remove a deleted node. If `uid` is given, remove the node only if it still has that UID."""
@@ -123,6 +130,7 @@ class ClusterCache:
         if known is None or known.epoch != event.epoch:
             self.sessions[event.node] = Session(event.node, event.epoch, now, event.legacy, event.features)
             self._online[event.node], self._features[event.node] = event.legacy, event.features
+            self._index(event.node)
         self._lost.pop(event.node, None)
         if self._without_room.pop(event.node, None) is not None:
             self._note_congestion(now)
@@ -135,6 +143,14 @@ class ClusterCache:
         if known is not None and known.epoch <= event.epoch:
             del self.sessions[event.node], self._online[event.node], self._features[event.node]
             self._lost[event.node] = now
+            self._index(event.node)
+
+    def reported(self, event: InventoryReported) -> None:
+        """Keep a session's inventory, which shows the health of its targets before the Node does."""
+        known = self.sessions.get(event.node)
+        if known is not None and known.epoch == event.epoch:
+            self.sessions[event.node] = replace(known, inventory=event.inventory)
+            self._index(event.node)
 
     def were_refused(self, nodes: Iterable[str], now: float) -> None:
         """Record that a full hub has refused these nodes."""
@@ -156,7 +172,10 @@ class ClusterCache:
         for node in self.sessions:
             if node not in found:
                 self._lost[node] = now
-        self.sessions = found
+        before, self.sessions = self.sessions, found
+        for name in before.keys() | found.keys():
+            if before.get(name) != found.get(name):
+                self._index(name)
         self._without_room = OrderedDict((node, at) for node, at in self._without_room.items() if node not in found)
         self._duplicates = frozenset(one.node for one in online.sessions if one.duplicate)
         self._online = {one.node: one.legacy for one in online.sessions}

@@ -8,6 +8,7 @@ from beehive.api.nodeupgradejob import IN_PROGRESS, KIND, NodeEntry
 from beehive.environment import Environment
 from beehive.errors import InboxFullError, UndeliverableError
 from beehive.messages.fleet import NodeMessage, PostResult, SendToNode
+from beehive.messages.health_requests import HealthRequests
 from beehive.messages.tasks import (
     PREFETCH_FEATURE,
     ROLLBACK_FEATURE,
@@ -16,6 +17,7 @@ from beehive.messages.tasks import (
     ReportAck,
     StartTask,
     TaskReport,
+    WatchHealth,
 )
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
@@ -48,6 +50,7 @@ class Dispatcher:
         self._yielder = yielder
         self._cache = cache
         self._environment = environment
+        self.health_requests = HealthRequests()
         self._last_command: dict[str, tuple[str, int, int, str]] = {}
         """By node, the job UID, attempt, session epoch and kind (start or cancel) of the last command."""
         self.legacy_started: set[tuple[str, str, int]] = set()
@@ -166,6 +169,11 @@ class Dispatcher:
         session = self._cache.sessions.get(node)
         if session is not None and PREFETCH_FEATURE in session.features:
             await self._send(SendToNode(node=node, body=task))
+
+    async def watch_health(self, wanted: Iterable[tuple[str, WatchHealth]]) -> None:
+        """Send those of the requests that are due."""
+        async for command in self._yielder.between(self.health_requests.due(wanted)):
+            await self._send(command)
 
     async def respond(self, message: NodeMessage, command: Downstream) -> bool:
         """Send a response to a node's message. Return whether CloudHub was given the response."""

@@ -17,6 +17,7 @@ from beehive.messages.apiserver import CloudCoreDetected, GetServerVersion
 from beehive.messages.drain import CheckDrainAccess, EvictPod, ListNodePods
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.fleet import (
+    InventoryReported,
     ListOnline,
     NodeMessage,
     NodeOffline,
@@ -74,6 +75,7 @@ class CloudTaskManager:
         NodeOnline,
         NodeOffline,
         NodesRefused,
+        InventoryReported,
         PresenceChanged,
         NodeMessage,
         QuorumEvaluated,
@@ -216,6 +218,8 @@ class CloudTaskManager:
             case NodeOffline():
                 self._reconciler.cache.went_offline(body, self._environment.now())
                 self._reconciler.session_changed(body.node)
+            case InventoryReported():
+                self._reconciler.inventory_reported(body)
             case Lagged():
                 self._list_at = self._loop.time()
                 self._reconciler.timer.soon()

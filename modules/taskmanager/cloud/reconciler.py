@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from beehive.api.node import Node, version_of
 from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, SUCCESSFUL, NodeEntry, NodeUpgradeJob
 from beehive.environment import Environment
-from beehive.messages.fleet import NodeMessage
+from beehive.messages.fleet import InventoryReported, NodeMessage
 from beehive.messages.kubernetes import Patched
 from beehive.messages.tasks import LeaseRequest, PrefetchReport, TaskReport
 from beehive.module import Endpoint
@@ -228,8 +228,19 @@ class Reconciler:
             self.timer.soon(self.timer.now + self._flush)
             self._cordons.touch(name)
 
+    def inventory_reported(self, event: InventoryReported) -> None:
+        """Cache a session's inventory, and schedule a reconcile for its node's verification or its group's budget."""
+        was_unhealthy = event.node in self.cache.index.unavailable
+        self.cache.reported(event)
+        owner = self._preparations.owners.get(event.node)
+        if owner and owner.uid in self.cache.states:
+            self._reconcile_when_writable(self.cache.states[owner.uid])
+        elif was_unhealthy or self.cache.is_in_unsettled_job(event.node):
+            self.timer.soon(self.timer.now + self._flush)
+
     def session_changed(self, node: str) -> None:
         """Schedule a reconcile if a job has the node. In a large fleet, some other node always comes or goes."""
+        self.dispatcher.health_requests.forget(node)
         if self.cache.is_in_unsettled_job(node):
             self.timer.soon()
 
@@ -297,6 +308,7 @@ class Reconciler:
                 self._writer.report_quarantine(state, self._environment.now())
         await self._acknowledge_repeated(planned)
         await self._act(planned)
+        await self.dispatcher.watch_health(planned.health_requests)
         await self._prefetcher.reconcile()
         self._finalizers.release_finished()
         delete_expired(self.cache, self._writer, self.timer, self._environment)

@@ -36,9 +36,9 @@ const identity = (one) => [one.tagName, one.closest("tr")?.cells[0].textContent,
 // Each state has a symbol and a name besides its colour.
 const STATES = {
   good: ["✓", "Successful", "Completed", "Passed", "Ready", "Connected", "Healthy", "Approved"],
-  bad: ["✕", "Failure", "Failed", "Invalid", "NotReady", "Disconnected", "Unhealthy"],
+  bad: ["✕", "Failure", "Failed", "Invalid", "NotReady", "Disconnected", "Unhealthy", "Down"],
   busy: ["▶", "InProgress", "Progressing", "Upgrading", "CatchingUp", "Soaking", "Running", "Init"],
-  warn: ["!", "Unknown", "AwaitingApproval", "Suspended", "RollingBack", "RolledBack", "NotRolledBack", "Unavailable", "Stale", "Held"],
+  warn: ["!", "Unknown", "AwaitingApproval", "Suspended", "RollingBack", "RolledBack", "NotRolledBack", "Unavailable", "Stale", "Held", "Degraded"],
   skip: ["–", "Skipped", "Stopped"],
 };
 

@@ -3,7 +3,7 @@
 import { badge, card, empty, entryLink, h, link, number, prose, region, searchField, sum, table, time } from "./dom.js";
 
 const STATES = {
-  failed: ["failed", "bad"], offline: ["offline", "bad"], notReady: ["not Ready", "bad"],
+  failed: ["failed", "bad"], offline: ["offline", "bad"], notReady: ["not Ready", "bad"], unhealthy: ["unhealthy", "bad"],
   expiring: ["certificates end within 30 days", "warn"], held: ["held", "skip"],
 };
 
@@ -76,13 +76,17 @@ export function agentBadge(node) {
 
 function row(node) {
   const entry = (one) => one ? [badge(one.phase), h("small", {}, entryLink(one.job, node.name))] : "–";
+  const health = (name) => {
+    const state = node.health[name]?.state ?? "Healthy";
+    return state !== "Healthy" && (node.connected || state !== "Unknown") && [" ", badge(state)];
+  };
   const notes = [node.cordoned && "cordoned", node.hold !== null && "held", node.rebootPending && "reboot pending",
     node.rebootUnknown && "reboot unknown"].filter(Boolean);
   return [
     h("b", {}, link("nodes", node.name)),
     agentBadge(node),
     [badge(node.ready ? "Ready" : "NotReady"), notes.length > 0 && h("small", {}, notes.join(", "))],
-    Object.keys(node.targets).length ? Object.entries(node.targets).map(([name, version]) => h("div", {}, h("span", { class: "muted" }, name), ` ${version}`)) : "–",
+    Object.keys(node.targets).length ? Object.entries(node.targets).map(([name, version]) => h("div", {}, h("span", { class: "muted" }, name), ` ${version}`, health(name))) : "–",
     entry(node.currentJob),
     entry(node.lastResult),
   ];

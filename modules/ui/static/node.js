@@ -50,12 +50,17 @@ function drawFacts(one, labels) {
 function drawTargets(targets) {
   if (!targets) return null;
   if (!targets.length) return card("Targets", h("p", { class: "muted" }, "No agent has reported an inventory for this Node."));
-  return card("Targets", table(["Target", "Runs", "Backups", "History"], targets.map((one) => [
+  return card("Targets", table(["Target", "Runs", "Health", "Backups", "History"], targets.map((one) => [
     [h("b", {}, one.name), one.isDefault && h("small", {}, "default"), one.warning && h("small", {}, prose(one.warning))],
     one.version || "unknown",
+    one.health ? drawHealth(one.health) : "not reported",
     one.backups === null ? "not reported" : one.backups.join(", ") || "–",
     one.history.length ? one.history.toReversed().map((step) => h("div", {}, step.replace("->", " → "))) : "–",
   ])));
+}
+
+function drawHealth({ state, reason, failure }) {
+  return [badge(state), reason && h("small", {}, reason), failure && failure !== reason && h("small", {}, `A failure since its last change: ${failure}`)];
 }
 
 function drawTasks(name, entries) {

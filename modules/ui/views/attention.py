@@ -7,12 +7,14 @@ from beehive.api import noderollout as api
 from beehive.api.kinds import reference
 from beehive.api.nodeupgradejob import FAILURE, SUCCESSFUL, UNKNOWN, NodeUpgradeJob
 from modules.console.job.explain import ended
+from modules.rollout.plan.model import HEALTH_UNKNOWN, TARGETS_DOWN
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.auto_suspension import is_auto_suspended
 from modules.ui.cluster import Snapshot
 from modules.ui.views.rollouts import waiting_sentence
 
 _ROLLOUT_PHASES = (api.FAILED, api.INVALID, api.ROLLING_BACK, api.ROLLED_BACK, api.AWAITING_APPROVAL)
+_ROLLOUT_REASONS = (HEALTH_UNKNOWN, TARGETS_DOWN)
 
 
 class _Results(NamedTuple):
@@ -61,7 +63,7 @@ def _is_alike(one: NodeUpgradeJob, other: NodeUpgradeJob) -> bool:
 def waiting_objects(snapshot: Snapshot, failures: dict[str, str], now: float) -> Iterator[dict[str, str]]:
     """Yield the rollouts and jobs that do not go on by themselves. A failed job counts while its nodes still do."""
     for name, rollout in sorted(snapshot.rollouts.items()):
-        if rollout.status.held or rollout.status.phase in _ROLLOUT_PHASES:
+        if rollout.status.held or rollout.status.phase in _ROLLOUT_PHASES or rollout.status.reason in _ROLLOUT_REASONS:
             state = "Held" if rollout.status.held else rollout.status.phase
             yield {"view": "rollouts", "name": name, "state": state, "text": waiting_sentence(rollout, now)}
     unrepaired = set(failures.values())

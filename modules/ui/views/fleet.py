@@ -6,6 +6,7 @@ from typing import Any
 
 import msgspec
 
+from beehive.api.inventory import DEGRADED, DOWN, UNHEALTHY
 from beehive.api.node import Node, version_of
 from beehive.api.nodeupgradejob import LabelSelector
 from beehive.api.selection import matches
@@ -20,6 +21,7 @@ from modules.ui.views.attention import Failures, waiting_objects
 PAGE_SIZE = 50
 _MAX_VERSIONS = 8
 _EXPIRY_WARNING_SECONDS = 30 * 86400
+_UNHEALTHY = (DEGRADED, UNHEALTHY, DOWN)
 _NO_INVENTORY = "Nodes without an inventory"
 
 
@@ -79,6 +81,7 @@ def _states(nodes: list[NodeSummary], failures: Mapping[str, str], now: float) -
         "failed": {one.name for one in nodes if one.name in failures},
         "offline": {one.name for one in nodes if one.connected is False},
         "notReady": {one.name for one in nodes if not one.ready},
+        "unhealthy": {one.name for one in nodes if any(each.state in _UNHEALTHY for each in one.health.values())},
         "expiring": {one.name for one in nodes if one.certificate_ends and one.certificate_ends < soon},
         "held": {one.name for one in nodes if one.hold is not None},
     }

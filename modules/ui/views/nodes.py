@@ -34,6 +34,7 @@ def node_view(snapshot: Snapshot, parameters: Mapping[str, str], _now: float) ->
             {
                 "name": target.name,
                 "version": one.targets.get(target.name, ""),
+                "health": one.health.get(target.name),
                 "isDefault": target.name == inventory.default_target,
                 "backups": None if target.backups is None else render.backups(target),
                 "history": history.get(target.name, ()),

@@ -73,7 +73,7 @@ def rollout_view(snapshot: Snapshot, parameters: Mapping[str, str], now: float) 
     stages = ((stage, rows.get(stage.name) or StageStatus(name=stage.name)) for stage in rollout.spec.all_stages())
     return {
         "rollout": _row(rollout, now),
-        "notes": list(filter(None, (conflict.message if conflict else "", advice(rollout)))),
+        "notes": list(filter(None, (conflict.message if conflict else "", *render.gaps(rollout), advice(rollout)))),
         "spec": serialized(msgspec.to_builtins(rollout.spec), "yaml"),
         "window": _window(rollout, snapshot, now),
         "stages": [_stage(rollout, stage, row) for stage, row in stages],

@@ -5,10 +5,11 @@ import logging
 import math
 import platform
 import time
+from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from beehive.api.inventory import TargetInfo
+from beehive.api.inventory import Health, TargetInfo
 from beehive.errors import UnavailableError
 from beehive.messages.host import HostDescribed
 from modules.upgrader import presets
@@ -24,6 +25,7 @@ from modules.upgrader.versions.prune import list_versions
 
 _RETRY_DELAY = 300.0
 """Seconds after which a program that gave no answer is asked again, although nothing has changed."""
+_NOT_OBSERVED = Health(reason="it could not be observed; see journalctl -u beehive-edge")
 _REBOOT_CAUSES = (reboots.FLAG, *reboots.RPM_DATABASES)
 
 
@@ -47,15 +49,22 @@ class Describer:
         self._reboot_signature: object = None
         self._reboot_retry_at = math.inf
 
-    def describe(self) -> HostDescribed:
-        """Return the current description. Blocks."""
+    def describe(self, health: Mapping[str, Health] | None = None) -> HostDescribed:
+        """Return the current description, with this health of each target. Blocks."""
         installed, default = self._hosts.installed(), self._hosts.targets.default
         reboot_pending = self._is_reboot_pending()
         return HostDescribed(
             architecture=host_architecture(),
             os=_distribution(),
             targets=tuple(
-                _info(name, host, self.version(name, host), self._owner(name, host)) for name, host in installed.items()
+                _info(
+                    name,
+                    host,
+                    self.version(name, host),
+                    self._owner(name, host),
+                    (health or {}).get(name, _NOT_OBSERVED),
+                )
+                for name, host in installed.items()
             ),
             default_target=default if default in installed else "",
             kernel=platform.release(),
@@ -67,7 +76,7 @@ class Describer:
     def _is_reboot_pending(self) -> bool | None:
         """Return None if that is unknown. Asking takes seconds, so an answer lasts until the packages have changed."""
         layout = self._hosts.layout
-        signature = [_changed_at(layout.below(path)) for path in _REBOOT_CAUSES]
+        signature = [changed_at(layout.below(path)) for path in _REBOOT_CAUSES]
         if signature != self._reboot_signature or time.monotonic() >= self._reboot_retry_at:
             self._reboot_signature, self._reboot_retry_at = signature, math.inf
             try:
@@ -79,7 +88,7 @@ class Describer:
 
     def _owner(self, name: str, host: Host) -> str:
         """The package managers are asked again only after the program's file has changed."""
-        signature = host.layout.executable, _changed_at(host.layout.executable)
+        signature = host.layout.executable, changed_at(host.layout.executable)
         if name not in self._owners or self._owners[name][0] != signature:
             self._owners[name] = signature, foreign_owner(host)
         return self._owners[name][1]
@@ -103,17 +112,17 @@ def verified_version(host: Host) -> str:
 
 def _signature(host: Host, pid: int) -> object:
     """Return a value that changes when the program's file, its process or keadm's records do."""
-    return _changed_at(host.layout.executable), _changed_at(host.layout.records), pid and start_ticks(pid)
+    return changed_at(host.layout.executable), changed_at(host.layout.records), pid and start_ticks(pid)
 
 
-def _changed_at(path: Path) -> tuple[int, int] | None:
+def changed_at(path: Path) -> tuple[int, int] | None:
     with contextlib.suppress(OSError):
         found = path.stat()
         return found.st_ino, found.st_ctime_ns
     return None
 
 
-def _info(name: str, host: Host, version: str, package: str) -> TargetInfo:
+def _info(name: str, host: Host, version: str, package: str, health: Health) -> TargetInfo:
     kind = presets.preset_of(host.config.target)
     preset, changes = presets.PRESETS.get(kind), list_changes(all_records(host.layout).values())
     layout = host.layout
@@ -133,6 +142,7 @@ def _info(name: str, host: Host, version: str, package: str) -> TargetInfo:
         backups=tuple(list_versions(host.layout.backups)),
         installation=find_installation(changes),
         withdrawn=find_withdrawn(changes, version),
+        health=health,
     )
 
 

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, WAITING_CONFIRMATION
 from beehive.api.reasons import ReasonCode
 from beehive.api.work import PULL
+from beehive.config import InvalidDropIn
 from beehive.errors import RejectedError
 from beehive.messages.host import ConfirmationGiven, StepDone, Waiting
 from modules.upgrader.agent.command_probes import check_runnable
@@ -29,7 +30,11 @@ _CONFIRMATION_POLL = 2.0
 class StepRunner:
     """The runner of one step. An unexpected exception fails the step, and only cancellation propagates."""
 
-    def __init__(self, step: Step, installed: Callable[[], Mapping[str, Host]] = dict) -> None:
+    def __init__(
+        self, step: Step, installed: Callable[[], Mapping[str, Host]] = dict, invalid: tuple[InvalidDropIn, ...] = ()
+    ) -> None:
+        self._invalid = invalid
+        """The settings files that the agent has left out."""
         self._installed = installed
         """Returns the hosts of all targets, which a reboot affects."""
         self._step, self._host, self._task = step, step.host, step.task
@@ -47,6 +52,8 @@ class StepRunner:
             return await self._wait(task, version or kind.subject)
         if task.step not in kind.steps:
             raise RejectedError(f"{task.step[:32]!r} is not a step")
+        if task.step == CHECK and self._invalid:
+            await anyio.to_thread.run_sync(self._check_settings)
         outcome = await kind.steps[task.step](self._step)
         if outcome.ok and task.step == CHECK:
             if not outcome.code:
@@ -57,6 +64,21 @@ class StepRunner:
                 silence += await anyio.to_thread.run_sync(self._check_reboot)
             return replace(outcome, wait_seconds=silence)
         return outcome
+
+    def _check_settings(self) -> None:
+        """Raise RejectedError, because a file that was left out may hold a safeguard.
+
+        A rollback goes on. So do the repair of a service that is down and an upgrade of the agent, which may be too old
+        for the file, unless the file may require signatures.
+        """
+        host, task = self._host, self._task
+        if task.spec.rollback or load_request(host.layout, task.uid, task.attempt):
+            return
+        is_repair = task.spec.work is None and (host.layout.control or not host.current_or_none().running)
+        for one in self._invalid:
+            if not is_repair or one.text is None or "signature" in f"{one.name} {one.text}".lower():
+                advice = "run `beehive config check` on the host, correct the file, and restart beehive-edge"
+                raise RejectedError(f"{one.name} is invalid, and may hold a safeguard; {advice}")
 
     def _check_probes(self) -> None:
         """Raise RejectedError if a probe could not verify the change. A rollback or a begun attempt goes on."""

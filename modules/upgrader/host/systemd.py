@@ -300,11 +300,12 @@ def status_of(service: Service) -> Status:
 
 
 def last_exit(service: Service) -> Status:
-    """Return how the unit's process last failed in this boot. After a restart, only the journal knows that."""
+    """Return how the unit's process failed before its last automatic restart, which only the journal still knows."""
     with contextlib.suppress(UnavailableError):
-        for line in _journal(1, ("--boot", "_PID=1", f"UNIT={_unit(service)}", "COMMAND=ExecStart")):
-            if found := re.search(r"code=(exited|killed|dumped), status=([0-9]{1,3})", line):
-                return Status(exit_code=int(found[2])) if found[1] == "exited" else Status(signal=int(found[2]))
+        text = "\n".join(_journal(_LOG_LINES, ("_PID=1", f"UNIT={_unit(service)}")))
+        last_run = text.rpartition("Scheduled restart job")[0].rpartition("\nStart")[2]
+        if found := re.search(r"Main process exited, code=(exited|killed|dumped), status=([0-9]{1,3})", last_run):
+            return Status(exit_code=int(found[2])) if found[1] == "exited" else Status(signal=int(found[2]))
     return Status()
 
 

@@ -10,6 +10,7 @@ import subprocess
 
 import pytest
 
+from modules.demo.children import COMMAND
 from tests.support.guides import fenced, type_guide
 from tests.support.hosts.cloud import cloud_at
 from tests.support.hosts.database import make_database
@@ -114,6 +115,45 @@ def test_own_service(add_host, cluster, registry, tmp_path, pytestconfig):
     type_guide("own-service.md", tmp_path, kubeconfig, rewrite=rewrite, push_to=registry.address)
     assert running_version(host, "broker") == "v1.1.0"
     assert "panic: runtime error" in " ".join(cluster.job("bad").status.logs[0].lines)
+
+
+def test_own_service_that_fails_in_a_soak(add_host, cluster, registry):
+    """The probe needs more than the agent's sandbox allows, and systemd restarts the service before the agent looks."""
+    files = {
+        "/opt/broker": standin("v1.0.0"),
+        "/root/probe": "touch /etc/probed && test ! -e /root/broken",
+        "/etc/systemd/system/broker.service.d/again.conf": "[Service]\nRestart=always\n",
+    }
+    host = add_host("edge-7", "broker", "/opt/broker --state=/var/lib/broker", files, soak="1s")
+    registry.push("broker", "v1.1.0", [{"/opt/broker": standin("v1.1.0")}])
+    broker = {"executable": "/opt/broker", "allow": ["registry.example/broker"], "probes": [{"command": ["/root/ok"]}]}
+    put(host.machine.path("/etc/beehive/edge.yaml.d/a.yml"), json.dumps({"upgrader": {"targets": {"broker": broker}}}))
+    type_on(host, f"systemctl restart {AGENT}")
+    await_target(cluster, "edge-7", "broker")
+
+    def beehive(words, *more):
+        command = (*COMMAND, *words.split(), *more, "--kubeconfig", cluster.directory / "kubeconfig")
+        return subprocess.run(command, stdout=subprocess.PIPE, text=True, check=True).stdout
+
+    def shows(text, words="rollout describe north"):
+        wait_until(
+            lambda: text in beehive(words), text, 180, lambda: beehive(words) + host.machine.journal("-u", AGENT)
+        )
+
+    release = "--target broker --version v1.1.0 --image registry.example/broker"
+    beehive(f"rollout create north {release} --selector !other --yes --stage", "all soak=1h")
+    shows("CheckFailed: probe ok cannot be run")
+    type_on(host, "(echo '#!/bin/sh'; cat /root/probe) > /root/ok; chmod +x /root/ok")
+    for fault, named in (
+        ("touch /root/broken", "broker fails probe ok: exited with code 1"),
+        ("systemctl kill --signal=SIGKILL broker", "broker was killed by SIGKILL"),
+    ):
+        beehive("rollout retry north --yes")
+        shows("soaking")
+        type_on(host, fault)
+        shows(named)
+        type_on(host, "rm -f /root/broken")
+        shows("broker=v1.1.0(Recovered)", "node list")
 
 
 def test_k3s(add_host, cluster, registry, tmp_path, pytestconfig):

@@ -5,11 +5,17 @@ import json
 import pytest
 
 from beehive.api.noderollout import APPROVAL_PREFIX, APPROVER_PREFIX
+from beehive.api.noderollout_crd import rollout_crd
 from tests.support.admission.webhook import MERGE, call, installed, kubectl, webhook
 from tests.support.noderollouts import CANARY, INVALID, REST, ROLLOUTS, manifest
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import OLD_KUBE_APISERVER
+from tests.support.servers.processes import wait_until
 from tests.support.servers.rollout_crd import install
+
+UNSET = {"name": "canary", "selector": {"matchLabels": {"canary": None}}}
+EMPTY = {"name": "canary", "selector": {"matchLabels": {}}}
+"""What `kubectl apply` makes of `UNSET`."""
 
 
 async def test_invalid_rollouts_are_refused_with_field_and_example(own_apiserver):
@@ -46,9 +52,39 @@ async def test_invalid_rollouts_are_refused_with_field_and_example(own_apiserver
         for item, expected in (
             (manifest("b", template={"nodeNames": ["a"]}), 'unknown field "spec.template.nodeNames"'),
             (manifest("c", selector={"matchLabels": {"region": None}}), "region has no value"),
+            (manifest("d", stages=[UNSET, REST]), "an empty selector"),
+            (manifest("e", stages=[UNSET | {"size": 1}, REST]), "stages[0].selector.matchLabels: canary has no value"),
         ):
             applied = await kubectl(server, "apply", "-f", "-", stdin=json.dumps(item))
             assert expected in applied.stderr
+
+
+def store_without_rules(server):
+    """Store a rollout with an empty selector, as release 0.4.0 did, and show that it can still be written."""
+    former, item = rollout_crd(), manifest("old", stages=[EMPTY, REST])
+    schema = former["spec"]["versions"][0]["schema"]["openAPIV3Schema"]
+    del schema["x-kubernetes-validations"]
+    server.apply(former)
+    wait_until(lambda: server.request("POST", ROLLOUTS, item).status == 201, 60, "the former schema")
+    server.apply(rollout_crd())
+    wait_until(lambda: server.request("POST", ROLLOUTS, item).status == 422, 60, "today's schema")
+    for path, patch in (("old/status", {"status": {"observedGeneration": 1}}), ("old", {"spec": {"suspend": True}})):
+        assert server.request("PATCH", f"{ROLLOUTS}/{path}", patch, kind=MERGE).status == 200
+
+
+async def test_stored_rollout_with_an_empty_selector_can_be_edited_but_none_can_gain_one(own_apiserver):
+    server = own_apiserver
+    token = installed(server)
+    store_without_rules(server)
+
+    async def edited(**spec):
+        return (await call(server, "PATCH", f"{ROLLOUTS}/old", {"spec": spec}, kind=MERGE)).status
+
+    async with webhook(server, token):
+        assert await edited(template={"version": "v1.22.0"}) == 200
+        assert await edited(stages=[EMPTY | {"name": "other"}, REST]) == 422
+        assert await edited(stages=[CANARY, REST]) == 200
+        assert await edited(stages=[EMPTY, REST]) == 422
 
 
 @pytest.mark.exhaustive
@@ -59,6 +95,7 @@ def test_oldest_tested_api_server_accepts_the_rules(tmp_path):
         install(server)
         assert server.request("POST", ROLLOUTS, manifest(stages=[{"name": "a", "size": "5%"}, REST])).status == 201
         assert server.request("POST", ROLLOUTS, INVALID["size zero"][0]).status == 422
+        store_without_rules(server)
     finally:
         server.remove()
 

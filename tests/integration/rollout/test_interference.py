@@ -5,6 +5,8 @@ The tests share three hosts. Each begins with all of them at the old version, an
 
 import itertools
 import json
+import os
+import signal
 import threading
 
 import pytest
@@ -141,6 +143,21 @@ def test_canary_that_is_rolled_back_in_its_soak_does_not_pass(site):
     site.fleet.wait_for_end("by-hand")
     assert (site.running(), status.updated, status.stages[0].rolled_back) == ([OLD] * 3, 0, 1)
     assert "0 (1 rolled back)" in site.beehive("job", "list")
+
+
+def test_canary_that_crashes_while_its_agent_is_gone_holds_the_stage_and_then_fails_it(site):
+    host = site.fleet.hosts[NAMES[0]]
+    site.create({**CANARY, "soakSeconds": 3600}, onFailure="RollBack")
+    site.wait(reason="Soaking")
+    host.agent.kill()
+    os.kill(host._upgrader_host().status().pid, signal.SIGKILL)
+    site.edit(stages=[{**CANARY, "soakSeconds": 1}, REST])
+    assert "edge-1: its agent is not connected" in site.wait(reason="HealthUnknown").waiting
+    host.start_agent()
+    status = site.wait(phase="RolledBack")
+    assert "on edge-1, the service was killed by SIGKILL" in status.failure.message
+    assert (site.running(), status.stages[1].start_time) == ([OLD] * 3, None)
+    wait_until(lambda: site.inventory(NAMES[0])["health"] == {"state": "Healthy"}, TIMEOUT, "its recovery", pause=0.2)
 
 
 @pytest.mark.exhaustive

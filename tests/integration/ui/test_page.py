@@ -157,6 +157,21 @@ def test_node_is_held_from_its_page_and_each_count_is_a_filter(browser, ui, flee
         assert "beehive/hold" not in fleet.node("edge-2")["metadata"]["annotations"]
 
 
+@pytest.mark.exhaustive
+def test_target_that_is_down_is_counted_and_explained(browser, ui, fleet):
+    host = fleet.hosts["edge-2"]._upgrader_host()
+    host.services.stop(host.service)
+    try:
+        with opened(browser, ui.address("/")) as page:
+            page.get_by_role("button", name="1 unhealthy").click(timeout=120_000)
+            expect(page.locator("tbody tr")).to_contain_text(["Down"])
+            page.get_by_role("link", name="edge-2").click()
+            expect(page.locator("main")).to_contain_text("exited with code 0")
+    finally:
+        host.services.start(host.service)
+        wait_until(lambda: '"state":"Healthy"' in str(fleet.node("edge-2")), 180, "its recovery", pause=0.5)
+
+
 def test_rollout_is_planned_copied_and_created_from_the_form(browser, ui, fleet):
     with opened(browser, ui.address("/rollouts"), permissions=["clipboard-read", "clipboard-write"]) as page:
         page.get_by_role("link", name="New rollout").click()

@@ -18,8 +18,19 @@ A process reads a YAML file (`--config FILE`), then the environment, then its fl
 one. Unknown settings are errors: `beehive config check FILE` lists every problem with its line, and a process that
 finds one prints the same messages and exits with code 78. `beehive config show FILE` prints the effective settings.
 
-The files `FILE.d/*.yaml` are drop-ins, which are read in the order of their names. FILE outranks them all. Groups of
-settings are merged key by key, and a list replaces a list. Releases before 0.3.0 ignore drop-ins.
+The files `FILE.d/*.yaml` and `FILE.d/*.yml` are drop-ins, which are read in the order of their names. FILE outranks
+them all. Groups of settings are merged key by key, and a list replaces a list. Releases before 0.3.0 ignore drop-ins,
+and those before 0.5.0 ignore `.yml` files.
+
+An invalid `.yml` file fails `config check`, but a process starts without it and logs that. Because the file may hold a
+safeguard, the agent then fails the check of upgrades, configuration updates and reboots. It still rolls back. Unless
+the file mentions signatures or cannot be read, it also upgrades itself and a service that is down.
+
+`config check`, `beehive edge doctor` and the log at start-up warn of files that are not read, and of valid settings
+that have no effect: one that another file outranks, one for a target that the host lacks, one that needs another
+setting, a pattern that matches no image, or a misspelt key in a list's item. A warning changes no exit code.
+
+    Warning: upgrader.targets.broker.packages has no effect: it needs install: package
 
 `cloudhub.websocket.port` is written as `cloudhub: {websocket: {port: 10000}}` in a file, as
 `BEEHIVE_CLOUDHUB_WEBSOCKET_PORT=10000` in the environment, and as `--set cloudhub.websocket.port=10000` on the command

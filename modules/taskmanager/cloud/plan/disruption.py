@@ -1,62 +1,122 @@
 """Limit how many nodes of a group, such as a site, are unavailable at once."""
 
 from collections import defaultdict
+from collections.abc import Iterator
 from itertools import islice
+from typing import NamedTuple
 
-from beehive.api.node import is_ready
-from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
+from beehive.api.health import health_of, latest_inventory
+from beehive.api.inventory import HEALTHY, Health, Inventory
+from beehive.api.kinds import kind_of
+from beehive.api.node import Node, is_ready
+from beehive.api.nodeupgradejob import DisruptionBudget, NodeEntry, NodeUpgradeJob
+from beehive.api.reasons import ReasonCode
 from beehive.text import some
+from modules.taskmanager import codes
+from modules.taskmanager.cloud.plan.cordon import is_cordoned_by_others
+from modules.taskmanager.cloud.plan.entries import entries_of
 from modules.taskmanager.cloud.plan.model import ALLOW, Decision, PlanContext, Wait
 from modules.taskmanager.cloud.plan.node_index import Group, group_of
+from modules.taskmanager.cloud.plan.shared_limits import rollout_of
 
-_CORDONED = "cordoned"
+_OUT, _IN_DOUBT = "out", "in doubt"
+_LEFT_BROKEN = (ReasonCode.ROLLBACK_FAILED, ReasonCode.NODE_UNHEALTHY, ReasonCode.REBOOT_FAILED)
+
+
+class _Cause(NamedTuple):
+    """Why a node is unavailable. Unless its `kind` is `_OUT`, it may still be serving."""
+
+    kind: str
+    text: str
+
+
+_IN_PROGRESS = _Cause(_OUT, "in progress")
 
 
 class _Unavailable:
-    """The unavailable nodes by group during one planning pass, which only ever adds to `PlanContext.taken`."""
+    """A job's unavailable nodes by group during one planning pass, which only ever adds to `PlanContext.taken`."""
 
-    def __init__(self, keys: tuple[str, ...]) -> None:
-        self._keys = keys
-        self._groups: defaultdict[Group, dict[str, str]] = defaultdict(dict)
+    def __init__(self, job: NodeUpgradeJob, keys: tuple[str, ...], context: PlanContext) -> None:
+        self._job, self._keys = job, keys
+        self._groups: defaultdict[Group, dict[str, _Cause]] = defaultdict(dict)
         self._taken = 0
         self._visited: set[Group] = set()
+        for name, cause in _find_unreported(job, context):
+            self._groups[group_of(context.nodes[name], keys)][name] = cause
 
-    def in_group(self, group: Group, context: PlanContext) -> dict[str, str]:
+    def in_group(self, group: Group, context: PlanContext) -> dict[str, _Cause]:
         """Return why each unavailable node of the group is unavailable, by name."""
         for name in islice(reversed(context.taken), len(context.taken) - self._taken):
             if name in context.nodes and context.taken[name].disrupts:
-                self._groups[group_of(context.nodes[name], self._keys)][name] = "in progress"
+                self._groups[group_of(context.nodes[name], self._keys)][name] = _IN_PROGRESS
         self._taken = len(context.taken)
         if group not in self._visited:
             self._visited.add(group)
             for name in context.index.unavailable_in(self._keys, group):
-                self._groups[group].setdefault(name, _CORDONED if is_ready(context.nodes[name]) else "not Ready")
+                if cause := _find_cause(self._job, context.nodes[name], context):
+                    self._groups[group].setdefault(name, cause)
         return self._groups[group]
 
 
 def within_disruption_budget(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Wait while the node's group has no room for another unavailable node.
 
-    A Node that is not Ready is unavailable already. It may start, because otherwise a broken group could not be
-    repaired. A cordoned Node is unavailable too, but its Pods may still run. It does not wait for other cordoned Nodes,
-    which would wait for it in turn.
+    A Node that is not Ready, or whose target is broken, is unavailable already. It may start, because otherwise a
+    broken group could not be repaired. One that is cordoned, or whose health is in doubt, is unavailable too, but may
+    still be serving. It does not wait for others of that kind, which would wait for it in turn.
     """
     budget, node = job.spec.disruption_budget, context.nodes[entry.node_name]
     if budget is None or not is_ready(node):
         return ALLOW
-    keys = budget.group_by or ()
+    is_listed = entry.node_name in context.index.unavailable
+    if is_listed and (health := _list_health(job, node, context)) and all(one.is_broken for one in health.values()):
+        return ALLOW
+    keys, uid = budget.group_by or (), job.metadata.uid
     group = group_of(node, keys)
-    unavailable = context.once((_Unavailable, keys), lambda: _Unavailable(keys)).in_group(group, context)
-    is_cordoned = unavailable.get(entry.node_name) == _CORDONED
-    if is_cordoned:
-        unavailable = {name: why for name, why in unavailable.items() if why != _CORDONED}
+    unavailable = context.once((_Unavailable, uid), lambda: _Unavailable(job, keys, context)).in_group(group, context)
+    own = unavailable.get(entry.node_name)
+    may_serve = own is not None and own.kind != _OUT
+    key = Wait, uid, group, may_serve, len(context.taken) if may_serve else len(unavailable)
+    return context.once(key, lambda: _decide(budget, group, unavailable, may_serve=may_serve))
+
+
+def _list_health(job: NodeUpgradeJob, node: Node, context: PlanContext) -> dict[str, Health]:
+    """Return the reported health of the targets that the job stops, by name. A reboot stops all of them."""
+    reported = context.fleet.reported(node.metadata.name)
+    inventory = latest_inventory(node, reported) or Inventory()
+    names = [job.spec.target or inventory.default_target]
+    if not kind_of(job).needs_target:
+        names = [one.name for one in inventory.targets if not one.agent]
+    return {name: health for name in names if (health := health_of(node, name, reported))}
+
+
+def _find_cause(job: NodeUpgradeJob, node: Node, context: PlanContext) -> _Cause | None:
+    """Return why a node that no job has is unavailable. The health of other nodes never holds up a rollback."""
+    if not is_ready(node):
+        return _Cause(_OUT, "not Ready")
+    found = _list_health(job, node, context) if job.spec.rollback is None else {}
+    for name, health in found.items():
+        if health.state != HEALTHY:
+            is_out = all(one.is_broken for one in found.values())
+            return _Cause(_OUT if is_out else _IN_DOUBT, codes.one_line(f"{name} is {health.state}: {health.reason}"))
+    return _Cause(_IN_DOUBT, "cordoned") if is_cordoned_by_others(node) else None
+
+
+def _find_unreported(job: NodeUpgradeJob, context: PlanContext) -> Iterator[tuple[str, _Cause]]:
+    """Yield the nodes that the job or its rollout has left broken, and whose agents cannot say how they are now."""
+    jobs = context.by_rollout.get(rollout_of(job), (job,)) if job.spec.rollback is None else ()
+    for entry in (entry for one in jobs if one.status.failed for entry in entries_of(one.status)):
+        node = context.nodes.get(entry.node_name) if entry.reason_code in _LEFT_BROKEN else None
+        if node and not context.fleet.reported(entry.node_name) and _list_health(job, node, context):
+            yield entry.node_name, _Cause(_OUT, f"{entry.reason_code}, and its agent has not reported since")
+
+
+def _decide(budget: DisruptionBudget, group: Group, unavailable: dict[str, _Cause], *, may_serve: bool) -> Decision:
+    if may_serve:
+        unavailable = {name: cause for name, cause in unavailable.items() if cause.kind == _OUT}
     if len(unavailable) < budget.max_unavailable:
         return ALLOW
-    key = Wait, keys, group, is_cordoned, len(unavailable)
-    return context.once(key, lambda: _exhausted(keys, group, unavailable))
-
-
-def _exhausted(keys: tuple[str, ...], group: Group, unavailable: dict[str, str]) -> Wait:
-    terms = (f"!{key}" if value is None else f"{key}={value}" for key, value in zip(keys, group, strict=True))
-    names = some(sorted(unavailable), lambda name: f"{name} ({unavailable[name]})")
+    labels = zip(budget.group_by or (), group, strict=True)
+    terms = (f"!{key}" if value is None else f"{key}={value}" for key, value in labels)
+    names = some(sorted(unavailable), lambda name: f"{name} ({unavailable[name].text})")
     return Wait(f"the disruption budget of {','.join(terms) or 'the cluster'} is used by {names}")

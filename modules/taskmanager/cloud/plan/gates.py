@@ -7,7 +7,8 @@ and the first one that does not allow the node decides. To add a rule, write its
 from collections.abc import Iterable
 from functools import lru_cache
 
-from beehive.api.inventory import INVENTORY, is_connected, running_version, target_of
+from beehive.api.health import may_be_unhealthy
+from beehive.api.inventory import DOWN, INVENTORY, is_connected, running_version, target_of
 from beehive.api.kinds import JobKind, disrupts
 from beehive.api.limits import MAX_VERSION_LENGTH
 from beehive.api.node import Node, hold_of, is_ready, ready_changed_at, version_of
@@ -82,7 +83,7 @@ def eligible(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Dec
 
     The version that counts is the one running on the host. A Node that is not Ready may show an outdated one, and so
     may a Node whose kubelet has just been broken by an upgrade, so in those cases and in a rollback the host decides.
-    It also decides if the version comes from the inventory of an agent that is not connected.
+    It also decides if the version comes from the inventory of an agent that is not connected, or the service is down.
     """
     node = context.nodes.get(entry.node_name)
     if node is None or not (job.spec.target or is_candidate(job.spec, node)):
@@ -95,6 +96,8 @@ def eligible(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Dec
     target = target_of(node, job.spec.target)
     is_current = is_ready(node) if target is None or target.shown_by_node else is_connected(node)
     if job.spec.rollback is not None or not is_current or (target and target.unfinished):
+        return ALLOW
+    if target and target.health and target.health.state == DOWN:
         return ALLOW
     version = running_version(node, job.spec.target)
     return _by_version(version[:_MAX_COMPARED_LENGTH], job.spec.version, job.spec.allow_downgrade)
@@ -258,5 +261,5 @@ def _operator_inputs(node: Node) -> tuple[str | None, bool]:
     return hold_of(node), is_cordoned_by_others(node)
 
 
-def _eligibility_inputs(node: Node) -> tuple[bool, str, str]:
-    return is_ready(node), ready_changed_at(node), version_of(node)
+def _eligibility_inputs(node: Node) -> tuple[bool, str, str, bool]:
+    return is_ready(node), ready_changed_at(node), version_of(node), may_be_unhealthy(node)

@@ -11,7 +11,7 @@ from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.fleet import Session
 from beehive.messages.logins import Logins
-from beehive.messages.tasks import ROLLBACK_FEATURE, TaskReport
+from beehive.messages.tasks import ROLLBACK_FEATURE, TaskReport, WatchHealth
 from modules.taskmanager.cloud.plan.node_index import NodeIndex
 
 T = TypeVar("T")
@@ -46,6 +46,11 @@ class Fleet(Struct, frozen=True):
     def cannot_roll_back(self, node: str) -> bool:
         """Return whether the node is connected with an agent that is too old to roll back on request."""
         return node in self.online and ROLLBACK_FEATURE not in self.features.get(node, ())
+
+    def reported(self, node: str) -> str:
+        """Return the inventory of the node's current session, or an empty string."""
+        session = self.sessions.get(node)
+        return session.inventory if session else ""
 
     def gone_since(self, node: str) -> float | None:
         """Return since when this leader has seen the node without a session, or None if the node is connected."""
@@ -140,6 +145,7 @@ class Plan(Struct, frozen=True):
     outside_window: tuple[Start, ...] = ()
     """The stored assignments whose window has closed. They are cancelled instead of started."""
     needs_api_server_version: bool = False
+    health_requests: tuple[tuple[str, WatchHealth], ...] = ()
 
 
 class Holder(Struct, frozen=True):
@@ -171,11 +177,13 @@ class PlanContext:
         """The times, in seconds since the epoch, at which the plan changes without any new input."""
         self.needs_api_server_version = False
         """Whether a gate has used the API server's version, or is waiting for it."""
+        self.health_requests: list[tuple[str, WatchHealth]] = []
+        """The nodes whose health a verification needs, each with its request."""
         self._computed: dict[Hashable, Any] = {}
 
     @cached_property
     def index(self) -> NodeIndex:
-        return self.updates.index or NodeIndex(self.nodes.values())
+        return self.updates.index or NodeIndex(self.nodes.values(), self.fleet.reported)
 
     def once(self, key: Hashable, compute: Callable[[], T]) -> T:
         """Return a value that is computed at most once in this pass, so that no gate scans the fleet per node."""

@@ -1,8 +1,9 @@
 """Index the few Nodes that matter to every job, so that no gate has to look at the whole fleet."""
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 
+from beehive.api.health import may_be_unhealthy
 from beehive.api.inventory import INVENTORY, inventory_of
 from beehive.api.node import CONTROL_PLANE_LABEL, Node, is_ready
 from modules.taskmanager.cloud.plan.cordon import is_cordoned_by_others
@@ -16,23 +17,23 @@ _MAX_GROUPINGS = 16
 class NodeIndex:
     """The unavailable Nodes and those of the control plane. The controller keeps one up to date from events."""
 
-    def __init__(self, nodes: Iterable[Node] = ()) -> None:
+    def __init__(self, nodes: Iterable[Node] = (), reported: Callable[[str], str] = lambda _: "") -> None:
         self.unavailable: dict[str, Node] = {}
-        """The Nodes that use the disruption budget of their group although no job has them."""
+        """The Nodes that may use the disruption budget of their group although no job has them."""
         self.servers: dict[str, Node] = {}
         """The Nodes whose labels or inventory show a control plane."""
         self._groupings: dict[tuple[str, ...], dict[Group, set[str]]] = {}
         """By `groupBy` that a job has asked for, the unavailable nodes of each group."""
         for node in nodes:
-            self.put(node)
+            self.put(node, reported(node.metadata.name))
 
-    def put(self, node: Node) -> None:
-        """Add or replace a Node."""
+    def put(self, node: Node, reported: str = "") -> None:
+        """Add or replace a Node. `reported` is the inventory of its agent's session."""
         name = node.metadata.name
         self.remove(name)
         if _is_server(node):
             self.servers[name] = node
-        if not is_ready(node) or is_cordoned_by_others(node):
+        if not is_ready(node) or is_cordoned_by_others(node) or may_be_unhealthy(node, reported):
             self.unavailable[name] = node
             for keys, groups in self._groupings.items():
                 groups[group_of(node, keys)].add(name)

@@ -63,7 +63,14 @@ class Planner:
             min(self._context.requeue_times, default=None),
             self._context.needs_api_server_version,
         )
-        return Plan(self._statuses, tuple(self._start), requeue_at, tuple(self._outside_window), needs_version)
+        return Plan(
+            self._statuses,
+            tuple(self._start),
+            requeue_at,
+            tuple(self._outside_window),
+            needs_version,
+            tuple(self._context.health_requests),
+        )
 
     def _merge_reports(self, job: NodeUpgradeJob) -> None:
         """Merge the job's pending reports, unless the job cannot be written now or is being deleted."""

@@ -5,8 +5,9 @@ from collections.abc import Callable
 import msgspec
 from msgspec.structs import replace
 
+from beehive.api.health import latest_inventory
 from beehive.api.installation import SUCCEEDED, Installation
-from beehive.api.inventory import inventory_of, running_version, target_of
+from beehive.api.inventory import inventory_of, running_version
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob
 from beehive.api.rollout_records import installation_key, installation_of, installation_on, release_of
@@ -66,7 +67,8 @@ def not_withdrawn(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -
         until = max(session.since, parse_time(node.metadata.creation_timestamp or "")) + _INVENTORY_DELAY
         if context.now < until:
             return Wait("its agent's inventory is not on the Node yet", until)
-    target = target_of(node, job.spec.target)
+    inventory = latest_inventory(node, context.fleet.reported(name))
+    target = inventory.target(job.spec.target) if inventory else None
     if target and same(target.withdrawn, job.spec.version):
         return End(SKIPPED, codes.CHANGED_BY_HAND, codes.explain(SKIPPED, codes.CHANGED_BY_HAND, job.spec.version))
     return ALLOW

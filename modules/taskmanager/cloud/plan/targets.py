@@ -1,9 +1,10 @@
 """The gates for a job that names its target: the node's agent must understand the task, and its host must have it."""
 
-from beehive.api.inventory import inventory_of
+from beehive.api.inventory import TargetInfo, inventory_of, parsed, target_of
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob
-from beehive.messages.tasks import required_features
+from beehive.api.work import work_of
+from beehive.messages.tasks import TARGETS_FEATURE, required_features
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.model import ALLOW, Decision, End, PlanContext, Wait
 from modules.taskmanager.cloud.plan.task_spec import task_spec
@@ -36,6 +37,22 @@ def agent_understands(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContex
     """Skip a node whose agent is too old for the task, and wait for a new agent's first inventory."""
     if skip := outdated_agent(job, entry.node_name, context):
         return skip
-    if job.spec.target and inventory_of(context.nodes[entry.node_name]) is None:
+    node = context.nodes[entry.node_name]
+    if (job.spec.target and inventory_of(node) is None) or _hides_kubernetes(job, node, context):
         return Wait("its agent's inventory is not on the Node yet")
     return ALLOW
+
+
+def _hides_kubernetes(job: NodeUpgradeJob, node: Node, context: PlanContext) -> bool:
+    """Return whether the Node may not show yet that the rules for kubeadm or for version skew apply to this upgrade."""
+    name = node.metadata.name
+    if work_of(job.spec) or job.spec.rollback is not None or name not in context.fleet.sessions:
+        return False
+    if reported := parsed(context.fleet.reported(name)):
+        return _role(reported.target(job.spec.target)) != _role(target_of(node, job.spec.target))
+    is_expected = name in context.index.servers and TARGETS_FEATURE in context.fleet.features.get(name, ())
+    return is_expected and inventory_of(node) is None
+
+
+def _role(target: TargetInfo | None) -> tuple[bool, bool] | None:
+    return (target.runs_kubeadm, target.control_plane) if target and target.kubernetes else None

@@ -25,6 +25,7 @@ from beehive.api.version import same_tag
 from beehive.api.work import work_of
 from beehive.text import some
 from modules.taskmanager import codes
+from modules.taskmanager.cloud.plan import target_health
 from modules.taskmanager.cloud.plan.entries import moved, since
 from modules.taskmanager.cloud.plan.model import Observation, PlanContext
 from modules.taskmanager.cloud.plan.summary import Note
@@ -61,6 +62,8 @@ def verify(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
 def _verified(job: NodeUpgradeJob, entry: NodeEntry, seen: Observation, context: PlanContext) -> tuple[NodeEntry, str]:
     """Return the updated entry and, if the verification continues, what it is waiting for."""
     settings, node = job.spec.verification(), context.nodes.get(entry.node_name)
+    if failure := target_health.find_failure(job, entry, context):
+        return _failed(job, entry, f"verification failed: {failure}", context), ""
     problem = node_problem(job, entry, node, seen.has_lease, seen.is_renewed)
     if problem is None and checked_pods(job, node):
         problem = _pod_problem(seen)
@@ -78,11 +81,19 @@ def _verified(job: NodeUpgradeJob, entry: NodeEntry, seen: Observation, context:
 
 def _healthy(job: NodeUpgradeJob, entry: NodeEntry, seen: Observation, context: PlanContext) -> tuple[NodeEntry, str]:
     """End the verification once the Node has been healthy for `minReadySeconds`, even if that is after the timeout."""
-    if seconds := job.spec.verification().min_ready_seconds:
+    settings, until = job.spec.verification(), 0.0
+    if seconds := settings.min_ready_seconds:
         until = after(max(since(entry), seen.stable_since), seconds, context.updates.outages)
         pods_outdated = seen.unready_pods is not None and seen.pods_listed_at < until
         if not _has_passed(until, context) or pods_outdated:
+            target_health.watch(job, entry, context, seconds)
             return entry, f"the Node must stay healthy for {seconds} s"
+    if doubt := target_health.find_doubt(job, entry, context, until):
+        message = f"the target's health is unknown: {doubt}"
+        deadline = after(max(since(entry), until), settings.timeout_seconds, context.updates.outages)
+        if not _has_passed(max(deadline, context.fleet.excused_until(entry.node_name)), context):
+            return entry, message
+        return _unhealthy(entry, codes.one_line(f"{message}; it was not rolled back"), context), ""
     return moved(entry, context.now, SUCCESSFUL, "", entry.reason), ""
 
 

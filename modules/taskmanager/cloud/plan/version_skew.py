@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 from beehive.api.inventory import target_of
 from beehive.api.kubeadm import runs_kubeadm
-from beehive.api.node import ETCD_LABEL, Node, version_of
+from beehive.api.node import ETCD_LABEL, Node, is_ready, version_of
 from beehive.api.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
 from beehive.api.version import is_distribution, numbers
 from beehive.text import some
@@ -76,7 +76,7 @@ def _beyond_servers(
     if is_control_plane(node) and not leads:
         versions = {}
     if not leads and not any(map(is_distribution, versions.values())):
-        if api_server is None:
+        if api_server is None or not _minor(api_server):
             return None
         versions["the API server"] = api_server
     oldest, name = min(((_minor(version) or new, name) for name, version in versions.items()), default=(new, ""))
@@ -90,7 +90,7 @@ def keeps_version_skew(job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
     node = context.nodes[entry.node_name]
     step = step_of(job.spec, node)
     if step is None:
-        return ALLOW
+        return _without_step(job.spec, node)
     goes_down = step.new < step.old
     if is_control_plane(node) == goes_down:
         first = context.once((Step, job.metadata.uid, goes_down), lambda: _going_first(job, goes_down, context))
@@ -110,6 +110,14 @@ def keeps_version_skew(job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
     if not is_control_plane(node) and (busy := sorted(others)):
         return Wait(f"another job is upgrading the control plane: {some(busy)}")
     return End(SKIPPED, codes.VERSION_SKEW, codes.one_line(problem))
+
+
+def _without_step(spec: NodeUpgradeJobSpec, node: Node) -> Decision:
+    """Wait if the policy applies, but the Node shows no version. One that is not Ready may be repaired."""
+    target = target_of(node, spec.target)
+    applies = target is not None and target.kubernetes and not spec.allow_version_skew and spec.rollback is None
+    is_unknown = applies and is_ready(node) and not _minor(version_of(node))
+    return Wait("its Node shows no Kubernetes version, so the version skew is not known") if is_unknown else ALLOW
 
 
 def _going_first(job: NodeUpgradeJob, goes_down: bool, context: PlanContext) -> list[str]:

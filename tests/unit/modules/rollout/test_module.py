@@ -7,9 +7,19 @@ from contextlib import asynccontextmanager
 import pytest
 from msgspec.structs import replace
 
+from beehive.api.inventory import encoded
 from beehive.config import Duration
 from beehive.errors import UnavailableError
-from beehive.messages.fleet import ListOnline, NodeOffline, NodeOnline, Online, PresenceChanged, Session
+from beehive.messages.fleet import (
+    InventoryReported,
+    ListOnline,
+    NodeOffline,
+    NodeOnline,
+    Online,
+    PresenceChanged,
+    SendToNode,
+    Session,
+)
 from beehive.messages.kubernetes import (
     Conflict,
     JobChanged,
@@ -53,10 +63,20 @@ class Harness:
         peers.answer(ListRollouts, lambda _: Rollouts(tuple(sim.rollouts.values())))
         peers.answer(ListJobs, lambda _: Jobs(tuple(sim.jobs.values())))
         peers.answer(ListNodes, lambda _: Nodes(tuple(sim.nodes.values())))
-        peers.answer(ListOnline, lambda _: Online(tuple(Session(name, 1, 0.0) for name in sim.online), 1.0))
+        peers.answer(ListOnline, lambda _: Online(tuple(map(self.session, sim.online)), 1.0))
         peers.answer(PutRolloutStatus, self.store)
         peers.answer(AnnotateRollout, self.annotate)
         peers.answer(CreateJob, self.create)
+
+    def session(self, name):
+        return Session(name, 1, 0.0, inventory=encoded(self.sim.hosts[name].inventory()))
+
+    async def answer_health(self):
+        """Wait for the request at the end of a soak, and answer it as the host does."""
+        while not (command := await self.peers.heard(SendToNode, 600)).body.needs_answer:
+            pass
+        inventory = encoded(self.sim.hosts[command.node].inventory(command.body.sent_at))
+        self.peers.publish(InventoryReported(node=command.node, epoch=1, inventory=inventory))
 
     def store(self, request):
         self.sim.rollouts[request.name] = replace(self.sim.rollouts[request.name], status=request.status)
@@ -229,9 +249,22 @@ async def test_checks_run_at_their_interval_and_at_the_end_of_the_soak(outage, t
     async with running(query, stages=[canary, REST]) as harness:
         harness.sim.add_node("done", NEW, canary="true")
         await harness.lead()
+        await harness.answer_health()
         await asyncio.sleep(600)
         assert harness.sim.stage_phases() == ["Passed", "Upgrading"]
     assert [one - asked[0] for one in asked] == pytest.approx(times, abs=1.1)
+
+
+async def test_lost_request_is_repeated_and_an_answer_ends_with_its_session():
+    async with running(stages=[{**CANARY, "soakSeconds": 10}, REST]) as harness:
+        harness.sim.add_node("done", NEW, canary="true")
+        await harness.lead()
+        await asyncio.sleep(30)
+        assert [one.body.needs_answer for one in harness.peers.all_of(SendToNode)] == [False, True, True]
+        await harness.answer_health()
+        harness.peers.publish(NodeOnline(node="done", epoch=2))
+        await asyncio.sleep(600)
+        assert harness.sim.status.reason == "HealthUnknown"
 
 
 async def test_completed_job_causes_an_urgent_pass_only_if_no_other_has_nodes_left():

@@ -23,6 +23,13 @@ def test_invariants_hold_when_hosts_are_rolled_back_by_hand():
     assert find_violation(None, FAULTS["rollback by hand"][1], examples=40) == ""
 
 
+@pytest.mark.timeout(3600)
+@pytest.mark.parametrize("others", ["", "disconnect slow_host", "retry delete_or_register_node recreate_from_git"])
+def test_invariants_hold_when_targets_crash_and_agents_are_lost(others):
+    machine = type("Operator", (Operator,), {"OPERATIONS": f"crash approve {others}".split()})
+    run_state_machine_as_test(machine, settings=settings(max_examples=EXAMPLES, stateful_step_count=8))
+
+
 @pytest.mark.exhaustive
 @pytest.mark.timeout(3600)
 def test_machine_finds_each_fault_of_the_release_that_relied_on_its_jobs(tmp_path):

@@ -19,6 +19,7 @@ from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.keadm import main
 from tests.support.fakes.edge_host import NEW, OLD, program, until
 from tests.support.fakes.peers import alone
+from tests.support.health import WELL
 from tests.support.upgrader.driver import after_exit, done, upgrader
 
 IMAGE = "docker.io/rancher/k3s-upgrade"
@@ -84,8 +85,8 @@ async def test_job_upgrades_only_its_target_and_reports_the_inventory(host):
         first = await peers.heard(HostDescribed)
         assert first.default_target == "edgecore"
         assert first.targets == (
-            TargetInfo(name="edgecore", version=OLD, shown_by_node=True, backups=()),
-            TargetInfo(name="k3s", version=OLD, shown_by_node=True, kubernetes=True, backups=()),
+            TargetInfo(name="edgecore", version=OLD, shown_by_node=True, backups=(), health=WELL),
+            TargetInfo(name="k3s", version=OLD, shown_by_node=True, kubernetes=True, backups=(), health=WELL),
         )
         for step in ("Check", "BackUp", "Upgrade"):
             ended = await done(peers, step, target="k3s", image=IMAGE)

@@ -1,0 +1,70 @@
+"""Read the health of a node's targets.
+
+`reported` is the inventory of the agent's current session, or empty if there is none. It is newer than the Node's.
+"""
+
+from msgspec.structs import replace
+
+from beehive.api.inventory import (
+    HEALTH_STATES,
+    HEALTHY,
+    INVENTORY,
+    UNKNOWN_HEALTH,
+    Health,
+    Inventory,
+    connection_of,
+    encoded,
+    inventory_of,
+    parsed,
+)
+from beehive.api.node import Node
+
+IGNORED_PROBES = "ignored probes that already failed before: "
+"""The prefix of the remark in which the agents of all releases name the probes that did not verify a change."""
+NOT_CONNECTED = "its agent is not connected"
+
+
+def latest_inventory(node: Node, reported: str) -> Inventory | None:
+    return parsed(reported) or inventory_of(node)
+
+
+def health_of(node: Node, target: str | None, reported: str = "") -> Health | None:
+    """Return the target's health, or None if the node lacks the target or its agent is too old to report that.
+
+    What an absent agent has last found wrong still stands, but what it has found working is unknown.
+    """
+    inventory = latest_inventory(node, reported)
+    info = inventory.target(target) if inventory else None
+    health = info.health if info else None
+    if health is None or health.is_broken:
+        return health
+    if not reported and _is_absent(node):
+        return replace(health, state=UNKNOWN_HEALTH, reason=NOT_CONNECTED)
+    return health if health.state in HEALTH_STATES else replace(health, state=UNKNOWN_HEALTH)
+
+
+def may_be_unhealthy(node: Node, reported: str = "") -> bool:
+    """Return whether `health_of` may be other than healthy for any target. This decodes nothing."""
+    text = reported or (node.metadata.annotations or {}).get(INVENTORY, "")
+    observed = text.count('"health":')
+    return observed > 0 and (observed != text.count(f'"state":"{HEALTHY}"') or (not reported and _is_absent(node)))
+
+
+def _is_absent(node: Node) -> bool:
+    connection = connection_of(node)
+    return connection is not None and connection.status != "True"
+
+
+def without_answers(reported: str) -> str:
+    """Return the inventory as it is stored on the Node, so that an answer with no news causes no write."""
+    inventory = parsed(reported) if '"askedAt"' in reported else None
+    if inventory is None:
+        return reported
+    targets = (replace(one, health=one.health and replace(one.health, asked_at=0)) for one in inventory.targets)
+    return encoded(replace(inventory, targets=tuple(targets)))
+
+
+def find_ignored_probes(message: str) -> str:
+    """Return the remark on ignored probes in a host's message, or an empty string."""
+    _, prefix, rest = message.partition(IGNORED_PROBES)
+    return prefix + rest.partition(";")[0]

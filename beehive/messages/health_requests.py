@@ -1,0 +1,40 @@
+"""Decide when a `WatchHealth` must be sent again. The planners of jobs and rollouts only say what they need."""
+
+import math
+from collections.abc import Iterable, Iterator
+
+from beehive.messages.fleet import SendToNode
+from beehive.messages.tasks import WatchHealth
+
+ANSWER_INTERVAL, RENEWAL_INTERVAL = 15.0, 120.0
+"""Seconds after which a request that needs an answer is repeated, and after which any other is."""
+WATCH_MARGIN = 2.5 * RENEWAL_INTERVAL
+"""Seconds for which a host goes on watching after the end of a soak, so that one renewal may be lost."""
+
+
+class HealthRequests:
+    """The requests that were sent recently."""
+
+    def __init__(self) -> None:
+        self._sent: dict[str, dict[str, WatchHealth]] = {}
+        """By node and by the UID of the job or rollout, the last request."""
+        self._swept_at = -math.inf
+
+    def due(self, wanted: Iterable[tuple[str, WatchHealth]]) -> Iterator[SendToNode]:
+        """Yield the commands for those nodes that have not had their request recently."""
+        for node, request in wanted:
+            self._sweep(request.sent_at)
+            last = self._sent.setdefault(node, {}).get(request.uid)
+            interval = ANSWER_INTERVAL if request.needs_answer else RENEWAL_INTERVAL
+            if last and last.needs_answer >= request.needs_answer and 0 <= request.sent_at - last.sent_at < interval:
+                continue
+            self._sent[node][request.uid] = request
+            yield SendToNode(node=node, body=request)
+
+    def forget(self, node: str) -> None:
+        """Repeat the node's requests at once, because its agent may have restarted."""
+        self._sent.pop(node, None)
+
+    def _sweep(self, now: float) -> None:
+        if abs(now - self._swept_at) > WATCH_MARGIN:
+            self._sent, self._swept_at = {}, now

@@ -1,0 +1,95 @@
+"""Find the files and the settings of a valid configuration that have no effect. Values are never quoted."""
+
+import os
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from types import UnionType
+from typing import Any, get_args, get_origin
+
+import msgspec
+from msgspec import Struct
+
+from beehive import documents
+from beehive.config import Source, drop_in_directory
+from beehive.settings import Reader, did_you_mean, former_keys, is_struct, join
+
+
+def unread_files(path: Path, source: Source) -> Iterator[str]:
+    """Name the files that look like a part of the configuration, but are not read."""
+    directory = drop_in_directory(path)
+    known = {*dict(source.drop_ins), *(one.name for one in source.invalid)}
+    if os.path.lexists(directory) and not (directory.is_dir() and os.access(directory, os.R_OK | os.X_OK)):
+        yield f"{directory.name} is not read: it is not a directory that this user can list"
+    for one in sorted(directory.glob("*")):
+        # Kubernetes keeps the content of a mounted ConfigMap in entries that begin with two dots.
+        if (name := f"{directory.name}/{one.name}") not in known and not one.name.startswith(".."):
+            yield f"{name} is not read: a drop-in's name ends in .yaml or .yml, and does not begin with a dot"
+    for one in (path.with_name(path.stem + suffix) for suffix in (".yml", ".d", ".yml.d", ".yaml.d")):
+        if one not in (path, directory) and os.path.lexists(one):
+            yield f"{one.name} is not read: move its settings to {path.name} or into {directory.name}"
+
+
+def unused_settings(settings: Mapping[str, Struct], source: Source) -> Iterator[tuple[str, str]]:
+    """Yield the path of each setting that is outranked, misspelt or in a group that is off, and the reason."""
+    winners: dict[str, tuple[str, object]] = {}
+    for name, text in reversed((*source.drop_ins, (Path(source.name).name, source.text))):
+        tree = _tree_of(text)
+        if not isinstance(tree, dict):
+            yield name, "it is not a group of settings; write one `name: value` per line"
+            continue
+        for path, value in _leaves(tree, ""):
+            below = (found for other, found in winners.items() if other.startswith(f"{path}."))
+            winner, used = next(below, None) or winners.setdefault(path, (name, value))
+            if used != value:
+                yield f"{path} in {name}", f"{winner} outranks it; remove one of the two"
+        for section in settings.keys() & tree.keys():
+            yield from _unknown_keys(tree[section], type(settings[section]), section)
+    for section, group in settings.items():
+        for path in _switched_off(group, section):
+            if f"{path}.enabled" not in winners:
+                yield path, f"it is off by default; set {path}.enabled to true"
+
+
+def _tree_of(text: str) -> object:
+    node = Reader().parse(text)
+    try:
+        tree = None if node is None else documents.value_of(node)
+    except ValueError:
+        return {}
+    return {} if tree is None else tree
+
+
+def _leaves(value: object, path: str) -> Iterator[tuple[str, object]]:
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            yield from _leaves(inner, join(path, str(key)))
+    elif value is not None:
+        yield path, value
+
+
+def _unknown_keys(value: object, kind: Any, path: str) -> Iterator[tuple[str, str]]:
+    """Yield the unknown keys in the items of lists and maps, which released versions accept."""
+    origin, arguments = get_origin(kind), get_args(kind)
+    if origin is UnionType:
+        yield from _unknown_keys(value, arguments[0], path)
+    elif origin is tuple and isinstance(value, list):
+        for index, item in enumerate(value):
+            yield from _unknown_keys(item, arguments[0], f"{path}[{index}]")
+    elif origin is dict and isinstance(value, dict):
+        for key, item in value.items():
+            yield from _unknown_keys(item, arguments[1], join(path, str(key)))
+    elif is_struct(kind) and isinstance(value, dict):
+        fields = {field.encode_name: field.type for field in msgspec.structs.fields(kind)}
+        for key, item in value.items():
+            if key in fields:
+                yield from _unknown_keys(item, fields[key], join(path, key))
+            elif key not in former_keys(kind):
+                yield join(path, str(key)), f"there is no such setting{did_you_mean(str(key), fields)}"
+
+
+def _switched_off(group: Struct, path: str) -> Iterator[str]:
+    if getattr(group, "enabled", None) is False and group != type(group)():
+        yield path
+    for field in msgspec.structs.fields(group):
+        if is_struct(field.type):
+            yield from _switched_off(getattr(group, field.name), join(path, field.encode_name))

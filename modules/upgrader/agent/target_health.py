@@ -1,0 +1,192 @@
+"""Follows one target's health since its last change: whether it runs, whether it has crashed, and its probes."""
+
+import math
+import signal
+from collections import Counter
+
+from beehive.api.inventory import DEGRADED, DOWN, HEALTHY, MAX_HEALTH_TEXT, UNHEALTHY, UNKNOWN_HEALTH, Health
+from beehive.errors import BeehiveError, UnavailableError
+from beehive.text import shortened
+from modules.upgrader.agent.command_probes import run_command_probe
+from modules.upgrader.attempt.record import Record
+from modules.upgrader.host import systemd
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.probes import COMMAND, CannotRunError, ProbeSpec
+from modules.upgrader.host.process_supervisor import start_ticks
+from modules.upgrader.host.service import Status, describe_exit
+from modules.upgrader.redaction import describe_error, sanitised
+
+_SEVERITY = (HEALTHY, DEGRADED, UNKNOWN_HEALTH, UNHEALTHY, DOWN)
+_MIN_HOLD, _MAX_HOLD, _CALM = 30.0, 300.0, 3600.0
+"""In seconds: the bounds of the time for which a service must be better after a relapse, and when that is forgotten."""
+_MAX_COMMAND_INTERVAL = 300.0
+
+
+class TargetHealth:
+    """The health of one target between two changes. `now` is always on a monotonic clock."""
+
+    def __init__(self, host: Host, change: Record | None, *, has_failed: bool = False, crashed_run: str = "") -> None:
+        self.health = Health(reason="it has not been observed yet")
+        self.is_undecided = False
+        """Whether the last observation has found a fault that may still pass, so that another should follow soon."""
+        self.crashed_run = crashed_run
+        """The last run of the service that has ended in a crash, or has followed one."""
+        self._host = host
+        self._counts_restarts = change is not None
+        """The restarts from before the first observation count only after a change, which began with none."""
+        self._required = {probe.name for probe in change.probes} if change else set()
+        """The probes that have passed before the change or since."""
+        is_proven = change is None or bool(change.result and change.result.ok and not change.ignored_probes)
+        self._is_recovering = has_failed or not is_proven
+        self._status, self._ticks = Status(), 0
+        self._probes: tuple[ProbeSpec, ...] = ()
+        self._passed: set[ProbeSpec] = set()
+        """The probes that have passed in the service's current run."""
+        self._errors: dict[ProbeSpec, UnavailableError] = {}
+        self._failures: Counter[ProbeSpec] = Counter()
+        self._stops = 0
+        self._worsened_at = self._commands_at = -math.inf
+        self._began = self._better_since = math.inf
+        self._hold = 0.0
+        self._failure = ""
+
+    def observe(self, now: float, *, is_watched: bool, is_verified: bool = False) -> str:
+        """Update `health`, and return a new crash or failure, if any. Blocks.
+
+        With `is_verified`, keadm has just finished with the service, which therefore gets no more time to start.
+        """
+        self._failure, self._began = "", min(self._began, now)
+        try:
+            found = self._look(now, is_watched=is_watched, is_verified=is_verified)
+        except (BeehiveError, OSError) as error:
+            found = _health(UNKNOWN_HEALTH, f"its service cannot be observed: {describe_error(error)}")
+        self.is_undecided = found is None
+        if found:
+            self._settle(found, now)
+            self._is_recovering = self.health.state != HEALTHY
+        return self._failure
+
+    def _settle(self, found: Health, now: float) -> None:
+        """Take a worse state at once, and a better one when it has lasted. That time doubles with each relapse."""
+        worse = _SEVERITY.index(found.state) - _SEVERITY.index(self.health.state)
+        if worse > 0:
+            is_relapse = now - self._worsened_at < _CALM
+            self._hold = min(_MAX_HOLD, max(_MIN_HOLD, 2 * self._hold) if is_relapse else self._host.config.soak)
+            self.health, self._worsened_at, self._better_since = found, now, math.inf
+        elif self._worsened_at == -math.inf:
+            self.health = found
+        elif worse == 0 or found.state == UNKNOWN_HEALTH:
+            self._better_since = math.inf
+        else:
+            self._better_since = min(self._better_since, now)
+            if now - self._better_since >= self._hold:
+                self.health, self._better_since = found, math.inf
+
+    def _look(self, now: float, *, is_watched: bool, is_verified: bool) -> Health | None:
+        host, status = self._host, self._read_status()
+        if not status.pid:
+            return self._without_process(status)
+        self._stops = 0
+        if status.restarts and status.run != self.crashed_run:
+            self.crashed_run, is_recent = status.run, host.age(status) < host.config.soak
+            if self._counts_restarts or is_recent:
+                crash = self._fail(DOWN, self._describe_restart())
+                if is_recent:
+                    return crash
+        self._counts_restarts = True
+        if status.starting:
+            return _health(UNKNOWN_HEALTH, "it is starting or stopping")
+        if is_verified:
+            self._passed.update(self._probes)
+        self._run_probes(status, with_commands=is_watched or self._is_recovery_due(now))
+        return self._judge_probes(status)
+
+    def _read_status(self) -> Status:
+        """Ask the service manager only when the process has changed, so that an idle agent starts no program."""
+        if not self._ticks or self._status.starting or start_ticks(self._status.pid) != self._ticks:
+            before, self._status = self._status, self._host.services.status(self._host.service)
+            self._ticks = start_ticks(self._status.pid)
+            if (before.run, before.pid) != (self._status.run, self._status.pid):
+                self._probes = tuple(one for one in self._host.probes(self._status) if one.is_local)
+                self._passed, self._errors, self._failures, self._commands_at = set(), {}, Counter(), -math.inf
+        return self._status
+
+    def _without_process(self, status: Status) -> Health | None:
+        """Tell a crash from a stop. A stop must last, because it may be a part of a restart or a shutdown."""
+        has_exited = status.exit_code is not None or status.signal > 0
+        if status.starting or (status.active and not has_exited):
+            return _health(UNKNOWN_HEALTH, "it is starting or stopping")
+        if self.health.state != DOWN and self._host.services.is_shutting_down():
+            return _health(UNKNOWN_HEALTH, "the host is shutting down")
+        reason = describe_exit(status) if has_exited else "is stopped"
+        if status.active or not _is_clean(status):
+            is_new, self.crashed_run = f"{status.run} ended" != self.crashed_run, f"{status.run} ended"
+            return self._fail(DOWN, reason) if is_new else _health(DOWN, reason)
+        self._stops += 1
+        is_certain = not self.health.is_working or self._stops >= self._host.config.probing.failure_threshold
+        return _health(DOWN, reason) if is_certain else None
+
+    def _describe_restart(self) -> str:
+        host = self._host
+        ended = systemd.last_exit(host.service) if isinstance(host.services, systemd.SystemdServices) else Status()
+        return f"{'exited' if ended == Status() else describe_exit(ended)}, and was restarted"
+
+    def _is_recovery_due(self, now: float) -> bool:
+        """Return whether to run the commands of a target that is not healthy. The longer that lasts, the rarer."""
+        interval = min(_MAX_COMMAND_INTERVAL, (now - max(self._began, self._worsened_at)) / 10)
+        is_due = self.is_undecided or now - self._commands_at >= interval
+        if is_due and (self._is_recovering or any(probe.kind == COMMAND for probe in self._errors)):
+            self._commands_at = now
+            return True
+        return False
+
+    def _run_probes(self, status: Status, *, with_commands: bool) -> None:
+        for probe in (one for one in self._probes if with_commands or one.kind != COMMAND):
+            try:
+                if probe.kind == COMMAND:
+                    run_command_probe(self._host, probe)
+                else:
+                    self._host.prober(status)(probe)
+            except UnavailableError as error:
+                self._errors[probe] = error.with_traceback(None)
+                self._failures[probe] += 1
+            else:
+                self._errors.pop(probe, None)
+                del self._failures[probe]
+                self._passed.add(probe)
+                self._required.add(probe.name)
+
+    def _judge_probes(self, status: Status) -> Health | None:
+        """Return the worst result. An unknown one outranks `Degraded`, with which a change goes on."""
+        results = [self._judge(probe, error, status) for probe, error in self._errors.items()]
+        by_state = {one.state: one for one in reversed(results) if one}
+        if worst := by_state.get(UNHEALTHY):
+            return worst if self.health.state == UNHEALTHY else self._fail(UNHEALTHY, worst.reason)
+        if None in results:
+            return None
+        return by_state.get(UNKNOWN_HEALTH) or by_state.get(DEGRADED) or Health(state=HEALTHY)
+
+    def _judge(self, probe: ProbeSpec, error: UnavailableError, status: Status) -> Health | None:
+        probing = self._host.config.probing
+        if probe.name not in self._required:
+            return _health(DEGRADED, f"fails probe {probe.name}: {error.reason}")
+        if isinstance(error, CannotRunError):
+            return _health(UNKNOWN_HEALTH, f"probe {probe.name} cannot be run: {error.reason}")
+        if probe not in self._passed and self._host.age(status) < probing.timeout:
+            return _health(UNKNOWN_HEALTH, f"it has yet to pass probe {probe.name}")
+        is_certain = self._failures[probe] >= probing.failure_threshold
+        return _health(UNHEALTHY, f"fails probe {probe.name}: {error.reason}") if is_certain else None
+
+    def _fail(self, state: str, reason: str) -> Health:
+        found = _health(state, reason)
+        self._failure = found.reason
+        return found
+
+
+def _is_clean(status: Status) -> bool:
+    """Return whether the process has ended as it does when somebody stops it."""
+    return status.exit_code in (None, 0, 128 + signal.SIGTERM) and status.signal in (0, signal.SIGTERM)
+
+
+def _health(state: str, reason: str) -> Health:
+    return Health(state=state, reason=shortened(sanitised(reason), MAX_HEALTH_TEXT))

@@ -1,0 +1,14 @@
+"""Inventories of a host whose one target has a health."""
+
+from beehive.api.inventory import Health, Inventory, TargetInfo, encoded
+from tests.support.fakes.jobs import OLD
+
+EXIT = "exited with code 3"
+WELL, CHANGING = Health(state="Healthy"), Health(reason="a change is in progress")
+CRASHED = Health(state="Down", reason=EXIT, failure=EXIT)
+DEGRADED = Health(state="Degraded", reason="fails probe ready")
+
+
+def inventory(health=WELL, version=OLD, name="broker", **more):
+    target = TargetInfo(name=name, version=version, health=health, **more)
+    return encoded(Inventory(targets=(target,), default_target=name, allows_reboot=True))

@@ -1,0 +1,155 @@
+"""The agent observes a real process. Only the clock between two observations is simulated."""
+
+import os
+import signal
+
+import pytest
+from msgspec.structs import replace
+
+from beehive.api.health import IGNORED_PROBES, without_answers
+from beehive.config import Duration, InvalidDropIn
+from beehive.environment import Environment
+from beehive.messages.host import HostDescribed
+from beehive.messages.tasks import WatchHealth
+from beehive.messages.uplink import CloudReached
+from modules.upgrader.agent.health import HealthMonitor
+from modules.upgrader.attempt.hosts import Hosts
+from modules.upgrader.config import Probe, Probing
+from modules.upgrader.module import Upgrader
+from tests.support.fakes.edge_host import OLD, SCRIPT, until
+from tests.support.fakes.peers import alone
+from tests.support.health import inventory
+from tests.support.upgrader.driver import done, upgrader
+
+
+class Watched:
+    """A host whose command probe counts its runs, and passes unless the file `broken` exists."""
+
+    def __init__(self, edge, directory):
+        self.broken, self.runs, self.now = directory / "broken", directory / "runs", 0.0
+        probe = Probe(name="ready", command=("sh", "-c", f"echo >> {self.runs}; test ! -e {self.broken}"))
+        probing = Probing(timeout=Duration(1), period=Duration(0.02), failure_threshold=2)
+        self.edge = edge(target=replace(SCRIPT, probes=(probe,)), probing=probing)
+        self.host = self.edge.host
+        self.restart_agent()
+
+    def restart_agent(self):
+        self.monitor = HealthMonitor(Hosts(self.edge.config, self.host), lambda: self.now, lambda: self.now)
+
+    def look(self, times=1):
+        for _ in range(times):
+            self.now += 15
+            health = self.monitor.observe()["edgecore"]
+        return health
+
+    def request(self, seconds=0.0):
+        sent_at = 1e9 + self.now
+        return WatchHealth(job="north", uid="u", target="", sent_at=sent_at, seconds=seconds, needs_answer=not seconds)
+
+    def crash(self):
+        pid = self.host.status().pid
+        os.killpg(pid, signal.SIGKILL)
+        until(lambda: self.host.status().pid != pid, "the exit", 60)
+
+    def files(self, pattern="*"):
+        return {path: path.stat().st_ctime_ns for path in self.edge.root.rglob(pattern)}
+
+
+@pytest.fixture
+def one(edge, tmp_path):
+    return Watched(edge, tmp_path)
+
+
+def test_idle_agent_writes_nothing_and_runs_nothing(one, monkeypatch):
+    before, first = one.files(), one.look()
+    monkeypatch.setattr(one.host.services, "status", None)
+    assert (first.state, one.look(100), one.files(), one.runs.exists()) == ("Healthy", first, before, False)
+
+
+def test_crash_outlives_a_recovery_and_the_agent(one):
+    one.look()
+    one.crash()
+    assert (one.look().state, one.look().failure.startswith("was killed by SIGKILL")) == ("Down", True)
+    one.edge.start()
+    one.restart_agent()
+    assert (one.look().state, one.look().failure.startswith("was killed by SIGKILL")) == ("Healthy", True)
+
+
+def test_crash_between_two_observations_is_noticed_but_a_restart_is_none(one):
+    one.look()
+    one.host.services.stop(one.host.service)
+    assert one.look().state == "Healthy", "a stop must last"
+    assert one.look().state == "Down"
+    one.host.services.start(replace(one.host.service, restarts=1))
+    assert (one.look(2).state, one.look().failure) == ("Healthy", "")
+    one.crash()
+    until(lambda: one.host.age(one.host.status()) > 0.3, "the restart", 60)
+    assert one.look().failure == "exited, and was restarted"
+
+
+def test_flapping_service_stops_causing_reports_and_writes(one):
+    seen, saved = [], []
+    for _ in range(8):
+        one.crash()
+        seen.append(one.look())
+        one.edge.start()
+        seen += [one.look() for _ in range(3)]
+        saved.append(one.files("health/*"))
+    assert (len(set(seen[8:])), saved[0] == saved[-1] != {}) == (1, True)
+    one.monitor.watch(one.request())
+    assert one.look().failed_at > 1e9 + 400, "the cloud gets the last failure, by its own clock"
+    assert one.look(25).state == "Healthy"
+
+
+def test_commands_run_in_a_soak_and_until_the_recovery(one):
+    one.monitor.watch(one.request(40))
+    one.look()
+    one.broken.touch()
+    one.monitor.watch(question := one.request())
+    assert one.look().asked_at == 0, "one failure is no answer yet"
+    health = one.look()
+    assert (health.state, health.failure) == ("Unhealthy", "fails probe ready: exited with code 1")
+    assert health.asked_at == question.sent_at
+    one.monitor.forget_questions()
+    assert without_answers(inventory(health)) == inventory(one.look())
+    assert "askedAt" not in inventory(one.look())
+    one.broken.unlink()
+    assert one.look(3).state == "Healthy"
+    one.runs.unlink()
+    assert (one.look(50).failure, one.runs.exists()) == (health.failure, False)
+
+
+async def test_change_is_unknown_while_it_runs_and_clears_the_failure_but_not_a_failing_probe(one):
+    one.crash()
+    one.broken.touch()
+
+    async def reported():
+        return (await peers.heard(HostDescribed, 60)).targets[0].health
+
+    async with alone(upgrader(one.edge, soak=Duration(1))) as peers:
+        peers.publish(CloudReached(url=""))
+        assert (await reported()).failure
+        for step in ("Check", "BackUp", "Upgrade"):
+            ended = await done(peers, step)
+        assert IGNORED_PROBES in ended.reason
+        seen = [each.targets[0].health for each in peers.all_of(HostDescribed)]
+        assert [(each.state, each.failure) for each in seen[-2:]] == [("Unknown", ""), ("Degraded", "")]
+        one.broken.unlink()
+        await peers.send(one.request())
+        while not (health := await reported()).asked_at:
+            pass
+        assert health.state == "Healthy"
+
+
+@pytest.mark.parametrize(
+    ("text", "is_down", "passes"),
+    [("a", False, False), ("a", True, True), ("signatures", True, False), (None, True, False)],
+)
+async def test_invalid_drop_in_stops_all_but_repairs_and_rollbacks(one, text, is_down, passes):
+    one.host.back_up(OLD)
+    if is_down:
+        one.crash()
+    async with alone(Upgrader(one.edge.config, Environment(), invalid=(InvalidDropIn("a.yml", text, ()),))) as peers:
+        ended = await done(peers, "Check")
+        assert (ended.ok, "a.yml is invalid" in ended.reason) == (passes, not passes)
+        assert (await done(peers, "Check", attempt=1, version=OLD, rollback=True)).code in ("", "AlreadyAtVersion")
