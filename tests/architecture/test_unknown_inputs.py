@@ -301,8 +301,9 @@ ROWS = [
     ),
     row(
         "keeps_version_skew", "the Node's version", start, {"a": node(KUBELET), "api_server_version": NEW}, WATCHED,
-        missing={"a": node(), "online": session(KUBELET)}, empty={"a": node(KUBELET, version="")},
-        refused={"a": node(KUBELET, version="unknown")},
+        missing={"a": node(), "online": session(KUBELET)},
+        empty={"a": node(inventory(version="", kubernetes=True), version="")},
+        refused={"a": node(inventory(version="v1.20.0", kubernetes=True), version="unknown")},
     ),
     row(
         "prefetched", "the host's result", start, {"spec": {"prefetch": Prefetch()}, "entry": {"prefetch": "Done"}},

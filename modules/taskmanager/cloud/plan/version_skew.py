@@ -11,7 +11,7 @@ their API servers, stand for the others.
 from collections.abc import Mapping
 from typing import NamedTuple
 
-from beehive.api.inventory import target_of
+from beehive.api.inventory import TargetInfo, target_of
 from beehive.api.kubeadm import runs_kubeadm
 from beehive.api.node import ETCD_LABEL, Node, is_ready, version_of
 from beehive.api.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
@@ -48,7 +48,7 @@ def step_of(spec: NodeUpgradeJobSpec, node: Node) -> Step | None:
     wanted, target = spec.version_for(node.metadata.name), target_of(node, spec.target)
     if spec.allow_version_skew or not (target.kubernetes if target else is_distribution(wanted)):
         return None
-    old, new = _minor(version_of(node)), _minor(wanted)
+    old, new = _running_minor(node, target), _minor(wanted)
     return Step(old, new) if old and new else None
 
 
@@ -113,11 +113,11 @@ def keeps_version_skew(job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
 
 
 def _without_step(spec: NodeUpgradeJobSpec, node: Node) -> Decision:
-    """Wait if the policy applies, but the Node shows no version. One that is not Ready may be repaired."""
+    """Wait if the policy applies, but the running version is unknown. A Node that is not Ready may be repaired."""
     target = target_of(node, spec.target)
     applies = target is not None and target.kubernetes and not spec.allow_version_skew and spec.rollback is None
-    is_unknown = applies and is_ready(node) and not _minor(version_of(node))
-    return Wait("its Node shows no Kubernetes version, so the version skew is not known") if is_unknown else ALLOW
+    is_unknown = applies and is_ready(node) and not _running_minor(node, target)
+    return Wait("neither its Node nor its agent shows its Kubernetes version") if is_unknown else ALLOW
 
 
 def _going_first(job: NodeUpgradeJob, goes_down: bool, context: PlanContext) -> list[str]:
@@ -126,6 +126,11 @@ def _going_first(job: NodeUpgradeJob, goes_down: bool, context: PlanContext) -> 
     nodes = [context.nodes[one.node_name] for one in entries if one.phase in OPEN and one.node_name in context.nodes]
     steps = ((node, step_of(job.spec, node)) for node in nodes if is_control_plane(node) != goes_down)
     return [node.metadata.name for node, step in steps if step and (step.new < step.old) == goes_down]
+
+
+def _running_minor(node: Node, target: TargetInfo | None) -> Minor | None:
+    """Return the Node's minor version or, if it shows none, the one that its agent reports."""
+    return _minor(version_of(node)) or (_minor(target.version) if target else None)
 
 
 def _minor(version: str) -> Minor | None:
