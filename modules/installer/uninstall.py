@@ -1,8 +1,9 @@
 """Removes Beehive from a host. Its backups always stay, and its settings and identity stay unless they are purged."""
 
 import contextlib
+from pathlib import Path
 
-from modules.installer import file_contexts, host
+from modules.installer import file_contexts, host, versions
 from modules.installer.layout import AGENT, COMMANDS, PROGRAM, RECOVER, RECOVER_AGAIN, TOOL, Layout, link_text
 from modules.upgrader.host.files import Files
 
@@ -19,7 +20,9 @@ def uninstall(layout: Layout, *, purge: bool) -> None:
         for path in (layout.units / unit, layout.units / "multi-user.target.wants" / unit):
             files.remove(path)
     for path in drop_ins.glob("before-*.conf"):
-        files.remove(path)
+        lines = [line for line in path.read_text(errors="replace").splitlines() if not line.endswith(".mount")]
+        if lines == ["[Unit]", f"Before={path.stem.removeprefix('before-')}.service"]:  # As keadm writes it.
+            files.remove(path)
     with contextlib.suppress(OSError):  # The administrator's own drop-ins stay.
         drop_ins.rmdir()
     if live:
@@ -29,8 +32,14 @@ def uninstall(layout: Layout, *, purge: bool) -> None:
             files.remove(link)
     file_contexts.remove_rule(layout)
     # The program comes last: it may be the one that is running, and it can repeat an interrupted removal.
-    for directory in (*([layout.etc] if purge else []), layout.lib, layout.pod_copy):
-        (files.remove if directory.is_symlink() else files.remove_tree)(directory)
+    if purge:
+        _remove(files, layout.etc)
+    versions.remove_all(files, layout.lib)
+    _remove(files, layout.pod_copy)
     files.sync_all()
     settings = "" if purge else f"; {layout.etc}, with the settings"
     host.say(f"removed. Kept: {layout.data}, and the targets' backups{settings}")
+
+
+def _remove(files: Files, directory: Path) -> None:
+    (files.remove if directory.is_symlink() else files.remove_tree)(directory)

@@ -6,9 +6,11 @@ import os
 import shutil
 from pathlib import Path
 
+from beehive.api.version import is_version
 from modules.installer.layout import link_text
 from modules.upgrader.host import selinux
 from modules.upgrader.host.files import Files
+from modules.upgrader.host.target import is_agent_tree
 from modules.upgrader.host.tree import digest_of_tree, walk
 
 
@@ -24,10 +26,30 @@ def switch(files: Files, lib: Path, tree: Path, version: str) -> bool:
         if link_text(lib / link) != name:
             files.replace_with(lib / link, lambda new: files.link(new, name))
     if was != name:
-        for old in lib.iterdir():
-            if old.is_dir() and not old.is_symlink() and old.name not in (name, was) and not _is_running(old):
-                files.remove_tree(old)
+        _sweep(files, lib)
+        for old in sorted(lib.iterdir()):
+            if is_agent_tree(old) and old.name not in (name, was) and not _is_running(old):
+                files.discard_tree(old)
     return is_missing or is_relabelled or was != name
+
+
+def remove_all(files: Files, lib: Path) -> None:
+    """Remove the installed versions, and their directory unless an administrator keeps something else in it."""
+    _sweep(files, lib)
+    current = link_text(lib / "current")
+    for tree in sorted(filter(is_agent_tree, lib.glob("*")), key=lambda one: one.name == current):
+        files.discard_tree(tree)
+    for name in ("current", "tool", ".current.new", ".tool.new", "uninstall.sh"):
+        files.remove(lib / name)
+    with contextlib.suppress(OSError):
+        files.remove_directory(lib)
+
+
+def _sweep(files: Files, lib: Path) -> None:
+    """Remove the directories that an interrupted installation or removal has left."""
+    for left in lib.glob(".*"):
+        if left.name in (".new", ".old") or (left.suffix == ".new" and is_version(left.stem[1:])):
+            files.remove_tree(left)
 
 
 def _name_for(lib: Path, version: str, digest: str) -> str:

@@ -24,6 +24,7 @@ from modules.edgehub.clock import SET_CLOCK, hub_time
 from modules.net import trust
 from modules.net.proxy import choose, for_hub
 from modules.upgrader.attempt.hosts import Hosts
+from modules.upgrader.host import restorable
 from modules.upgrader.host.agent_probe import agent_link
 from modules.upgrader.host.resources import disk_free, disk_percent
 from modules.upgrader.kinds.configuration.location import allowed_fields_that_run_programs
@@ -58,6 +59,7 @@ class HostDoctor:
             "selinux": lambda check: labels_and_denials(self._hosts.layout.root, time.time(), _output, check),
             "disk": self._disk,
             "targets": self._targets,
+            "backups": self._backups,
             "probes": self._probes,
             "signatures": self._signatures,
             "kubeedge": self._kubeedge,
@@ -196,6 +198,17 @@ class HostDoctor:
                 )
             else:
                 yield check.ok(f"{name} {current.version} runs")
+
+    def _backups(self, check: Check) -> Iterator[Finding]:
+        for name, host in self._hosts.installed().items():
+            try:
+                restorable.check_paths(host)
+            except RejectedError as error:
+                problem, _, remedy = error.reason.rpartition("; ")
+                yield check.error(f"{name} could not be rolled back: {problem}", remedy)
+                continue
+            if note := restorable.missing_note(host):
+                yield check.warning(f"{name}: {note}", f"correct the path in {host.layout.setting}")
 
     def _probes(self, check: Check) -> Iterator[Finding]:
         for name, host in self._hosts.installed().items():

@@ -19,6 +19,7 @@ from modules.installer.units import adapted, systemd_version
 from modules.upgrader.host.files import Files
 from shipping.packing import checksums
 from tests import TOP
+from tests.support.upgrader.broker import put
 
 TARGET = "/usr/local/lib/beehive/current/beehive"
 NAMES = {"beehive", "kubectl-beehive", "kubectl-nuj", "kubectl_complete-beehive", "kubectl_complete-nuj"}
@@ -85,6 +86,17 @@ def test_another_build_of_the_same_version_is_installed_beside_it(tmp_path: Path
     assert install("three") == (False, ["three", "two"]), "also now that no directory has the plain version's name"
     layout.program.write_text("damaged")
     assert install("three") == (True, ["three", "two"])
+
+
+def test_files_of_the_administrator_survive_installations_and_the_removal(tmp_path: Path, layout: Layout) -> None:
+    theirs = [put(layout.lib / name) for name in ("hooks/drain", "my-build/beehive")]
+    theirs.append(put(layout.units / "beehive-recover.service.d/before-vpn.conf", "[Unit]\nBefore=wg0.service\n"))
+    ours = put(theirs[-1].with_name("before-app.conf"), "[Unit]\nBefore=app.service\nAfter=srv.mount\n")
+    for version in ("1.0.0", "1.1.0", "1.2.0"):
+        place_files(Files(), layout, package(tmp_path / version, version))
+    uninstall(layout, purge=False)
+    assert [path for path in (*theirs, ours) if path.exists()] == theirs
+    assert sorted(os.listdir(layout.lib)) == ["hooks", "my-build"]
 
 
 def test_modes_do_not_depend_on_the_umask(tmp_path: Path, layout: Layout) -> None:
