@@ -57,6 +57,11 @@ class Layout(NamedTuple):
         return self.etc / "files"
 
     @property
+    def delivery_record(self) -> Path:
+        """The names and digests of the files that the Pod has delivered, which are the only ones that it removes."""
+        return self.data / "installer/delivered.json"
+
+    @property
     def pod_copy(self) -> Path:
         """The copy of the package that the installer's Pod runs. `shipping/launcher/pod_host.go` makes it."""
         return self.root / "usr/local/lib/beehive-installer"

@@ -1,5 +1,6 @@
 """Brings a host to the state that the Pod asks for, and undoes a change with which the agent does not connect."""
 
+import contextlib
 import hashlib
 from collections.abc import Mapping
 from pathlib import Path
@@ -42,7 +43,10 @@ def remove(layout: Layout) -> None:
     uninstall(layout, purge=False)
     Trial(files, layout).end()
     files.remove(layout.drop_in)
-    files.remove_tree(layout.delivered)
+    for path in (*wanted.delivered(layout), layout.delivery_record):
+        files.remove(path)
+    with contextlib.suppress(OSError):  # The administrator's own files stay.
+        files.remove_directory(layout.delivered)
     if not wanted.differing({layout.settings: wanted.OWN_SETTINGS}):
         files.remove(layout.settings)
 

@@ -2,6 +2,7 @@
 
 import contextlib
 import hashlib
+import json
 import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -20,6 +21,7 @@ from modules.installer.package import Package
 from modules.installer.pod.request import Request
 from modules.registry import MODULES
 from modules.upgrader.config import Images
+from modules.upgrader.host.files import digest_of, read_json
 from modules.upgrader.staging.images.signatures import read_keys
 
 Wanted: TypeAlias = Mapping[Path, str | None]
@@ -52,8 +54,10 @@ def units(layout: Layout, package: Package) -> Wanted:
 
 def settings(layout: Layout, package: Package, request: Request) -> Wanted:
     """Return the drop-in, the delivered files, and the host's own settings if it has made none."""
-    wanted: dict[Path, str | None] = dict.fromkeys(layout.delivered.glob("*"))
+    wanted: dict[Path, str | None] = dict.fromkeys(delivered(layout))
     wanted |= {layout.delivered / name: text for name, text in request.files.items()}
+    digests = {name: f"sha256:{hashlib.sha256(text.encode()).hexdigest()}" for name, text in request.files.items()}
+    wanted[layout.delivery_record] = json.dumps(digests, sort_keys=True) if digests else None
     wanted[layout.drop_in] = _HEAD + yaml.safe_dump(request.config, allow_unicode=True)
     if not layout.settings.exists():
         wanted[layout.settings] = OWN_SETTINGS
@@ -62,6 +66,13 @@ def settings(layout: Layout, package: Package, request: Request) -> Wanted:
         own = _DEFAULTS.sub("", own)
         wanted[layout.settings] = re.sub(rf"(?m)^  servers: \[{PLACEHOLDER}.*\n", "", own)
     return wanted
+
+
+def delivered(layout: Layout) -> list[Path]:
+    """Return the files that a Pod has delivered, and that nobody has changed since."""
+    digests = read_json(layout.delivery_record, dict[str, str]) or {}
+    recorded = (path for path in sorted(layout.delivered.glob("*")) if path.name in digests and not path.is_symlink())
+    return [path for path in recorded if digest_of(path) == digests[path.name]]
 
 
 def _is_as_shipped(text: str, package: Package) -> bool:

@@ -13,11 +13,12 @@ from modules.edgehub import identity
 from modules.edgehub.config import Config as Uplink
 from modules.installer.layout import Layout
 from modules.installer.package import Package
-from modules.installer.pod import joining, request, wanted
+from modules.installer.pod import joining, reconcile, request, wanted
 from modules.installer.pod.request import Pod, Request
 from modules.installer.pod.trial import Trial
 from modules.upgrader.host.files import Files
 from tests import TOP
+from tests.support.upgrader.broker import put
 
 STRICT = {"edgehub": {"servers": ["hub:1"]}, "upgrader": {"soak": "1m", "images": {"requireDigest": True}}}
 
@@ -74,6 +75,23 @@ def test_invalid_setting_is_refused_even_if_the_host_outranks_it(layout, package
         effective(layout, package, {"upgrader": {"soak": "soon"}})
 
 
+def deliver(layout, package, **files):
+    for path, text in wanted.settings(layout, package, Request(files=files)).items():
+        put(path, text)
+
+
+def test_only_files_that_are_as_the_pod_delivered_them_are_removed(layout, package, monkeypatch):
+    deliver(layout, package, ours="key", adopted="key")
+    for name in ("theirs", "adopted", "directory/key"):
+        put(layout.delivered / name, "the administrator's")
+    changes = wanted.differing(wanted.settings(layout, package, Request()))
+    assert changes == {layout.delivered / "ours": None, layout.delivery_record: None}
+    monkeypatch.setattr(reconcile.Agent, "require_idle", lambda _: None)
+    monkeypatch.setattr("os.sync", lambda: None)
+    reconcile.remove(layout)
+    assert {path.name for path in layout.delivered.iterdir()} == {"theirs", "adopted", "directory"}
+
+
 def test_named_files_must_be_delivered_and_usable(layout, package):
     config = {"upgrader": {"images": {"signatures": {"**": [str(layout.delivered / "key")]}}}}
     key = (
@@ -81,8 +99,7 @@ def test_named_files_must_be_delivered_and_usable(layout, package):
         .public_key()
         .public_bytes(Encoding.PEM, PublicFormat.SubjectPublicKeyInfo)
     )
-    layout.delivered.mkdir()
-    (layout.delivered / "key").write_bytes(key)
+    deliver(layout, package, key=key.decode())
     effective(layout, package, config, key=key.decode())
     with pytest.raises(RejectedError, match=r"agent\.files has no key"):
         effective(layout, package, config)
@@ -91,9 +108,7 @@ def test_named_files_must_be_delivered_and_usable(layout, package):
 
 
 def test_only_files_that_differ_are_changed(layout, package):
-    layout.delivered.mkdir()
-    for name in ("same", "edited", "withdrawn"):
-        (layout.delivered / name).write_bytes(b"one\r\n")
+    deliver(layout, package, **dict.fromkeys(("same", "edited", "withdrawn"), "one\r\n"))
     files = {"same": "one\r\n", "edited": "two", "new": ""}
     changes = wanted.differing(wanted.settings(layout, package, Request(files=files)))
     delivered = {path.name: text for path, text in changes.items() if path.parent == layout.delivered}
