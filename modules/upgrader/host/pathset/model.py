@@ -141,8 +141,12 @@ def translated(listing: Listing, change: Callable[[str], str]) -> Listing:
 
 
 def _translated(entry: Entry, change: Callable[[str], str]) -> Entry:
+    mode, user, group = _shared_access(entry.mode, entry.user, entry.group)
     return replace(
         entry,
+        mode=mode,
+        user=user,
+        group=group,
         path=change(entry.path),
         role=sys.intern(entry.role),
         link=change(entry.link),
@@ -155,7 +159,7 @@ def entry_of(path: str, role: str, found: os.stat_result, attributes: Attributes
     """Return the entry of a path, without its content."""
     is_shared = found.st_nlink > 1 and not stat.S_ISDIR(found.st_mode)
     shared = (found.st_dev, found.st_ino, found.st_nlink) if is_shared else None
-    access = (found.st_mode, found.st_uid, found.st_gid)
+    access = _shared_access(found.st_mode, found.st_uid, found.st_gid)
     return Entry(path, role, *access, found.st_mtime_ns, _shared_attributes(attributes), link, found.st_rdev, shared)
 
 
@@ -163,3 +167,9 @@ def entry_of(path: str, role: str, found: os.stat_result, attributes: Attributes
 def _shared_attributes(attributes: Attributes) -> Attributes:
     """Keep equal attributes in memory once, since every file may have the same SELinux label."""
     return attributes
+
+
+@functools.lru_cache(maxsize=64)
+def _shared_access(mode: int, user: int, group: int) -> tuple[int, int, int]:
+    """Do the same for these numbers, each of which would take 32 bytes for each file."""
+    return mode, user, group
