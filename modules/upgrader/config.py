@@ -141,16 +141,16 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     image_path: str = "/usr/local/bin/edgecore"
     """The path of the program in the image, or of its directory if `link` is set."""
     config: str = "/etc/kubeedge/config/edgecore.yaml"
-    """The program's configuration file. A ConfigUpdateJob edits it, and a rollback restores it. Empty if there is none.
-    EdgeCore's `--config` in its unit replaces the default."""
+    """The program's configuration file or directory. A rollback restores it, and a ConfigUpdateJob edits a file.
+    Empty if there is none. EdgeCore's `--config` in its unit replaces the default."""
     config_fields: tuple[str, ...] | None = None
     """The fields that a ConfigUpdateJob may set, such as `[maxPods, "imageGC*"]`. An entry also covers the fields below
     it, and `*` matches any text. If unset, all of EdgeCore's may be set, and none of another program's."""
     database: str = "/var/lib/kubeedge/edgecore.db"
-    """The program's database (SQLite or any other file). It is backed up, and only a rollback restores it. Empty if
-    there is none."""
+    """The program's data: an SQLite database, any other file, or a directory. It is backed up, and only a rollback
+    restores it. Empty if there is none."""
     files: tuple[str, ...] = ()
-    """Further files that are backed up and that a rollback restores, if they exist. `*` matches within a name."""
+    """Further files and directories that are backed up, and that a rollback restores. `*` matches within a name."""
     data_dir: str = ""
     """The data directory of K3s or RKE2, which `{dataDir}` stands for in `runsFrom`, `imagesDir` and `snapshot`."""
     server_url: str = ""
