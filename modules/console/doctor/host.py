@@ -19,7 +19,7 @@ from modules.console.doctor.findings import Check, Finding
 from modules.console.doctor.host_images import registries
 from modules.console.doctor.host_selinux import labels_and_denials
 from modules.console.output import format_duration, until
-from modules.edgehub import identity, renewal
+from modules.edgehub import identity, renewal, untrusted
 from modules.edgehub.clock import SET_CLOCK, hub_time
 from modules.net import trust
 from modules.net.proxy import choose, for_hub
@@ -138,9 +138,10 @@ class HostDoctor:
             try:
                 stated = asyncio.run(hub_time(url, context, self._uplink.proxy))
             except RejectedError as error:
-                problems.append(
-                    check.error(f"{url} is not trusted: {error}", "add that address to the chart value hub.advertise")
-                )
+                fix = "add that address to the chart value hub.advertise"
+                if untrusted.has_unknown_issuer(error):
+                    fix = "in the cluster, run: beehive doctor"
+                problems.append(check.error(f"{url} is not trusted: {error}", fix))
             except UnavailableError as error:
                 problems.append(check.error(f"{url} cannot be reached: {error}", "in the cluster, run: beehive doctor"))
             else:
