@@ -9,7 +9,7 @@ from beehive.environment import Environment
 from beehive.errors import BeehiveError, RejectedError
 from beehive.messages.kubernetes import ListNodes, RecordEvent
 from beehive.module import Endpoint
-from beehive.module_metrics import ModuleMetrics
+from beehive.module_metrics import Labels, ModuleMetrics
 from modules.cloudhub import metrics, trust
 from modules.cloudhub.config import Secrets
 from modules.cloudhub.secret_store import SecretStore
@@ -29,9 +29,13 @@ class TrustMonitor:
         self._stored: dict[str, Mapping[str, bytes]] = {}
         self.stale = asyncio.Event()
         """Set when the Secrets may have changed."""
-        registry.derived(
-            metrics.TRUST_PROBLEMS, lambda: {(one.reason, one.nodes or one.secret): 1 for one in self._problems}
-        )
+        registry.derived(metrics.TRUST_PROBLEMS, self._series)
+
+    def _series(self) -> dict[Labels, float]:
+        found: dict[Labels, float] = {
+            (problem.reason, problem.nodes or problem.secret): 1 for problem in self._problems
+        }
+        return found or {("none", "none"): 0}
 
     async def run(self) -> None:
         """Compare after each change of a Secret and at regular intervals, until cancelled."""

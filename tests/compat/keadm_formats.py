@@ -22,7 +22,8 @@ def _as_stored(in_memory, *sections, **others):
     def reread(data):
         read = decode_stored(data, in_memory)
         for section in sections:
-            read = read.with_section(section)
+            typed = read.with_section(section).sections  # keadm itself adds no fields of another kind's section.
+            read = replace(read, sections={name: typed[name] for name in read.sections})
         if getattr(read, "details", None):
             read = replace(read, details=config_of(plan_of(read)))
         return flatten(read)

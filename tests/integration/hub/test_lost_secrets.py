@@ -74,7 +74,7 @@ def test_deleted_secrets_are_reported_and_restored(fleet, tmp_path):
     assert not host.is_connected()
     fleet.operate(COMMAND, "ca", "restore", str(backup))
     wait_until(host.is_connected, 120, "The host's return")
-    wait_until(lambda: "beehive_trust_problem{" not in metrics(), 60, "The end of the alert")
+    wait_until(lambda: 'beehive_trust_problem{reason="none"' in metrics(), 60, "The end of the alert")
     assert findings() == [("ok", "")]
     assert "stolen" in fleet.operate(COMMAND, "edge", "revoked")
 
