@@ -20,11 +20,10 @@ def labels_and_denials(root: Path, now: float, output: Callable[..., str], check
     """Check nothing on a host without SELinux. `output` runs a command."""
     if not selinux.is_enabled():
         return
-    report = check.error if selinux.ENFORCE.read_text().strip() == "1" else check.warning
     programs = {(root / "usr/local/lib/beehive" / link / "beehive").resolve() for link in ("current", "tool")}
     found = [
-        report(
-            f"{program} has the type {selinux.type_of(program) or 'none'}, so SELinux confines or refuses its units",
+        check.warning(
+            f"{program} has the type {selinux.type_of(program) or 'none'}, so SELinux may confine or refuse its units",
             f"chcon -t {selinux.PROGRAM_TYPE} {program} && systemctl restart beehive-edge",
         )
         for program in sorted(programs)

@@ -44,7 +44,7 @@ def test_installing_again_repairs_the_label_that_the_doctor_misses(lib, tmp_path
     assert doctor(tmp_path) == []
     selinux.ENFORCE.write_text("1")
     assert doctor(tmp_path) == [
-        ("error", f"{lib}/1/beehive has the type lib_t, so SELinux confines or refuses its units")
+        ("warning", f"{lib}/1/beehive has the type lib_t, so SELinux may confine or refuse its units")
     ]
     assert [versions.switch(Files(), lib, tmp_path / "new", "1") for _ in range(2)] == [True, False]
     assert doctor(tmp_path)[0][0] == "ok"
