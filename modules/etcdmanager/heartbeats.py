@@ -14,6 +14,8 @@ from modules.etcdmanager.snapshot import Links, version_numbers
 _LATE, _EARLY = 1.0, 0.1
 """Seconds by which a window is shortened before a heartbeat is missed, and lengthened before all count as arrived."""
 _MAX_SAMPLES = 200
+_HOLDS_FOR = 12.0
+"""Seconds for which a result stands in for none. While all windows are short, only some readings are conclusive."""
 
 
 class Link(Struct, frozen=True):
@@ -50,14 +52,19 @@ class HeartbeatCounter:
     def __init__(self) -> None:
         self._samples: list[Sample] = []
         self._conditions: object = None
+        self._result, self._result_until = False, -math.inf
 
     def count(self, sample: Sample, peers: Mapping[int, Link], active: frozenset[int]) -> Links:
         """Add a reading, and judge by the shortest window that is conclusive. `active` is what the gauge shows."""
         if self._conditions != (peers, active) or sample.received < self._samples[-1].received:
-            self._samples, self._conditions = [], (peers, active)
+            self._samples, self._conditions, self._result_until = [], (peers, active), -math.inf
         results = (_all_arrived(one, sample, peers.values()) for one in reversed(self._samples))
         complete = next((one for one in results if one is not None), None) if peers else True
         self._samples = [*self._samples[-_MAX_SAMPLES:], sample]
+        if complete is not None:
+            self._result, self._result_until = complete, sample.asked + _HOLDS_FOR
+        elif sample.asked < self._result_until:
+            complete = self._result
         return Links(frozenset(peers), complete)
 
 

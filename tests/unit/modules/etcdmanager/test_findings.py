@@ -89,6 +89,7 @@ def test_counting_is_never_wrong_and_comes_to_a_result(peers, period, lost):
             results.append(counter.count(sample, links, frozenset(links)).complete)
         assert (results[0], results[-1]) == (None, not lost)
         assert bool(lost) not in results
+        assert None not in results[results.index(not lost) :]
 
 
 def seen_from(own, complete=True):
