@@ -21,6 +21,8 @@ from beehive.api.node import Node
 
 IGNORED_PROBES = "ignored probes that already failed before: "
 """The prefix of the remark in which the agents of all releases name the probes that did not verify a change."""
+UNVERIFIED_TARGETS = "did not verify targets that were not healthy before: "
+"""The prefix of the remark in which an agent names the targets that it did not wait for after a reboot."""
 NOT_CONNECTED = "its agent is not connected"
 
 
@@ -64,7 +66,7 @@ def without_answers(reported: str) -> str:
     return encoded(replace(inventory, targets=tuple(targets)))
 
 
-def find_ignored_probes(message: str) -> str:
-    """Return the remark on ignored probes in a host's message, or an empty string."""
-    _, prefix, rest = message.partition(IGNORED_PROBES)
+def find_unverified(message: str) -> str:
+    """Return the remark on ignored probes or unverified targets in a host's message, or an empty string."""
+    _, prefix, rest = message.partition(UNVERIFIED_TARGETS if UNVERIFIED_TARGETS in message else IGNORED_PROBES)
     return prefix + rest.partition(";")[0]

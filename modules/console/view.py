@@ -4,7 +4,7 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from beehive.api import nodeupgradejob as api
-from beehive.api.health import IGNORED_PROBES, find_ignored_probes
+from beehive.api.health import IGNORED_PROBES, UNVERIFIED_TARGETS, find_unverified
 from beehive.api.kinds import UPGRADES, JobKind, kind_of
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.api.reasons import ReasonCode
@@ -190,12 +190,17 @@ def _current_action(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
     return {api.BACK_UP: "backing up", kind.change: change}.get(step_of(entry, kind), "")
 
 
-def probe_warnings(entries: Sequence[NodeEntry]) -> list[str]:
-    """Return a line that names the nodes on which probes did not verify the change, if there are any."""
-    found = {one.node_name: remark for one in entries if (remark := find_ignored_probes(one.reason))}
-    probes = sorted({name for remark in found.values() for name in remark.removeprefix(IGNORED_PROBES).split(", ")})
-    text = f"Warning: probes that already failed were left out on {some(list(found))}: {some(probes)}."
-    return [text] if found else []
+def verification_warnings(entries: Sequence[NodeEntry]) -> list[str]:
+    """Return lines that name the probes or targets that were not verified, and their nodes."""
+    remarks, lines = {one.node_name: find_unverified(one.reason) for one in entries}, []
+    for prefix, what in (
+        (IGNORED_PROBES, "probes that already failed were left out"),
+        (UNVERIFIED_TARGETS, "targets that were not healthy before were not verified"),
+    ):
+        if found := {node: text.removeprefix(prefix) for node, text in remarks.items() if text.startswith(prefix)}:
+            names = sorted({name for text in found.values() for name in text.split(", ")})
+            lines.append(f"Warning: {what} on {some(list(found))}: {some(names)}.")
+    return lines
 
 
 def details_of(entry: NodeEntry) -> list[str]:

@@ -2,10 +2,12 @@
 
 A row names a decision and one input. Its function makes the decision and returns what the operator is told, which is
 nothing if the change just goes on. That must be so with the row's good input, and never with one that is missing,
-empty, stale, refused or late. Where an input cannot have such a fault, the row says why.
+empty, stale, refused or late. Where an input cannot have such a fault, the row says why. The rows for hooks, reboots,
+backups, kubeadm and packages are in tests/support/decisions.
 """
 
 import inspect
+import re
 import tempfile
 from pathlib import Path
 from unittest import mock
@@ -33,6 +35,7 @@ from beehive.errors import BeehiveError, UnavailableError
 from beehive.messages.fleet import Session
 from beehive.messages.logins import Logins
 from beehive.messages.tasks import FEATURES
+from modules import upgrader
 from modules.rollout.plan.model import CheckResult
 from modules.taskmanager.cloud.plan import gates
 from modules.taskmanager.cloud.plan.model import Observation, PendingUpdates, PlanContext
@@ -41,9 +44,13 @@ from modules.upgrader.agent.steps import StepRunner
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.attempt.kind import Step
 from modules.upgrader.attempt.verify import baseline
-from modules.upgrader.config import Limits, Probe, Probing
-from modules.upgrader.host import checks, resources
+from modules.upgrader.config import Hooks, Limits, Probe, Probing
+from modules.upgrader.host import checks, reboots, resources
 from modules.upgrader.host.service import Status
+from modules.upgrader.staging.images.request import Evidence, Signature
+from modules.upgrader.staging.images.signatures import Signers, check_signed
+from tests.support.decisions import attempts, kubeadm, packages
+from tests.support.decisions.table import LOCAL, row, told
 from tests.support.fakes.edge_host import SCRIPT, EdgeHost, program
 from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, an_entry, fleet, success, with_status
 from tests.support.health import CHANGING, CRASHED, WELL, inventory
@@ -52,8 +59,7 @@ from tests.support.rollout_hosts import BROKER
 from tests.support.rollout_simulation import Simulation
 from tests.support.taskmanager.planning import settled
 from tests.support.upgrader.driver import run_step
-
-FAULTS = ("missing", "empty", "stale", "refused", "late")
+from tests.support.upgrader.signatures import DIGEST, KEY, signature
 
 # ---- The cloud: whether a node starts, and whether its success counts -----------------------------------------------
 
@@ -179,6 +185,14 @@ def observe(hosts):
     return HealthMonitor(hosts, lambda: 0.0).observe()["edgecore"].reason
 
 
+SIGNED = signature(DIGEST)
+
+
+@told
+def trust(_root, signatures=(SIGNED,)):
+    check_signed(Evidence(signatures=signatures), DIGEST, [Signers("a setting", (KEY.public_key(),))])
+
+
 def measure(items=("mem",), text="MemTotal: 9 kB\nMemAvailable: 8 kB", error=None):
     with mock.patch.object(Path, "read_text", return_value=text, side_effect=error):
         try:
@@ -198,18 +212,9 @@ def find_room(free=9, error=None):
 
 # ---- The table ------------------------------------------------------------------------------------------------------
 
-
-def row(decisions, source, decide, good, otherwise="", **faults):
-    """Each fault is the change to the `good` arguments. `otherwise` says why the input cannot have the others."""
-    assert set(faults) <= set(FAULTS)
-    assert bool(otherwise) != (len(faults) == len(FAULTS)), f"{decisions}: give each fault, or say why it cannot occur"
-    return decisions.split(), source, decide, {"good": good} | {name: good | one for name, one in faults.items()}
-
-
 WATCHED = "it is a part of a watched object, and a leader that loses the API server loses its Lease"
 STORED = "it is in the job or the rollout, whose status is written only if the object is current"
 HANDSHAKE = "it is given once, when the session begins"
-LOCAL = "the host reads it at the moment of the decision"
 LEASED = Observation(has_lease=True)
 KUBELET = inventory(kubernetes=True, shown_by_node=True)
 KUBEADM = inventory(kubernetes=True, runs_kubeadm=True, control_plane=True)
@@ -415,6 +420,13 @@ ROWS = [
         missing={"manager": {"return_value": Status()}}, empty={"manager": {"return_value": Status(active=True)}},
         refused=DENIED, late=UNANSWERED,
     ),
+    row(
+        "signatures.check_signed", "the image's signature", trust, {}, "a late download is retried, and says so",
+        missing={"signatures": ()}, empty={"signatures": (Signature("simple", b"", b""),)},
+        stale={"signatures": (signature(f"sha256:{'b' * 64}"),)},
+        refused={"signatures": (replace(SIGNED, value=b"forged"),)},
+    ),
+    *attempts.ROWS, *kubeadm.ROWS, *packages.ROWS,
 ]  # fmt: skip
 CASES = [
     pytest.param(decide, fault, given, id=f"{decisions[0]}: {source}: {fault}")
@@ -425,9 +437,28 @@ CASES = [
 
 @pytest.mark.parametrize(("decide", "fault", "given"), CASES)
 def test_only_a_known_input_lets_a_change_go_on_silently(decide, fault, given):
-    told = decide(**given)
-    assert bool(told) == (fault != "good"), told
-    assert "internal error" not in told
+    said = decide(**given)
+    assert bool(said) == (fault != "good"), said
+    assert "internal error" not in said
+
+
+def test_damaged_manifest_is_named_and_not_taken_for_a_worker():
+    assert kubeadm.API_SERVER in kubeadm.check_control_plane(files={kubeadm.API_SERVER: ""})
+
+
+GATE = re.compile(r"^ *(?:async )?def _?((?:check|verify|refuse|require)(?:_\w+)?)\(", re.MULTILINE)
+FILES_WITH_GATES = (
+    "attempt/hooks.py", "host/backup.py", "host/package_locks.py", "host/reboots.py", "host/restorable.py",
+    "kinds/kubeadm/*.py", "kinds/packages/*.py", "kinds/reboot/*.py", "staging/images/signatures.py",
+)  # fmt: skip
+
+
+def gates_in(pattern):
+    """Name each function that checks something, after its file or its kind."""
+    paths = list(Path(upgrader.__file__).parent.glob(pattern))
+    assert paths, pattern
+    owner = Path(pattern.removesuffix("/*.py")).stem
+    return {f"{owner}.{name}" for path in paths for name in GATE.findall(path.read_text())}
 
 
 def test_every_gate_has_a_row():
@@ -436,4 +467,8 @@ def test_every_gate_has_a_row():
     wanted |= {f"stage.{name}" for name in Stage.__struct_fields__ if name != "name"}
     wanted |= {f"verify.{name}" for name in Verification.__struct_fields__}
     wanted |= {name for name, _ in inspect.getmembers(checks, inspect.isfunction) if name.startswith("check_")}
+    wanted |= {name for pattern in FILES_WITH_GATES for name in gates_in(pattern)}
+    wanted |= {f"hooks.{name}" for name in Hooks.__struct_fields__}
+    public = re.findall(r"^def ([a-z]\w*)", inspect.getsource(reboots), re.MULTILINE)
+    wanted |= {f"reboots.{name}" for name in public if name != "max_wait"}
     assert wanted - {name for decisions, *_ in ROWS for name in decisions} == set()

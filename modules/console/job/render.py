@@ -18,7 +18,17 @@ from beehive.api.work import summary_of, work_of
 from beehive.text import some
 from modules.console.job.explain import headline, reasons
 from modules.console.output import relative, since, table, wrapped
-from modules.console.view import HEADER, Row, details_of, message_of, narrowed, outcome_of, probe_warnings, row, whole
+from modules.console.view import (
+    HEADER,
+    Row,
+    details_of,
+    message_of,
+    narrowed,
+    outcome_of,
+    row,
+    verification_warnings,
+    whole,
+)
 
 EMPTY = "No jobs. Create one: beehive job create --version v1.23.0 --selector region=north, or kubectl apply -f FILE"
 SHOWN = 20
@@ -87,7 +97,7 @@ def described(job: NodeUpgradeJob, now: float, *, everything: bool = False, scre
         lines += ["", *table([HEADER, *rows] if versions else narrowed([HEADER, *rows]))]
     if len(entries) > len(shown):
         lines += wrapped([f"{others(entries, shown)}: beehive job describe {reference(job)} --all"], screen)
-    return [*lines, *wrapped([*probe_warnings(entries), *_details(entries)], screen)]
+    return [*lines, *wrapped([*verification_warnings(entries), *_details(entries)], screen)]
 
 
 def _details(entries: Sequence[NodeEntry]) -> list[str]:

@@ -24,21 +24,34 @@ _FLOCK = struct.Struct("hhqqi4x")
 
 
 def busy_manager(layout: Layout) -> str:
-    """Describe a package manager that is at work, or return an empty string. This needs only to read.
+    """Describe a package manager that is or may be at work, or return an empty string. This needs only to read.
 
     It ends the effect of `excluding_managers`, because closing a file releases the process's POSIX lock on it.
     """
-    for place in (*_LOCKS, _UNATTENDED_UPGRADES):
-        with contextlib.suppress(OSError), layout.below(place).open("rb") as file:
-            question = _FLOCK.pack(fcntl.F_RDLCK, os.SEEK_SET, 0, 0, 0)
-            kind, *_, pid = _FLOCK.unpack(fcntl.fcntl(file, fcntl.F_GETLK, question))
-            if kind != fcntl.F_UNLCK:
-                return _describe(pid, place)
-    for place in _PID_FILES:
-        with contextlib.suppress(OSError, ValueError):
-            if _name_of(pid := int(layout.below(place).read_bytes())):
-                return _describe(pid, place)
+    for place in (*_LOCKS, _UNATTENDED_UPGRADES, *_PID_FILES):
+        try:
+            pid = (_process_in if place in _PID_FILES else _holder_of)(layout.below(place))
+        except (FileNotFoundError, NotADirectoryError):
+            continue
+        except OSError as error:
+            return f"it is unknown whether a package manager is at work: {place} cannot be read: {error.strerror}"
+        if pid is not None:
+            return _describe(pid, place)
     return ""
+
+
+def _holder_of(lock: Path) -> int | None:
+    with lock.open("rb") as file:
+        question = _FLOCK.pack(fcntl.F_RDLCK, os.SEEK_SET, 0, 0, 0)
+        kind, *_, pid = _FLOCK.unpack(fcntl.fcntl(file, fcntl.F_GETLK, question))
+    return None if kind == fcntl.F_UNLCK else int(pid)
+
+
+def _process_in(pid_file: Path) -> int | None:
+    with contextlib.suppress(ValueError):
+        if _name_of(pid := int(pid_file.read_bytes())):
+            return pid
+    return None
 
 
 @contextlib.contextmanager

@@ -77,9 +77,12 @@ def check_possible(config: Config) -> None:
 
 
 def check_return(hosts: Iterable[Host]) -> None:
-    """Raise RejectedError if one of these targets runs, and nothing would start it after a reboot."""
+    """Raise RejectedError if one of these targets runs, and nothing would start it after a reboot.
+
+    Raises UnavailableError if that cannot be found out.
+    """
     for host in hosts:
-        if host.status().active and not host.services.starts_at_boot(host.service):
+        if host.services.status(host.service).active and not host.services.starts_at_boot(host.service):
             name = host.service.name
             raise RejectedError(
                 f"{name} runs but is not enabled, so it would not return after a reboot; run: systemctl enable {name}"

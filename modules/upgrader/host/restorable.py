@@ -153,12 +153,13 @@ def missing_note(host: Host) -> str:
 def check_left_behind(host: Host, version: str) -> str:
     """Require that the service keeps no data in the directory that `link` is about to leave. Raises RejectedError.
 
-    Returns a warning about whatever else that directory has and the staged version lacks.
+    Returns a warning about whatever else that directory has and the staged version lacks. Raises UnavailableError if
+    the service's process cannot be found out.
     """
     layout = host.layout
     if not layout.link or layout.tool_link or not layout.artefact(version).is_dir():
         return ""
-    disk, status, now, left = _disk(host), host.status(), time.time(), []
+    disk, status, now, left = _disk(host), host.services.status(host.service), time.time(), []
     tree, written = disk.real(layout.origin(layout.link)), set(_open_for_writing(status.pid))
     started = now - host.age(status) + 1  # The start time is rounded, and may closely follow the installation.
     for path, role, found in covered.contents(layout, disk):

@@ -19,7 +19,7 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
-from beehive.api.health import find_ignored_probes
+from beehive.api.health import find_unverified
 from beehive.api.kinds import UPGRADES, JobKind, kind_of, verifies
 from beehive.api.nodeupgradejob import (
     CHECK,
@@ -172,8 +172,8 @@ def _closed_by_node(entry: NodeEntry) -> bool:
 def _closed(entry: NodeEntry, report: TaskReport, flow: tuple[ActionResult, ...], job: NodeUpgradeJob) -> NodeEntry:
     code, reason = _validated(report, "" if work_of(job.spec) else job.spec.version_for(entry.node_name))
     phase = codes.phase_of(code)
-    if phase == SUCCESSFUL and flow and not find_ignored_probes(reason):
-        reason = "; ".join(filter(None, (reason, find_ignored_probes(flow[-1].reason))))
+    if phase == SUCCESSFUL and flow and not find_unverified(reason):
+        reason = "; ".join(filter(None, (reason, find_unverified(flow[-1].reason))))
     if phase == SUCCESSFUL != entry.phase and verifies(job.spec):
         phase, code = entry.phase, codes.VERIFYING
     return replace(

@@ -43,6 +43,9 @@ def silence(host: Host) -> float:
 def check_upgrade(tool: Kubeadm, report: Callable[[str], None] = lambda _: None) -> None:
     """Run the checks that need the new programs. Raises RejectedError, UnavailableError or OSError."""
     running = kubeadm.version_in_manifest(tool.layout, kubeadm.API_SERVER) if tool.is_control_plane else ""
+    if tool.is_control_plane and not (running or tool.begun):
+        path = kubeadm.manifest_path(tool.layout, kubeadm.API_SERVER)
+        raise RejectedError(f"the API server's version cannot be read from the image in {path}; repair that file")
     if problem := version_problem(tool.version, tool.cluster_version, running):
         raise RejectedError(problem)
     kubelet_file = check_edits(tool)

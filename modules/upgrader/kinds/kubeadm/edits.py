@@ -155,7 +155,7 @@ def _node_name(tool: Kubeadm) -> str:
 
 
 def _generated_for(path: Path, generated: dict[str, bytes]) -> dict[str, Any]:
-    if path.name not in generated:
+    if not generated.get(path.name):
         raise RejectedError(f"{path} cannot be checked for edits, because kubeadm's dry run did not write it")
     return dict(yaml.safe_load(generated[path.name]))
 

@@ -139,6 +139,8 @@ class Dnf(Rpm):
 
     def held(self, files: Mapping[Package, Path]) -> list[str]:
         plan = self._dnf("--assumeno", "--disablerepo=*", "install", *files.values())
+        if plan.code != 1 or not plan.lines:  # It explains a declined plan, a hold or an unmet dependency, and gives 1.
+            require_success(plan)
         unmatched = [one for one, file in files.items() if f"No match for argument: {file}" in plan.lines]  # dnf 4
         return [one.name for one in (*_excluded(plan, files), *unmatched)]
 

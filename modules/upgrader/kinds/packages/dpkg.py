@@ -72,9 +72,10 @@ class Dpkg:
         if not names:
             return {}
         automatic, found = self._apt_mark("showauto").split(), {}
-        for record in self._commands.run("dpkg-query", "--show", f"--showformat={_ENTRY}", *names).text.split("\f")[
-            :-1
-        ]:
+        output = self._commands.run("dpkg-query", "--show", f"--showformat={_ENTRY}", *names)
+        if output.code != 1:  # That only says that it does not know one of the names.
+            require_success(output)
+        for record in output.text.split("\f")[:-1]:
             package, architecture, version, status, files = record.split("\t", 4)
             name, (selection, _, state) = self._name(package, architecture), status.split()
             if name in names and (state != "not-installed" or selection == "hold"):

@@ -7,6 +7,7 @@ from collections.abc import Callable
 from msgspec import Struct
 from msgspec.structs import replace
 
+from beehive.api.health import UNVERIFIED_TARGETS
 from beehive.api.limits import MAX_LOG_LINES
 from beehive.api.reasons import ReasonCode
 from beehive.errors import RejectedError
@@ -68,13 +69,21 @@ class RebootWorkflow(Part):
     def conclude(self) -> AttemptResult:
         code = self._code
         log = log_excerpt((*self.record.hook_log, *self.record.log)) if code else ()
-        return AttemptResult("RollBack" if code else "Upgrade", not code, code, sanitised(self._reason), log=log)
+        reason = self._reason if code else self._describe_unverified()
+        return AttemptResult("RollBack" if code else "Upgrade", not code, code, sanitised(reason), log=log)
+
+    def _describe_unverified(self) -> str:
+        healthy = self.record.section(RebootSection).healthy_targets
+        names = ", ".join(name for name in self._targets if name not in healthy)
+        return names and UNVERIFIED_TARGETS + names
 
     def _prepare(self) -> None:
         if self._gives_up:
             raise RejectedError("keadm was interrupted repeatedly, and the host was not rebooted")
         if found := reboots.obstacle(self.host):
             raise reboots.BlockedError(found)
+        for host in self._targets.values():  # This raises where `is_healthy` would take the service for stopped.
+            host.services.status(host.service)
         healthy = tuple(name for name, host in self._targets.items() if host.is_healthy())
         for name, host in self._targets.items():
             self.record = replace(self.record, prepared_by_hooks=False)

@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.health import IGNORED_PROBES
+from beehive.api.health import IGNORED_PROBES, UNVERIFIED_TARGETS
 from beehive.api.inventory import INVENTORY, Health
 from beehive.api.nodeupgradejob import DisruptionBudget, Rollback, Verification
 from beehive.messages.fleet import InventoryReported
@@ -108,11 +108,18 @@ def test_how_many_of_two_nodes_start_beside_a_third(own, other, spec, started):
 
 
 @pytest.mark.parametrize("count", [1, 501])
-def test_probe_that_was_left_out_is_shown(count):
+@pytest.mark.parametrize(
+    ("prefix", "what"),
+    [
+        (IGNORED_PROBES, "probes that already failed were left out"),
+        (UNVERIFIED_TARGETS, "targets that were not healthy before were not verified"),
+    ],
+)
+def test_probe_or_target_that_was_left_out_is_shown(count, prefix, what):
     nodes = {f"n{number}": a_node(f"n{number}") for number in range(count)}
-    report = success(results=(result("Upgrade", reason=f"{IGNORED_PROBES}ready; broker was down for 0.1 s"),))
+    report = success(results=(result("Upgrade", reason=f"{prefix}ready; broker was down for 0.1 s"),))
     job = settled(settled(a_job(*nodes), nodes=nodes), nodes=nodes, said={"n0": report})
-    warning = "Warning: probes that already failed were left out on n0: ready."
+    warning = f"Warning: {what} on n0: ready."
     assert warning in render.described(job, START)
     assert watch.final_summary(job).endswith(warning)
 

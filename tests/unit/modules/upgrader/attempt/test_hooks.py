@@ -1,27 +1,23 @@
 """keadm runs a target's hooks, which are real commands here, and reboots an in-memory host."""
 
-import contextlib
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from msgspec.structs import replace
 
 from beehive import config as configuration
 from beehive.config import Duration
-from beehive.errors import ConfigError
+from beehive.errors import ConfigError, UnavailableError
 from modules.upgrader.agent.inventory import Describer
 from modules.upgrader.attempt.deferral import DeferredError
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.attempt.record import Record, all_records, load_record
-from modules.upgrader.attempt.request import Request, settings_of
 from modules.upgrader.config import Config, Hook, Hooks, NamedTarget, from_json, to_json
-from modules.upgrader.keadm.attempts import executor_of, finish
-from modules.upgrader.keadm.recovery import at_boot
-from modules.upgrader.kinds.table import kind_of
 from modules.upgrader.versions import planning
-from tests.support.fakes.memory_host import FILE, KUBELET, NEW, OLD, Killed, MemoryHost
+from tests.support.fakes.memory_host import FILE, KUBELET, NEW, OLD, MemoryHost
+from tests.support.upgrader.booting import KEY, reboot_job, run
 
-KEY = "6b1f-0"
 POINTS = ("before_stop", "after_install", "after_start", "after_rollback")
 NOTE = 'echo "$UPGRADE_HOOK $(cut -d" " -f1 {executable})" >> {root}/ran'
 
@@ -46,25 +42,6 @@ def hooked(root, new=f"{NEW} good", target=FILE, reboot="Never", **scripts):
 def ran(host):
     path = host.layout.root / "ran"
     return path.read_text().splitlines() if path.exists() else []
-
-
-def boot(host):
-    if host.disk.steps[-1:] != ["reboot"]:
-        host.power_cuts += 1
-    host.memory.running, host.disk.kill_before = "", -1
-    at_boot(host)
-    host.memory.boot()
-
-
-def run(host, record=None, key=KEY):
-    """Run keadm to the attempt's result, and boot the host whenever it goes down."""
-    host.files.directory(host.layout.etc)
-    record = record or host.record()
-    for _ in range(6):
-        with contextlib.suppress(Killed):
-            return finish(host, executor_of(host, key, load_record(host.layout, key) or record))
-        boot(host)
-    raise AssertionError("the host reboots in a loop")
 
 
 @pytest.mark.parametrize("target", [FILE, KUBELET], ids=["stopped", "replaced while it runs"])
@@ -221,20 +198,25 @@ def test_needs_restarting_is_asked_and_its_failure_is_never_a_no(tmp_path, name,
     assert (run(host).ok, host.memory.reboots) == (True, int(pending is not False))
 
 
-def reboot_job(host):
-    request = Request(
-        job="kernel", uid="6b1f", attempt=0, from_version="v0.0.0", to_version="v0.0.0", digest="", work="Reboot",
-        settings=settings_of(host.config),
-    )  # fmt: skip
-    return run(host, kind_of(host.layout, request).record_for(host, request))
-
-
 def test_reboot_job_runs_the_hooks_and_is_no_upgrade(tmp_path):
     host = hooked(tmp_path)
     assert reboot_job(host).step == "Upgrade"
     assert reboot_job(host).ok
     assert (host.memory.reboots, ran(host)) == (1, [f"beforeStop {OLD}", f"afterStart {OLD}"])
     assert (all_records(host.layout), host.layout.report.exists()) == ({}, False)
+
+
+def test_reboot_job_names_a_target_that_it_did_not_verify(tmp_path):
+    host = hooked(tmp_path)
+    host.memory.serving = False
+    result = reboot_job(host)
+    assert (result.ok, result.reason) == (True, "did not verify targets that were not healthy before: edgecore")
+
+
+def test_reboot_job_does_not_take_an_unknown_status_for_a_stopped_target(tmp_path):
+    host = hooked(tmp_path)
+    host.memory.status = mock.Mock(side_effect=UnavailableError("systemctl show timed out"))
+    assert (reboot_job(host).code, host.memory.reboots, ran(host)) == ("RebootFailed", 0, [])
 
 
 def test_reboot_job_fails_if_a_target_does_not_return(tmp_path):

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 import trustme
-from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed448, ed25519
 from msgspec.structs import replace
 
@@ -19,7 +19,7 @@ from modules.upgrader.config import Config, Images, Provider, from_json, to_json
 from modules.upgrader.keadm import main
 from modules.upgrader.staging import signing
 from modules.upgrader.staging.images import Access, RegistrySource, resolve
-from modules.upgrader.staging.images.request import Evidence, Signature
+from modules.upgrader.staging.images.request import Evidence
 from modules.upgrader.staging.images.signatures import SignatureError, Signers, check_signed
 from modules.upgrader.targets import Targets
 from tests.support.fakes.edge_host import IMAGE, NEW, OLD
@@ -28,19 +28,11 @@ from tests.support.upgrader.driver import Make, done, upgrader
 from tests.support.upgrader.fake_registry import FakeRegistry, FakeResponse
 from tests.support.upgrader.image_builder import Layout, request
 from tests.support.upgrader.keadm import settings
-
-KEY = ec.generate_private_key(ec.SECP256R1())
-DIGEST = f"sha256:{'a' * 64}"
+from tests.support.upgrader.signatures import DIGEST, KEY, signature
 
 
 def public(key: ec.EllipticCurvePrivateKey | ed448.Ed448PrivateKey) -> bytes:
     return key.public_key().public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
-
-
-def signature(digest: str) -> Signature:
-    critical = {"type": "cosign container image signature", "image": {"docker-manifest-digest": digest}}
-    payload = json.dumps({"critical": critical}).encode()
-    return Signature("simple", payload, KEY.sign(payload, ec.ECDSA(hashes.SHA256())))
 
 
 @pytest.fixture
