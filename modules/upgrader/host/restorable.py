@@ -171,9 +171,10 @@ def check_left_behind(host: Host, version: str) -> str:
         is_left = not os.path.lexists(layout.artefact(version) / name)
         is_data = (found.st_dev, found.st_ino) in written or (is_left and 0 < started < found.st_mtime <= now + 1)
         if is_data and stat.S_ISREG(found.st_mode):
+            link = layout.origin(layout.link)
             raise RejectedError(
-                f"{layout.link}/{shown(name)} is written while {host.service.name} runs, and an upgrade would leave it "
-                f"behind; move the data out of {layout.link}"
+                f"{link}/{shown(name)} is written while {host.service.name} runs, and an upgrade would leave it "
+                f"behind; move the data out of {link}"
             )
         if is_left and os.path.lexists((layout.artefact(version) / name).parent):
             left.append(shown(name))
