@@ -98,6 +98,7 @@ def answering(command, when="answers", **more):
     return {fault: {when: {command: answer}} for fault, answer in (faults | more).items()}
 
 
+UNEXPLAINED = {"empty": Output(1, ""), "refused": Output(1, "", "Error: rpmdb open failed in /var/lib/rpm")}
 NONE = "a command that succeeds and lists nothing has found nothing"
 ROWS = [
     row(
@@ -143,5 +144,5 @@ ROWS = [
     row(
         "packages.removals", "dnf's plan", ask_dnf, {}, LOCAL, **answering(DNF_REMOVALS, empty=Output(1, "")),
     ),
-    row("packages.held", "dnf's version locks", ask_dnf, {}, LOCAL, **answering(DNF_HOLDS, empty=Output(1, ""))),
+    row("packages.held", "dnf's version locks", ask_dnf, {}, LOCAL, **answering(DNF_HOLDS, **UNEXPLAINED)),
 ]  # fmt: skip

@@ -139,7 +139,9 @@ class Dnf(Rpm):
 
     def held(self, files: Mapping[Package, Path]) -> list[str]:
         plan = self._dnf("--assumeno", "--disablerepo=*", "install", *files.values())
-        if plan.code != 1 or not plan.lines:  # It explains a declined plan, a hold or an unmet dependency, and gives 1.
+        # dnf gives 1 for any error, but also for a declined plan, a hold or an unmet dependency. Those name a package.
+        names = [*map(str, files.values()), *(package.version.rpartition(":")[2] for package in files)]
+        if plan.code != 1 or not any(name in line for name in names for line in plan.lines):
             require_success(plan)
         unmatched = [one for one, file in files.items() if f"No match for argument: {file}" in plan.lines]  # dnf 4
         return [one.name for one in (*_excluded(plan, files), *unmatched)]
