@@ -41,7 +41,9 @@ _UNUSED_ON_HOSTS = (
     *(f"_codecs_{name}" for name in ("cn", "hk", "iso2022", "jp", "kr", "tw")),
     # Libraries import these only if they are installed, or only for functions that a host does not call.
     "ftplib",
+    "multiprocessing",
     "propcache",
+    "python_socks",
     "smtplib",
     "webbrowser",
     "xmlrpc",
