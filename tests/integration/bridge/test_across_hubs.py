@@ -50,16 +50,17 @@ class Site:
 
     async def start(self, mode, role, servers=()):
         link = self.nats.config(role, servers)
-        return await self.stack.enter_async_context(
+        process = await self.stack.enter_async_context(
             bridged.process(mode, self.directory / Environment().new_id(), link, self.config)
         )
+        process.peers.answer(ListNodes, lambda _: Nodes(()))
+        process.peers.answer(GetSecret, self.secrets.get)
+        process.peers.answer(PutSecret, self.secrets.put)
+        return process
 
     async def new_leader(self):
         self.leader = await self.start("cloud", "controller")
         self.peers = self.leader.peers
-        self.peers.answer(ListNodes, lambda _: Nodes(()))
-        self.peers.answer(GetSecret, self.secrets.get)
-        self.peers.answer(PutSecret, self.secrets.put)
         self.cloud = Hub(None, self.peers, self.secrets)
         self.cloud.grant(600)
         for hub in self.hubs:
