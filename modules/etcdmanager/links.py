@@ -4,6 +4,7 @@ from collections.abc import Mapping
 
 import anyio
 from msgspec import Struct
+from msgspec.structs import replace
 
 from beehive.errors import UnavailableError
 from modules.etcdmanager import debugvars
@@ -37,6 +38,8 @@ class LinkWatcher:
         self._only_local = "{host}" not in config.metrics_url and bool(config.metrics_url or usual)
         self._local_url = config.metrics_url or (usual if config.local_endpoint == LOCAL_ENDPOINT else "")
         self._served: set[str] = set()
+        self._local_member = 0
+        """The member whose metrics were last read at the local URL. The other observers learn of a failure for it."""
         self._counters: dict[int, HeartbeatCounter] = {}
 
     async def read(self, urls: Mapping[int, str], seconds: float) -> dict[int, Reading]:
@@ -49,7 +52,9 @@ class LinkWatcher:
         try:
             own = await debugvars.metrics(self._local_url, self._config, seconds)
         except UnavailableError as error:
-            return dict.fromkeys(urls, self._failure(self._local_url, error))
+            failure = self._failure(self._local_url, error)
+            return {one: replace(failure, is_local=one == self._local_member) for one in urls}
+        self._local_member = own.member_id
         self._served.add(self._local_url)
         return {one: Reading(own, is_local=True) if one == own.member_id else _ON_LOOPBACK for one in urls}
 

@@ -64,8 +64,8 @@ def with_shared_links(observed: ClusterSnapshot, data: Mapping[str, str], now: f
 
 
 def _adopt(inspection: Inspection, record: _Record, peers: set[int]) -> Inspection:
-    if not peers <= record.links.peers:  # It was counted before a member returned.
-        return replace(inspection, links=Links())
+    if not peers <= record.links.peers:  # It was counted before a member returned, or not at all.
+        return replace(inspection, links=Links(problem=record.links.problem))
     return replace(inspection, links=record.links, connected=record.connected)
 
 

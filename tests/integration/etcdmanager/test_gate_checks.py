@@ -112,10 +112,11 @@ async def test_frozen_link_is_found_and_stands_while_the_metrics_fail(tmp_path, 
                 for name in cluster.voters:
                     fault(name)
                 assert f"{one}: " in (await gate.closed())[leader]
-            cluster.heal()
-            await gate.opens()
-            cluster.failing_metrics(one)
-            await gate.says("could not be checked")
+            for name in cluster.voters[:2]:  # The observer of the first writes the report.
+                cluster.heal()
+                await gate.opens()
+                cluster.failing_metrics(name)
+                await gate.says("could not be checked")
 
 
 @pytest.mark.parametrize(
