@@ -5,11 +5,12 @@ import contextlib
 import logging
 import os
 import socket
+import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
 from functools import partial
 from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import anyio
 
@@ -37,6 +38,8 @@ from modules.control.requests import (
 from modules.control.web import ConfirmationServer
 
 _log = logging.getLogger(__name__)
+_KEEP_FILE: dict[str, Any] = {"cleanup_socket": False} if sys.version_info >= (3, 13) else {}
+"""Keeps asyncio from looking for the socket's file at its address, which for a long path names a closed descriptor."""
 _LISTEN_RETRY_DELAY = 30.0
 _MAX_CONNECTIONS = 8
 R = TypeVar("R")
@@ -69,7 +72,11 @@ class Control:
         async with self._listening(endpoint) as listening:
             # Starting to serve yields to the loop, where a cancellation would leave the socket open.
             server = await asyncio.start_unix_server(
-                partial(self._serve, endpoint), sock=listening, limit=MAX_REQUEST_BYTES, start_serving=False
+                partial(self._serve, endpoint),
+                sock=listening,
+                limit=MAX_REQUEST_BYTES,
+                start_serving=False,
+                **_KEEP_FILE,
             )
             async with server:
                 await server.serve_forever()

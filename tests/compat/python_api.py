@@ -1,6 +1,7 @@
 """The public Python names: how they are recorded, and what breaks a caller that was written against the record."""
 
 import ast
+import enum
 import importlib
 import inspect
 import pkgutil
@@ -62,6 +63,8 @@ def _resolve(name: str) -> Any:
 
 def _incompatible(recorded: str, function: Any) -> Iterator[str]:
     """Binds the calls that the recorded parameters allowed: by position, by keyword, and without the optional ones."""
+    if isinstance(function, enum.EnumType):  # From Python 3.12 on, it shows `*values` instead of what it accepts.
+        function = enum.EnumType.__call__.__get__(function)
     signature = inspect.signature(function)
     words = recorded.split()
     keyword_from = next((index for index, word in enumerate(words) if word.startswith("*")), len(words))

@@ -291,6 +291,19 @@ async def test_stale_socket_is_replaced_but_a_live_one_is_not(place: Path) -> No
         assert "node" in await answer(place, Status())
 
 
+async def test_long_path_is_served_when_another_file_takes_the_descriptor_in_its_address(tmp_path, monkeypatch):
+    with contextlib.ExitStack() as files:
+
+        def listen_and_open(path, **options):
+            listener = listen(path, **options)
+            files.enter_context(open(os.devnull))
+            return listener
+
+        monkeypatch.setattr("modules.control.module.listen", listen_and_open)
+        async with serving(place := tmp_path / ("long" * 30) / "control.sock"):
+            assert "node" in await answer(place, Status())
+
+
 def open_sockets() -> set[Path]:
     return {one.readlink() for one in Path("/proc/self/fd").iterdir() if one.is_socket()}
 
