@@ -14,8 +14,6 @@ from benchmarks import downtime_with_data
 from benchmarks.measure import Goal, ratio, spread, table, write
 from tests.support.cluster.cluster import SLEEP, Cluster
 from tests.support.cluster.node import Node
-from tests.support.cluster.quickstart import PAGE
-from tests.support.docs import blocks
 from tests.support.hosts.forge import HostFactory
 from tests.support.servers.build import build, kubernetes
 from tests.support.servers.shipped import tarball
@@ -58,15 +56,17 @@ def measure(cluster: Cluster) -> dict[str, list[float]]:
     """Return the downtime of each round's upgrade and restart."""
     node = cluster.add_node("edge-7", VERSIONS[0])
     for version in VERSIONS:
-        cluster.registry.push(f"kubelet:v{version}", [{"/kubelet": build(kubernetes("kubelet", version))}], SLEEP)
+        cluster.registry.push(
+            f"kubelet:v{version}", [{"/usr/local/bin/kubelet": build(kubernetes("kubelet", version))}], SLEEP
+        )
     cluster.wait_for_node(node.name, VERSIONS[0])
     node.receive(tarball())
     node.type("tar xf beehive-*.tar.gz && cd beehive-*/ && ./install.sh")
-    node.type(blocks(PAGE, "5. Choose what to upgrade")[0])
-    node.type("echo '  soak: 3s' >> /etc/beehive/edge.yaml")
+    settings = "upgrader: {soak: 3s, targets: {kubelet: {allow: [registry.example/kubelet]}}}"
+    node.type(f"echo '{settings}' > /etc/beehive/edge.yaml")
     seconds: dict[str, list[float]] = {"upgrade": [], "restart": []}
     for turn in range(1, ROUNDS + 1):
-        target = f"--toVersion v{VERSIONS[turn % 2]} --image registry.example/kubelet"
+        target = f"--target kubelet --toVersion v{VERSIONS[turn % 2]} --image registry.example/kubelet"
         seconds["upgrade"].append(downtime(node, f"beehive keadm upgrade edge --force {target}"))
         seconds["restart"].append(downtime(node, "systemctl restart kubelet"))
     return seconds
