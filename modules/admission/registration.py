@@ -34,7 +34,7 @@ _ONLY_STOPS = (
     " || key in ['suspend', 'abort'] && object.spec[key] == true)"
 )
 """CEL for an update that at most suspends or aborts, which is not sent to the webhooks. If they cannot be reached, the
-API server would wait for them anew after each write of the status, so a busy rollout could not be stopped.
+API server would wait for them again after each write of the status, so a busy rollout could not be stopped.
 """
 _RESOURCES = ((GROUP, VERSION, PLURAL), (noderollout.GROUP, noderollout.VERSION, noderollout.PLURAL))
 _VALIDATED = (*_RESOURCES, *((one.group, one.api_version.partition("/")[2], one.plural) for one in OPTIONAL_KINDS))

@@ -10,6 +10,7 @@ from typing import Any, Self
 
 import uvicorn
 
+from beehive import ports
 from modules.demo.apiserver import builtin
 from modules.demo.apiserver.application import Application
 from modules.demo.apiserver.kinds import from_crd
@@ -91,7 +92,7 @@ class Server:
         kinds = [*builtin.KINDS, *(from_crd(crd) for crd in config.crds)]
         self._config = config
         self.application = Application(kinds, config.history, config.bookmark_every, config.token, config.now)
-        self._socket = _bound(config.host, config.port)
+        self._socket = ports.bind(config.host, config.port)
         scheme = "https" if config.certificate else "http"
         host = f"[{config.host}]" if ":" in config.host else config.host
         self.address = f"{scheme}://{host}:{self._socket.getsockname()[1]}"
@@ -140,16 +141,3 @@ class Server:
             ssl_certfile=self._config.certificate or None,
             ssl_keyfile=self._config.key or None,
         )
-
-
-def _bound(host: str, port: int) -> socket.socket:
-    family = socket.AF_INET6 if ":" in host else socket.AF_INET
-    # asyncio sets TCP_NODELAY only if the protocol is explicit. Without it, responses wait 40 ms for an ACK.
-    listening = socket.socket(family, socket.SOCK_STREAM, socket.IPPROTO_TCP)
-    try:
-        listening.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-        listening.bind((host, port))
-    except OSError:
-        listening.close()
-        raise
-    return listening
