@@ -5,8 +5,8 @@ import subprocess
 
 from modules.installer.host import say
 from modules.installer.layout import Layout
-from modules.upgrader.host import selinux
-from modules.upgrader.host.service import COMMAND_ENVIRONMENT
+from modules.upgrader.host.program import selinux
+from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
 
 _PROGRAMS = "/usr/local/lib/beehive/[^/]+/beehive"
 _ALIASED = _PROGRAMS.replace("/local", "")

@@ -8,10 +8,10 @@ from pathlib import Path
 
 from beehive.api.version import is_version
 from modules.installer.layout import link_text
-from modules.upgrader.host import selinux
 from modules.upgrader.host.files import Files
-from modules.upgrader.host.target import is_agent_tree
-from modules.upgrader.host.tree import digest_of_tree, walk
+from modules.upgrader.host.program import selinux
+from modules.upgrader.host.program.target import is_agent_tree
+from modules.upgrader.host.program.tree import digest_of_tree, walk
 
 
 def switch(files: Files, lib: Path, tree: Path, version: str) -> bool:

@@ -45,8 +45,9 @@ from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.attempt.kind import Step
 from modules.upgrader.attempt.verify import baseline
 from modules.upgrader.config import Hooks, Limits, Probe, Probing
-from modules.upgrader.host import checks, reboots, resources
-from modules.upgrader.host.service import Status
+from modules.upgrader.host.health import checks, resources
+from modules.upgrader.host.services.service import Status
+from modules.upgrader.host.system import reboots
 from modules.upgrader.staging.images.request import Evidence, Signature
 from modules.upgrader.staging.images.signatures import Signers, check_signed
 from tests.support.decisions import attempts, kubeadm, packages
@@ -448,7 +449,8 @@ def test_damaged_manifest_is_named_and_not_taken_for_a_worker():
 
 GATE = re.compile(r"^ *(?:async )?def _?((?:check|verify|refuse|require)(?:_\w+)?)\(", re.MULTILINE)
 FILES_WITH_GATES = (
-    "attempt/hooks.py", "host/backup.py", "host/package_locks.py", "host/reboots.py", "host/restorable.py",
+    "attempt/hooks.py", "host/backups/backup.py", "host/system/package_locks.py", "host/system/reboots.py",
+    "host/backups/restorable.py",
     "kinds/kubeadm/*.py", "kinds/packages/*.py", "kinds/reboot/*.py", "staging/images/signatures.py",
 )  # fmt: skip
 

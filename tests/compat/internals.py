@@ -28,6 +28,8 @@ MOVED: dict[str, str] = {
     "modules.upgrader.tool.record:load_record": "modules.upgrader.attempt.record:load_record",
     "modules.upgrader.tool.record:Plan": "modules.upgrader.attempt.record:Plan",
     "modules.upgrader.tool.prune:outdated": "modules.upgrader.versions.prune:versions_to_delete",
+    "modules.upgrader.host.backup:Backup": "modules.upgrader.host.backups.backup:Backup",
+    "modules.upgrader.host.kubeadm:Begun": "modules.upgrader.host.kubernetes.kubeadm:Begun",
     "modules.upgrader.tool.cli:_parser": "modules.upgrader.keadm.cli:_parser",
 }
 """`module:name` in a released source -> where it went next. Add a line here when you move or rename an internal."""

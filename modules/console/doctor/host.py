@@ -24,9 +24,9 @@ from modules.edgehub.clock import SET_CLOCK, hub_time
 from modules.net import trust
 from modules.net.proxy import choose, for_hub
 from modules.upgrader.attempt.hosts import Hosts
-from modules.upgrader.host import restorable
-from modules.upgrader.host.agent_probe import agent_link
-from modules.upgrader.host.resources import disk_free, disk_percent
+from modules.upgrader.host.backups import restorable
+from modules.upgrader.host.health.agent_probe import agent_link
+from modules.upgrader.host.health.resources import disk_free, disk_percent
 from modules.upgrader.kinds.configuration.location import allowed_fields_that_run_programs
 from modules.upgrader.redaction import describe_error
 from modules.upgrader.staging.stager import disk_space

@@ -7,7 +7,7 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 
 from modules.console.doctor.findings import Check, Finding
-from modules.upgrader.host import selinux
+from modules.upgrader.host.program import selinux
 
 _TAIL = 8 * 1024 * 1024
 _RECENT = 3600

@@ -11,7 +11,7 @@ from pathlib import Path, PurePosixPath
 from beehive.api.version import canonical, numbers, same
 from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader import presets
-from modules.upgrader.host.version_probe import version_of
+from modules.upgrader.host.program.version_probe import version_of
 from modules.upgrader.staging.images.elf import HEADER_SIZE, architecture_in, host_architecture
 
 _PROGRAMS = "/usr/local/bin"

@@ -16,7 +16,7 @@ from modules.control.client import call
 from modules.control.requests import Status
 from modules.installer import host
 from modules.installer.layout import AGENT, Layout
-from modules.upgrader.host.agent_probe import agent_link
+from modules.upgrader.host.health.agent_probe import agent_link
 from modules.upgrader.host.layout import Layout as UpgraderLayout
 from modules.upgrader.host.lock import current_holder
 

@@ -3,11 +3,11 @@
 from collections.abc import Sequence
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.upgrader.host.external import Ended, describe_end
+from modules.upgrader.host.execution.external import Ended, describe_end
+from modules.upgrader.host.execution.root_shell import RootShell
+from modules.upgrader.host.health.probes import CannotRunError, ProbeSpec, execute, spec_of
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.probes import CannotRunError, ProbeSpec, execute, spec_of
-from modules.upgrader.host.root_shell import RootShell
-from modules.upgrader.host.service import COMMAND_ENVIRONMENT
+from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
 
 _UNIT_START = 2.0
 """Seconds that are added to a probe's timeout for the start of its unit."""

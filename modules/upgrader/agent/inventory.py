@@ -15,10 +15,12 @@ from beehive.messages.host import HostDescribed
 from modules.upgrader import presets
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.attempt.record import all_records
-from modules.upgrader.host import kubeadm, preflight, reboots
+from modules.upgrader.host.health import preflight
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.ownership import foreign_owner
+from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.process_supervisor import start_ticks
+from modules.upgrader.host.system import reboots
+from modules.upgrader.host.system.ownership import foreign_owner
 from modules.upgrader.staging.images import host_architecture
 from modules.upgrader.versions.provenance import find_installation, find_withdrawn, list_changes
 from modules.upgrader.versions.prune import list_versions

@@ -19,7 +19,7 @@ from modules.upgrader.attempt.inspection import busy_with, is_healthy, record_of
 from modules.upgrader.attempt.record import Record, host_records, open_records
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import current_holder
-from modules.upgrader.host.service import Service, Status
+from modules.upgrader.host.services.service import Service, Status
 from modules.upgrader.redaction import one_line, without_secrets
 from modules.upgrader.targets import NoSuchTargetError
 from modules.upgrader.versions.planning import is_complete, lost_from

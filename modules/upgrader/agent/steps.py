@@ -18,8 +18,8 @@ from modules.upgrader.agent.command_probes import check_runnable
 from modules.upgrader.attempt import confirmation
 from modules.upgrader.attempt.kind import ABORTED, Kind, Outcome, Step, Task, run_guarded, step_done
 from modules.upgrader.attempt.request import load_request
-from modules.upgrader.host import reboots
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.system import reboots
 from modules.upgrader.kinds.table import row_for
 
 STOPPABLE = (CHECK, WAITING_CONFIRMATION, BACK_UP, PULL)

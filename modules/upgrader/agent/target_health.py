@@ -9,11 +9,11 @@ from beehive.errors import BeehiveError, UnavailableError
 from beehive.text import shortened
 from modules.upgrader.agent.command_probes import run_command_probe
 from modules.upgrader.attempt.record import Record
-from modules.upgrader.host import systemd
+from modules.upgrader.host.health.probes import COMMAND, CannotRunError, ProbeSpec
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.probes import COMMAND, CannotRunError, ProbeSpec
 from modules.upgrader.host.process_supervisor import start_ticks
-from modules.upgrader.host.service import Status, describe_exit
+from modules.upgrader.host.services import systemd
+from modules.upgrader.host.services.service import Status, describe_exit
 from modules.upgrader.redaction import describe_error, sanitised
 
 _SEVERITY = (HEALTHY, DEGRADED, UNKNOWN_HEALTH, UNHEALTHY, DOWN)

@@ -10,11 +10,11 @@ from modules.upgrader.attempt.executor import Part
 from modules.upgrader.attempt.phases import TERMINAL, UNDO
 from modules.upgrader.attempt.record import Plan
 from modules.upgrader.config import Hook
-from modules.upgrader.host.external import Ended, describe_end, fill_placeholders, placeholders
+from modules.upgrader.host.execution.external import Ended, describe_end, fill_placeholders, placeholders
+from modules.upgrader.host.execution.kill import kill_leftovers, mark
+from modules.upgrader.host.execution.root_shell import RootShell, login_environment
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.kill import kill_leftovers, mark
 from modules.upgrader.host.names import keadm_log
-from modules.upgrader.host.root_shell import RootShell, login_environment
 from modules.upgrader.redaction import log_excerpt, sanitised, with_last_log_line
 from modules.upgrader.targets import name_of
 

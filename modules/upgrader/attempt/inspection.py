@@ -13,7 +13,7 @@ from modules.upgrader.attempt.request import Request, is_revert_pending, load_re
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Holder, Lock, current_holder, take_lock
 from modules.upgrader.host.names import attempt_key
-from modules.upgrader.host.process import boot_id
+from modules.upgrader.host.services.process import boot_id
 
 
 def result_of(host: Host, uid: str, attempt: int) -> AttemptResult | None:

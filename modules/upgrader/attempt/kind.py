@@ -23,8 +23,8 @@ from modules.upgrader.attempt.executor import Attempt, Workflow
 from modules.upgrader.attempt.hosts import launch_keadm
 from modules.upgrader.attempt.record import Plan, Record, open_records
 from modules.upgrader.attempt.request import Request, plan_of
-from modules.upgrader.host import checks
-from modules.upgrader.host.checks import CheckFailure, ExplainedError
+from modules.upgrader.host.health import checks
+from modules.upgrader.host.health.checks import CheckFailure, ExplainedError
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Busy, Holder, current_holder
 from modules.upgrader.host.names import attempt_key, checked_version

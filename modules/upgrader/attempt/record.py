@@ -12,11 +12,11 @@ from beehive.api.installation import Installation
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.stored import SECTION_DEFAULTS, decode_stored, encode_stored
+from modules.upgrader.host.backups.sequence import next_number
 from modules.upgrader.host.files import Files
+from modules.upgrader.host.health.probes import ProbeSpec
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import unit_key
-from modules.upgrader.host.probes import ProbeSpec
-from modules.upgrader.host.sequence import next_number
 
 _Section = TypeVar("_Section", bound=Struct)
 

@@ -27,7 +27,7 @@ from modules.upgrader.attempt.result import (
 )
 from modules.upgrader.host.lock import Busy, Holder, current_holder
 from modules.upgrader.host.names import KEADM_COMMAND
-from modules.upgrader.host.service import Status, describe_exit
+from modules.upgrader.host.services.service import Status, describe_exit
 from modules.upgrader.redaction import MAX_REASON, log_excerpt, sanitised, with_last_log_line
 
 _POLL = 0.1

@@ -40,11 +40,11 @@ from modules.upgrader.attempt.phases import (
 from modules.upgrader.attempt.record import Record, delete_record
 from modules.upgrader.attempt.result import restart_command, result_of, rollback_reason
 from modules.upgrader.attempt.verify import baseline
-from modules.upgrader.host import reboots
+from modules.upgrader.host.backups.units import order_recovery
 from modules.upgrader.host.names import keadm_log
-from modules.upgrader.host.process import boot_id, uptime
-from modules.upgrader.host.service import Service
-from modules.upgrader.host.units import order_recovery
+from modules.upgrader.host.services.process import boot_id, uptime
+from modules.upgrader.host.services.service import Service
+from modules.upgrader.host.system import reboots
 from modules.upgrader.redaction import describe_error, log_excerpt, sanitised
 
 _ON_DISK = frozenset({Phase.STOP, Phase.SAVE, Phase.SWAP, Phase.UNDO_STOP, Phase.UNDO_KEEP, Phase.UNDO_RESTORE})

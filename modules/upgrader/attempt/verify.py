@@ -5,10 +5,10 @@ from collections.abc import Callable, Sequence
 
 from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
+from modules.upgrader.host.health.probes import CONNECTED, CannotRunError, NotApplicableError, ProbeSpec
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log
-from modules.upgrader.host.probes import CONNECTED, CannotRunError, NotApplicableError, ProbeSpec
-from modules.upgrader.host.service import Status, describe_exit
+from modules.upgrader.host.services.service import Status, describe_exit
 from modules.upgrader.redaction import with_last_log_line
 
 _EXEC_POLL = 0.05

@@ -12,12 +12,12 @@ from msgspec.structs import replace
 from beehive.errors import UnavailableError
 from modules.upgrader import presets
 from modules.upgrader.config import Config, Target
-from modules.upgrader.host import kubeadm
 from modules.upgrader.host.files import read_yaml
+from modules.upgrader.host.health.probes import CONNECTED, HTTP, LEASE, ProbeSpec, spec_of
+from modules.upgrader.host.kubernetes import kubeadm
+from modules.upgrader.host.kubernetes.rancher import Options, flag
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.host.probes import CONNECTED, HTTP, LEASE, ProbeSpec, spec_of
-from modules.upgrader.host.rancher import Options, flag
-from modules.upgrader.host.service import Service, ServiceManager, Unit
+from modules.upgrader.host.services.service import Service, ServiceManager, Unit
 
 _EDGECORE_PORT, _KUBELET_PORT, _LEASE_DURATION = 10350, 10248, 40
 _AGENT_TIMEOUT = 15.0

@@ -12,22 +12,23 @@ import modules
 from beehive.api.version import same
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from modules.upgrader.config import Config
-from modules.upgrader.host import discovery, script
-from modules.upgrader.host.agent_probe import agent_version
-from modules.upgrader.host.backup import Backup
-from modules.upgrader.host.backup_writer import make_backup
-from modules.upgrader.host.external import fill_placeholders
+from modules.upgrader.host import discovery
+from modules.upgrader.host.backups.backup import Backup
+from modules.upgrader.host.backups.backup_writer import make_backup
+from modules.upgrader.host.execution.external import fill_placeholders
 from modules.upgrader.host.files import Files
-from modules.upgrader.host.kubeadm import lagging_version
+from modules.upgrader.host.health.agent_probe import agent_version
+from modules.upgrader.host.health.probes import Prober, ProbeSpec
+from modules.upgrader.host.kubernetes.kubeadm import lagging_version
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import unit_key
-from modules.upgrader.host.probes import Prober, ProbeSpec
-from modules.upgrader.host.process import ProcessServices, boot_id, uptime
 from modules.upgrader.host.process_supervisor import start_ticks
-from modules.upgrader.host.service import Service, ServiceManager, Status
-from modules.upgrader.host.systemd import SystemdServices
-from modules.upgrader.host.target import program_of
-from modules.upgrader.host.version_probe import runs_from, version_of, version_of_running
+from modules.upgrader.host.program.target import program_of
+from modules.upgrader.host.program.version_probe import runs_from, version_of, version_of_running
+from modules.upgrader.host.services import script
+from modules.upgrader.host.services.process import ProcessServices, boot_id, uptime
+from modules.upgrader.host.services.service import Service, ServiceManager, Status
+from modules.upgrader.host.services.systemd import SystemdServices
 
 _TOOL_RESTARTS = 3
 

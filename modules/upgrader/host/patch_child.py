@@ -14,7 +14,7 @@ from collections.abc import Sequence
 from pathlib import Path
 
 from beehive.errors import RejectedError
-from modules.upgrader.host.sandbox import confinement
+from modules.upgrader.host.execution.sandbox import confinement
 
 USER = 65526
 """A UID that owns nothing, next to that of the version probe."""

@@ -23,7 +23,8 @@ from modules.upgrader.attempt.record import Plan, load_record, save_record
 from modules.upgrader.attempt.request import is_revert_pending, read_request
 from modules.upgrader.attempt.result import describe_ignored_probes, rollback_command
 from modules.upgrader.config import Config
-from modules.upgrader.host import checks, preflight, restorable
+from modules.upgrader.host.backups import restorable
+from modules.upgrader.host.health import checks, preflight
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Lock
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, checked_version

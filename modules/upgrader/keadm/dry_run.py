@@ -9,15 +9,17 @@ from pathlib import Path
 from beehive.api.version import same
 from modules.upgrader.attempt.hooks import AFTER_INSTALL, AFTER_ROLLBACK, AFTER_START, BEFORE_STOP, command_of, hooks_of
 from modules.upgrader.attempt.record import open_records
-from modules.upgrader.host import checks, covered, preflight, reboots, restorable
-from modules.upgrader.host.backup import Backup, load_backup
+from modules.upgrader.host.backups import covered, restorable
+from modules.upgrader.host.backups.backup import Backup, load_backup
+from modules.upgrader.host.backups.older_backups import listing_of
+from modules.upgrader.host.health import checks, preflight
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.kubernetes.new_kubelet import check_kubelet
 from modules.upgrader.host.lock import Busy, current_holder
-from modules.upgrader.host.new_kubelet import check_kubelet
-from modules.upgrader.host.older_backups import listing_of
-from modules.upgrader.host.ownership import ownership_note
 from modules.upgrader.host.pathset.model import shown
 from modules.upgrader.host.pathset.restore import Differences
+from modules.upgrader.host.system import reboots
+from modules.upgrader.host.system.ownership import ownership_note
 from modules.upgrader.kinds.table import installer_of
 from modules.upgrader.staging import further_images, stager
 from modules.upgrader.versions.restore import may_stay, roles_to_restore, unsaved_note

@@ -13,11 +13,11 @@ from beehive.errors import EXIT_OK, EXIT_USAGE, RejectedError, UnavailableError
 from modules.upgrader import presets
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.config import Config, NamedTarget
-from modules.upgrader.host import kubeadm
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.names import KEADM_COMMAND
-from modules.upgrader.host.service import Service
+from modules.upgrader.host.services.service import Service
 from modules.upgrader.targets import Targets, as_stored, enabled_file, load_enabled
 
 _HEAD = f"""\

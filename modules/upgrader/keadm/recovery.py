@@ -20,9 +20,9 @@ from modules.upgrader.attempt.manual_rollback import give_up
 from modules.upgrader.attempt.record import Record, open_records, unacknowledged_record, unreported_records
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.keadm import sweep_keadm
-from modules.upgrader.host.service import Service, ServiceManager, Status
-from modules.upgrader.host.systemd import SystemdServices
+from modules.upgrader.host.program.keadm import sweep_keadm
+from modules.upgrader.host.services.service import Service, ServiceManager, Status
+from modules.upgrader.host.services.systemd import SystemdServices
 from modules.upgrader.keadm.attempts import executor_of, finish, finish_interrupted
 
 _GAVE_UP = "keadm exited repeatedly without a result"

@@ -17,8 +17,8 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.lock import Busy, Holder, Lock, current_holder
 from modules.upgrader.host.names import KEADM_COMMAND, attempt_key, unit_key
-from modules.upgrader.host.service import describe_exit
-from modules.upgrader.host.systemd import has_unit
+from modules.upgrader.host.services.service import describe_exit
+from modules.upgrader.host.services.systemd import has_unit
 from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.targets import Targets
 

@@ -16,11 +16,11 @@ from msgspec import Struct
 
 from beehive.errors import RejectedError, UnavailableError
 from modules.oci.reference import DEFAULT_HOST, Tagged, parse_tagged, tag_of
-from modules.upgrader.host import resources
-from modules.upgrader.host.checks import CheckFailure, DiskSpace, check_disk_space
 from modules.upgrader.host.files import digest_of
+from modules.upgrader.host.health import resources
+from modules.upgrader.host.health.checks import CheckFailure, DiskSpace, check_disk_space
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.service import COMMAND_ENVIRONMENT
+from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
 from modules.upgrader.redaction import with_last_log_line
 from modules.upgrader.staging import signing, stager
 from modules.upgrader.staging.images import Access, ImageRequest, containerd, host_architecture, image_directory

@@ -14,18 +14,19 @@ from beehive.api.nodeupgradejob import DEFAULT_IMAGE, Build
 from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.config import Config, Images
-from modules.upgrader.host import kubeadm, resources
-from modules.upgrader.host.checks import CheckFailure, DiskSpace, check_disk_space
-from modules.upgrader.host.covered import size_of_data, size_of_installed
+from modules.upgrader.host.backups.covered import size_of_data, size_of_installed
+from modules.upgrader.host.backups.sequence import next_number
 from modules.upgrader.host.files import Files, digest_of, read_json
+from modules.upgrader.host.health import resources
+from modules.upgrader.host.health.checks import CheckFailure, DiskSpace, check_disk_space
+from modules.upgrader.host.health.preflight import viewer
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.keadm import is_upstream_keadm
+from modules.upgrader.host.kubernetes import kubeadm
+from modules.upgrader.host.kubernetes.new_kubelet import check_kubelet
 from modules.upgrader.host.layout import KEADM, MANIFEST, Layout
-from modules.upgrader.host.new_kubelet import check_kubelet
-from modules.upgrader.host.preflight import viewer
-from modules.upgrader.host.sequence import next_number
-from modules.upgrader.host.tree import digest_of_tree, walk
-from modules.upgrader.host.version_probe import version_of
+from modules.upgrader.host.program.keadm import is_upstream_keadm
+from modules.upgrader.host.program.tree import digest_of_tree, walk
+from modules.upgrader.host.program.version_probe import version_of
 from modules.upgrader.presets import PACKAGES_IN_IMAGE
 from modules.upgrader.staging import hub_mirror, signing
 from modules.upgrader.staging.images import (

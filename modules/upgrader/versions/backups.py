@@ -13,17 +13,18 @@ from modules.upgrader.attempt.manual_rollback import replaced_backup
 from modules.upgrader.attempt.phases import Observed, Phase
 from modules.upgrader.attempt.record import Record
 from modules.upgrader.attempt.verify import verify
-from modules.upgrader.host import covered, preflight, restorable
-from modules.upgrader.host.backup import Backup, load_backup, read_manifest
-from modules.upgrader.host.backup_writer import BackupWriter
+from modules.upgrader.host.backups import covered, restorable
+from modules.upgrader.host.backups.backup import Backup, load_backup, read_manifest
+from modules.upgrader.host.backups.backup_writer import BackupWriter
+from modules.upgrader.host.backups.rollback_points import note_health
 from modules.upgrader.host.files import is_full
-from modules.upgrader.host.keadm import is_upstream_keadm, update_keadm
+from modules.upgrader.host.health import preflight
+from modules.upgrader.host.health.probes import CONNECTED
+from modules.upgrader.host.health.resources import disk_free
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.pathset.aside import KEPT_ROLLBACKS, Aside, directories_in, next_directory
 from modules.upgrader.host.pathset.save import remove_unused
-from modules.upgrader.host.probes import CONNECTED
-from modules.upgrader.host.resources import disk_free
-from modules.upgrader.host.rollback_points import note_health
+from modules.upgrader.host.program.keadm import is_upstream_keadm, update_keadm
 from modules.upgrader.staging import further_images
 from modules.upgrader.staging.stager import load_extracted
 from modules.upgrader.versions.planning import repair_command

@@ -16,8 +16,8 @@ from modules.upgrader.attempt.executor import Attempt
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.result import rollback_command
 from modules.upgrader.attempt.service_workflow import ServiceWorkflow
-from modules.upgrader.host.etcd_data import cluster_version
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.kubernetes.etcd_data import cluster_version
 from modules.upgrader.redaction import MAX_REASON, log_excerpt, sanitised
 from modules.upgrader.versions.snapshot import ETCD, last_snapshot
 

@@ -12,13 +12,13 @@ from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Plan, Record, all_records, load_record
 from modules.upgrader.attempt.request import Request, is_revert_pending, load_request, plan_of
 from modules.upgrader.attempt.result import REVERT_REASON, rollback_command
-from modules.upgrader.host import preflight
-from modules.upgrader.host.backup import backup_digests, load_backup, read_manifest
+from modules.upgrader.host.backups.backup import backup_digests, load_backup, read_manifest
+from modules.upgrader.host.backups.rollback_points import rollback_points
+from modules.upgrader.host.backups.sequence import sort_key
+from modules.upgrader.host.health import preflight
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import MANIFEST
 from modules.upgrader.host.names import attempt_key, keadm_command
-from modules.upgrader.host.rollback_points import rollback_points
-from modules.upgrader.host.sequence import sort_key
 from modules.upgrader.versions.restore import fall_back, first_backup
 from modules.upgrader.versions.section import VersionSection
 

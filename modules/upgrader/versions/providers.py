@@ -13,16 +13,16 @@ from msgspec.structs import replace
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.record import Plan
 from modules.upgrader.config import Provider
-from modules.upgrader.host.checks import IMAGE_KEADM, KEADM
-from modules.upgrader.host.external import describe_end, fill_placeholders, placeholders
+from modules.upgrader.host.execution.external import describe_end, fill_placeholders, placeholders
+from modules.upgrader.host.execution.kill import kill_leftovers, mark
+from modules.upgrader.host.execution.root_shell import RootShell, login_environment
 from modules.upgrader.host.files import digest_of
+from modules.upgrader.host.health.checks import IMAGE_KEADM, KEADM
+from modules.upgrader.host.health.preflight import host_view
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.kill import kill_leftovers, mark
 from modules.upgrader.host.layout import KEADM as KEADM_NAME
 from modules.upgrader.host.lock import lend_lock
 from modules.upgrader.host.names import attempt_key
-from modules.upgrader.host.preflight import host_view
-from modules.upgrader.host.root_shell import RootShell, login_environment
 from modules.upgrader.redaction import with_last_log_line
 from modules.upgrader.staging.signing import requires_signature
 from modules.upgrader.staging.stager import KEADM_IN_IMAGE, load_extracted

@@ -8,12 +8,12 @@ from msgspec import Struct
 
 from beehive.api.version import canonical
 from modules.upgrader.attempt.record import Plan, all_records
+from modules.upgrader.host.backups.rollback_points import last_known_good
+from modules.upgrader.host.backups.sequence import sort_key
 from modules.upgrader.host.files import Files, read_json
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import MANIFEST, Layout
 from modules.upgrader.host.names import checked_version
-from modules.upgrader.host.rollback_points import last_known_good
-from modules.upgrader.host.sequence import sort_key
 from modules.upgrader.staging import further_images
 from modules.upgrader.versions.provenance import find_installation, list_changes
 

@@ -12,8 +12,8 @@ from modules.upgrader.attempt import inspection
 from modules.upgrader.attempt.kind import Outcome, Step
 from modules.upgrader.attempt.record import Record, open_records
 from modules.upgrader.attempt.runner import KeadmRunner, needs_revert
-from modules.upgrader.host import preflight
-from modules.upgrader.host.backup import load_backup
+from modules.upgrader.host.backups.backup import load_backup
+from modules.upgrader.host.health import preflight
 from modules.upgrader.host.host import Host
 from modules.upgrader.redaction import describe_error
 from modules.upgrader.staging import stager

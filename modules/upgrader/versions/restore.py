@@ -15,19 +15,19 @@ from modules.upgrader import presets
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.manual_rollback import is_reverted, replaced_backup
 from modules.upgrader.attempt.record import Fallback, Plan, Record
-from modules.upgrader.host import covered
-from modules.upgrader.host.backup import UNRESTORED, Backup, load_backup, read_manifest
+from modules.upgrader.host.backups import covered
+from modules.upgrader.host.backups.backup import UNRESTORED, Backup, load_backup, read_manifest
+from modules.upgrader.host.backups.older_backups import listing_of
+from modules.upgrader.host.backups.rollback_points import rollback_points
+from modules.upgrader.host.backups.units import enable_as, misplaced_unit
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.keadm import may_restore_keadm, sweep_keadm
 from modules.upgrader.host.layout import JOBS_DROP_IN, Layout
-from modules.upgrader.host.older_backups import listing_of
 from modules.upgrader.host.pathset.aside import Aside, next_directory
 from modules.upgrader.host.pathset.disk import is_within
 from modules.upgrader.host.pathset.model import Listing, Scope
 from modules.upgrader.host.pathset.restore import TEMPORARY, Differences, Restorer
-from modules.upgrader.host.process import boot_id
-from modules.upgrader.host.rollback_points import rollback_points
-from modules.upgrader.host.units import enable_as, misplaced_unit
+from modules.upgrader.host.program.keadm import may_restore_keadm, sweep_keadm
+from modules.upgrader.host.services.process import boot_id
 from modules.upgrader.versions.section import RUNNING, VersionSection
 from modules.upgrader.versions.unrestored import Data, copy_beside, unrestored_data
 

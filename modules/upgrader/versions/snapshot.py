@@ -12,14 +12,14 @@ from msgspec import Struct
 from beehive.api.version import numbers
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader import presets
-from modules.upgrader.host.database import copy_database
-from modules.upgrader.host.etcd_data import cluster_version
-from modules.upgrader.host.external import fill_placeholders
+from modules.upgrader.host.execution.external import fill_placeholders
 from modules.upgrader.host.files import read_json
+from modules.upgrader.host.health.probes import COMMAND, Prober, ProbeSpec
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.kubernetes.etcd_data import cluster_version
+from modules.upgrader.host.kubernetes.rancher import Options
 from modules.upgrader.host.names import keadm_log
-from modules.upgrader.host.probes import COMMAND, Prober, ProbeSpec
-from modules.upgrader.host.rancher import Options
+from modules.upgrader.host.pathset.database import copy_database
 
 ETCD, _SQLITE = "server/db/etcd/member", "server/db/state.db"
 _SQLITE_COPY = "server/db/snapshots/pre-upgrade-state.db"

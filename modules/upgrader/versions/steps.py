@@ -11,9 +11,10 @@ from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.executor import Attempt, Workflow
 from modules.upgrader.attempt.kind import PREFETCH, Kind, Outcome, Step
-from modules.upgrader.host import kubeadm, preflight, restorable
-from modules.upgrader.host.backup import load_backup
-from modules.upgrader.host.checks import (
+from modules.upgrader.host.backups import restorable
+from modules.upgrader.host.backups.backup import load_backup
+from modules.upgrader.host.health import preflight
+from modules.upgrader.host.health.checks import (
     SKIP_CODES,
     CheckFailure,
     check_items,
@@ -21,6 +22,7 @@ from modules.upgrader.host.checks import (
     check_version,
 )
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.lock import Busy, take_lock
 from modules.upgrader.staging import stager
 from modules.upgrader.staging.download import Download

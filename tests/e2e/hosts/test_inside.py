@@ -68,7 +68,7 @@ import time
 from pathlib import Path
 from threading import Thread
 from beehive.errors import RejectedError
-from modules.upgrader.host.version_probe import version_of
+from modules.upgrader.host.program.version_probe import version_of
 
 def ask():
     try:

@@ -7,7 +7,7 @@ import pytest
 from beehive.messages.host import Waiting
 from modules.upgrader.attempt.confirmation import load_decision, wait_for
 from modules.upgrader.attempt.record import open_records
-from modules.upgrader.host.backup import load_backup
+from modules.upgrader.host.backups.backup import load_backup
 from modules.upgrader.host.files import Files, digest_of
 from tests.support.hosts.edge import NEW, OLD, UID, Edge
 from tests.support.hosts.machine import wait_until

@@ -13,7 +13,7 @@ import pytest
 
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record, all_records, open_records
-from modules.upgrader.host.tree import digest_of_tree
+from modules.upgrader.host.program.tree import digest_of_tree
 from tests.support.hosts.edge import OLD as EDGECORE
 from tests.support.hosts.forge import HostFactory
 from tests.support.hosts.machine import wait_until

@@ -10,7 +10,7 @@ from beehive.config import Source, load
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.attempt.record import all_records
 from modules.upgrader.config import Config
-from modules.upgrader.host.etcd_data import cluster_version
+from modules.upgrader.host.kubernetes.etcd_data import cluster_version
 from modules.upgrader.keadm import main
 from tests.support.servers.build import ETCD, ETCDCTL, ETCDUTL, OLD_ETCD, build
 from tests.support.servers.images import OciLayout

@@ -12,10 +12,10 @@ from beehive.errors import RejectedError
 from modules.upgrader.agent.inventory import Describer
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.config import Hook, Hooks, NamedTarget
-from modules.upgrader.host import new_kubelet
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.invocation import Invocation
-from modules.upgrader.host.version_probe import version_of
+from modules.upgrader.host.kubernetes import new_kubelet
+from modules.upgrader.host.program.version_probe import version_of
+from modules.upgrader.host.services.invocation import Invocation
 from modules.upgrader.keadm import dry_run, enabling
 from modules.upgrader.kinds.kubeadm.check import version_problem
 from modules.upgrader.kinds.kubeadm.commands import run

@@ -11,8 +11,8 @@ import random
 import pytest
 import yaml
 
-from modules.upgrader.host.checks import ExplainedError
-from modules.upgrader.host.kubeadm import COMPONENTS
+from modules.upgrader.host.health.checks import ExplainedError
+from modules.upgrader.host.kubernetes.kubeadm import COMPONENTS
 from modules.upgrader.kinds.kubeadm.commands import Kubeadm
 from modules.upgrader.kinds.kubeadm.edits import check_edits
 from tests.support.servers.build import build, kubernetes

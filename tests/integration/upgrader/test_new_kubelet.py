@@ -7,7 +7,7 @@ import pytest
 from beehive.errors import RejectedError
 from modules.upgrader.config import Config, NamedTarget
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.new_kubelet import check_kubelet
+from modules.upgrader.host.kubernetes.new_kubelet import check_kubelet
 from modules.upgrader.kinds.configuration.kubelet import HEADER
 from modules.upgrader.targets import Targets
 from tests.support import versions

@@ -8,7 +8,7 @@ from beehive.environment import Environment
 from beehive.messages.host import Inspect, StepDone, StepProgress, StopStep
 from beehive.messages.logins import GiveLogins, RegistryLogin
 from modules.upgrader.config import Limits
-from modules.upgrader.host.cri import PIN_LABEL
+from modules.upgrader.host.kubernetes.cri import PIN_LABEL
 from modules.upgrader.module import Upgrader
 from tests.support.fakes.peers import alone
 from tests.support.servers import containerd

@@ -5,9 +5,9 @@ import os
 import pytest
 
 from beehive.errors import RejectedError
-from modules.upgrader.host import buildinfo
-from modules.upgrader.host.buildinfo import BuildInfo, read_build_info
-from modules.upgrader.host.version_probe import version_of
+from modules.upgrader.host.program import buildinfo
+from modules.upgrader.host.program.buildinfo import BuildInfo, read_build_info
+from modules.upgrader.host.program.version_probe import version_of
 from tests.support.servers.build import build, kubernetes
 from tests.support.servers.standins import edgecore, keadm
 

@@ -16,13 +16,13 @@ import yaml
 
 from beehive.errors import RejectedError
 from modules.upgrader.config import Config, Target
-from modules.upgrader.host import buildinfo
-from modules.upgrader.host.backup import load_backup
-from modules.upgrader.host.backup_writer import make_backup
+from modules.upgrader.host.backups.backup import load_backup
+from modules.upgrader.host.backups.backup_writer import make_backup
 from modules.upgrader.host.files import Files, digest_of
-from modules.upgrader.host.keadm import is_upstream_keadm
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.host.version_probe import version_of, version_of_running
+from modules.upgrader.host.program import buildinfo
+from modules.upgrader.host.program.keadm import is_upstream_keadm
+from modules.upgrader.host.program.version_probe import version_of, version_of_running
 from tests.support.hosts.machine import wait_until
 from tests.support.hosts.network import Network
 

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from beehive.errors import UnavailableError
-from modules.upgrader.host.service import Service, ServiceManager, describe_exit
+from modules.upgrader.host.services.service import Service, ServiceManager, describe_exit
 from tests.support.fakes.edge_host import until
 from tests.support.upgrader.exits import lifetime_in
 

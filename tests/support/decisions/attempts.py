@@ -13,10 +13,11 @@ from beehive.errors import UnavailableError
 from modules.upgrader.agent.steps import StepRunner
 from modules.upgrader.attempt.kind import Step
 from modules.upgrader.config import Hook, Hooks
-from modules.upgrader.host import reboots, restorable
-from modules.upgrader.host.backup import load_backup
-from modules.upgrader.host.logind import read_blockers
-from modules.upgrader.host.service import Status
+from modules.upgrader.host.backups import restorable
+from modules.upgrader.host.backups.backup import load_backup
+from modules.upgrader.host.services.logind import read_blockers
+from modules.upgrader.host.services.service import Status
+from modules.upgrader.host.system import reboots
 from tests.support.decisions.table import LOCAL, lay, row, told
 from tests.support.fakes.memory_host import FILE, NEW, OLD, TREE, MemoryHost
 from tests.support.upgrader.booting import KEY, reboot_job, run

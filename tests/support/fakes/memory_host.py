@@ -13,7 +13,7 @@ from modules.upgrader.config import Config, Probe, Probing, Target
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.host.service import Service, Status, Unit
+from modules.upgrader.host.services.service import Service, Status, Unit
 from tests.support.fakes.sqlite_data import migrate
 
 OLD, NEW = "v1.22.0", "v1.23.0"

@@ -7,7 +7,7 @@ import sys
 from contextlib import closing
 from pathlib import Path
 
-from modules.upgrader.host.database import is_sqlite
+from modules.upgrader.host.pathset.database import is_sqlite
 
 ROWS = 300
 OWNERS = "data of the owner"

@@ -12,8 +12,8 @@ import subprocess
 import time
 from pathlib import Path
 
-from modules.upgrader.host.process import boot_id
 from modules.upgrader.host.process_supervisor import start_ticks
+from modules.upgrader.host.services.process import boot_id
 from tests.support.hosts import groups
 
 PREFIX = "beehive-hosts-"

@@ -7,7 +7,7 @@ from pathlib import Path
 
 from modules.upgrader.config import Target
 from modules.upgrader.host.files import digest_of
-from modules.upgrader.host.tree import digest_of_tree
+from modules.upgrader.host.program.tree import digest_of_tree
 from tests.support.hosts.edge import Edge
 
 _LIB = "/usr/local/lib/edgecore"

@@ -7,7 +7,7 @@ from pathlib import Path
 from beehive.config import Duration
 from modules.upgrader.config import Config, Limits, Target
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.service import Status, Unit
+from modules.upgrader.host.services.service import Status, Unit
 from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.versions import planning
 from tests.support.fakes.memory_host import PROBING, KillableFiles, MemoryHost, MemoryServices

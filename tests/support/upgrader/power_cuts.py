@@ -11,11 +11,11 @@ from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Plan, Record, load_record, open_records, save_record, unreported_records
 from modules.upgrader.config import Config, Target
-from modules.upgrader.host.backup_writer import make_backup
-from modules.upgrader.host.database import copy_database
+from modules.upgrader.host.backups.backup_writer import make_backup
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Holder, take_lock
+from modules.upgrader.host.pathset.database import copy_database
 from modules.upgrader.keadm import recovery
 from modules.upgrader.keadm.attempts import executor_of, finish, finish_interrupted
 from modules.upgrader.versions import planning

@@ -7,7 +7,7 @@ import msgspec
 
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Plan, Record, save_record
-from modules.upgrader.host.backup_writer import make_backup
+from modules.upgrader.host.backups.backup_writer import make_backup
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.keadm import main
 from tests.support.fakes.edge_host import EdgeHost

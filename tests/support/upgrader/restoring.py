@@ -1,7 +1,7 @@
 """Restores a backup's data without an attempt."""
 
-from modules.upgrader.host import covered
-from modules.upgrader.host.backup import load_backup
+from modules.upgrader.host.backups import covered
+from modules.upgrader.host.backups.backup import load_backup
 from modules.upgrader.host.pathset.aside import Aside
 from modules.upgrader.host.pathset.restore import Differences, Restorer
 

@@ -6,8 +6,8 @@ from modules.upgrader.attempt.record import load_record
 from modules.upgrader.attempt.request import Request, settings_of
 from modules.upgrader.config import Config, NamedTarget, from_json, to_json
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.invocation import next_invocation
-from modules.upgrader.host.service import Unit
+from modules.upgrader.host.services.invocation import next_invocation
+from modules.upgrader.host.services.service import Unit
 from modules.upgrader.keadm.attempts import run_request
 from modules.upgrader.kinds.configuration.editing import undo
 from modules.upgrader.kinds.configuration.location import locate, program_of, read, rules_of

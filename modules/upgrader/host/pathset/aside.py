@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from modules.upgrader.host.files import Files, digest_of, is_full
-from modules.upgrader.host.resources import disk_free
+from modules.upgrader.host.health.resources import disk_free
 
 KEPT_ROLLBACKS = 2
 _LEAST_FREE = 1024 * 1024

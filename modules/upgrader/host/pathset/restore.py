@@ -13,12 +13,12 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
-from modules.upgrader.host.database import logs_of
 from modules.upgrader.host.files import Files, attributes_of, digest_of, is_full, same_attributes
+from modules.upgrader.host.health.resources import disk_free
 from modules.upgrader.host.pathset.aside import Aside
+from modules.upgrader.host.pathset.database import logs_of
 from modules.upgrader.host.pathset.disk import Disk, ancestors, is_within, stamp_of
 from modules.upgrader.host.pathset.model import Entry, Listing, entries_of, shown, verified_copy
-from modules.upgrader.host.resources import disk_free
 
 TEMPORARY = ".beehive-restore.new"
 _OVERHEAD = 64 * 1024

@@ -18,8 +18,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.errors import UnavailableError
-from modules.upgrader.host import database
 from modules.upgrader.host.files import Files, attributes_of, digest_of
+from modules.upgrader.host.pathset import database
 from modules.upgrader.host.pathset.disk import Disk, ancestors, stamp_of
 from modules.upgrader.host.pathset.model import (
     COPIES,

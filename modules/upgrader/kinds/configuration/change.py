@@ -20,9 +20,9 @@ from modules.upgrader.attempt.record import Record
 from modules.upgrader.attempt.result import restart_command
 from modules.upgrader.attempt.verify import verify
 from modules.upgrader.host.files import digest_of
-from modules.upgrader.host.invocation import next_invocation
-from modules.upgrader.host.probes import ProbeSpec
-from modules.upgrader.host.service import Status
+from modules.upgrader.host.health.probes import ProbeSpec
+from modules.upgrader.host.services.invocation import next_invocation
+from modules.upgrader.host.services.service import Status
 from modules.upgrader.kinds.configuration import editing, tree
 from modules.upgrader.kinds.configuration.comparison import Comparison
 from modules.upgrader.kinds.configuration.editing import Edit

@@ -9,7 +9,7 @@ from typing import Any
 from msgspec import Struct
 
 from beehive.errors import RejectedError
-from modules.upgrader.host.invocation import Invocation
+from modules.upgrader.host.services.invocation import Invocation
 from modules.upgrader.kinds.configuration import schema, tree, values
 from modules.upgrader.kinds.configuration.schema import Keys
 from modules.upgrader.kinds.configuration.tree import Tree

@@ -19,10 +19,10 @@ from modules.upgrader.attempt.manual_rollback import is_reverted
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import all_records
 from modules.upgrader.attempt.service_workflow import ServiceWorkflow
-from modules.upgrader.host.backup import read_manifest
+from modules.upgrader.host.backups.backup import read_manifest
+from modules.upgrader.host.backups.older_backups import copy_of
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import keadm_log
-from modules.upgrader.host.older_backups import copy_of
 from modules.upgrader.kinds.configuration import editing
 from modules.upgrader.kinds.configuration.editing import Edit
 from modules.upgrader.kinds.configuration.location import install, is_known_to, read

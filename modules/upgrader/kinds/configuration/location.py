@@ -8,8 +8,8 @@ from beehive.errors import RejectedError
 from modules.upgrader import presets
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.invocation import Invocation, next_invocation, path_of
 from modules.upgrader.host.layout import JOBS_DROP_IN
+from modules.upgrader.host.services.invocation import Invocation, next_invocation, path_of
 from modules.upgrader.kinds.configuration import schema, tree
 from modules.upgrader.kinds.configuration.edgecore import EdgeCore
 from modules.upgrader.kinds.configuration.editing import Rules, covers

@@ -10,12 +10,12 @@ from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Plan, Record, all_records, load_record
 from modules.upgrader.attempt.request import Request, plan_of
 from modules.upgrader.attempt.result import REVERT_REASON
-from modules.upgrader.host import preflight
 from modules.upgrader.host.files import digest_of
+from modules.upgrader.host.health import preflight
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.invocation import next_invocation
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import attempt_key
+from modules.upgrader.host.services.invocation import next_invocation
 from modules.upgrader.kinds.configuration import editing, tree
 from modules.upgrader.kinds.configuration.comparison import Comparison
 from modules.upgrader.kinds.configuration.editing import Edit

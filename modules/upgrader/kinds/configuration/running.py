@@ -10,9 +10,9 @@ from pathlib import Path
 
 from msgspec import Struct
 
+from modules.upgrader.host.health.probes import http_get
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.invocation import running_invocation
-from modules.upgrader.host.probes import http_get
+from modules.upgrader.host.services.invocation import running_invocation
 from modules.upgrader.kinds.configuration import schema, tree
 from modules.upgrader.kinds.configuration.effective import Effective, Program
 from modules.upgrader.kinds.configuration.location import program_of

@@ -19,12 +19,12 @@ from beehive.text import shortened
 from modules.upgrader.attempt.change import Change, ExtraSteps, Point
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.phases import Observed, Phase
-from modules.upgrader.host import kubeadm
-from modules.upgrader.host.checks import ExplainedError
-from modules.upgrader.host.kill import kill_leftovers, mark
+from modules.upgrader.host.execution.kill import kill_leftovers, mark
+from modules.upgrader.host.execution.root_shell import RootShell
+from modules.upgrader.host.health.checks import ExplainedError
+from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.names import keadm_log
-from modules.upgrader.host.process import boot_id, uptime
-from modules.upgrader.host.root_shell import RootShell
+from modules.upgrader.host.services.process import boot_id, uptime
 from modules.upgrader.kinds.kubeadm.check import check_host, check_upgrade
 from modules.upgrader.kinds.kubeadm.commands import Kubeadm
 from modules.upgrader.kinds.kubeadm.copies import Copies

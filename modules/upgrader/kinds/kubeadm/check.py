@@ -10,11 +10,12 @@ import yaml
 from beehive.api.kubeadm import NO_WAY_BACK
 from beehive.api.version import is_newer, numbers
 from beehive.errors import RejectedError
-from modules.upgrader.host import kubeadm, preflight, resources
-from modules.upgrader.host.checks import KEADM, DiskSpace, require_disk_space
-from modules.upgrader.host.cri import Cri
+from modules.upgrader.host.health import preflight, resources
+from modules.upgrader.host.health.checks import KEADM, DiskSpace, require_disk_space
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.new_kubelet import check_kubelet
+from modules.upgrader.host.kubernetes import kubeadm
+from modules.upgrader.host.kubernetes.cri import Cri
+from modules.upgrader.host.kubernetes.new_kubelet import check_kubelet
 from modules.upgrader.kinds.kubeadm import etcd
 from modules.upgrader.kinds.kubeadm.commands import API_TIMEOUT, UPGRADE_TIMEOUT, Kubeadm, run
 from modules.upgrader.kinds.kubeadm.edits import check_edits

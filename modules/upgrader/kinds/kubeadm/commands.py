@@ -14,12 +14,12 @@ import yaml
 
 from beehive.api.version import canonical, numbers, same
 from beehive.errors import RejectedError
-from modules.upgrader.host import kubeadm
-from modules.upgrader.host.checks import ExplainedError
+from modules.upgrader.host.execution.root_shell import RootShell, is_variable
+from modules.upgrader.host.health.checks import ExplainedError
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.names import keadm_log
-from modules.upgrader.host.root_shell import RootShell, is_variable
-from modules.upgrader.host.service import COMMAND_ENVIRONMENT
+from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
 from modules.upgrader.redaction import with_last_log_line, without_secrets
 
 UPGRADE_TIMEOUT = 1500.0

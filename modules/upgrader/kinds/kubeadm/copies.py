@@ -8,8 +8,8 @@ import os
 import ssl
 from pathlib import Path
 
-from modules.upgrader.host import kubeadm
 from modules.upgrader.host.files import Files
+from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.kinds.kubeadm import etcd

@@ -13,9 +13,9 @@ from urllib.parse import urlsplit
 
 from beehive.errors import RejectedError
 from modules.net import trust
-from modules.upgrader.host import kubeadm
+from modules.upgrader.host.kubernetes import kubeadm
+from modules.upgrader.host.kubernetes.rancher import flag
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.host.rancher import flag
 
 _TIMEOUT = 120.0
 

@@ -9,8 +9,8 @@ from modules.upgrader.attempt.change import Change
 from modules.upgrader.attempt.executor import Attempt
 from modules.upgrader.attempt.kind import Step
 from modules.upgrader.attempt.service_workflow import ServiceWorkflow
-from modules.upgrader.host import kubeadm
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.kinds.kubeadm.change import KubeadmChange
 from modules.upgrader.kinds.kubeadm.check import check_host, check_upgrade, silence
 from modules.upgrader.kinds.kubeadm.commands import Kubeadm

@@ -9,9 +9,9 @@ from pathlib import Path
 
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.executor import Part
-from modules.upgrader.host import kubeadm
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.new_kubelet import check_kubelet
+from modules.upgrader.host.kubernetes import kubeadm
+from modules.upgrader.host.kubernetes.new_kubelet import check_kubelet
 from modules.upgrader.kinds.packages.programs import copy_programs, programs_directory
 from modules.upgrader.staging.stager import load_extracted
 

@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator, Sequence
 from pathlib import Path, PurePosixPath
 
 from beehive.errors import RejectedError
-from modules.upgrader.host.service import COMMAND_ENVIRONMENT
+from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
 from modules.upgrader.staging.images.decompress import Measured, unpacked
 from modules.upgrader.staging.images.tar import TarReader
 

@@ -12,10 +12,10 @@ from pathlib import Path
 from msgspec import Struct
 
 from beehive.errors import UnavailableError
+from modules.upgrader.host.execution.root_shell import RootShell, login_environment
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log
-from modules.upgrader.host.root_shell import RootShell, login_environment
-from modules.upgrader.host.service import COMMAND_ENVIRONMENT
+from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
 from modules.upgrader.redaction import log_excerpt
 
 WHILE_CHANGING = Path("/run/beehive-packages")

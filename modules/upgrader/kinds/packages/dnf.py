@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Mapping, Sequence
 from pathlib import Path
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.upgrader.host.service import COMMAND_ENVIRONMENT
+from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
 from modules.upgrader.kinds.packages.commands import Commands, Output
 from modules.upgrader.kinds.packages.model import Entry, Package, builds_of, refuse_held, refuse_removals
 from modules.upgrader.kinds.packages.rpm import Rpm, parse_packages, require_success, spec_of

@@ -13,7 +13,7 @@ import anyio.to_thread
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.change import MANUAL_LIMIT
 from modules.upgrader.attempt.kind import Step
-from modules.upgrader.host.checks import KEADM
+from modules.upgrader.host.health.checks import KEADM
 from modules.upgrader.host.host import Host
 from modules.upgrader.kinds.packages import target
 from modules.upgrader.kinds.packages.change import PackageChange

@@ -3,9 +3,9 @@
 from collections.abc import Collection
 from pathlib import Path
 
+from modules.upgrader.host.health.preflight import is_kubelet
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.new_kubelet import check_kubelet
-from modules.upgrader.host.preflight import is_kubelet
+from modules.upgrader.host.kubernetes.new_kubelet import check_kubelet
 from modules.upgrader.kinds.packages.archive import extract_programs
 from modules.upgrader.kinds.packages.store import Store
 from modules.upgrader.kinds.packages.target import transaction_name

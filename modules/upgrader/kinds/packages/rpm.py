@@ -10,7 +10,7 @@ from pathlib import Path
 
 from beehive.errors import RejectedError
 from modules.upgrader.host.files import Files, digest_of
-from modules.upgrader.host.tree import walk
+from modules.upgrader.host.program.tree import walk
 from modules.upgrader.kinds.packages.commands import Commands, Output
 from modules.upgrader.kinds.packages.model import Entry, Installed, Overlap, Package
 

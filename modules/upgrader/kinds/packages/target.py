@@ -7,11 +7,11 @@ from pathlib import Path
 from beehive.api.version import canonical
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.attempt.record import open_records
-from modules.upgrader.host import checks
+from modules.upgrader.host.health import checks
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import checked_name
-from modules.upgrader.host.ownership import owner_of
-from modules.upgrader.host.tree import walk
+from modules.upgrader.host.program.tree import walk
+from modules.upgrader.host.system.ownership import owner_of
 from modules.upgrader.kinds.packages.model import join_names
 from modules.upgrader.kinds.packages.store import Store, Transaction
 from modules.upgrader.kinds.packages.transactions import Packages

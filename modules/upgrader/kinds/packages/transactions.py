@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from beehive.api.version import canonical
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.service import COMMAND_ENVIRONMENT
+from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
 from modules.upgrader.kinds.packages.apt import Apt
 from modules.upgrader.kinds.packages.baseline import Baseline
 from modules.upgrader.kinds.packages.commands import Commands

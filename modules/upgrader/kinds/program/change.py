@@ -6,7 +6,7 @@ from beehive.errors import RejectedError
 from modules.upgrader.attempt.change import ExtraSteps, Point
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.phases import Observed
-from modules.upgrader.host.covered import FILES, chosen_paths
+from modules.upgrader.host.backups.covered import FILES, chosen_paths
 from modules.upgrader.presets import preset_of
 from modules.upgrader.versions.backups import Backups
 from modules.upgrader.versions.providers import check_provider, is_builtin, kill_provider, replace_program

@@ -7,7 +7,7 @@ import anyio.to_thread
 from modules.upgrader.attempt.executor import Attempt
 from modules.upgrader.attempt.kind import Step
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.ownership import ownership_note
+from modules.upgrader.host.system.ownership import ownership_note
 from modules.upgrader.kinds.program.change import ProgramChange
 from modules.upgrader.versions.backups import VersionVerifier
 from modules.upgrader.versions.datastore import DatastoreWorkflow

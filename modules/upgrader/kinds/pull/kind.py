@@ -14,9 +14,9 @@ from beehive.messages.host import RunStep, StepDone, StepProgress, WatchStep
 from beehive.messages.logins import RegistryLogin
 from modules.upgrader.attempt.kind import ABORTED, Outcome, run_guarded, step_done
 from modules.upgrader.config import Config
-from modules.upgrader.host import resources
-from modules.upgrader.host.checks import CheckFailure, DiskSpace, check_disk_space, check_usage
-from modules.upgrader.host.cri import Cri
+from modules.upgrader.host.health import resources
+from modules.upgrader.host.health.checks import CheckFailure, DiskSpace, check_disk_space, check_usage
+from modules.upgrader.host.kubernetes.cri import Cri
 from modules.upgrader.kinds.pull import through_hub
 from modules.upgrader.kinds.pull.puller import FAILED, PULLING, Puller
 from modules.upgrader.redaction import sanitised

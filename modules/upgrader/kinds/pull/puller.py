@@ -22,7 +22,7 @@ from beehive.text import shortened
 from modules.oci.manifest import architecture_of, can_run
 from modules.oci.reference import PodImage, parse_pod_image
 from modules.upgrader.config import Config
-from modules.upgrader.host.cri import Cri, UnsupportedError
+from modules.upgrader.host.kubernetes.cri import Cri, UnsupportedError
 from modules.upgrader.kinds.pull import through_hub
 from modules.upgrader.redaction import MAX_REASON, describe_error, one_line, sanitised, without_secrets
 from modules.upgrader.staging import hub_mirror

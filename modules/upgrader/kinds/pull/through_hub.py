@@ -13,10 +13,10 @@ from msgspec.structs import replace
 from beehive.errors import RejectedError
 from modules.oci.reference import PodImage
 from modules.upgrader.config import Config
-from modules.upgrader.host import resources
-from modules.upgrader.host.checks import DiskSpace, require_disk_space
+from modules.upgrader.host.health import resources
+from modules.upgrader.host.health.checks import DiskSpace, require_disk_space
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.host.service import COMMAND_ENVIRONMENT
+from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
 from modules.upgrader.redaction import with_last_log_line
 from modules.upgrader.staging import hub_mirror, signing, stager
 from modules.upgrader.staging.endpoint import Endpoint

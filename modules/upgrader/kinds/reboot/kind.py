@@ -11,10 +11,10 @@ from modules.upgrader.attempt import inspection
 from modules.upgrader.attempt.deferral import DeferredError
 from modules.upgrader.attempt.kind import PREFETCH, Kind, Outcome, Step
 from modules.upgrader.attempt.runner import KeadmRunner
-from modules.upgrader.host import reboots
-from modules.upgrader.host.checks import CheckFailure
+from modules.upgrader.host.health.checks import CheckFailure
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.package_locks import busy_manager
+from modules.upgrader.host.system import reboots
+from modules.upgrader.host.system.package_locks import busy_manager
 from modules.upgrader.kinds.reboot.workflow import RebootWorkflow
 
 _NO_VERSION = "v0.0.0"

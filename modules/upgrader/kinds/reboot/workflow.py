@@ -16,8 +16,8 @@ from modules.upgrader.attempt.deferral import DeferredError
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.hooks import AFTER_ROLLBACK, AFTER_START, BEFORE_STOP, HookError, HookRunner
 from modules.upgrader.attempt.phases import MAX_INTERRUPTIONS, Phase
-from modules.upgrader.host import reboots
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.system import reboots
 from modules.upgrader.redaction import describe_error, log_excerpt, sanitised
 from modules.upgrader.targets import Targets
 

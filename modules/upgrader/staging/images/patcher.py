@@ -14,9 +14,9 @@ from typing import IO, Final
 
 import modules
 from beehive.errors import RejectedError
-from modules.upgrader.host import resources
-from modules.upgrader.host.kill import kill_group
-from modules.upgrader.host.service import signal_name
+from modules.upgrader.host.execution.kill import kill_group
+from modules.upgrader.host.health import resources
+from modules.upgrader.host.services.service import signal_name
 from modules.upgrader.staging.images.delta import Patch
 from modules.upgrader.staging.images.request import MIB, Limits
 from modules.upgrader.staging.images.unpack import Checkpoint, Extent, open_extent

@@ -16,7 +16,7 @@ from pathlib import Path
 import msgspec
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.upgrader.host.resources import disk_free
+from modules.upgrader.host.health.resources import disk_free
 from modules.upgrader.staging.images.decompress import Measured, unpacked
 from modules.upgrader.staging.images.install import Staged, Staging
 from modules.upgrader.staging.images.layers import Tree

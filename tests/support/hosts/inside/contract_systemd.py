@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from beehive.errors import UnavailableError
-from modules.upgrader.host import systemd
-from modules.upgrader.host.service import Service, ServiceManager
-from modules.upgrader.host.systemd import SystemdServices
+from modules.upgrader.host.services import systemd
+from modules.upgrader.host.services.service import Service, ServiceManager
+from modules.upgrader.host.services.systemd import SystemdServices
 from tests.support.contracts.service_manager import Contract, script
 from tests.support.fakes.edge_host import until
 

@@ -25,7 +25,7 @@ from beehive.config import Duration
 from beehive.errors import RejectedError
 from modules.upgrader.config import Config, NamedTarget, Probe, Target
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.invocation import next_invocation
+from modules.upgrader.host.services.invocation import next_invocation
 from modules.upgrader.kinds.configuration import edgecore, schema, tree, values
 from modules.upgrader.kinds.configuration.location import locate, program_of
 from modules.upgrader.targets import Targets

@@ -20,7 +20,7 @@ from modules.upgrader.agent.steps import StepRunner
 from modules.upgrader.attempt.executor import Executor
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.host.files import Files
-from modules.upgrader.host.systemd import SystemdServices
+from modules.upgrader.host.services.systemd import SystemdServices
 from modules.upgrader.keadm import main
 
 CUT = Path("/cut")

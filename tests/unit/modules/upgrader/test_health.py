@@ -127,7 +127,7 @@ def test_baseline_waits_for_a_service_that_has_just_started(edge, tmp_path):
 def test_program_is_neither_copied_nor_read_while_the_service_is_down(tmp_path, monkeypatch):
     host = MemoryHost(tmp_path)
     monkeypatch.setattr(
-        "modules.upgrader.host.target.digest_of", lambda path: host.disk.steps.append("read") or digest_of(path)
+        "modules.upgrader.host.program.target.digest_of", lambda path: host.disk.steps.append("read") or digest_of(path)
     )
     assert executor_of(host, "6b1f-0", host.record()).run().step == "Upgrade"
     steps = host.disk.steps

@@ -9,7 +9,7 @@ import pytest
 
 from beehive.messages.host import Inspect, StepDone
 from modules.upgrader.config import Images, Limits
-from modules.upgrader.host.backup import Backup
+from modules.upgrader.host.backups.backup import Backup
 from modules.upgrader.host.lock import Holder, current_holder, take_lock
 from tests.support.fakes.edge_host import NEW, OLD, program
 from tests.support.fakes.peers import alone

@@ -16,7 +16,7 @@ from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record, save_record
 from modules.upgrader.host import process_supervisor
 from modules.upgrader.host.lock import Holder, take_lock
-from modules.upgrader.host.service import Service
+from modules.upgrader.host.services.service import Service
 from modules.upgrader.versions import planning
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program, until
 from tests.support.fakes.peers import alone

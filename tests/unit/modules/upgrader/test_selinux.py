@@ -8,10 +8,10 @@ from modules.console.doctor.findings import Check
 from modules.console.doctor.host_selinux import labels_and_denials
 from modules.installer import versions
 from modules.upgrader.config import Config
-from modules.upgrader.host import selinux
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.host.target import TreeProgram
+from modules.upgrader.host.program import selinux
+from modules.upgrader.host.program.target import TreeProgram
 from modules.upgrader.presets import PRESETS
 
 DENIAL = (

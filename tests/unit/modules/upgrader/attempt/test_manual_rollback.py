@@ -14,7 +14,7 @@ from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record
 from modules.upgrader.attempt.service_workflow import ServiceWorkflow
 from modules.upgrader.config import Target
-from modules.upgrader.host.backup import load_backup
+from modules.upgrader.host.backups.backup import load_backup
 from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.host.pathset.restore import TEMPORARY
 from modules.upgrader.keadm.attempts import finish_interrupted, run_attempt

@@ -11,7 +11,7 @@ from beehive.errors import RejectedError
 from modules.upgrader.attempt.verify import verify
 from modules.upgrader.config import Config, Target
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.service import Service, Status, Unit
+from modules.upgrader.host.services.service import Service, Status, Unit
 
 _VERSION = "v1.23.0"
 _PROGRAM = f'#!/bin/sh\nif [ "$1" = --version ]; then echo KubeEdge {_VERSION}; exit; fi\nread nothing\n'

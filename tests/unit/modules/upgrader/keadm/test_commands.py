@@ -10,7 +10,7 @@ import pytest
 from beehive.messages.host import Waiting
 from modules.upgrader.attempt.confirmation import wait_for
 from modules.upgrader.host.lock import Holder, take_lock
-from modules.upgrader.host.service import Service
+from modules.upgrader.host.services.service import Service
 from modules.upgrader.keadm import main
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program
 from tests.support.upgrader.keadm import keadm, settings

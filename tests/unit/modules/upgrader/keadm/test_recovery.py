@@ -15,7 +15,7 @@ from modules.upgrader.attempt.record import Record, load_record, open_records, s
 from modules.upgrader.attempt.request import read_request
 from modules.upgrader.attempt.service_workflow import ServiceWorkflow
 from modules.upgrader.host.lock import Holder, take_lock
-from modules.upgrader.host.service import Service
+from modules.upgrader.host.services.service import Service
 from modules.upgrader.keadm import main
 from modules.upgrader.keadm.attempts import executor_of, finish
 from modules.upgrader.keadm.recovery import Trigger, at_boot, trigger

@@ -22,7 +22,7 @@ from modules.upgrader.attempt.request import load_request
 from modules.upgrader.attempt.runner import KeadmRunner
 from modules.upgrader.attempt.service_workflow import ServiceWorkflow
 from modules.upgrader.attempt.verify import verify
-from modules.upgrader.host.service import Status
+from modules.upgrader.host.services.service import Status
 from modules.upgrader.keadm import attempts, recovery
 from modules.upgrader.kinds import table
 from tests.support.fakes.memory_host import OLD, Killed, MemoryHost

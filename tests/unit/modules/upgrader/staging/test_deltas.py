@@ -16,7 +16,8 @@ import pytest
 from msgspec.structs import replace
 
 from modules.upgrader import metrics
-from modules.upgrader.host import patch_child, resources
+from modules.upgrader.host import patch_child
+from modules.upgrader.host.health import resources
 from modules.upgrader.staging.images import delta as artifact
 from modules.upgrader.staging.images import patcher
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost

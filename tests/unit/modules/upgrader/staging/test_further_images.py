@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.kind import PREFETCH
-from modules.upgrader.host import resources
+from modules.upgrader.host.health import resources
 from modules.upgrader.host.host import Host
 from modules.upgrader.staging import further_images
 from modules.upgrader.staging.images import Access

@@ -9,9 +9,9 @@ from google.protobuf.unknown_fields import UnknownFieldSet
 
 from beehive.errors import RejectedError
 from modules.oci.reference import parse_pod_image
-from modules.upgrader.host.cri import Cri
-from modules.upgrader.host.process import ProcessServices
-from modules.upgrader.host.service import Status
+from modules.upgrader.host.kubernetes.cri import Cri
+from modules.upgrader.host.services.process import ProcessServices
+from modules.upgrader.host.services.service import Status
 from modules.upgrader.staging.endpoint import find
 from tests import TOP
 from tests.support.upgrader.pulls import settings

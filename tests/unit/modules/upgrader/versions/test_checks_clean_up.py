@@ -8,7 +8,7 @@ import pytest
 from beehive.messages.host import StepDone
 from modules.upgrader.agent.steps import StepRunner
 from modules.upgrader.attempt.kind import Step
-from modules.upgrader.host import resources
+from modules.upgrader.host.health import resources
 from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.staging import stager
 from modules.upgrader.staging.images import ImageRequest, fetch

@@ -8,7 +8,7 @@ import pytest
 
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.record import Plan
-from modules.upgrader.host.backup import load_backup
+from modules.upgrader.host.backups.backup import load_backup
 from modules.upgrader.host.lock import Holder, take_lock
 from modules.upgrader.host.pathset.restore import TEMPORARY
 from modules.upgrader.keadm.attempts import finish_interrupted, run_attempt

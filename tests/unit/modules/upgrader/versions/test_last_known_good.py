@@ -14,11 +14,11 @@ from msgspec.structs import replace
 from beehive.config import Duration
 from modules.upgrader.attempt import inspection
 from modules.upgrader.attempt.phases import Phase
-from modules.upgrader.host.backup import Backup, load_backup
+from modules.upgrader.host.backups.backup import Backup, load_backup
+from modules.upgrader.host.backups.rollback_points import rollback_points
+from modules.upgrader.host.health.probes import LEASE, ProbeSpec
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import MANIFEST
-from modules.upgrader.host.probes import LEASE, ProbeSpec
-from modules.upgrader.host.rollback_points import rollback_points
 from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.versions import planning
 from tests.support.fakes.edge_host import NEW, OLD, SCRIPT, program, until

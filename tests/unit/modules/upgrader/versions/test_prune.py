@@ -10,8 +10,8 @@ from msgspec.structs import replace
 
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record, save_record
-from modules.upgrader.host.backup import load_backup
-from modules.upgrader.host.backup_writer import make_backup
+from modules.upgrader.host.backups.backup import load_backup
+from modules.upgrader.host.backups.backup_writer import make_backup
 from modules.upgrader.keadm.attempts import executor_of, finish
 from modules.upgrader.versions.prune import KEPT_VERSIONS, versions_to_delete
 from tests.support.fakes.memory_host import NEW, OLD, MemoryHost

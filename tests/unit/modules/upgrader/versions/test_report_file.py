@@ -11,11 +11,18 @@ from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Plan, Record
 from modules.upgrader.attempt.result import result_of
 from modules.upgrader.config import Config, Limits, from_json, to_json
-from modules.upgrader.host.checks import DiskSpace, check_disk_space, check_items, check_load, check_tool, check_version
+from modules.upgrader.host.health.checks import (
+    DiskSpace,
+    check_disk_space,
+    check_items,
+    check_load,
+    check_tool,
+    check_version,
+)
 from modules.upgrader.host.lock import Holder
 from modules.upgrader.host.names import attempt_key, checked_name, unit_key
-from modules.upgrader.host.service import Status, describe_exit
-from modules.upgrader.host.systemd import read_status
+from modules.upgrader.host.services.service import Status, describe_exit
+from modules.upgrader.host.services.systemd import read_status
 from modules.upgrader.redaction import MAX_REASON, sanitised, with_last_log_line, without_secrets
 from modules.upgrader.versions.report_file import encode, report, report_of
 from tests.vectors import KUBEEDGE

@@ -5,7 +5,7 @@ from collections.abc import Callable
 
 import pytest
 
-from modules.upgrader.host.backup_writer import make_backup
+from modules.upgrader.host.backups.backup_writer import make_backup
 from modules.upgrader.host.pathset.restore import Restorer
 from modules.upgrader.keadm import main
 from tests.support.fakes.edge_host import NEW, OLD, EdgeHost, program

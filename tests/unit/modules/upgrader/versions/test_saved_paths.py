@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.record import all_records
 from modules.upgrader.attempt.request import request_of
-from modules.upgrader.host import restorable
+from modules.upgrader.host.backups import restorable
 from modules.upgrader.host.pathset import save
 from modules.upgrader.host.pathset.disk import Disk
 from modules.upgrader.keadm import dry_run

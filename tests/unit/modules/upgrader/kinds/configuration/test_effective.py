@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
-from modules.upgrader.host.service import Status
+from modules.upgrader.host.services.service import Status
 from modules.upgrader.kinds.configuration import kubelet_fields
 from tests.support import kubelet_table
 from tests.support.upgrader.updates import StoppedHost, preview_of

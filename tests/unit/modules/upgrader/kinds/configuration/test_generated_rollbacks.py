@@ -5,7 +5,7 @@ import re
 import pytest
 
 from beehive.errors import RejectedError
-from modules.upgrader.host.invocation import Invocation
+from modules.upgrader.host.services.invocation import Invocation
 from modules.upgrader.kinds.configuration import editing, schema, tree
 from modules.upgrader.kinds.configuration.edgecore import EdgeCore
 from modules.upgrader.kinds.configuration.effective import Sources

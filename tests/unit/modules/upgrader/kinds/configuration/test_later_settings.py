@@ -6,7 +6,7 @@ import pytest
 from msgspec.structs import replace
 
 from modules.upgrader.attempt.record import load_record
-from modules.upgrader.host.service import Status
+from modules.upgrader.host.services.service import Status
 from modules.upgrader.keadm import dry_run
 from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.versions import planning

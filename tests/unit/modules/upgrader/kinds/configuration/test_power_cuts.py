@@ -10,7 +10,7 @@ from modules.upgrader.attempt import hosts
 from modules.upgrader.attempt.record import load_record, open_records
 from modules.upgrader.attempt.request import Request, settings_of
 from modules.upgrader.host.lock import Holder, take_lock
-from modules.upgrader.host.service import Status
+from modules.upgrader.host.services.service import Status
 from modules.upgrader.keadm import attempts, logfile, recovery
 from modules.upgrader.kinds.configuration.location import locate
 from modules.upgrader.kinds.configuration.plan import ConfigPlan

@@ -12,7 +12,7 @@ from modules.upgrader.attempt.request import Request, load_request, settings_of,
 from modules.upgrader.config import Config, NamedTarget, Target, from_json, to_json
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.ownership import owner_of
+from modules.upgrader.host.system.ownership import owner_of
 from modules.upgrader.kinds.packages import rpm, target
 from modules.upgrader.kinds.packages.model import Package, builds_of, is_of_version
 from modules.upgrader.kinds.packages.store import Store, Transaction

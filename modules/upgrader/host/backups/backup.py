@@ -1,0 +1,200 @@
+"""Reads and verifies the backup of a version: its manifest, and the copies that it lists."""
+
+import contextlib
+from pathlib import Path
+from typing import Literal
+
+import msgspec
+import yaml
+from msgspec import Struct
+from msgspec.structs import replace
+
+from beehive.api.version import same
+from beehive.errors import RejectedError
+from modules.upgrader.host.files import digest_of
+from modules.upgrader.host.layout import MANIFEST, Layout
+from modules.upgrader.host.names import keadm_command
+from modules.upgrader.host.pathset.database import is_intact
+from modules.upgrader.host.pathset.model import (
+    Listing,
+    damaged,
+    entries_of,
+    escaped,
+    pending,
+    translated,
+    unescaped,
+    verified_copy,
+)
+from modules.upgrader.host.program.tree import digest_of_tree
+
+Role = Literal["executable", "config", "database", "unit", "tool"]
+
+
+UNRESTORED = "unrestored"
+"""An empty file that marks a backup which a rollback has begun to restore."""
+
+
+class SavedFile(Struct, frozen=True):
+    """One file of a backup, as all releases list it."""
+
+    role: Role
+    name: str
+    """The file or directory name within the backup. Empty if the original did not exist; a rollback leaves none."""
+    origin: str
+    """The original path, relative to the host's root."""
+    size: int = 0
+    sha256: str = ""
+    access: tuple[int, int, int] | None = None
+    """The original's owner, group and mode. None if unknown, for a unit file, or for a directory tree."""
+
+
+NEEDS_NEWER = SavedFile("unit", "this-backup-needs-beehive-0.5.0-or-later", "/", 0, "none")
+"""A file that never exists. Earlier releases reject a backup that lists it, instead of restoring only a part."""
+
+
+class Backup(Struct, frozen=True):
+    """The content of a backup's `manifest.json`."""
+
+    version: str
+    files: tuple[SavedFile, ...]
+    enablement: str = ""
+    """systemd's `UnitFileState`, which says whether the service started at boot. Empty without systemd."""
+    number: int = 0
+    """A sequence number that increases with each backup. It is 0 in backups that predate the numbering."""
+    replaced: bool = False
+    """Whether a rollback made this backup of the version it removed. If so, it is restored only when named."""
+    further: tuple[SavedFile, ...] = ()
+    """The target's `files`. They are listed apart, because the first release cannot read another role."""
+    healthy: bool | None = None
+    """Whether this program was seen healthy with these files. None in backups of releases that did not record it."""
+    attempt: str = ""
+    """The key of the job's attempt for which it was made. It remains if all other state of that attempt is lost."""
+    paths: Listing | None = None
+    """Everything that was saved. None in backups of releases up to 0.4.0, which have only `files` and `further`."""
+    boot: str = ""
+    """The ID of the boot in which it was made."""
+
+    @property
+    def is_rollback_point(self) -> bool:
+        """Return whether the host may return to this backup without being told to.
+
+        A backup of an earlier release counts unless a rollback removed its version. It is verified when it is restored.
+        """
+        return not self.replaced if self.healthy is None else self.healthy
+
+    def file(self, role: Role) -> SavedFile | None:
+        """Return the saved file with this role, or None if the target had none."""
+        return next((file for file in self.files if file.role == role and file.name), None)
+
+    @property
+    def executable(self) -> SavedFile:
+        """Return the saved binary, which every complete backup has."""
+        found = self.file("executable")
+        assert found
+        return found
+
+    def summary(self) -> str:
+        """Return a summary such as `3 files, 41.0 MB`."""
+        kept = [file for file in (*self.files, *self.further) if file.name]
+        count, size = (self.paths.count, self.paths.size) if self.paths else (len(kept), sum(one.size for one in kept))
+        return f"{count} files, {size / 1_000_000:.1f} MB"
+
+
+def encode_manifest(backup: Backup) -> bytes:
+    """Return the content of a backup's manifest."""
+    stored = replace(backup, paths=translated(backup.paths, escaped)) if backup.paths else backup
+    return msgspec.json.format(msgspec.json.encode(stored), indent=1) + b"\n"
+
+
+def read_manifest(path: Path) -> Backup | None:
+    """Return the manifest of the backup at `path` without verifying its files, or None if it is unreadable."""
+    with contextlib.suppress(OSError, msgspec.MsgspecError):
+        return _decode(path)
+    return None
+
+
+def _decode(path: Path) -> Backup:
+    backup = msgspec.json.decode((path / MANIFEST).read_bytes(), type=Backup)
+    return replace(backup, paths=translated(backup.paths, unescaped)) if backup.paths else backup
+
+
+def load_backup(layout: Layout, version: str, path: Path | None = None, *, whole: bool = True) -> Backup:
+    """Load a version's backup and verify its digests. Raises RejectedError if it is missing or damaged.
+
+    Unless `whole`, the contents of saved directories are not read. A restore verifies those that it uses.
+    """
+    path = path or layout.backup(version)
+    try:
+        backup = _decode(path)
+    except FileNotFoundError as error:
+        raise RejectedError(f"There is no backup of {version} in {layout.backups}") from error
+    except msgspec.MsgspecError as error:
+        raise RejectedError(
+            f"Backup {path} has no readable {MANIFEST}; create it again: {keadm_command('backup', layout.target)}"
+        ) from error
+    if not same(backup.version, version):
+        raise RejectedError(f"Backup {path} holds {backup.version}, not {version}")
+    for file in (*backup.files, *backup.further):
+        if Path(file.name).name != file.name:
+            raise RejectedError(f"Backup {path} names a file outside itself: {file.name!r}")
+    if backup.file("executable") is None:
+        raise RejectedError(f"Backup {path} contains no program")
+    if (path / backup.executable.name).is_dir() != bool(layout.link):
+        raise damaged(path, backup.executable.name)
+    files, further = (tuple(_verify_file(path, backup, one) for one in some) for some in (backup.files, backup.further))
+    return _verify_paths(path, backup, replace(backup, files=files, further=further), whole=whole)
+
+
+def _verify_paths(path: Path, stored: Backup, backup: Backup, *, whole: bool) -> Backup:
+    """Verify the other copies, and return the backup with the entries of those that KubeEdge's keadm has replaced."""
+    if backup.paths is None or (not whole and backup == stored):
+        return backup
+    verified = {file.name: file for file in (*backup.files, *backup.further)}
+    entries = {entry.path: entry for entry in backup.paths.entries}
+    for entry in (one for one in entries_of(path, backup.paths) if one.is_file):
+        file = verified.get(entry.copy.partition("/")[0])
+        if file is None and whole:
+            verified_copy(path, entry)
+        elif file and file.name == entry.copy and file.sha256 != entry.sha256:
+            entries[entry.path] = replace(entry, sha256=file.sha256, size=file.size)
+    return replace(backup, paths=replace(backup.paths, entries=tuple(entries.values())))
+
+
+def _verify_file(path: Path, backup: Backup, file: SavedFile) -> SavedFile:
+    """Return the entry for the file as it is now. Raises RejectedError if the file is damaged."""
+    if not file.name or (file == NEEDS_NEWER and backup.paths):
+        return file
+    copy = path / file.name
+    if (digest := digest_of(copy) or digest_of_tree(copy)) == file.sha256 or digest_of(
+        pending(copy)
+    ) == file.sha256 != "":
+        return file
+    with contextlib.suppress(FileNotFoundError):
+        if digest and file not in backup.further and _is_rewritten_by_kubeedge(path, backup, file):
+            return replace(file, sha256=digest, size=copy.stat().st_size)
+    raise damaged(path, file.name)
+
+
+def _is_rewritten_by_kubeedge(location: Path, backup: Backup, file: SavedFile) -> bool:
+    """Return whether KubeEdge's `keadm backup edge` replaced this file with a valid copy.
+
+    That command overwrites the database, the configuration and last the binary in this directory. A binary written
+    after both the manifest and this file shows that such a run completed; its digest must still match. KubeEdge's keadm
+    copies the database while EdgeCore writes to it, so the content is checked as well.
+    """
+    copy = location / file.name
+    manifest, written, program = (
+        path.stat().st_mtime_ns for path in (location / MANIFEST, copy, location / backup.executable.name)
+    )
+    if program <= manifest or program < written:
+        return False
+    if file.role == "config":
+        with contextlib.suppress(yaml.YAMLError, ValueError, RecursionError):
+            return isinstance(yaml.safe_load(copy.read_bytes()), dict)
+    return file.role == "database" and is_intact(copy)
+
+
+def backup_digests(layout: Layout) -> set[str]:
+    """Return the digests of the binaries in all backups, as recorded in their manifests."""
+    programs = (backup.file("executable") for path in layout.backups.glob("*") if (backup := read_manifest(path)))
+    return {program.sha256 for program in programs if program}

@@ -1,0 +1,111 @@
+"""Says which paths a target's backup covers, and which ones a rollback never rewinds."""
+
+import glob
+import os
+import stat
+from collections.abc import Iterator
+from pathlib import Path
+
+from modules.upgrader import presets
+from modules.upgrader.config import Target
+from modules.upgrader.host.kubernetes import kubeadm
+from modules.upgrader.host.kubernetes.rancher import flag
+from modules.upgrader.host.layout import Layout
+from modules.upgrader.host.pathset.database import logs_of
+from modules.upgrader.host.pathset.disk import Disk
+from modules.upgrader.host.pathset.model import Scope
+from modules.upgrader.host.services.service import Unit
+
+PROGRAM, TOOL, DATABASE, CONFIG, FILES = "executable", "tool", "database", "config", "files"
+UNIT, RUNTIME_UNIT, SHARED_UNIT = "unit", "runtime-unit", "shared-unit"
+NAMED = frozenset({DATABASE, CONFIG, FILES})
+UNITS = frozenset({UNIT, RUNTIME_UNIT, SHARED_UNIT})
+ROLES = NAMED | UNITS | {PROGRAM, TOOL}
+
+UNIT_DIRECTORIES = (
+    *(f"/etc/systemd/system{suffix}" for suffix in (".control", "", ".attached")),
+    *(f"{prefix}/lib/systemd/system" for prefix in ("/usr/local", "/usr", "")),
+)
+_RUNTIME_DIRECTORIES = tuple(f"/run/systemd/system{suffix}" for suffix in (".control", "", ".attached"))
+_BLOCK = 4096
+
+
+def disk_of(layout: Layout, process: Path = Path("/proc/self")) -> Disk:
+    """Return the host's disk without Beehive's own files and the data that is never rewound."""
+    program = Path(Disk(layout.root, (), process).real(layout.origin(layout.executable)))
+    own = (layout.state, layout.logs, layout.identity, layout.lock, layout.report)
+    own_in_etc = (layout.etc / name for name in ("backup", "upgrade", "targets"))
+    beside = (f"{program.parent}/.{program.name}.{suffix}" for suffix in ("new", "previous"))
+    return Disk(layout.root, (*map(layout.origin, (*own, *own_in_etc)), *beside, *_cluster_data(layout)), process)
+
+
+def _cluster_data(layout: Layout) -> Iterator[str]:
+    yield from (layout.origin(path) for path in (layout.data_dir, layout.images_dir) if path)
+    if kubeadm.manifest_path(layout, kubeadm.ETCD).exists():
+        yield flag(kubeadm.container(layout, kubeadm.ETCD).get("command", ()), "--data-dir") or "/var/lib/etcd"
+
+
+def scopes_of(layout: Layout, disk: Disk, unit: Unit) -> tuple[Scope, ...]:
+    """Return what a backup covers. The program comes first."""
+    database = layout.origin(layout.database) if layout.database else ""
+    has_logs = database and disk.type_of(disk.real(database)) != stat.S_IFDIR
+    patterns = tuple(filter(glob.has_magic, layout.file_patterns))
+    scopes = (
+        Scope(PROGRAM, (layout.origin(layout.link or layout.executable),)),
+        Scope(TOOL, (layout.origin(layout.keadm),) if _has_tool(layout) else ()),
+        Scope(DATABASE, (database, *(logs_of(disk.real(database)) if has_logs else ())) if database else ()),
+        Scope(CONFIG, (layout.origin(layout.config),) if layout.config else ()),
+        *(_unit_scopes(layout.service, unit) if unit.files or unit.enablement else ()),
+        Scope(FILES, tuple(one for one in layout.file_patterns if one not in patterns), patterns),
+    )
+    return tuple(scope for scope in scopes if scope.paths or scope.patterns)
+
+
+def _unit_scopes(service: str, unit: Unit) -> Iterator[Scope]:
+    """Cover the files that systemd has read, and the places in which it would find others after a reload."""
+    name = service.partition("@")[0]
+    own = [f"{one}.service" for one in dict.fromkeys((service, f"{name}@" if "@" in service else service))]
+    own += [f"{one}.{suffix}" for one in own for suffix in ("d", "wants", "requires")]
+    shared = ["service.d", *(f"{name[: at + 1]}.service.d" for at, letter in enumerate(name) if letter == "-")]
+    read = (path for path in unit.files if Path(path).parent.name not in shared)
+    yield Scope(UNIT, (*read, *(f"{place}/{one}" for place in UNIT_DIRECTORIES for one in own)))
+    yield Scope(RUNTIME_UNIT, tuple(f"{place}/{one}" for place in _RUNTIME_DIRECTORIES for one in own))
+    yield Scope(SHARED_UNIT, tuple(f"{place}/{one}" for place in UNIT_DIRECTORIES for one in shared))
+
+
+def _has_tool(layout: Layout) -> bool:
+    """Return whether keadm is a separate regular file. A symlink belongs to the installation that it points to."""
+    keadm = layout.keadm
+    is_file = layout.is_kubeedge and keadm.is_file() and not keadm.is_symlink()
+    return is_file and keadm.resolve() != layout.executable.resolve()
+
+
+def named_paths(target: Target) -> list[tuple[str, str]]:
+    """Return the setting and the path or pattern of the target's `database`, `config` and `files`."""
+    named = ((DATABASE, target.database), (CONFIG, target.config), *((FILES, one) for one in target.files))
+    return [(setting, path) for setting, path in named if path]
+
+
+def chosen_paths(target: Target) -> list[tuple[str, str]]:
+    """Return those of `named_paths` that are no defaults. A default names a file that a host need not have."""
+    preset = presets.PRESETS.get(presets.preset_of(target))
+    defaults = (*named_paths(Target()), *(named_paths(preset.target) if preset else ()))
+    return [one for one in named_paths(target) if one not in defaults]
+
+
+def contents(layout: Layout, disk: Disk) -> Iterator[tuple[str, str, os.stat_result]]:
+    """Yield the path, role and status of all that a backup would hold now, except for the unit."""
+    return disk.walk([disk.resolve(scope, set()) for scope in scopes_of(layout, disk, Unit())])
+
+
+def size_of_installed(layout: Layout, process: Path = Path("/proc/self")) -> int:
+    """Return the size in bytes of a backup of the installed version. The holes of sparse files need no space."""
+    found = (one for _, _, one in contents(layout, disk_of(layout, process)) if stat.S_ISREG(one.st_mode))
+    return sum(max(one.st_blocks * 512, min(one.st_size, _BLOCK)) for one in found)
+
+
+def size_of_data(layout: Layout) -> int:
+    """Return the size in bytes of a database that is one file, including its write-ahead log."""
+    path = layout.database
+    files = (path, path.with_name(f"{path.name}-wal")) if path else ()
+    return sum(file.stat().st_size for file in files if file.is_file())

@@ -1,0 +1,65 @@
+"""Describes what releases up to 0.4.0 have saved as a set of paths, so that there is one way to restore."""
+
+import stat
+from collections.abc import Iterable
+from pathlib import Path
+
+from modules.upgrader.host.backups import covered
+from modules.upgrader.host.backups.backup import Backup, SavedFile
+from modules.upgrader.host.files import attributes_of
+from modules.upgrader.host.layout import Layout
+from modules.upgrader.host.pathset.database import is_sqlite, logs_of
+from modules.upgrader.host.pathset.disk import Disk
+from modules.upgrader.host.pathset.model import Entry, Listing, Scope, entries_of
+
+
+def listing_of(disk: Disk, directory: Path, backup: Backup) -> Listing:
+    """Return the saved set of a backup of any release."""
+    files = (*((file.role, file) for file in backup.files), *((covered.FILES, file) for file in backup.further))
+    return backup.paths or listing_of_files(disk, directory, files)
+
+
+def copy_of(layout: Layout, backup: Backup, path: Path) -> Path | None:
+    """Return a file's copy in a version's backup of any release, if it has one. Raises RejectedError or OSError."""
+    disk, directory = covered.disk_of(layout), layout.backup(backup.version)
+    real, entries = disk.real(layout.origin(path)), entries_of(directory, listing_of(disk, directory, backup))
+    return next((directory / entry.copy for entry in entries if entry.path == real and entry.is_file), None)
+
+
+def listing_of_files(disk: Disk, directory: Path, files: Iterable[tuple[str, SavedFile]]) -> Listing:
+    """Return the set of these files, each with its role.
+
+    Those releases noted a directory as absent. Absence is therefore believed only of a database that is now a file.
+    """
+    scopes, entries = [], dict[str, Entry]()
+    for role, file in files:
+        path, copy = disk.real(file.origin), directory / file.name
+        if path == "/dev/null":  # The file has been masked since.
+            path = disk.chain(file.origin, set())[0]
+        is_file = disk.type_of(path) == stat.S_IFREG
+        if copy.is_file():
+            entries.setdefault(path, _entry(role, file, path, copy, Path(disk.at(path)) if is_file else copy))
+        elif not (role == covered.DATABASE and is_file):
+            continue
+        has_logs = role == covered.DATABASE and is_sqlite(copy if file.name else Path(disk.at(path)))
+        scopes.append(Scope(role, (path, *(logs_of(path) if has_logs else ()))))
+    return Listing(tuple(scopes), tuple(entries.values()))
+
+
+def _entry(role: str, file: SavedFile, path: str, copy: Path, present: Path) -> Entry:
+    """The agent could not give every attribute to its copy, so those of the present file complete them."""
+    found = copy.stat()
+    user, group, mode = file.access or (found.st_uid, found.st_gid, stat.S_IMODE(found.st_mode))
+    attributes = dict(attributes_of(present))
+    attributes |= {name: value for name, value in attributes_of(copy) if name != "security.selinux"}
+    access = (stat.S_IFREG | mode, user, group)
+    return Entry(
+        path,
+        role,
+        *access,
+        None,
+        tuple(sorted(attributes.items())),
+        copy=file.name,
+        size=found.st_size,
+        sha256=file.sha256,
+    )

@@ -1,0 +1,207 @@
+"""Establishes, without changing anything, that a target's paths can be saved and put back.
+
+It looks at the disk as keadm's unit does, because the agent's sandbox hides some directories.
+"""
+
+import contextlib
+import fcntl
+import functools
+import os
+import stat
+import sys
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from beehive.errors import RejectedError
+from beehive.text import some
+from modules.upgrader.host.backups import covered
+from modules.upgrader.host.backups.backup import Backup
+from modules.upgrader.host.backups.backup_writer import MAX_NAMED_FILES
+from modules.upgrader.host.health.preflight import viewer
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.pathset.disk import Disk, is_within
+from modules.upgrader.host.pathset.model import shown
+from modules.upgrader.host.pathset.restore import check_places
+from modules.upgrader.host.services.service import Unit
+
+_SHARED = frozenset(
+    "/ /boot /etc /etc/systemd /etc/systemd/system /home /opt /run /usr /usr/bin /usr/lib /usr/local /usr/local/bin "  # noqa: SIM905
+    "/usr/local/lib /usr/sbin /usr/share /var /var/lib /var/log".split()
+)
+_PRIVATE = ("/tmp", "/var/tmp")  # noqa: S108 - the unit that recovers at boot has its own
+_GET_FLAGS, _IMMUTABLE, _APPEND_ONLY = 0x80086601, 0x10, 0x20
+
+
+def _disk(host: Host) -> Disk:
+    return covered.disk_of(host.layout, viewer(host))
+
+
+def check_paths(host: Host) -> None:
+    """Require that a rollback could put back all that the target names. Raises RejectedError with the remedy."""
+    try:
+        disk = _disk(host)
+        if host.layout.link:
+            _check_link(host, disk, host.layout.origin(host.layout.link))
+        for setting, named in covered.named_paths(host.config.target):
+            if problem := _problem_of_named(host, disk, named):
+                raise RejectedError(f"{named} in {host.layout.setting}.{setting} {problem}")
+        _check_contents(host, disk)
+    except OSError as error:
+        path = shown(str(error.filename).removeprefix(f"{viewer(host)}/root"))
+        raise RejectedError(
+            f"{path} cannot be saved: {error.strerror}; repair it, or take it out of the target"
+        ) from error
+
+
+def check_backup(host: Host, backup: Backup) -> None:
+    """Require that the paths of a backup still name the places that were saved. Raises RejectedError or OSError."""
+    if backup.paths:
+        check_places(_disk(host), backup.paths)
+
+
+def _check_link(host: Host, disk: Disk, link: str) -> None:
+    *links, tree = disk.chain(link, set())
+    if disk.stat(tree) and not (links and disk.type_of(tree) == stat.S_IFDIR):
+        raise RejectedError(
+            f"{link} in {host.layout.setting}.link is not a symlink to a directory; rename the installation, and make "
+            "a symlink to it there"
+        )
+    if mount := next((one for one in sorted(disk.mounts) if one.startswith(f"{tree}/")), ""):
+        raise RejectedError(f"{shown(mount)} is mounted below {link}, which an upgrade replaces; mount it elsewhere")
+
+
+def _problem_of_named(host: Host, disk: Disk, named: str) -> str:
+    passed: set[str] = set()
+    real, layout = disk.chain(named, passed)[-1], host.layout
+    whole, kind, problem = real.removesuffix("/*") or "/", disk.type_of(real), ""
+    link = disk.chain(layout.origin(layout.link), set()) if layout.link else []
+    if link and (link[0] in passed or is_within(real, link)):
+        problem = f"is below {link[0]}, which an upgrade replaces; move it out, or do not name it if releases bring it"
+    elif link and is_within(link[0], {whole, *disk.matches(real)}):
+        problem = f"holds {link[0]} and the installed versions; name only the data"
+    elif whole in _SHARED:
+        problem = "also holds other programs' files; name only those of this service"
+    elif real in disk.excluded or (kind == stat.S_IFDIR and is_within(real, disk.excluded)):
+        problem = "belongs to Beehive or to a cluster's data, which are never rewound; do not name it"
+    elif is_within(real, ("/proc", "/sys")) or (kind not in (0, stat.S_IFREG, stat.S_IFDIR) and real != "/dev/null"):
+        problem = "is neither an ordinary file nor a directory, so it cannot be saved; save it with a hook instead"
+    elif is_within(real, _PRIVATE) and host.config.service_manager == "systemd" and not layout.is_simulated:
+        problem = (
+            "is in a temporary directory, which cannot be restored after a power cut; move it, such as to /var/lib"
+        )
+    return problem
+
+
+def _check_contents(host: Host, disk: Disk) -> None:
+    scopes = [disk.resolve(scope, set()) for scope in covered.scopes_of(host.layout, disk, Unit())]
+    roots = {path for scope in scopes for path in scope.paths} | disk.excluded
+    roots |= {path for scope in scopes for pattern in scope.patterns for path in disk.matches(pattern)}
+    flags_of = functools.lru_cache(maxsize=256)(lambda path: _flags(disk.at(path)))
+    for path, role, found in disk.walk(scopes, covered.NAMED):
+        if path in _SHARED or path.startswith(("/proc/", "/sys/")):
+            raise RejectedError(f"{host.layout.setting}.{role} leads to {shown(path)}; name only this service's files")
+        if stat.S_ISLNK(found.st_mode) and role == covered.DATABASE:
+            _check_link_in_database(host, disk, path, roots)
+        elif stat.S_ISREG(found.st_mode) or stat.S_ISDIR(found.st_mode):
+            _check_flags(path, flags_of, is_file=stat.S_ISREG(found.st_mode))
+
+
+def _check_link_in_database(host: Host, disk: Disk, path: str, roots: set[str]) -> None:
+    with contextlib.suppress(OSError):  # A loop leads to no data.
+        if not is_within(real := disk.real(path), roots) and disk.type_of(real) in (stat.S_IFDIR, stat.S_IFREG):
+            raise RejectedError(
+                f"{shown(path)} leads to {shown(real)}, which would not be restored with the database; add that to "
+                f"{host.layout.setting}.files"
+            )
+
+
+def _check_flags(path: str, flags_of: Callable[[str], int], *, is_file: bool) -> None:
+    """Nothing can change an immutable file, so that one never needs to be restored."""
+    flags, parent = flags_of(path), path.rpartition("/")[0] or "/"
+    if flags & _APPEND_ONLY or (is_file and not flags and flags_of(parent)):
+        culprit = shown(path if flags else parent)
+        raise RejectedError(f"{shown(path)} can be changed but not put back; run chattr -a -i on {culprit}")
+
+
+def _flags(path: str) -> int:
+    """Return the flags that forbid replacing a file. Raises OSError if it cannot be read."""
+    try:
+        descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW)
+    except FileNotFoundError:
+        return 0
+    try:
+        return int.from_bytes(fcntl.ioctl(descriptor, _GET_FLAGS, bytes(8))[:4], sys.byteorder) & (
+            _IMMUTABLE | _APPEND_ONLY
+        )
+    except OSError:  # The file system has no such flags.
+        return 0
+    finally:
+        os.close(descriptor)
+
+
+def missing_note(host: Host) -> str:
+    """Return a warning about the paths that the user has named and that do not exist, or an empty string."""
+    disk, missing = _disk(host), []
+    for setting, named in covered.chosen_paths(host.config.target):
+        found = disk.matches(named) if setting == covered.FILES else [named]
+        if not any(disk.stat(disk.real(path)) for path in found):
+            missing.append(f"{named} ({setting})")
+    return f"not found, so not backed up: {some(missing)}" if missing else ""
+
+
+def check_left_behind(host: Host, version: str) -> str:
+    """Require that the service keeps no data in the directory that `link` is about to leave. Raises RejectedError.
+
+    Returns a warning about whatever else that directory has and the staged version lacks. Raises UnavailableError if
+    the service's process cannot be found out.
+    """
+    layout = host.layout
+    if not layout.link or layout.tool_link or not layout.artefact(version).is_dir():
+        return ""
+    disk, status, now, left = _disk(host), host.services.status(host.service), time.time(), []
+    tree, written = disk.real(layout.origin(layout.link)), set(_open_for_writing(status.pid))
+    started = now - host.age(status) + 1  # The start time is rounded, and may closely follow the installation.
+    for path, role, found in covered.contents(layout, disk):
+        if role != covered.PROGRAM:
+            break
+        if not path.startswith(f"{tree}/") or "/__pycache__" in path:
+            continue
+        name = path.removeprefix(f"{tree}/")
+        is_left = not os.path.lexists(layout.artefact(version) / name)
+        is_data = (found.st_dev, found.st_ino) in written or (is_left and 0 < started < found.st_mtime <= now + 1)
+        if is_data and stat.S_ISREG(found.st_mode):
+            link = layout.origin(layout.link)
+            raise RejectedError(
+                f"{link}/{shown(name)} is written while {host.service.name} runs, and an upgrade would leave it "
+                f"behind; move the data out of {link}"
+            )
+        if is_left and os.path.lexists((layout.artefact(version) / name).parent):
+            left.append(shown(name))
+    return f"not part of {version}, so left in {shown(tree)}: {some(sorted(left))}" if left else ""
+
+
+def _open_for_writing(pid: int) -> Iterator[tuple[int, int]]:
+    """Yield the device and inode of each file that a process or its descendants have open for writing."""
+    with contextlib.suppress(OSError):
+        for descriptor in Path(f"/proc/{pid}/fd").iterdir():
+            with contextlib.suppress(OSError):
+                if descriptor.lstat().st_mode & stat.S_IWUSR:
+                    yield (found := descriptor.stat()).st_dev, found.st_ino
+        for children in Path(f"/proc/{pid}/task").glob("*/children") if pid > 1 else ():
+            for child in children.read_text().split():
+                yield from _open_for_writing(int(child))
+
+
+def needs_keadm(host: Host) -> bool:
+    """Return whether the backup is left to keadm, because it may be large or the agent's sandbox would spoil it."""
+    own, count = covered.disk_of(host.layout), 0
+    for path, role, found in covered.contents(host.layout, _disk(host)):
+        seen, count = own.stat(path), count + (role in covered.NAMED)
+        if not (seen and os.path.samestat(seen, found)) or found.st_mode & (stat.S_ISUID | stat.S_ISGID):
+            return True
+        if count > MAX_NAMED_FILES or (role in covered.NAMED and stat.S_ISDIR(found.st_mode)):
+            return True
+        if role == covered.DATABASE and not os.access(own.at(path), os.W_OK):  # SQLite writes in order to read.
+            return True
+    return False

@@ -1,0 +1,1 @@
+"""Runs other programs, either confined or with the rights of a root shell, and ends them."""

@@ -1,0 +1,123 @@
+"""Kills processes: a version probe's process group, and whatever a provider or a killed keadm left running.
+
+The first needs no CAP_KILL. The others are found by an environment variable that they all inherit.
+"""
+
+import contextlib
+import os
+import platform
+import signal
+import sys
+import time
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+
+from beehive.errors import RejectedError
+from modules.upgrader.host.execution import syscalls
+
+_SETRESUID = {
+    "x86_64": 117,
+    "aarch64": 147,
+    "riscv64": 147,
+    "loongarch64": 147,
+    "ppc64le": 164,
+    "s390x": 208,
+}
+"""System call numbers from Linux's uapi/asm/unistd.h. libc's `setresuid` is not used, as it affects all threads."""
+_SETRESUID_32 = 208
+"""The number for 32-bit ARM and x86 processes, whatever machine name the kernel reports."""
+
+
+def kill_group(group: int, user: int | None) -> None:
+    """Send SIGKILL to a process group if it still exists. `user` owns the processes; None means the current user.
+
+    Raises PermissionError if this process can neither signal them nor switch to their user.
+    """
+    with contextlib.suppress(ProcessLookupError):
+        try:
+            os.killpg(group, signal.SIGKILL)
+        except PermissionError:
+            if user is None:
+                raise
+            _as_user(group, user)
+
+
+def _as_user(group: int, user: int) -> None:
+    """Kill the group with this thread's effective UID set to `user`.
+
+    The real UID is unchanged, so that user's processes cannot signal this one in the meantime.
+    """
+    number = _SETRESUID_32 if sys.maxsize < 2**32 else _SETRESUID.get(platform.machine())
+    if number is None:
+        raise PermissionError(f"on {platform.machine()} killing processes of user {user} requires CAP_KILL")
+    import ctypes  # noqa: PLC0415 - needed only under the hardened unit
+
+    call = ctypes.CDLL(None, use_errno=True).syscall
+    before = os.geteuid()
+    if call(number, -1, user, -1):
+        raise PermissionError(ctypes.get_errno(), f"cannot switch to user {user} to kill its processes")
+    try:
+        os.killpg(group, signal.SIGKILL)
+    finally:
+        call(number, -1, before, -1)
+
+
+_MARK = "BEEHIVE_ATTEMPT"
+_RETRY_DELAY = 0.02
+
+
+def mark(key: str) -> dict[str, str]:
+    """Return the environment that marks an attempt's processes. `key` identifies both the host and the attempt."""
+    return {_MARK: key}
+
+
+def without_mark(environment: Mapping[str, str]) -> dict[str, str]:
+    """Remove the marker for a process that must outlive the attempt, such as a service started by a provider."""
+    return {name: value for name, value in environment.items() if name != _MARK}
+
+
+def kill_leftovers(key: str, timeout: float = 5.0) -> int:
+    """Kill all processes of the attempt, wait until they are gone, and return their number.
+
+    All are stopped before any is killed, because a shell would otherwise continue with its next command. Raises
+    RejectedError if one remains after `timeout` seconds, since it is unsafe to continue while it runs.
+    """
+    stopped: set[int] = set()
+    deadline = time.monotonic() + timeout
+    while found := set(_marked_pids(key)):
+        if time.monotonic() > deadline:
+            some = ", ".join(map(str, sorted(found)))
+            raise RejectedError(f"processes of an interrupted upgrade cannot be killed: pid {some}; stop them")
+        new = found - stopped
+        for pid in new or found:
+            _send(pid, key, signal.SIGSTOP if new else signal.SIGKILL)
+        stopped |= new
+        time.sleep(_RETRY_DELAY)
+    return len(stopped)
+
+
+def _marked_pids(key: str) -> Iterator[int]:
+    for path in Path("/proc").iterdir():
+        if path.name.isdecimal() and int(path.name) != os.getpid() and _has_mark(path, key):
+            yield int(path.name)
+
+
+def _has_mark(path: Path, key: str) -> bool:
+    """Return whether a process has the marker. Zombies (no environment) and containers (another root) never match."""
+    try:
+        if f"{_MARK}={key}".encode() not in (path / "environ").read_bytes().split(b"\0"):
+            return False
+        return os.path.samestat((path / "root").stat(), os.stat("/"))  # noqa: PTH116
+    except OSError:
+        return False
+
+
+def _send(pid: int, key: str, what: signal.Signals) -> None:
+    """Signal a marked process through a pidfd, so that a reused PID is never signalled."""
+    with contextlib.suppress(ProcessLookupError):
+        handle = syscalls.open_process(pid)
+        try:
+            if _has_mark(Path("/proc") / str(pid), key):
+                syscalls.signal_process(handle, what)
+        finally:
+            os.close(handle)

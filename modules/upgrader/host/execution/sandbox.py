@@ -1,0 +1,156 @@
+"""Confines a child process so that it can read and compute, but cannot write files, use sockets or signal others.
+
+The agent's unit forbids namespaces and the demo has no privileges, so the sandbox is a seccomp allowlist, which any
+process may apply to itself. The host's libseccomp (a dependency of systemd) compiles it for this architecture.
+
+A seccomp filter cannot see paths. Where the kernel offers Landlock, that decides which files may be opened for writing
+and permits `/dev/null` alone. Elsewhere the filter rejects every such open, including that of `/dev/null`.
+"""
+
+import contextlib
+import ctypes
+import errno
+import fcntl
+import functools
+import os
+import platform
+import signal
+import struct
+from collections.abc import Callable, Iterator
+
+from beehive.errors import RejectedError
+from modules.upgrader.host.execution import syscalls
+
+_LIBRARY = "libseccomp.so.2"
+_ALLOWED = """
+    access faccessat faccessat2 stat stat64 lstat lstat64 fstat fstat64 newfstatat fstatat64 statx statfs statfs64
+    fstatfs fstatfs64 readlink readlinkat getdents getdents64 getcwd chdir fchdir getxattr lgetxattr fgetxattr umask
+    read readv pread64 preadv write writev lseek _llseek fadvise64 close close_range dup dup2 dup3 pipe pipe2
+    poll ppoll ppoll_time64 select _newselect pselect6 pselect6_time64 eventfd eventfd2
+    epoll_create epoll_create1 epoll_ctl epoll_wait epoll_pwait epoll_pwait2
+    brk mmap mmap2 mremap munmap mprotect madvise mincore membarrier cacheflush riscv_flush_icache riscv_hwprobe
+    clone fork vfork execve execveat wait4 waitid exit exit_group restart_syscall
+    arch_prctl prctl set_tls set_thread_area set_tid_address set_robust_list rseq futex futex_time64
+    rt_sigaction rt_sigprocmask rt_sigreturn rt_sigsuspend rt_sigtimedwait sigreturn sigaltstack pause alarm
+    nanosleep clock_nanosleep clock_nanosleep_time64 clock_gettime clock_gettime64 clock_getres gettimeofday time times
+    sched_yield sched_getaffinity getcpu getrandom uname sysinfo getrlimit ugetrlimit getrusage getpriority capget
+    getpid getppid gettid getpgrp getpgid getsid getuid getuid32 geteuid geteuid32 getgid getgid32 getegid getegid32
+    getgroups getgroups32 getresuid getresuid32 getresgid getresgid32
+"""
+"""Everything else fails with ENOSYS, which makes a C library fall back from newer calls such as `openat2`.
+
+`setsid` and `setpgid` are absent so that no descendant can leave the process group that is killed afterwards.
+"""
+_FCNTL = (fcntl.F_DUPFD, fcntl.F_DUPFD_CLOEXEC, fcntl.F_GETFD, fcntl.F_SETFD, fcntl.F_GETFL, fcntl.F_SETFL)
+_RELATED = {"x86_64": ("x86_64", "x86"), "aarch64": ("aarch64", "arm")}
+"""A 64-bit kernel runs both kinds of program, and this process may be of the other kind than the child."""
+
+_ALLOW, _ERRNO, _MASKED_EQUAL = 0x7FFF0000, 0x00050000, 7
+_INT = 0xFFFFFFFF
+_PR_SET_SECCOMP, _PR_SET_NO_NEW_PRIVS, _SECCOMP_MODE_FILTER = 22, 38, 2
+_INSTRUCTION_SIZE = 8
+_LANDLOCK_CREATE, _LANDLOCK_ADD_RULE, _LANDLOCK_RESTRICT = 444, 445, 446
+_LANDLOCK_WRITE_FILE, _LANDLOCK_MAKE_REG, _LANDLOCK_PATH_BENEATH = 1 << 1, 1 << 8, 1
+
+_Condition = tuple[int, int, int]
+"""Index of a system call's argument, a mask, and the value that the masked argument must have."""
+
+
+class _Comparison(ctypes.Structure):
+    _fields_ = (("arg", ctypes.c_uint), ("op", ctypes.c_int), ("mask", ctypes.c_uint64), ("value", ctypes.c_uint64))
+
+
+class _Filter(ctypes.Structure):
+    _fields_ = (("length", ctypes.c_ushort), ("instructions", ctypes.c_char_p))
+
+
+@contextlib.contextmanager
+def confinement() -> Iterator[Callable[[], None]]:
+    """Yield a `preexec_fn` that confines the child. Raises RejectedError if no sandbox can be built on this host.
+
+    Everything is prepared here, so between fork and exec the function only makes system calls and takes no lock.
+    """
+    libc = ctypes.PyDLL(None, use_errno=True)
+    prctl, syscall = libc.prctl, libc.syscall
+    prctl.argtypes = (ctypes.c_int, *[ctypes.c_ulong] * 4)
+    with _landlock_ruleset(libc) as ruleset:
+        instructions = _compile(landlock=ruleset is not None)
+        program = _Filter(len(instructions) // _INSTRUCTION_SIZE, instructions)
+
+        def confine() -> None:
+            if (
+                prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
+                or (ruleset is not None and syscall(_LANDLOCK_RESTRICT, ruleset, 0))
+                or prctl(_PR_SET_SECCOMP, _SECCOMP_MODE_FILTER, ctypes.addressof(program), 0, 0)
+            ):
+                raise OSError(ctypes.get_errno(), "the sandbox was rejected")
+
+        yield confine
+
+
+@contextlib.contextmanager
+def _landlock_ruleset(libc: ctypes.CDLL) -> Iterator[int | None]:
+    """Yield a ruleset that permits writing to `/dev/null` only, or None where Landlock is unavailable."""
+    handled = struct.pack("=Q", _LANDLOCK_WRITE_FILE | _LANDLOCK_MAKE_REG)
+    ruleset: int = libc.syscall(_LANDLOCK_CREATE, handled, ctypes.c_size_t(len(handled)), 0)
+    if ruleset < 0:
+        yield None
+        return
+    with contextlib.ExitStack() as opened:
+        opened.callback(os.close, ruleset)
+        with contextlib.suppress(OSError):  # without this rule the sandbox is only stricter
+            null = os.open(os.devnull, os.O_PATH | os.O_CLOEXEC)
+            opened.callback(os.close, null)
+            rule = struct.pack("=Qi", _LANDLOCK_WRITE_FILE, null)
+            libc.syscall(_LANDLOCK_ADD_RULE, ruleset, _LANDLOCK_PATH_BENEATH, rule, 0)
+        yield ruleset
+
+
+def _rules(*, landlock: bool) -> Iterator[tuple[str, int, _Condition | None]]:
+    """Yield the system call, the action and the condition of each rule."""
+    for name in _ALLOWED.split():
+        yield name, _ALLOW, None
+    modifying = os.O_ACCMODE | os.O_CREAT | os.O_TRUNC
+    for name, flags in (("open", 1), ("openat", 2)):
+        yield name, _ALLOW, (flags, modifying, os.O_RDONLY)
+        # Landlock does not see O_TMPFILE as creating a file; that flag includes O_DIRECTORY.
+        for mode in (os.O_WRONLY, os.O_RDWR):
+            yield name, _ALLOW if landlock else _ERRNO | errno.EACCES, (flags, os.O_ACCMODE | os.O_DIRECTORY, mode)
+    for command in _FCNTL:
+        yield "fcntl", _ALLOW, (1, _INT, command)
+        yield "fcntl64", _ALLOW, (1, _INT, command)
+    yield "prlimit64", _ALLOW, (0, _INT, 0)  # its own limits
+    yield "tgkill", _ALLOW, (2, _INT, signal.SIGURG)  # Go preempts its threads with this signal; others ignore it
+    yield "ioctl", _ERRNO | errno.ENOTTY, None
+    yield "socket", _ERRNO | errno.EACCES, None
+
+
+@functools.cache
+def _compile(*, landlock: bool) -> bytes:
+    """Return the filter as BPF instructions."""
+    try:
+        library = ctypes.CDLL(_LIBRARY)
+    except OSError as error:
+        raise RejectedError(f"the sandbox needs {_LIBRARY}; install the package libseccomp2 or libseccomp") from error
+    library.seccomp_init.restype = ctypes.c_void_p
+    context = ctypes.c_void_p(library.seccomp_init(_ERRNO | errno.ENOSYS))
+    try:
+        for architecture in _RELATED.get(platform.machine(), ()):
+            library.seccomp_arch_add(context, library.seccomp_arch_resolve_name(architecture.encode()))
+        for name, action, condition in _rules(landlock=landlock):
+            number = library.seccomp_syscall_resolve_name(name.encode())
+            if number == -1:  # this libseccomp predates the call, which therefore stays forbidden
+                continue
+            comparison = condition and ctypes.byref(_Comparison(condition[0], _MASKED_EQUAL, *condition[1:]))
+            _check(library.seccomp_rule_add_array(context, action, number, int(bool(condition)), comparison), name)
+        with os.fdopen(syscalls.memory_file("seccomp"), "rb") as file:
+            _check(library.seccomp_export_bpf(context, file.fileno()), "the filter")
+            file.seek(0)
+            return file.read()
+    finally:
+        library.seccomp_release(context)
+
+
+def _check(result: int, what: str) -> None:
+    if result < 0:
+        raise RejectedError(f"the sandbox cannot be built: {_LIBRARY} rejects {what}: {os.strerror(-result)}")

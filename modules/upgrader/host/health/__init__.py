@@ -1,0 +1,1 @@
+"""The checks that precede a change, and the probes that follow it."""

@@ -1,0 +1,130 @@
+"""Establishes, without changing anything, that the target can be stopped, replaced and started again.
+
+Each function raises RejectedError with the cause and the remedy. The Check step, keadm and `--dry-run` all call them.
+"""
+
+import contextlib
+import os
+import re
+import time
+from pathlib import Path, PurePosixPath
+
+from beehive.errors import RejectedError
+from modules.upgrader import presets
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.kubernetes import kubeadm
+from modules.upgrader.host.pathset.disk import Disk
+from modules.upgrader.host.services.service import Unit
+
+_EXEC_TIMEOUT = 2.0
+"""How long a process that has just started may take to execute the program, from a fork or a wrapper."""
+_POLL = 0.05
+_MAX_SCRIPT = 64 * 1024
+
+
+def check_service(host: Host) -> None:
+    """Require a service that can be restarted, and that runs the file which an upgrade would replace."""
+    unit = _check_unit(host)
+    name, executable, setting = host.service.name, host.layout.executable, host.layout.setting
+    other = _other_program(host)
+    if unit.starts and not _starts_target(host, unit, runs_target=other == ""):
+        raise RejectedError(
+            f"{name}.service starts {unit.starts}, not {executable}; set {setting}.executable to the program"
+        )
+    if other:
+        raise RejectedError(
+            f"{name} runs {other}, not {executable}; restart the service, make a wrapper use exec, or set "
+            f"{setting}.executable or runsFrom"
+        )
+
+
+def kubeadm_advice(host: Host) -> str:
+    """Return a warning if the target is only the kubelet of a node that kubeadm manages, or else an empty string."""
+    is_partial = is_kubelet(host) and not host.layout.runs_kubeadm and kubeadm.is_managed(host.layout)
+    return "kubeadm manages this node: use the target kubernetes, which runs kubeadm upgrade" if is_partial else ""
+
+
+def is_kubelet(host: Host) -> bool:
+    """Return whether the target's service is a kubelet."""
+    return presets.preset_of(host.config.target) in presets.KUBELETS
+
+
+def check_rollback(host: Host, digest: str) -> None:
+    """Require what restoring the program with this digest needs. The service may be down or run anything."""
+    _check_unit(host)
+    if host.program.digest() != digest:
+        check_replaceable(host)
+
+
+def _check_unit(host: Host) -> Unit:
+    """Require a unit that exists and may be stopped and started, and return it."""
+    unit = host.services.unit(host.service)
+    if unit.problem:
+        raise RejectedError(f"{host.service.name}.service {unit.problem}")
+    return unit
+
+
+def check_replaceable(host: Host) -> None:
+    """Require that the program can be replaced by renaming a new file or symlink over it."""
+    link = host.layout.link
+    check_file(host, link.parent.resolve() / link.name if link else host.layout.executable.resolve())
+
+
+def check_file(host: Host, path: Path) -> None:
+    """Require that a new file or symlink can be renamed to this path."""
+    seen = host_view(host, path)
+    if not seen.parent.is_dir():
+        problem = f"{path.parent} does not exist"
+    elif os.statvfs(seen.parent).f_flag & os.ST_RDONLY:
+        problem = f"{path.parent} is on a read-only file system; remount it read-write"
+    elif not os.access(seen.parent, os.W_OK):
+        problem = f"{path.parent} is not writable; check its permissions and lsattr -d"
+    elif str(path) in Disk(Path("/"), (), viewer(host)).mounts:
+        problem = "it is a mount point; unmount it"
+    elif os.geteuid() == 0 and not seen.is_symlink() and seen.exists() and not os.access(seen, os.W_OK):
+        problem = "it is immutable; run chattr -i on it"
+    else:
+        return
+    raise RejectedError(f"{path} cannot be replaced: {problem}")
+
+
+def host_view(host: Host, path: Path) -> Path:
+    """Return the path as keadm's unit sees it. In the agent's own mount namespace, nearly everything is read-only."""
+    return viewer(host) / "root" / path.relative_to("/")
+
+
+def viewer(host: Host) -> Path:
+    """Return the /proc directory of systemd if it manages this host and may be inspected, or else our own."""
+    is_managed = host.config.service_manager == "systemd" and host.layout.root == Path("/")
+    return Path("/proc/1" if is_managed and os.access("/proc/1/root", os.X_OK) else "/proc/self")
+
+
+def _other_program(host: Host) -> str | None:
+    """Return what the service runs instead of the target: an empty string if nothing, or None if it is stopped."""
+    deadline = time.monotonic() + _EXEC_TIMEOUT
+    while True:
+        status = host.services.status(host.service)
+        if not (status.active and status.pid):
+            return None
+        if host.runs_program(status) or host.replaced_executable(status):
+            return ""
+        if time.monotonic() > deadline or host.age(status) > host.config.start_timeout:
+            with contextlib.suppress(OSError):
+                return str(Path(f"/proc/{status.pid}/exe").readlink())
+            return f"an unknown program (pid {status.pid})"
+        time.sleep(_POLL)
+
+
+def _starts_target(host: Host, unit: Unit, *, runs_target: bool) -> bool:
+    """Return whether the unit starts the target, directly or through a wrapper that names it or has executed it."""
+    layout, target = host.layout, host.layout.executable.resolve()
+    words = [unit.starts, *unit.argv]
+    with contextlib.suppress(OSError), layout.below(unit.starts).open("rb") as file:
+        if (head := file.read(_MAX_SCRIPT)).startswith(b"#!"):
+            words += re.findall(r"/[\w./+@-]+", head.decode("utf-8", "replace"))
+            if runs_target:
+                return True
+    if any(word.startswith("/") and layout.below(word).resolve() == target for word in words):
+        return True
+    # Another file with the program's name is another copy, which the next start would run.
+    return runs_target and PurePosixPath(unit.starts).name != layout.executable.name

@@ -1,0 +1,90 @@
+"""Observes what kubeadm has put on this host, from its files alone."""
+
+import contextlib
+from collections.abc import Sequence
+from pathlib import Path
+from typing import Any
+
+from msgspec import Struct
+
+from beehive.api.version import is_newer, is_version, same
+from modules.upgrader.host.files import read_json, read_yaml
+from modules.upgrader.host.layout import Layout
+from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
+
+ETC, FLAGS = "/etc/kubernetes", "/var/lib/kubelet/kubeadm-flags.env"
+KUBELET_CONFIG = "/var/lib/kubelet/config.yaml"
+API_SERVER, ETCD = "kube-apiserver", "etcd"
+COMPONENTS = (API_SERVER, "kube-controller-manager", "kube-scheduler")
+"""The static Pods that have the version of Kubernetes."""
+COMPANIONS = ("kubeadm", "kubectl")
+"""The programs that are replaced together with the kubelet."""
+_REMOVED_FLAGS = ("--container-runtime-endpoint=", "--pod-infra-container-image=")
+
+
+class Begun(Struct, frozen=True):
+    """The note that an upgrade of this host's control plane has begun. It is deleted when one has succeeded."""
+
+    version: str
+    applies: bool
+    """Whether this host runs `kubeadm upgrade apply` for the cluster."""
+
+
+def is_managed(layout: Layout) -> bool:
+    """Return whether `kubeadm init` or `kubeadm join` has set up this host."""
+    return layout.below(FLAGS).is_file()
+
+
+def is_control_plane(layout: Layout) -> bool:
+    """Return whether the host has an API server, even if an interrupted upgrade has moved its manifest."""
+    return manifest_path(layout, API_SERVER).exists() or begun_path(layout).exists()
+
+
+def companions(layout: Layout) -> dict[str, Path]:
+    """Return the installed kubeadm and kubectl by name. One beside the kubelet outranks those on the usual PATH."""
+    places = (layout.executable.parent, *map(layout.below, COMMAND_ENVIRONMENT["PATH"].split(":")))
+    found = {name: next((one / name for one in places if (one / name).is_file()), None) for name in COMPANIONS}
+    return {name: path.resolve() if path.is_symlink() else path for name, path in found.items() if path}
+
+
+def without_removed_flags(layout: Layout, flags: Sequence[str]) -> list[str]:
+    """Leave out the kubelet's flags that `kubeadm upgrade` takes out of its own file when they become obsolete."""
+    own = layout.below(FLAGS).read_text(encoding="utf-8", errors="replace") if is_managed(layout) else ""
+    return [word for word in flags if not (word.startswith(_REMOVED_FLAGS) and word in own)]
+
+
+def manifest_path(layout: Layout, component: str) -> Path:
+    """Return the path of a static Pod's manifest."""
+    return layout.below(f"{ETC}/manifests/{component}.yaml")
+
+
+def container(layout: Layout, component: str) -> dict[str, Any]:
+    """Return a static Pod's container, which is empty if the manifest is missing or damaged."""
+    with contextlib.suppress(ValueError, LookupError, TypeError):
+        return dict(read_yaml(manifest_path(layout, component))["spec"]["containers"][0])
+    return {}
+
+
+def version_in_manifest(layout: Layout, component: str) -> str:
+    """Return the tag of a static Pod's image, or an empty string. kubeadm writes a version's `+` as `_`."""
+    name = str(container(layout, component).get("image", "")).partition("@")[0].rpartition("/")[2]
+    return name.partition(":")[2].replace("_", "+")
+
+
+def lagging_version(layout: Layout, version: str) -> str:
+    """Return the version of a control-plane component that is older than `version`, or an empty string."""
+    found = (version_in_manifest(layout, one) for one in COMPONENTS) if layout.runs_kubeadm else ()
+    return next((one for one in found if is_version(one) and is_newer(version, one)), "")
+
+
+def begun_path(layout: Layout) -> Path:
+    """Return the path of the `Begun` note."""
+    return layout.home / "unfinished.json"
+
+
+def unfinished_upgrade(layout: Layout, kubelet: str) -> Begun | None:
+    """Return the begun upgrade, unless the manifests and the kubelet's version show that it was completed by hand."""
+    if (begun := read_json(begun_path(layout), Begun)) is None:
+        return None
+    versions = (kubelet, *(version_in_manifest(layout, one) for one in COMPONENTS))
+    return None if all(same(one, begun.version) or is_newer(one, begun.version) for one in versions) else begun

@@ -1,0 +1,117 @@
+"""Asks a new kubelet whether it would start on this host, before the running one is stopped.
+
+A kubelet has no dry run, but it validates its flags, its configuration and the host's cgroup version before it does
+anything else. So it is started in the sandbox with copies of its files, and with a TLS version that ends it right after
+that. Only its own rejections count, because any other failure may be caused by the sandbox.
+"""
+
+import contextlib
+import os
+import re
+import tempfile
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from beehive.errors import RejectedError
+from beehive.text import shortened
+from modules.upgrader.host.health.preflight import is_kubelet, kubeadm_advice
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.kubernetes import kubeadm
+from modules.upgrader.host.kubernetes.rancher import flag
+from modules.upgrader.host.program import buildinfo
+from modules.upgrader.host.program.version_probe import sandboxed_output, sealed_file
+from modules.upgrader.host.services.invocation import Invocation, next_invocation, path_of
+
+_PACKAGE = "k8s.io/kubernetes/cmd/kubelet"
+_STOP = ("--tls-cert-file=/none", "--tls-private-key-file=/none", "--tls-min-version=none")
+_REJECTED_FLAG = re.compile(
+    r"unknown (?:shorthand )?flag: [^\s\"]+|invalid argument (?:(?!invalid argument ).)* for \S+ flag"
+)
+_REJECTED_SETTING = re.compile(
+    r"(?:failed to (?:set feature gates|validate kubelet|merge global and in-flight)[^:]{0,80}+"
+    r'|command failed".{0,200}?failed to decode): (.*)'
+)
+_END_OF_CAUSE = re.compile(r', path: |\\n|"}?$')
+"""The whole configuration follows `path`, and may contain secrets."""
+_MAX_CAUSE = 110
+
+
+def check_kubelet(host: Host, program: Path, from_kubeadm: bytes | None = None) -> None:
+    """Require that this kubelet accepts what a restart would give it. Raises RejectedError or OSError.
+
+    Where kubeadm runs first, only the flags are known until it has generated the file `from_kubeadm`.
+    """
+    if not is_kubelet(host):
+        return
+    invocation = next_invocation(host)
+    flags: Sequence[str] = invocation.arguments
+    if host.layout.runs_kubeadm:
+        flags = kubeadm.without_removed_flags(host.layout, flags)
+    if flags:  # It parses them all before it prints its version.
+        output = sandboxed_output(program, ("--version", *flags), host.config.version_timeout)
+        if found := _REJECTED_FLAG.search(output):
+            advice = kubeadm_advice(host) or f"correct that in {host.service.name}.service or its environment files"
+            raise RejectedError(f"the new kubelet would not start: {found[0]}; {advice}")
+    if not invocation.doubt and (from_kubeadm or not host.layout.runs_kubeadm) and _validates(program):
+        _check_settings(host, program, invocation, flags, from_kubeadm)
+
+
+def _validates(program: Path) -> bool:
+    """Return False for a wrapper or another program, which would run until the timeout."""
+    with program.open("rb") as file:
+        return buildinfo.read_build_info(file.fileno()).package == _PACKAGE
+
+
+def _check_settings(
+    host: Host, program: Path, invocation: Invocation, flags: Sequence[str], from_kubeadm: bytes | None
+) -> None:
+    try:
+        main, drop_ins = _read_files(host, invocation, from_kubeadm)
+    except OSError:  # The unit may write them only when it starts.
+        return
+    with _copies(main, drop_ins) as (overrides, descriptors):
+        arguments = ("--version=false", *flags, *overrides, *_STOP)  # An error may quote the first one.
+        output = sandboxed_output(program, arguments, host.config.version_timeout, descriptors)
+    if found := _REJECTED_SETTING.search(output):
+        cause = _END_OF_CAUSE.split(found[1], maxsplit=1)[0].replace('\\"', '"')
+        place = "the ConfigMap kubelet-config" if from_kubeadm else "its configuration"
+        if "not run on a host using cgroup v1" in cause:
+            problem = f"this host has cgroup v1; boot it with cgroup v2, or set failCgroupV1: false in {place}"
+        else:
+            problem = f"{shortened(cause, _MAX_CAUSE)}; correct that in {place} or its flags"
+        raise RejectedError(f"the new kubelet would not start: {problem}")
+
+
+def _read_files(host: Host, invocation: Invocation, from_kubeadm: bytes | None) -> tuple[bytes | None, list[bytes]]:
+    """Return the main file, if the kubelet has one, and its drop-ins in order."""
+    main, drop_ins = None, []
+    if given := flag(invocation.arguments, "--config"):
+        path = path_of(host, given, invocation.directory)
+        is_replaced = from_kubeadm and path.resolve() == host.layout.below(kubeadm.KUBELET_CONFIG).resolve()
+        main = from_kubeadm if is_replaced else path.read_bytes()
+    if given := flag(invocation.arguments, "--config[-_]dir"):
+        directory = path_of(host, given, invocation.directory).resolve(strict=True)
+        drop_ins = [path.read_bytes() for path in sorted(directory.rglob("*.conf")) if path.is_file()]
+    return main, drop_ins
+
+
+@contextlib.contextmanager
+def _copies(main: bytes | None, drop_ins: Sequence[bytes]) -> Iterator[tuple[list[str], list[int]]]:
+    """Yield the flags and descriptors that give the sandbox's user these files. No other user can read them."""
+    flags, descriptors = [], []
+    with contextlib.ExitStack() as opened:
+
+        def share(content: bytes) -> str:
+            descriptors.append(opened.enter_context(sealed_file(content)))
+            return f"/proc/self/fd/{descriptors[-1]}"
+
+        if main is not None:
+            flags.append(f"--config={share(main)}")
+        directory = Path(opened.enter_context(tempfile.TemporaryDirectory()))
+        directory.chmod(0o755)
+        for number, content in enumerate(drop_ins):
+            (directory / f"{number:06}.conf").symlink_to(share(content))
+        descriptors.append(os.open(directory, os.O_RDONLY | os.O_CLOEXEC))
+        opened.callback(os.close, descriptors[-1])
+        flags.append(f"--config-dir=/proc/self/fd/{descriptors[-1]}/" if drop_ins else "--config-dir=")
+        yield flags, descriptors

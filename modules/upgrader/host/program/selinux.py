@@ -1,0 +1,46 @@
+"""Gives Beehive's own program the SELinux type with which systemd runs it unconfined.
+
+Files below /usr/local/lib are `lib_t`. Such a program would stay in systemd's own domain, or not start at all.
+"""
+
+import contextlib
+import os
+from pathlib import Path
+
+from modules.upgrader.host.program.tree import walk
+
+PROGRAM_TYPE = "bin_t"
+ENFORCE = Path("/sys/fs/selinux/enforce")
+_ATTRIBUTE = "security.selinux"
+
+
+def is_enabled() -> bool:
+    """Return whether a policy is loaded, enforcing or not."""
+    return ENFORCE.exists()
+
+
+def type_of(path: Path) -> str:
+    """Return a file's type, or an empty string if it has no label."""
+    return "".join(_context(path)[2:3])
+
+
+def label(tree: Path, program: Path) -> bool:
+    """Label the tree like its parent, and its program as one. Return whether that is a change. Raises OSError.
+
+    A copy would otherwise keep the labels of the directory in which it was staged.
+    """
+    inherited = _context(tree.parent) if is_enabled() else []
+    if not inherited or type_of(program) == PROGRAM_TYPE:
+        return False
+    for path in (tree, *walk(tree)):
+        os.setxattr(path, _ATTRIBUTE, ":".join(inherited).encode(), follow_symlinks=False)
+    with program.open("rb") as file:
+        os.setxattr(file.fileno(), _ATTRIBUTE, ":".join((*inherited[:2], PROGRAM_TYPE, *inherited[3:])).encode())
+        os.fsync(file)
+    return True
+
+
+def _context(path: Path) -> list[str]:
+    with contextlib.suppress(OSError):
+        return os.getxattr(path, _ATTRIBUTE).rstrip(b"\0").decode(errors="replace").split(":")
+    return []

@@ -1,0 +1,267 @@
+"""Copies and replaces the upgrade target, which is either a single binary or a directory tree behind a symlink."""
+
+import contextlib
+import itertools
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+from typing import Protocol
+
+from beehive.api.version import is_version
+from beehive.errors import RejectedError
+from modules.upgrader.host.files import Files, digest_of
+from modules.upgrader.host.layout import Layout
+from modules.upgrader.host.program import selinux
+from modules.upgrader.host.program.tree import copy_tree, digest_of_tree, size_of_tree
+
+_DIGITS = 12
+_TREE = re.compile(r"(.{1,100})-([0-9a-f]{12})(?:-again)*+")
+_INSTALLERS_TREES = "/usr/local/lib/beehive"
+
+
+class Program(Protocol):
+    """The installed program. A `source` argument is always a copy in a backup or staging directory."""
+
+    def digest(self) -> str:
+        """Return the digest of the installed program, or an empty string if it is missing."""
+
+    def digest_of(self, source: Path) -> str:
+        """Return the digest of a copy, or an empty string if it is missing."""
+
+    def size(self) -> int:
+        """Return the size of the installed program in bytes, or 0 if it is missing."""
+
+    def prepare(self, source: Path, version: str, *, like_installed: bool) -> None:
+        """Do the slow part of `swap` while the service still runs, without affecting it. Idempotent."""
+
+    def prepared(self, source: Path) -> str:
+        """Return the digest of the copy that `prepare` made of `source` in this process, or an empty string."""
+
+    def swap(self, source: Path, version: str, *, like_installed: bool) -> str:
+        """Replace the installed program with `source`, atomically and durably, and return the installed digest."""
+
+    def release(self) -> None:
+        """Remove what `prepare` created for an attempt that has ended."""
+
+    def trust(self) -> None:
+        """Mark the installed version as verified, so that keadm is started from it in future."""
+
+    def sweep(self) -> None:
+        """Remove temporary files left by an interrupted replacement."""
+
+    def prune_others(self, keep: int, newest_first: Sequence[str]) -> None:
+        """Delete old versions, keeping the installed one and the newest others, `keep` in total.
+
+        `newest_first` lists digests in order of most recent use.
+        """
+
+
+def program_of(files: Files, layout: Layout) -> Program:
+    """Return the implementation that matches the configured target."""
+    return TreeProgram(files, layout) if layout.link else FileProgram(files, layout)
+
+
+def is_agent_tree(tree: Path) -> bool:
+    """Return whether a directory among the agent's versions is one that the installer or a self-upgrade has made."""
+    name = found[1] if (found := _TREE.fullmatch(tree.name)) else tree.name
+    return is_version(name) and not tree.is_symlink() and (tree / "beehive").is_file()
+
+
+class FileProgram:
+    """A program that is a single file, replaced by writing a temporary file, syncing it and renaming it."""
+
+    def __init__(self, files: Files, layout: Layout) -> None:
+        self._files = files
+        self._place = _behind(layout.executable, layout.root)
+        self._copy = self._place.with_name(f".{self._place.name}.new")
+        # A hard link to the replaced file, with which a rollback needs neither time nor free space.
+        self._previous = self._place.with_name(f".{self._place.name}.previous")
+        self._prepared: dict[Path, str] = {}
+
+    def digest(self) -> str:
+        return digest_of(self._place)
+
+    def digest_of(self, source: Path) -> str:
+        return digest_of(source)
+
+    def size(self) -> int:
+        return self._place.stat().st_size if self._place.is_file() else 0
+
+    def prepare(self, source: Path, version: str, *, like_installed: bool) -> None:
+        self.release()
+        self._files.copy(source, self._copy, self._place if like_installed else None)
+        self._prepared = {source: digest_of(self._copy)}
+        with contextlib.suppress(OSError):  # Without hard links, a rollback copies the backup.
+            self._files.hard_link(self._place, self._previous)
+
+    def prepared(self, source: Path) -> str:
+        return self._prepared.get(source, "") if self._copy.exists() else ""
+
+    def swap(self, source: Path, version: str, *, like_installed: bool) -> str:
+        digest, self._prepared = self.prepared(source), {}
+        if digest:
+            self._files.rename(self._copy, self._place)
+        elif not like_installed and (digest := digest_of(self._previous)) and digest == digest_of(source):
+            self._files.rename(self._previous, self._place)
+        else:
+            self._files.install(source, self._place, self._place if like_installed else None)
+            return self.digest()
+        self._files.sync(self._place.parent)
+        return digest
+
+    def release(self) -> None:
+        self._prepared = {}
+        for path in (self._copy, self._previous):
+            if path.exists():
+                self._files.discard(path)
+
+    def trust(self) -> None:
+        """Do nothing, as keadm is not part of a single-file target."""
+
+    def sweep(self) -> None:
+        for left in self._place.parent.glob(f".{self._place.name}.new"):
+            self._files.remove(left)
+
+    def prune_others(self, keep: int, newest_first: Sequence[str]) -> None:
+        """Do nothing, as only one version is installed at a time."""
+
+
+class TreeProgram:
+    """A program kept in sibling directories named `{version}-{digest}`, with a symlink to the installed one."""
+
+    def __init__(self, files: Files, layout: Layout) -> None:
+        assert layout.link
+        self._files = files
+        self._link = layout.link
+        self._trees = layout.link.parent.resolve()
+        self._executable = layout.executable.relative_to(layout.link)
+        self._tool = layout.tool_link
+        self._is_agent = self._trees == layout.below(_INSTALLERS_TREES).resolve()
+        self._prepared: dict[Path, tuple[Path, str]] = {}
+
+    def digest(self) -> str:
+        installed = self._installed()
+        return digest_of_tree(installed) if installed else ""
+
+    def digest_of(self, source: Path) -> str:
+        return digest_of_tree(source)
+
+    def size(self) -> int:
+        installed = self._installed()
+        return size_of_tree(installed) if installed else 0
+
+    def prepare(self, source: Path, version: str, *, like_installed: bool) -> None:
+        del like_installed  # A tree keeps its own modes and owners.
+        tree = self._tree_with(source, version)
+        if self._tool:
+            selinux.label(tree, tree / self._executable)
+        self._prepared = {source: (tree, digest_of_tree(tree))}
+
+    def prepared(self, source: Path) -> str:
+        tree, digest = self._prepared.get(source, (None, ""))
+        return digest if tree and tree.is_dir() else ""
+
+    def swap(self, source: Path, version: str, *, like_installed: bool) -> str:
+        if not self.prepared(source):
+            self.prepare(source, version, like_installed=like_installed)
+        tree, digest = self._prepared.pop(source)
+        self._point(self._link, tree)
+        return digest
+
+    def release(self) -> None:
+        self._prepared = {}  # `prune_others` removes the directories.
+
+    def trust(self) -> None:
+        installed = self._installed()
+        if self._tool and installed and self._target_of(self._tool) != installed:
+            self._point(self._tool, installed)
+
+    def sweep(self) -> None:
+        for left in self._trees.glob(".*.new"):
+            name = left.name[1:].removesuffix(".new")
+            if left.is_symlink():
+                if name in (self._link.name, self._tool and self._tool.name):
+                    self._files.remove(left)
+            elif left.is_dir() and (_TREE.fullmatch(name) or (self._is_agent and is_version(name))):
+                self._files.remove_tree(left)
+
+    def prune_others(self, keep: int, newest_first: Sequence[str]) -> None:
+        needed = {one for one in (self._installed(), self._target_of(self._tool) if self._tool else None) if one}
+        others = sorted(tree for tree in self._own_trees() if tree not in needed)
+        budget = max(0, keep - len(needed))
+        if len(others) <= budget:
+            return
+        age = {digest: path for path, digest in reversed(list(enumerate(newest_first)))}
+        others.sort(key=lambda tree: age.get(digest_of_tree(tree), len(newest_first)))
+        for tree in others[budget:]:
+            with contextlib.suppress(OSError):  # The next attempt retries the removal.
+                self._files.discard_tree(tree)
+
+    def _installed(self) -> Path | None:
+        """Return the directory that the symlink points to, or None if it does not exist."""
+        return self._target_of(self._link)
+
+    def _target_of(self, link: Path) -> Path | None:
+        return link.resolve() if link.is_symlink() and link.is_dir() else None
+
+    def _tree_with(self, source: Path, version: str) -> Path:
+        """Return a version directory with the same content as `source`, creating it if there is none."""
+        digest = digest_of_tree(source)
+        if not digest:
+            raise RejectedError(f"There is no program at {source}")
+        linked = filter(None, (self._installed(), self._target_of(self._tool) if self._tool else None))
+        if found := next(
+            (one for one in itertools.chain(linked, self._own_trees()) if digest_of_tree(one) == digest), None
+        ):
+            return found
+        tree = self._trees / f"{version}-{_short(digest)}"
+        while tree.exists() or tree.is_symlink():  # A changed directory may hold data, and processes may run from it.
+            tree = tree.with_name(f"{tree.name}-again")
+        self._copy(source, tree)
+        return tree
+
+    def _copy(self, source: Path, tree: Path) -> None:
+        temporary = tree.with_name(f".{tree.name}.new")
+        self._files.remove_tree(temporary)
+        try:
+            copy_tree(self._files, source, temporary)
+        except OSError:
+            with contextlib.suppress(OSError):
+                self._files.remove_tree(temporary)
+            raise
+        self._files.replace_tree(temporary, tree)
+
+    def _point(self, link: Path, tree: Path) -> None:
+        temporary = link.with_name(f".{link.name}.new")
+        self._files.remove(temporary)
+        self._files.link(temporary, str(tree.relative_to(self._trees) if tree.is_relative_to(self._trees) else tree))
+        self._files.rename(temporary, link)
+        self._files.sync(link.parent)
+
+    def _own_trees(self) -> Iterator[Path]:
+        """Yield the directories that Beehive has made, that nobody has changed, and that no other symlink here uses.
+
+        The proof is the digest in the name. Python's caches do not count as a change.
+        """
+        found = sorted(self._trees.iterdir()) if self._trees.is_dir() else []
+        ours = (self._link.name, self._tool and self._tool.name)
+        used = [one.resolve() for one in found if one.is_symlink() and one.exists() and one.name not in ours]
+        for tree in found:
+            if tree.name.startswith(".") or tree.is_symlink() or any(one.is_relative_to(tree) for one in used):
+                continue
+            name = _TREE.fullmatch(tree.name)
+            digests = (_short(digest_of_tree(tree, without)) for without in ("", "__pycache__"))
+            if (self._is_agent and is_agent_tree(tree)) or (
+                name and (tree / self._executable).is_file() and name[2] in digests
+            ):
+                yield tree
+
+
+def _short(digest: str) -> str:
+    return digest.partition(":")[2][:_DIGITS]
+
+
+def _behind(path: Path, root: Path) -> Path:
+    """Resolve a symlinked binary so that replacing it preserves the link. Links leaving the root are not followed."""
+    real = path.resolve()
+    return real if path.is_symlink() and real.is_relative_to(root.resolve()) else path

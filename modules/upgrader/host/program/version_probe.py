@@ -1,0 +1,238 @@
+"""Determines a program's version: from its build information if possible, otherwise by running it in a sandbox.
+
+EdgeCore accepts `--version` and starts. Outside a sandbox that takes over the node's session and its sockets.
+"""
+
+import contextlib
+import errno
+import glob
+import os
+import re
+import selectors
+import subprocess
+import time
+from collections.abc import Callable, Iterator, Sequence
+from fnmatch import fnmatchcase
+from pathlib import Path
+from typing import NamedTuple
+
+from beehive.errors import RejectedError
+from modules.upgrader.config import Target
+from modules.upgrader.host.execution import syscalls
+from modules.upgrader.host.execution.kill import kill_group
+from modules.upgrader.host.program import buildinfo
+from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
+
+_PROBE_UID = 65527
+"""A UID that owns nothing: above systemd's dynamic users (up to 65519), below 65532 of distroless images."""
+_MAX_OUTPUT = 64 * 1024
+_BUSY_RETRY_DELAY = 0.05
+_ENVIRONMENT = COMMAND_ENVIRONMENT | {"HOME": "/"}
+_FOUND = re.compile(
+    r"(?<![\w.])(?![0-9]+(?:\.[0-9]+){3})"  # an IPv4 address in a warning is not a version
+    r"v?[0-9]+\.[0-9]+\.[0-9]+(?:-[0-9A-Za-z_.-]*[0-9A-Za-z_])?(?:\+[0-9A-Za-z_.-]*[0-9A-Za-z_])?"
+)
+
+
+class _Query(NamedTuple):
+    """The arguments that make a program print its version, and the part of the output that holds it."""
+
+    arguments: tuple[str, ...]
+    pattern: re.Pattern[str]
+    config: bytes = b""
+    """Content of a read-only file that is passed as `--config`."""
+    descriptors: tuple[int, ...] = ()
+    """Open files that the arguments name."""
+
+
+_VERSION_FLAG = _Query(("--version",), re.compile(r".+", re.DOTALL))
+_INERT_EDGECORE = b"""
+database: {dataSource: /dev/null}
+modules:
+  deviceTwin: {enable: false}
+  edgeHub: {enable: false}
+  edged: {enable: false}
+  eventBus: {enable: false}
+  metaManager: {enable: false}
+"""
+_QUERIES = {
+    # For a build with -trimpath. EdgeCore logs its version once it has read a valid configuration, and the sandbox's
+    # user may be unable to read the host's. It then exits because it cannot write its version into that file.
+    buildinfo.EDGECORE: _Query(
+        ("--version",), re.compile(r"(?:\] Version:|^KubeEdge) .*", re.MULTILINE), _INERT_EDGECORE
+    ),
+    buildinfo.KEADM: _Query(("version",), re.compile(r'GitVersion:"[^"]*"')),
+    "k8s.io/kubernetes/cmd/kubeadm": _Query(("version", "--output=short"), re.compile(r"^v.*", re.MULTILINE)),
+    "k8s.io/kubernetes/cmd/kubectl": _Query(("version", "--client"), re.compile(r"Client Version: .*")),
+}
+
+
+def version_in(output: str) -> str:
+    """Return the first version in a program's output (`KubeEdge v1.23.0` → `v1.23.0`), or an empty string."""
+    found = _FOUND.search(output)
+    if found is None:
+        return ""
+    return found[0] if found[0].startswith("v") else f"v{found[0]}"
+
+
+def version_of(program: Path, timeout: float) -> str:
+    """Return the version of the program at this path. Raises RejectedError if it cannot be determined."""
+    try:
+        descriptor = os.open(program, os.O_RDONLY | os.O_CLOEXEC)
+    except OSError as error:
+        raise RejectedError(f"{program} cannot be opened: {error.strerror}") from error
+    return _version(descriptor, program.name, timeout)
+
+
+def version_of_running(pid: int, target: Target, executable: Path, timeout: float) -> str:
+    """Return the version of the *running* program: an ELF file by its `/proc/PID/exe`, a script by its path."""
+    if target.format != "elf":
+        return version_of(executable, timeout)
+    try:
+        descriptor = os.open(f"/proc/{pid}/exe", os.O_RDONLY | os.O_CLOEXEC)
+    except (FileNotFoundError, ProcessLookupError) as error:
+        raise RejectedError(f"{executable.name} (pid {pid}) is gone") from error
+    except OSError as error:
+        raise RejectedError(f"{executable.name} (pid {pid}) cannot be inspected: {error.strerror}") from error
+    return _version(descriptor, executable.name, timeout)
+
+
+def sandboxed_output(program: Path, arguments: Sequence[str], timeout: float, descriptors: Sequence[int] = ()) -> str:
+    """Run a program in the sandbox with these open files, and return all that it prints."""
+    with program.open("rb") as file:
+        query = _VERSION_FLAG._replace(arguments=tuple(arguments), descriptors=tuple(descriptors))
+        return _output(file.fileno(), program.name, query, timeout)[0]
+
+
+def runs_from(pid: int, target: Target, executable: Path, copies: Sequence[str] = ()) -> bool:
+    """Return whether the process runs the installed file, or a file whose path matches a pattern in `copies`."""
+    try:
+        if target.format != "elf":
+            words = os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")
+            return executable.resolve() in (Path(os.path.realpath(word)) for word in words if word.startswith("/"))
+        running = Path(f"/proc/{pid}/exe")
+        return running.samefile(executable) or any(_matches(running, pattern) for pattern in copies)
+    except OSError:
+        return False
+
+
+def _matches(running: Path, pattern: str) -> bool:
+    """Return whether a process's file matches a pattern. The kernel names it without the links that lead to it."""
+    if fnmatchcase(str(running.readlink()), os.path.realpath(pattern)):
+        return True
+    return any(os.path.exists(one) and running.samefile(one) for one in glob.iglob(pattern))  # noqa: PTH110, PTH207
+
+
+def _version(descriptor: int, name: str, timeout: float) -> str:
+    """Return the version of an open file and close it. The descriptor ensures that the inspected file is the one
+    run.
+    """
+    try:
+        info = buildinfo.read_build_info(descriptor)
+        return version_in(info.kubeedge_version()) or _query(
+            descriptor, name, _QUERIES.get(info.package, _VERSION_FLAG), timeout
+        )
+    except OSError as error:
+        raise RejectedError(f"{name} cannot be read: {error.strerror}") from error
+    finally:
+        os.close(descriptor)
+
+
+def _query(descriptor: int, name: str, query: _Query, timeout: float) -> str:
+    output, code = _output(descriptor, name, query, timeout)
+    command, part = f"{name} {query.arguments[0]}", query.pattern.search(output)
+    found = version_in(part[0]) if part else ""
+    if not found and code is None:
+        raise RejectedError(f"{command} timed out after {timeout:g} s")
+    if not found:
+        raise RejectedError(f"{command} exited with code {code} and printed no version")
+    return found
+
+
+def _output(descriptor: int, name: str, query: _Query, timeout: float) -> tuple[str, int | None]:
+    """Run the program in the sandbox. Return its output, and its exit code unless it has timed out."""
+    from modules.upgrader.host.execution.sandbox import confinement  # noqa: PLC0415 - a release of EdgeCore needs no ctypes
+
+    user, command = _PROBE_UID if os.geteuid() == 0 else None, f"{name} {query.arguments[0]}"
+    argv, descriptors = [name, *query.arguments], [descriptor, *query.descriptors]
+    with confinement() as confine, contextlib.ExitStack() as opened:
+        if query.config:
+            descriptors.append(opened.enter_context(sealed_file(query.config)))
+            argv += ["--config", f"/proc/self/fd/{descriptors[-1]}"]
+        child = _start_child(descriptors, argv, timeout, user, confine)
+    try:
+        output, in_time = _read(child, time.monotonic() + timeout)
+    finally:
+        _end(child, command, user)
+    return output, child.returncode if in_time else None
+
+
+@contextlib.contextmanager
+def sealed_file(content: bytes) -> Iterator[int]:
+    """Yield the descriptor of a file in memory that every user can read and none can change."""
+    with os.fdopen(syscalls.memory_file("config"), "wb", buffering=0) as file:
+        file.write(content)
+        syscalls.seal(file.fileno())
+        yield file.fileno()
+
+
+def _end(child: "subprocess.Popen[bytes]", command: str, user: int | None) -> None:
+    """Kill and reap the child's process group. Raises RejectedError, without waiting, if that is not permitted."""
+    assert child.stdout is not None
+    child.stdout.close()
+    try:
+        kill_group(child.pid, user)
+    except PermissionError as error:
+        raise RejectedError(f"{command} cannot be killed: {error}") from error
+    child.wait()
+
+
+def _start_child(
+    descriptors: list[int], argv: list[str], timeout: float, user: int | None, confine: Callable[[], None]
+) -> "subprocess.Popen[bytes]":
+    """Start the sandboxed child, retrying on ETXTBSY.
+
+    Between fork and exec, another thread's child may still hold a write descriptor for the newly written file.
+    """
+    deadline = time.monotonic() + timeout
+    while True:
+        try:
+            return subprocess.Popen(
+                argv,
+                executable=f"/proc/self/fd/{descriptors[0]}",
+                stdin=subprocess.DEVNULL,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.STDOUT,
+                cwd="/",
+                env=_ENVIRONMENT,
+                pass_fds=descriptors,
+                start_new_session=True,
+                user=user,
+                group=user,
+                extra_groups=None if user is None else [],
+                preexec_fn=confine,  # noqa: PLW1509 - it takes no lock
+            )
+        except subprocess.SubprocessError as error:
+            raise RejectedError(f"{argv[0]} was not run: its sandbox needs a kernel with seccomp filters") from error
+        except OSError as error:
+            if error.errno != errno.ETXTBSY or time.monotonic() > deadline:
+                raise RejectedError(f"{argv[0]} cannot be run: {error.strerror}") from error
+        time.sleep(_BUSY_RETRY_DELAY)
+
+
+def _read(child: "subprocess.Popen[bytes]", deadline: float) -> tuple[str, bool]:
+    """Read the child's output until EOF, the size limit or the deadline. Also return whether the deadline was met."""
+    assert child.stdout is not None
+    output = b""
+    with selectors.DefaultSelector() as selector:
+        selector.register(child.stdout, selectors.EVENT_READ)
+        while len(output) < _MAX_OUTPUT:
+            if not selector.select(max(0.0, deadline - time.monotonic())):
+                return output.decode("utf-8", "replace"), False
+            piece = os.read(child.stdout.fileno(), _MAX_OUTPUT)
+            if not piece:
+                break
+            output += piece
+    with contextlib.suppress(subprocess.TimeoutExpired):
+        child.wait(max(0.01, deadline - time.monotonic()))
+    return output.decode("utf-8", "replace"), True

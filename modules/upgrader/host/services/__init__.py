@@ -1,0 +1,1 @@
+"""The service managers, and what they say about the target's service."""

@@ -1,0 +1,453 @@
+"""Manages services through `systemctl`, `journalctl` and `busctl`, which are run without a shell."""
+
+import contextlib
+import math
+import re
+import subprocess
+import time
+from collections.abc import Sequence
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from beehive.errors import UnavailableError
+from modules.upgrader.host.names import checked_name
+from modules.upgrader.host.services.logind import read_blockers
+from modules.upgrader.host.services.service import Service, Status, Unit
+from modules.upgrader.host.services.service_log import without_given_values
+from modules.upgrader.redaction import with_last_log_line
+
+_COMMAND_TIMEOUT = 20.0
+_RELOAD_TIMEOUT = 90.0
+_MARGIN = 15.0
+_UNRESPONSIVE_TIMEOUT = 15.0
+"""Seconds for which systemd may be unresponsive. It drops requests while it re-executes after its own upgrade."""
+_POLL = 0.1
+_LOG_LINES = 20
+_ACTIVE = ("active", "activating", "reloading", "deactivating")
+_STATUS_PROPERTIES = (
+    "ActiveState,SubState,MainPID,NRestarts,ExecMainCode,ExecMainStatus,ExecMainStartTimestampMonotonic,"
+    "ExecMainExitTimestampMonotonic,InvocationID,Job"
+)
+_UNIT_PROPERTIES = (
+    "FragmentPath,DropInPaths,UnitFileState,ExecStart,LoadState,RefuseManualStart,RefuseManualStop,Environment,"
+    "EnvironmentFiles,UnsetEnvironment,WorkingDirectory,NeedDaemonReload"
+)
+_STOPPED_WITH = ("RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo")
+"""The properties that list the units to which systemd propagates a stop."""
+_STARTED_BY = ("WantedBy", "RequiredBy", "BoundBy", "UpheldBy", "TriggeredBy")
+_GONE_AT_BOOT = ("enabled-runtime", "linked-runtime", "transient", "masked")
+_LOGIND = Service("systemd-logind")
+_LOGIND_MANAGER = ("org.freedesktop.login1", "/org/freedesktop/login1", "org.freedesktop.login1.Manager")
+_DEFAULT_STOP_TIMEOUT = 90.0
+_SECONDS = {"us": 1e-6, "ms": 1e-3, "s": 1, "min": 60, "h": 3600}
+_EXITED = "1"  # CLD_EXITED. For CLD_KILLED and CLD_DUMPED, ExecMainStatus is a signal number.
+_KILLED = ("2", "3")
+_BOOTED = Path("/run/systemd/system")
+"""This directory exists if the host was booted with systemd (see sd_booted(3))."""
+_BY_SYSTEMD = range(200, 244)
+"""Exit codes that systemd uses when it cannot execute the binary (see systemd.exec(5))."""
+
+
+class SystemdServices:
+    """The systemd `ServiceManager`. The unit's timeouts govern start and stop; those here guard against hangs."""
+
+    def __init__(self, *, start_timeout: float, stop_timeout: float, out_of_order: bool = False) -> None:
+        self._start_timeout = start_timeout
+        # A caller running in a unit that the service is ordered after would otherwise wait for itself.
+        self._start = ("systemctl", "start", *(("--job-mode=ignore-dependencies",) if out_of_order else ()))
+        self._stop_timeout = stop_timeout
+
+    def start(self, service: Service) -> None:
+        self.forget(service)  # A unit that has hit its start limit cannot start until it is reset.
+        self._start_within_limit(service, time.monotonic())
+
+    def restart(self, service: Service) -> None:
+        self.forget(service)
+        before, began = self._last_run(service), time.monotonic()
+        try:
+            _run(("systemctl", "restart", _unit(service)), min(self._stop_timeout, self._start_limit(service)[0]))
+        except UnavailableError as error:
+            status = self.status(service)
+            if status.run in (before, ""):  # The old process is slow to stop, or systemd has lost the request.
+                self._stop(service, max(1.0, began + self._stop_timeout - time.monotonic()))
+                self.start(service)
+            elif status.starting or status.pid:
+                self._start_within_limit(service, began)
+            else:
+                self._explain_failed_start(service, error)
+
+    def launch(self, service: Service) -> None:
+        self.forget(service)
+        _run(("systemctl", "start", "--no-block", _unit(service)), _COMMAND_TIMEOUT)
+
+    def stop(self, service: Service) -> Status:
+        return self._stop(service, self._stop_timeout)
+
+    def _stop(self, service: Service, timeout: float) -> Status:
+        try:
+            self._run_with_retry(service, ("systemctl", "stop"), timeout)
+        except UnavailableError:
+            with contextlib.suppress(UnavailableError):
+                self._wait_for_slow_stop(service)
+            with contextlib.suppress(UnavailableError):
+                _run(("systemctl", "kill", "--signal=SIGKILL", _unit(service)), _COMMAND_TIMEOUT)
+        deadline = time.monotonic() + _MARGIN
+        while (status := self.status(service)).active:
+            if time.monotonic() > deadline:
+                raise UnavailableError(
+                    f"{_unit(service)} is still running after SIGKILL; see systemctl status {service.name}"
+                )
+            time.sleep(_POLL)
+        return status
+
+    def status(self, service: Service) -> Status:
+        return status_of(service)
+
+    def log_tail(self, service: Service, lines: int) -> list[str]:
+        return without_given_values(service, self._last_lines(service, lines))
+
+    def _last_lines(self, service: Service, lines: int) -> list[str]:
+        run = self._last_run(service)
+        output = _journal(lines, (f"_SYSTEMD_INVOCATION_ID={run}",)) if run else []
+        if output:
+            return output
+        # journald may fail to attribute the output of a very short-lived process to its invocation.
+        began = self._shown(service, "ExecMainStartTimestamp")
+        since = (f"--since={began}",) if began else ()
+        return _journal(lines, (*since, f"_SYSTEMD_UNIT={_unit(service)}"))
+
+    def forget(self, service: Service) -> None:
+        with contextlib.suppress(UnavailableError):
+            _run(("systemctl", "reset-failed", _unit(service)), _COMMAND_TIMEOUT)
+
+    def unit(self, service: Service) -> Unit:
+        unit = read_unit(_show(_UNIT_PROPERTIES, service))
+        if not any("$" in word for word in unit.argv):
+            return unit
+        inherited = _properties(_query(("systemctl", "show", "--property=Environment"))).get("Environment", "")
+        return replace(unit, environment=f"{inherited} {unit.environment}")
+
+    def dependents(self, service: Service) -> tuple[str, ...]:
+        running: list[str] = []
+        seen, names = {_unit(service)}, [_unit(service)]
+        while names:  # The stop also propagates through units that are not running.
+            command = ("systemctl", "show", f"--property=Id,ActiveState,{','.join(_STOPPED_WITH)}", "--", *names)
+            units = [_properties(text) for text in _query(command).split("\n\n")]
+            running += [unit["Id"] for unit in units if unit.get("ActiveState") in _ACTIVE and "Id" in unit]
+            found = {_unquoted(name) for unit in units for key in _STOPPED_WITH for name in unit.get(key, "").split()}
+            names = sorted(found - seen)
+            seen |= found
+        return tuple(name for name in running if name != _unit(service))
+
+    def launch_units(self, names: Sequence[str]) -> None:
+        with contextlib.suppress(UnavailableError):  # A unit may have hit its start limit while the service was down.
+            _run(("systemctl", "reset-failed", "--", *names), _COMMAND_TIMEOUT)
+        _run(("systemctl", "start", "--no-block", "--", *names), _COMMAND_TIMEOUT)
+
+    def reload(self) -> None:
+        _run(("systemctl", "daemon-reload"), _RELOAD_TIMEOUT)
+
+    def enable(self, service: Service, *, at_boot: bool) -> None:
+        if at_boot:
+            _run(("systemctl", "unmask", "--quiet", _unit(service)), _RELOAD_TIMEOUT)
+        _run(("systemctl", "enable" if at_boot else "disable", "--quiet", _unit(service)), _RELOAD_TIMEOUT)
+
+    def starts_at_boot(self, service: Service) -> bool:
+        default = _properties(_query(("systemctl", "show", "--property=Id", "default.target"))).get("Id")
+        seen, names = {_unit(service)}, [_unit(service)]
+        while names:
+            command = ("systemctl", "show", f"--property=Id,UnitFileState,{','.join(_STARTED_BY)}", "--", *names)
+            found: set[str] = set()
+            for unit in map(_properties, _query(command).split("\n\n")):
+                name, state = unit.get("Id", ""), unit.get("UnitFileState")
+                if state == "enabled" or name == default or name.endswith(".device"):
+                    return True
+                if state not in _GONE_AT_BOOT:
+                    found |= {_unquoted(other) for key in _STARTED_BY for other in unit.get(key, "").split()}
+            names = sorted(found - seen)
+            seen |= found
+        return False
+
+    def reboot_blockers(self) -> list[str]:
+        reply = self._ask_logind("call", "ListInhibitors")
+        return [] if reply is None else read_blockers(reply)
+
+    def reboot(self) -> None:
+        # `systemctl reboot` would go around a logind that fails or refuses.
+        try:
+            if self._ask_logind("call", "Reboot", "b", "false") is None:
+                command = ("systemctl", "start", "--no-block", "--job-mode=replace-irreversibly", "reboot.target")
+                _run(command, _COMMAND_TIMEOUT)
+        except UnavailableError:
+            if not self.is_shutting_down():  # The shutdown may have ended the command before its reply.
+                raise
+
+    def is_shutting_down(self) -> bool:
+        with contextlib.suppress(UnavailableError):
+            if self._ask_logind("get-property", "PreparingForShutdown") == "b true\n":
+                return True
+        with contextlib.suppress(UnavailableError):
+            return _run(("systemctl", "show", "--property=SystemState"), _COMMAND_TIMEOUT).endswith("=stopping\n")
+        return False
+
+    def _ask_logind(self, verb: str, *arguments: str) -> str | None:
+        """Return logind's reply, or None if this host runs no logind. Raises UnavailableError if it fails."""
+        try:
+            return _run(("busctl", verb, *_LOGIND_MANAGER, *arguments), _COMMAND_TIMEOUT)
+        except UnavailableError as error:
+            if self._shown(_LOGIND, "ActiveState") != "active":
+                return None
+            cause = error.reason.rpartition(_LOGIND_MANAGER[-1])[2].strip()
+            raise UnavailableError(f"logind: {cause}; see systemctl status {_LOGIND.name}") from error
+
+    def _run_with_retry(self, service: Service, command: Sequence[str], timeout: float) -> None:
+        """Run a systemctl command, and retry once if it failed without the service exiting: systemd may have lost
+        it.
+        """
+        end = time.monotonic() + timeout
+        try:
+            _run((*command, _unit(service)), timeout)
+        except UnavailableError:
+            status = self.status(service)  # Waits until systemd responds again.
+            left = end - time.monotonic()
+            if status.exit_code is not None or status.signal or left <= 0:
+                raise
+            _run((*command, _unit(service)), left)
+
+    def _start_limit(self, service: Service) -> tuple[float, str]:
+        """Return how long to wait for a start, and what sets that limit. systemd enforces the unit's own timeout."""
+        return max((self._start_timeout + _MARGIN, "upgrader.startTimeout"), (service.limit, service.limit_name))
+
+    def _start_within_limit(self, service: Service, began: float) -> None:
+        limit, name = self._start_limit(service)
+        try:
+            self._run_with_retry(service, self._start, max(_POLL, began + limit - time.monotonic()))
+        except UnavailableError as error:
+            if time.monotonic() >= began + limit:
+                raise UnavailableError(f"{_unit(service)} timed out: not ready after {limit:g} s ({name})") from error
+            self._explain_failed_start(service, error)
+
+    def _explain_failed_start(self, service: Service, error: UnavailableError) -> None:
+        """Raise UnavailableError with the cause, unless the program ran and exited, which the status shows."""
+        if timed_out := self._start_timed_out(service):
+            raise UnavailableError(timed_out) from error
+        if not self._ended_at_once(service):
+            raise UnavailableError(self._why(service, error.reason)) from error
+
+    def _start_timed_out(self, service: Service) -> str:
+        """Describe a start that exceeded the unit's own timeout, or return an empty string."""
+        with contextlib.suppress(UnavailableError):
+            shown = _properties(_show("Result,TimeoutStartUSec", service))
+            if shown.get("Result") == "timeout":
+                text = f"{_unit(service)} timed out: not ready after {shown.get('TimeoutStartUSec')} (TimeoutStartSec)"
+                return with_last_log_line(text, self.log_tail(service, _LOG_LINES))
+        return ""
+
+    def _wait_for_slow_stop(self, service: Service) -> None:
+        """Keep waiting for a stop if the unit has a long but finite `TimeoutStopSec`, at which systemd kills it."""
+        allowed = _seconds(self._shown(service, "TimeoutStopUSec"))
+        left = min(allowed + _MARGIN, service.limit) - self._stop_timeout
+        if _DEFAULT_STOP_TIMEOUT < allowed < math.inf and left > 0:
+            _run(("systemctl", "stop", _unit(service)), left)
+
+    def _ended_at_once(self, service: Service) -> bool:
+        """Return whether the binary was executed and has already exited, which callers learn from the status."""
+        with contextlib.suppress(UnavailableError):
+            code = self.status(service).exit_code
+            return code is not None and code not in _BY_SYSTEMD
+        return False
+
+    def _last_run(self, service: Service) -> str:
+        return self._shown(service, "InvocationID")
+
+    def _shown(self, service: Service, name: str) -> str:
+        return _properties(_show(name, service)).get(name, "")
+
+    def _why(self, service: Service, output: str) -> str:
+        """Return the cause of a failed start from the journal, because `systemctl` only reports that it failed."""
+        with contextlib.suppress(UnavailableError):
+            run = self._last_run(service)
+            of_systemd = _journal(_LOG_LINES, (f"INVOCATION_ID={run}",)) if run else []
+            causes = [line for line in of_systemd if "Failed at step" in line or "timed out" in line]
+            if causes:
+                return with_last_log_line(causes[-1].rstrip("."), self.log_tail(service, _LOG_LINES))
+            if run:
+                return with_last_log_line(
+                    f"{_unit(service)} did not start", self.log_tail(service, _LOG_LINES) or [output]
+                )
+        return output
+
+
+def is_booted() -> bool:
+    """Return whether this host was booted with systemd."""
+    return _BOOTED.is_dir()
+
+
+def launch_transient(service: Service, properties: Sequence[str], argv: Sequence[str]) -> None:
+    """Queue the start of a new unit, which systemd forgets when it has ended. Raises UnavailableError."""
+    options = ("--quiet", "--no-block", "--collect", f"--unit={_unit(service)}")
+    _show("Id", service)  # Waits until systemd responds.
+    try:
+        _run(("systemd-run", *options, *(f"--property={one}" for one in properties), "--", *argv), _COMMAND_TIMEOUT)
+    except UnavailableError as error:
+        raise UnavailableError(f"systemd-run {error.reason.rpartition(argv[-1])[2].strip()}") from error
+
+
+def status_of(service: Service) -> Status:
+    """Return a unit's status. Raises UnavailableError."""
+    return read_status(_show(_STATUS_PROPERTIES, service))
+
+
+def last_exit(service: Service) -> Status:
+    """Return how the unit's process failed before its last automatic restart, which only the journal still knows."""
+    with contextlib.suppress(UnavailableError):
+        text = "\n".join(_journal(_LOG_LINES, ("_PID=1", f"UNIT={_unit(service)}")))
+        last_run = text.rpartition("Scheduled restart job")[0].rpartition("\nStart")[2]
+        if found := re.search(r"Main process exited, code=(exited|killed|dumped), status=([0-9]{1,3})", last_run):
+            return Status(exit_code=int(found[2])) if found[1] == "exited" else Status(signal=int(found[2]))
+    return Status()
+
+
+def activating_units(pattern: str) -> list[Service]:
+    """Return the matching services whose start has not ended. Raises UnavailableError."""
+    listed = _query(("systemctl", "list-units", "--plain", "--full", "--no-legend", "--state=activating", pattern))
+    return [Service(line.split()[0].removesuffix(".service")) for line in listed.splitlines() if line.strip()]
+
+
+def kill_unit(service: Service) -> None:
+    """Kill all processes of a unit, if it still exists, and wait until they are gone."""
+    for command in (("kill", "--signal=SIGKILL"), ("stop",)):
+        with contextlib.suppress(UnavailableError):
+            _run(("systemctl", *command, _unit(service)), _COMMAND_TIMEOUT)
+
+
+def has_unit(name: str) -> bool:
+    """Return whether systemd is available and knows this unit or template."""
+    try:
+        _run(("systemctl", "cat", name), _COMMAND_TIMEOUT)
+    except UnavailableError:
+        return False
+    return True
+
+
+def read_status(text: str) -> Status:
+    """Parse a status from the `Name=value` lines of `systemctl show`."""
+    shown = _properties(text)
+    code, status = shown.get("ExecMainCode", ""), _number(shown, "ExecMainStatus")
+    began, end = _number(shown, "ExecMainStartTimestampMonotonic"), _number(shown, "ExecMainExitTimestampMonotonic")
+    active = shown.get("ActiveState") in _ACTIVE
+    # The last exit is also known during the delay before a restart, which has two substates since systemd 254.
+    restarting = shown.get("SubState", "").startswith("auto-restart")
+    ended = not active or restarting
+    return Status(
+        active=active,
+        pid=_number(shown, "MainPID") if active else 0,
+        restarts=_number(shown, "NRestarts"),
+        exit_code=status if ended and code == _EXITED else None,
+        signal=status if ended and code in _KILLED else 0,
+        lasted=(end - began) / 1_000_000 if 0 < began <= end else None,
+        run=shown.get("InvocationID", ""),
+        starting=shown.get("Job", "").partition(" ")[0] not in ("", "0") and not restarting,
+    )
+
+
+def read_unit(text: str) -> Unit:
+    """Parse a unit from the output of `systemctl show`. Runtime files under /run are omitted, as they need no
+    backup.
+    """
+    shown = _properties(text)
+    files = [shown.get("FragmentPath", ""), *shown.get("DropInPaths", "").split()]
+    # ExecStart={ path=/usr/bin/edgecore ; argv[]=/usr/bin/edgecore --config … ; … }
+    started = shown.get("ExecStart", "").partition("path=")[2].partition(" ;")[0]
+    words = shown.get("ExecStart", "").partition("argv[]=")[2].partition(" ; ignore_errors=")[0].split()
+    return Unit(
+        files=tuple(file for file in files if file and not file.startswith("/run/")),
+        enablement=shown.get("UnitFileState", ""),
+        starts=started,
+        argv=tuple(word.strip("\"';") for word in words),
+        problem=_unit_problem(shown),
+        environment=shown.get("Environment", ""),
+        environment_files=tuple(re.findall(r"(?m)^EnvironmentFiles?=(.*) \(ignore_errors=\w+\)$", text)),
+        unset_environment=shown.get("UnsetEnvironment", ""),
+        directory=shown.get("WorkingDirectory", "").lstrip("!"),
+        needs_reload=shown.get("NeedDaemonReload") == "yes",
+    )
+
+
+def _unit_problem(shown: dict[str, str]) -> str:
+    state = shown.get("LoadState", "loaded")
+    if state == "not-found":
+        return "does not exist; set `service` in the target's settings"
+    if state != "loaded":
+        return f"cannot be started, because its unit is {state}; see systemctl status"
+    refusals = [name for name in ("RefuseManualStart", "RefuseManualStop") if shown.get(name) == "yes"]
+    return f"cannot be restarted, because its unit sets {refusals[0]}" if refusals else ""
+
+
+def _seconds(span: str) -> float:
+    """Parse a time span such as `1min 30s`. `infinity`, and anything from a day upwards, is unlimited."""
+    return sum(
+        float(number or 1) * _SECONDS.get(unit, math.inf)
+        for number, unit in re.findall(r"(?<![\d.])([\d.]*)([a-z]+)", span)
+    )
+
+
+def _unquoted(name: str) -> str:
+    """Undo the quoting that newer versions of systemctl apply to unit names with a backslash."""
+    return name[1:-1].replace("\\\\", "\\") if name.startswith('"') else name
+
+
+def _show(names: str, service: Service) -> str:
+    """Return the named properties of a unit."""
+    return _query(("systemctl", "show", f"--property={names}", _unit(service)))
+
+
+def _query(command: Sequence[str]) -> str:
+    """Run a command that changes nothing. Raises UnavailableError if systemd stays unresponsive."""
+    end = time.monotonic() + _UNRESPONSIVE_TIMEOUT
+    while True:
+        try:
+            return _run(command, _COMMAND_TIMEOUT)
+        except UnavailableError:
+            if time.monotonic() > end or not _BOOTED.is_dir():
+                raise
+        time.sleep(_POLL)
+
+
+def _journal(lines: int, which: Sequence[str]) -> list[str]:
+    """Return the last matching journal lines, oldest first, after asking journald to flush pending messages."""
+    with contextlib.suppress(UnavailableError):
+        _run(("journalctl", "--sync"), _COMMAND_TIMEOUT)
+    text = _run(("journalctl", "--no-pager", "--quiet", "--output=cat", f"--lines={lines}", *which), _COMMAND_TIMEOUT)
+    return text.splitlines()[-lines:]
+
+
+def _properties(text: str) -> dict[str, str]:
+    pairs = (line.partition("=") for line in text.splitlines())
+    return {name: value for name, equals, value in pairs if equals}
+
+
+def _number(shown: dict[str, str], name: str) -> int:
+    text = shown.get(name, "")
+    return int(text) if text.isdigit() else 0
+
+
+def _unit(service: Service) -> str:
+    name, at, instance = service.name.partition("@")
+    return f"{checked_name(name)}{at}{checked_name(instance) if at else ''}.service"
+
+
+def _run(argv: Sequence[str], timeout: float) -> str:
+    try:
+        done = subprocess.run(argv, stdin=subprocess.DEVNULL, capture_output=True, timeout=timeout, check=False)
+    except FileNotFoundError as error:
+        raise UnavailableError(f"This host has no {argv[0]}; set upgrader.serviceManager to process") from error
+    except subprocess.TimeoutExpired as error:
+        raise UnavailableError(f"{' '.join(argv)} timed out after {timeout:g} s") from error
+    if done.returncode:
+        if not _BOOTED.is_dir():
+            raise UnavailableError("This host was not booted with systemd; set upgrader.serviceManager to process")
+        output = done.stderr.decode(errors="replace").strip().splitlines()
+        raise UnavailableError(f"{' '.join(argv)} failed: {output[0] if output else f'exit code {done.returncode}'}")
+    return done.stdout.decode(errors="replace")
