@@ -25,8 +25,7 @@ def main() -> None:
     if name == "keadm":
         from beehive_cli import keadm  # noqa: PLC0415 - late imports keep startup fast
 
-        keadm.delegate(sys.argv[0], arguments)
-        sys.exit(keadm.run(arguments))
+        sys.exit(keadm.run(arguments, sys.argv[0]))
     mode = {"cloudcore": "cloud", "edgecore": "edge"}.get(name)
     if mode:
         arguments = ["--mode", mode, *arguments]

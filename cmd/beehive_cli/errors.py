@@ -1,7 +1,7 @@
 """Turn a command's result or exception into an exit code and an error message on stderr."""
 
 import traceback
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 import click
 
@@ -26,9 +26,14 @@ _CODES: dict[type[BeehiveError], int] = {
 
 
 def run_command(command: click.Command, arguments: Sequence[str], name: str) -> int:
-    """Run the command under the program name `name` and return its exit code. Print errors without a traceback."""
+    """Run the command under the program name `name` and return its exit code."""
+    return exit_code_of(lambda: command.main(list(arguments), prog_name=name, standalone_mode=False))
+
+
+def exit_code_of(action: Callable[[], object]) -> int:
+    """Run the action and return its exit code. Print errors without a traceback."""
     try:
-        code = command.main(list(arguments), prog_name=name, standalone_mode=False)
+        code = action()
     except click.UsageError as error:
         error.show()
         return EXIT_USAGE

@@ -3,8 +3,9 @@
 import argparse
 import logging
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from pathlib import Path
+from typing import Any, NoReturn
 
 from msgspec.structs import replace
 
@@ -14,6 +15,7 @@ from beehive.errors import (
     EXIT_CONFIG,
     EXIT_FAILED,
     EXIT_RUNTIME,
+    EXIT_USAGE,
     BeehiveError,
     ConfigError,
     RuntimeFailedError,
@@ -28,15 +30,58 @@ _SETTINGS = Path("/etc/beehive/edge.yaml")
 _IMAGE = "kubeedge/installation-package"
 
 
-def run(argv: Sequence[str]) -> int:
-    """Parse the arguments, run the command, print any error and return the exit code."""
+class _Parser(argparse.ArgumentParser):
+    """A parser that raises its errors, so that a command which only KubeEdge's keadm has can be passed on."""
+
+    subjects: Collection[str] = ()
+    """The words that may follow this parser's command."""
+
+    def add_subject(self, *words: str, **options: Any) -> None:
+        self.subjects = words
+        self.add_argument(choices=words, **options)
+
+    def error(self, message: str) -> NoReturn:
+        raise _UsageError(self, message)
+
+    def lacks_command(self, argv: Sequence[str]) -> bool:
+        """Return whether rejected arguments name another command, as opposed to one of ours with a mistake."""
+        depth = self.prog.count(" ")
+        if not self.subjects or len(argv) <= depth:
+            return False
+        has_options_first = depth and argv[depth].startswith("-")  # As in `upgrade --force edge`.
+        return not any(word in self.subjects for word in (argv[depth:] if has_options_first else [argv[depth]]))
+
+
+class _UsageError(Exception):
+    def __init__(self, parser: _Parser, message: str) -> None:
+        super().__init__(f"{parser.format_usage()}{parser.prog}: error: {message}")
+        self.parser = parser
+
+
+def run(
+    argv: Sequence[str],
+    *,
+    pass_on: Callable[[], None] | None = None,
+    tell_agent: Callable[[argparse.Namespace], int] | None = None,
+) -> int:
+    """Parse the arguments, run the command, print any error and return the exit code.
+
+    `pass_on` is called for an unknown command, and returns only if no other keadm can run it. `tell_agent` runs `ctl`
+    through this host's agent. Without it, or for a host below `--root`, the decision is written to the disk.
+    """
     try:
         parser = _parser()
         arguments = parser.parse_args(argv)
         if getattr(arguments, "request", None) and arguments.dry_run:
             parser.error("--dry-run cannot be used with --request; give --toVersion instead")
-    except SystemExit as end:  # argparse has printed help or usage
+    except _UsageError as error:
+        if pass_on and error.parser.lacks_command(argv):
+            pass_on()
+        return _fail(error, EXIT_USAGE)
+    except SystemExit as end:  # argparse has printed the help.
         return int(end.code or 0)
+    if tell_agent and arguments.command is commands.control and not arguments.root:
+        return tell_agent(arguments)
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(levelname)-5s %(name)s  %(message)s")
     logging.getLogger("httpx").setLevel(logging.WARNING)  # It logs URLs, and a redirect can have a key in its query.
     try:
@@ -84,7 +129,7 @@ def _settings(arguments: argparse.Namespace) -> Config:
 
 
 def _parser() -> argparse.ArgumentParser:
-    parser = argparse.ArgumentParser(
+    parser = _Parser(
         prog="keadm",
         description="Upgrade, back up or roll back the target program on this edge host.",
         allow_abbrev=False,
@@ -108,22 +153,23 @@ def _parser() -> argparse.ArgumentParser:
     )
     _add_config_update(actions)
     recover = actions.add_parser("recover", help="finish or roll back an interrupted operation; runs at every boot")
-    recover.add_argument("what", choices=("edge",), metavar="edge", help="this host")
+    recover.add_subject("edge", dest="what", metavar="edge", help="this host")
     _add_common_flags(recover)
     recover.set_defaults(command=recovery.command)
     control = actions.add_parser("ctl", help="confirm or reject the upgrade that is waiting", allow_abbrev=False)
-    control.add_argument("word", choices=("confirm", "reject"))
+    control.add_subject("confirm", "reject", dest="word")
     control.add_argument("--reason", default="", help="the reason for a rejection")
     _add_common_flags(control)
     control.set_defaults(command=commands.control)
     _add_targets_flags(actions.add_parser("targets", help="list the programs that can be upgraded", allow_abbrev=False))
+    parser.subjects = actions.choices
     return parser
 
 
-def _add_config_update(actions: "argparse._SubParsersAction[argparse.ArgumentParser]") -> None:
+def _add_config_update(actions: "argparse._SubParsersAction[_Parser]") -> None:
     text = "show what a ConfigUpdateJob would change"
     update = actions.add_parser("config-update", help=text, description=text, allow_abbrev=False)
-    update.add_argument("what", choices=("edge",), metavar="edge", help="this host")
+    update.add_subject("edge", dest="what", metavar="edge", help="this host")
     _add_common_flags(update)
     update.add_argument("--target", default="", metavar="NAME", help="the program, if it is not the default target")
     update.add_argument(
@@ -161,11 +207,9 @@ def _add_targets_flags(targets: argparse.ArgumentParser) -> None:
     targets.set_defaults(command=enabling.command)
 
 
-def _add_action(
-    actions: "argparse._SubParsersAction[argparse.ArgumentParser]", name: str, text: str
-) -> argparse.ArgumentParser:
+def _add_action(actions: "argparse._SubParsersAction[_Parser]", name: str, text: str) -> argparse.ArgumentParser:
     action = actions.add_parser(name, help=text, description=text, allow_abbrev=False)
-    action.add_argument("what", choices=("edge",), metavar="edge", help="this host")
+    action.add_subject("edge", dest="what", metavar="edge", help="this host")
     _add_common_flags(action)
     action.add_argument("--target", default="", metavar="NAME", help="the program, if it is not the default target")
     action.add_argument("--dry-run", action="store_true", help="print what would be done, and change nothing")

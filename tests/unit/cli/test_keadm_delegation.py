@@ -27,18 +27,33 @@ def path(tmp_path):
     return [OURS.parent, tmp_path / "second", OURS.parent, tmp_path / "other"]
 
 
-@pytest.mark.parametrize("arguments", [("join", "--token", "a b"), ("upgrade", "cloud"), ("ctl", "get", "pod")])
+@pytest.mark.parametrize(
+    "arguments",
+    [
+        ("join", "--token", "a b"),
+        ("upgrade", "cloud"),
+        ("ctl", "get", "pod"),
+        ("config-update", "--set", "a=b"),
+        ("upgrade", "cloud", "--profile", "edge", "--help"),
+    ],
+)
 def test_unknown_subcommand_goes_to_next_keadm(path, arguments):
     done = keadm(path, *arguments)
     assert (done.returncode, done.stdout) == (7, "".join(f"<{word}>" for word in arguments))
 
 
 @pytest.mark.parametrize(
-    "arguments", [("--help",), ("rollback", "edge", "--help"), ("upgrade", "--force", "edge", "-h")]
+    "arguments", [("--help",), ("rollback", "edge", "--help"), ("upgrade", "--force", "edge", "-h"), ("targets", "-h")]
 )
 def test_own_subcommands_are_not_delegated(path, arguments):
     done = keadm(path, *arguments)
     assert (done.returncode, done.stdout.startswith("usage: keadm")) == (0, True)
+
+
+@pytest.mark.parametrize("arguments", [("upgrade", "--toVerion", "v1", "edge"), ("rollback", "edge", "-x"), ("ctl",)])
+def test_mistake_in_own_subcommand_is_not_delegated(path, arguments):
+    done = keadm(path, *arguments)
+    assert (done.returncode, done.stderr.startswith("usage: keadm")) == (2, True)
 
 
 def test_unknown_subcommand_without_other_keadm_is_usage_error(path):

@@ -182,7 +182,7 @@ UID = "0a1b2c3d-0000-4000-8000-000000000001"
 
 
 @pytest.mark.parametrize(("word", "confirmed"), [("confirm", True), ("reject", False)])
-@pytest.mark.parametrize("how", ["beehive", "beehive by name", "keadm"])
+@pytest.mark.parametrize("how", ["beehive", "beehive by name", "keadm", "keadm with ="])
 def test_decision_is_stored_without_agent(
     word: str, confirmed: bool, how: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -191,8 +191,9 @@ def test_decision_is_stored_without_agent(
         "beehive": ["edge", word, "--config", str(file)],
         "beehive by name": ["edge", word, "north", "--config", str(file)],
         "keadm": ["ctl", word, "--settings", str(file)],
+        "keadm with =": ["ctl", word, "--reason=shift", f"--settings={file}"],
     }[how]
-    assert (keadm if how == "keadm" else run)(arguments) == EXIT_OK
+    assert (keadm if how.startswith("keadm") else run)(arguments) == EXIT_OK
     shown = capsys.readouterr().out
     assert "job north, to v1.23.0" in shown
     assert "The agent is not running" in shown
