@@ -1,7 +1,6 @@
 """The upgrader's message loop. It runs one step at a time in a separate task, so it can always answer requests."""
 
 import logging
-import pkgutil
 from collections import Counter
 from collections.abc import Callable
 from typing import Protocol
@@ -12,6 +11,7 @@ import anyio.to_thread
 
 from beehive.api.nodeupgradejob import ROLL_BACK
 from beehive.api.reasons import ReasonCode
+from beehive.api.work import Pull
 from beehive.config import InvalidDropIn
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
@@ -249,7 +249,9 @@ class Upgrader:
         hosts, spec = self._hosts, task.spec
         row = row_for(hosts.layout, spec.work)
         if row.scope == "agent":
-            make: Callable[..., _Runner] = pkgutil.resolve_name(row.place)
+            make = row.load()
+            assert isinstance(make, type)
+            assert isinstance(spec.work, Pull)
             return make(self._config, task, spec.work, self._logins, endpoint.publish, self._downloaded)
         if row.scope == "machine":
             host = await anyio.to_thread.run_sync(hosts.whole)

@@ -1,7 +1,6 @@
 """Runs one step of any kind that keadm executes, and turns its outcome or its error into a `StepDone`."""
 
 import contextlib
-import pkgutil
 from collections.abc import Callable, Mapping
 
 import anyio
@@ -16,7 +15,7 @@ from beehive.errors import RejectedError
 from beehive.messages.host import ConfirmationGiven, StepDone, Waiting
 from modules.upgrader.agent.command_probes import check_runnable
 from modules.upgrader.attempt import confirmation
-from modules.upgrader.attempt.kind import ABORTED, Kind, Outcome, Step, Task, run_guarded, step_done
+from modules.upgrader.attempt.kind import ABORTED, Outcome, Step, Task, run_guarded, step_done
 from modules.upgrader.attempt.request import load_request
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.system import reboots
@@ -47,7 +46,7 @@ class StepRunner:
     async def _outcome(self) -> Outcome:
         task = self._task
         _, version = self._step.key, self._step.version  # Both are validated before they become part of a path.
-        kind: Kind = pkgutil.resolve_name(row_for(self._host.layout, task.spec.work).place)
+        kind = row_for(self._host.layout, task.spec.work).kind()
         if task.step == WAITING_CONFIRMATION:
             return await self._wait(task, version or kind.subject)
         if task.step not in kind.steps:

@@ -62,6 +62,18 @@ class Change(Protocol):
         """Undo the change while the service is stopped, however much of it was made."""
 
 
+class Restorer:
+    """How a rollback restores. This one only undoes the change, and a subclass may keep something of it."""
+
+    def restore(self, change: Change) -> None:
+        """Undo the change while the service is stopped."""
+        change.restore()
+
+    def try_differently(self) -> bool:
+        """Prepare another restore, because the service does not work. Return False if that would change nothing."""
+        return False
+
+
 class Verifier(Protocol):
     """Decides whether the service works."""
 

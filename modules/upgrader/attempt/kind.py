@@ -18,6 +18,7 @@ from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.host import ConfirmationGiven, RunStep, StepDone, StepProgress, WatchStep
 from beehive.observe import describe
 from modules.upgrader.attempt import inspection
+from modules.upgrader.attempt.change import Restorer
 from modules.upgrader.attempt.deferral import RETRY_SECONDS, DeferredError
 from modules.upgrader.attempt.executor import Attempt, Workflow
 from modules.upgrader.attempt.hosts import launch_keadm
@@ -122,7 +123,7 @@ class Kind(Struct, frozen=True, kw_only=True):
 
     steps: Mapping[str, Callable[[Step], Awaitable[Outcome]]]
     """The agent's steps by name, except the wait for a confirmation. Each is idempotent."""
-    workflow: Callable[[Attempt], Workflow]
+    workflow: Callable[[Attempt, Restorer], Workflow]
     record_for: Callable[[Host, Request], Record] = lambda host, request: (
         inspection.record_of(host, request.uid, request.attempt) or Record(plan=plan_of(request))
     )

@@ -14,7 +14,7 @@ from beehive.api.limits import MAX_LOG_LINES
 from beehive.api.reasons import ReasonCode
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from beehive.messages.host import AttemptResult
-from modules.upgrader.attempt.change import MANUAL_LIMIT, Change, Point, Verifier
+from modules.upgrader.attempt.change import MANUAL_LIMIT, Change, Point, Restorer, Verifier
 from modules.upgrader.attempt.deferral import DeferredError
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.hooks import (
@@ -63,15 +63,14 @@ class ServiceWorkflow(Part):
         attempt: Attempt,
         change: Change,
         verifier: Verifier,
+        restorer: Restorer,
         *,
         fall_back: Callable[[Phase, str], Record | None] = lambda _following, _problem: None,
         amend_result: Callable[[AttemptResult], AttemptResult] = lambda result: result,
     ) -> None:
         super().__init__(attempt)
-        self.change, self.verifier = change, verifier
+        self.change, self.verifier, self._restorer = change, verifier, restorer
         self._fall_back, self._amend_result = fall_back, amend_result
-        self.restore_again: Callable[[], bool] = lambda: False
-        """Called if the restored service does not work. It returns whether another restore would change something."""
         self.hooks = HookRunner(attempt)
         self._is_refused = False  # True if a beforeStop hook has ended the attempt.
         self._is_applied = False  # True if an earlier run made the change, but its afterInstall hooks did not finish.
@@ -84,7 +83,7 @@ class ServiceWorkflow(Part):
             Phase.VERIFY: self._verify_new,
             Phase.UNDO_STOP: self._stop_failed,
             Phase.UNDO_KEEP: partial(self._run_steps, Point.BEFORE_REQUESTED_RESTORE),
-            Phase.UNDO_RESTORE: self.change.restore,
+            Phase.UNDO_RESTORE: partial(restorer.restore, change),
             Phase.UNDO_START: self._start,
             Phase.UNDO_VERIFY: self._verify_old,
         }
@@ -150,7 +149,7 @@ class ServiceWorkflow(Part):
             return
         if phase is Phase.PREPARE and isinstance(error, reboots.BlockedError):
             self._defer(error.reason)
-        if phase in (Phase.UNDO_START, Phase.UNDO_VERIFY) and problem and self.restore_again():
+        if phase in (Phase.UNDO_START, Phase.UNDO_VERIFY) and problem and self._restorer.try_differently():
             self.record = replace(self.record, phase=Phase.UNDO_STOP)
             return
         if phase is Phase.UNDO_RESTORE and problem:

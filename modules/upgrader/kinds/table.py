@@ -1,25 +1,28 @@
 """The table of all kinds of change. A kind is imported when it is first needed, so an idle agent has loaded none."""
 
-import pkgutil
+# ruff: noqa: PLC0415
+
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Literal, NamedTuple, cast
+from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from beehive.api.work import Work
 from beehive.errors import RejectedError
+from modules.upgrader.attempt.change import Restorer
 from modules.upgrader.attempt.executor import Attempt, Workflow
 from modules.upgrader.attempt.kind import Kind
 from modules.upgrader.attempt.record import Goal, all_records
 from modules.upgrader.host.layout import Layout
 
 if TYPE_CHECKING:
+    from modules.upgrader.kinds.pull.kind import PullStep
     from modules.upgrader.versions.steps import Installer
 
 
 class Row(NamedTuple):
-    """Where a kind is defined, and which attempts are of it."""
+    """How a kind is loaded, and which attempts are of it."""
 
-    place: str
-    """`module:name` of its `Kind`. With the scope `agent`, it is a class whose objects run one step."""
+    load: Callable[[], "Kind | type[PullStep]"]
+    """Imports its `Kind`. With the scope `agent`, it is a class whose objects run one step."""
     work: str = ""
     """The tag of the job's `work`, or empty for an upgrade."""
     scope: Literal["target", "machine", "agent"] = "target"
@@ -27,16 +30,63 @@ class Row(NamedTuple):
     applies: Callable[[Layout, tuple[str, ...]], object] = lambda _layout, _packages: True
     """A further condition on the target, and on the packages that the attempt installs."""
 
+    def kind(self) -> Kind:
+        """Return the kind that keadm runs. Raises RejectedError."""
+        if not isinstance(kind := self.load(), Kind):
+            raise RejectedError(f"keadm does not run an attempt of the kind {self.work}")
+        return kind
 
-_HERE = "modules.upgrader.kinds"
+
+def _kubeadm_with_packages() -> Kind:
+    from modules.upgrader.kinds.kubeadm.kind import WITH_PACKAGES
+
+    return WITH_PACKAGES
+
+
+def _kubeadm_with_program() -> Kind:
+    from modules.upgrader.kinds.kubeadm.kind import WITH_PROGRAM
+
+    return WITH_PROGRAM
+
+
+def _packages() -> Kind:
+    from modules.upgrader.kinds.packages.kind import KIND
+
+    return KIND
+
+
+def _program() -> Kind:
+    from modules.upgrader.kinds.program.kind import KIND
+
+    return KIND
+
+
+def _configuration() -> Kind:
+    from modules.upgrader.kinds.configuration.kind import KIND
+
+    return KIND
+
+
+def _reboot() -> Kind:
+    from modules.upgrader.kinds.reboot.kind import KIND
+
+    return KIND
+
+
+def _pull() -> "type[PullStep]":
+    from modules.upgrader.kinds.pull.kind import PullStep
+
+    return PullStep
+
+
 KINDS = (
-    Row(f"{_HERE}.kubeadm.kind:WITH_PACKAGES", applies=lambda layout, packages: layout.runs_kubeadm and packages),
-    Row(f"{_HERE}.kubeadm.kind:WITH_PROGRAM", applies=lambda layout, _: layout.runs_kubeadm),
-    Row(f"{_HERE}.packages.kind:KIND", applies=lambda _, packages: packages),
-    Row(f"{_HERE}.program.kind:KIND"),
-    Row(f"{_HERE}.configuration.kind:KIND", "ConfigUpdate"),
-    Row(f"{_HERE}.reboot.kind:KIND", "Reboot", scope="machine"),
-    Row(f"{_HERE}.pull.kind:PullStep", "Pull", scope="agent"),
+    Row(_kubeadm_with_packages, applies=lambda layout, packages: layout.runs_kubeadm and packages),
+    Row(_kubeadm_with_program, applies=lambda layout, _: layout.runs_kubeadm),
+    Row(_packages, applies=lambda _, packages: packages),
+    Row(_program),
+    Row(_configuration, "ConfigUpdate"),
+    Row(_reboot, "Reboot", scope="machine"),
+    Row(_pull, "Pull", scope="agent"),
 )
 """The first row that matches counts."""
 
@@ -48,21 +98,27 @@ def row_for(layout: Layout, work: Work | None) -> Row:
 
 def kind_of(layout: Layout, goal: Goal) -> Kind:
     """Return the kind of an attempt that keadm runs. Raises RejectedError."""
-    return cast(Kind, pkgutil.resolve_name(_find(layout, goal.work, goal.packages).place))
+    return _find(layout, goal.work, goal.packages).kind()
 
 
 def workflow_of(attempt: Attempt) -> Workflow:
     """Return the workflow of the attempt's kind, for the executor."""
     layout, plan = attempt.host.layout, attempt.record.plan
-    workflow = kind_of(layout, plan).workflow(attempt)
+    restorer = Restorer()
     if plan.changes_program and all_records(layout, "ConfigUpdate"):
-        pkgutil.resolve_name(f"{_HERE}.configuration.later_settings:keep_later_settings")(workflow)
-    return workflow
+        from modules.upgrader.kinds.configuration.later_settings import LaterSettings
+
+        restorer = LaterSettings(attempt)
+    return kind_of(layout, plan).workflow(attempt, restorer)
 
 
 def installer_of(layout: Layout) -> "Installer":
     """Return what installs the versions of this target."""
-    return cast("Installer", pkgutil.resolve_name(row_for(layout, None).place).installer)
+    from modules.upgrader.versions.steps import VersionKind
+
+    kind = row_for(layout, None).kind()
+    assert isinstance(kind, VersionKind)
+    return kind.installer
 
 
 def _find(layout: Layout, work: str, packages: tuple[str, ...]) -> Row:

@@ -11,7 +11,7 @@ from beehive.api.version import numbers
 from beehive.errors import BeehiveError, RejectedError
 from beehive.messages.host import AttemptResult
 from beehive.text import shortened
-from modules.upgrader.attempt.change import Change, Verifier
+from modules.upgrader.attempt.change import Change, Restorer, Verifier
 from modules.upgrader.attempt.executor import Attempt
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.result import rollback_command
@@ -70,8 +70,10 @@ class DatastoreWorkflow(ServiceWorkflow):
     Each phase looks at the data again, because its version rises when the last member has started.
     """
 
-    def __init__(self, attempt: Attempt, change: Change, verifier: Verifier, **options: Any) -> None:
-        super().__init__(attempt, change, verifier, **options)
+    def __init__(
+        self, attempt: Attempt, change: Change, verifier: Verifier, restorer: Restorer, **options: Any
+    ) -> None:
+        super().__init__(attempt, change, verifier, restorer, **options)
         for phase in (Phase.PREPARE, Phase.UNDO_STOP, Phase.UNDO_RESTORE, Phase.UNDO_START, Phase.UNDO_VERIFY):
             self.phases[phase] = partial(self._guard, phase, self.phases[phase])
 

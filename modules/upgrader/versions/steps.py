@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from beehive.api.nodeupgradejob import BACK_UP, CHECK, ROLL_BACK, UPGRADE
 from beehive.errors import RejectedError
+from modules.upgrader.attempt.change import Restorer
 from modules.upgrader.attempt.executor import Attempt, Workflow
 from modules.upgrader.attempt.kind import PREFETCH, Kind, Outcome, Step
 from modules.upgrader.host.backups import restorable
@@ -57,7 +58,7 @@ class VersionKind(Kind, frozen=True, kw_only=True):
     installer: Installer
 
 
-def version_kind(installer: Installer, workflow: Callable[[Attempt], Workflow]) -> VersionKind:
+def version_kind(installer: Installer, workflow: Callable[[Attempt, Restorer], Workflow]) -> VersionKind:
     """Combine an installer and its workflow with what all upgrades share."""
     return VersionKind(
         steps={

@@ -11,6 +11,7 @@ from beehive.api.work import ConfigUpdate
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.host import AttemptResult
 from beehive.messages.tasks import TaskSpec
+from modules.upgrader.attempt.change import Restorer
 from modules.upgrader.attempt.executor import Attempt
 from modules.upgrader.attempt.kind import Kind, Outcome, Step
 from modules.upgrader.attempt.runner import KeadmRunner, needs_revert
@@ -143,9 +144,9 @@ def _runner(step: Step) -> KeadmRunner:
     return KeadmRunner(step, _resume, is_untouched=lambda *_: not has_begun(step.host.layout, step.key))
 
 
-def _workflow(attempt: Attempt) -> ServiceWorkflow:
+def _workflow(attempt: Attempt, restorer: Restorer) -> ServiceWorkflow:
     change = ConfigChange(attempt)
-    return ServiceWorkflow(attempt, change, change, fall_back=change.fall_back)
+    return ServiceWorkflow(attempt, change, change, restorer, fall_back=change.fall_back)
 
 
 KIND = Kind(

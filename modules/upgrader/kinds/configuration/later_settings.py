@@ -14,11 +14,11 @@ from msgspec.structs import replace
 from beehive.api.version import is_newer, same
 from beehive.errors import RejectedError
 from beehive.text import some
+from modules.upgrader.attempt.change import Change, Restorer
 from modules.upgrader.attempt.executor import Part
 from modules.upgrader.attempt.manual_rollback import is_reverted
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import all_records
-from modules.upgrader.attempt.service_workflow import ServiceWorkflow
 from modules.upgrader.host.backups.backup import read_manifest
 from modules.upgrader.host.backups.older_backups import copy_of
 from modules.upgrader.host.layout import Layout
@@ -82,18 +82,14 @@ def _updates(layout: Layout) -> dict[Location, list[tuple[str, Edit]]]:
     return found
 
 
-class LaterSettings(Part):
-    """Extends the rollback of a workflow that changes the program."""
+class LaterSettings(Part, Restorer):
+    """The rollback of a workflow that changes the program, on a target that has had configuration updates."""
 
-    def __init__(self, workflow: ServiceWorkflow) -> None:
-        super().__init__(workflow.attempt)
-        self._restore_backup = workflow.phases[Phase.UNDO_RESTORE]
-
-    def restore(self) -> None:
+    def restore(self, change: Change) -> None:
         """Restore the backup, and then give each file the content with which the service is tried next."""
         if self.record.section(_Section).later_files is None and not is_reverted(self.plan):
             self._save()
-        self._restore_backup()
+        change.restore()
         section = self.record.section(_Section)
         if not section.later_files:
             return
@@ -131,16 +127,10 @@ class LaterSettings(Part):
             note += f"kept later settings: {some(fields)}"
         self.record = self.record.with_section(VersionSection, later_settings=note)
 
-    def give_up(self) -> bool:
+    def try_differently(self) -> bool:
         """Have the next restore leave the fields out. Return False if that would change nothing."""
         section = self.record.section(_Section)
         if not section.later_files or section.later_fields_undone or self.record.fallback or is_reverted(self.plan):
             return False
         self.record = replace(self.record.with_section(_Section, later_fields_undone=True), rollback_error="")
         return True
-
-
-def keep_later_settings(workflow: ServiceWorkflow) -> None:
-    """Have the workflow's rollback keep the fields of later updates."""
-    part = LaterSettings(workflow)
-    workflow.phases[Phase.UNDO_RESTORE], workflow.restore_again = part.restore, part.give_up

@@ -5,7 +5,7 @@ from collections.abc import Callable
 import anyio.from_thread
 from msgspec.structs import replace
 
-from modules.upgrader.attempt.change import Change
+from modules.upgrader.attempt.change import Change, Restorer
 from modules.upgrader.attempt.executor import Attempt
 from modules.upgrader.attempt.kind import Step
 from modules.upgrader.attempt.service_workflow import ServiceWorkflow
@@ -49,10 +49,10 @@ def _describe(host: Host) -> list[str]:
 def _with_kubeadm(
     inner: VersionKind, installer: Callable[[Attempt], Change], programs: type[StagedPrograms | PackagedPrograms]
 ) -> VersionKind:
-    def workflow(attempt: Attempt) -> ServiceWorkflow:
+    def workflow(attempt: Attempt, restorer: Restorer) -> ServiceWorkflow:
         """It does not fall back to an older backup, whose kubelet may be too old for the cluster."""
         change = KubeadmChange(attempt, installer(attempt), programs(attempt))
-        return ServiceWorkflow(attempt, change, VersionVerifier(attempt), amend_result=change.amend_result)
+        return ServiceWorkflow(attempt, change, VersionVerifier(attempt), restorer, amend_result=change.amend_result)
 
     # keadm prints the log, because the reason has room for only one of kubeadm's findings.
     return version_kind(

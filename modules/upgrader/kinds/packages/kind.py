@@ -86,5 +86,5 @@ KIND = version_kind(
         describe_upgrade=_describe_upgrade,
         describe_rollback=_describe_rollback,
     ),
-    lambda attempt: DatastoreWorkflow(attempt, PackageChange(attempt), VersionVerifier(attempt)),
+    lambda attempt, restorer: DatastoreWorkflow(attempt, PackageChange(attempt), VersionVerifier(attempt), restorer),
 )

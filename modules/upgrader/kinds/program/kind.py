@@ -4,6 +4,7 @@ import sys
 
 import anyio.to_thread
 
+from modules.upgrader.attempt.change import Restorer
 from modules.upgrader.attempt.executor import Attempt
 from modules.upgrader.attempt.kind import Step
 from modules.upgrader.host.host import Host
@@ -25,9 +26,9 @@ def _warn_of_package_by_hand(host: Host, _installed: str, _version: str, digest:
     return digest
 
 
-def _workflow(attempt: Attempt) -> DatastoreWorkflow:
+def _workflow(attempt: Attempt, restorer: Restorer) -> DatastoreWorkflow:
     change = ProgramChange(attempt)
-    return DatastoreWorkflow(attempt, change, VersionVerifier(attempt), fall_back=change.backups.fall_back)
+    return DatastoreWorkflow(attempt, change, VersionVerifier(attempt), restorer, fall_back=change.backups.fall_back)
 
 
 KIND = version_kind(Installer(fetch=_warn_of_package, fetch_by_hand=_warn_of_package_by_hand), _workflow)

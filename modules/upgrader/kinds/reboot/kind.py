@@ -69,7 +69,7 @@ def _resume(keadm: KeadmRunner, undo: bool) -> None:
 
 KIND = Kind(
     steps={PREFETCH: _check, CHECK: _check, UPGRADE: _reboot},
-    workflow=RebootWorkflow,
+    workflow=lambda attempt, _: RebootWorkflow(attempt),
     may_reboot=lambda _: True,
     subject="a reboot",
     success="The host has rebooted.",

@@ -1,6 +1,5 @@
 """A new kind is its own code and one row of the table. This file has a tiny one, which sets the message of the day."""
 
-import pkgutil
 import subprocess
 import sys
 from pathlib import Path
@@ -74,13 +73,13 @@ def start_keadm(keadm, undo=False):
 
 KIND = Kind(
     steps={"Upgrade": lambda step: KeadmRunner(step, start_keadm, lambda *_: False).upgrade(start_keadm)},
-    workflow=lambda attempt: ServiceWorkflow(attempt, Greeting(attempt), Greeting(attempt)),
+    workflow=lambda attempt, restorer: ServiceWorkflow(attempt, Greeting(attempt), Greeting(attempt), restorer),
 )
 
 
 @pytest.fixture
 def listed(monkeypatch, caplog):
-    monkeypatch.setattr(table, "KINDS", (*table.KINDS, table.Row(f"{__name__}:KIND", "Greet")))
+    monkeypatch.setattr(table, "KINDS", (*table.KINDS, table.Row(lambda: KIND, "Greet")))
     monkeypatch.setattr("os.fsync", lambda _: None)
     for module in (attempts, recovery, hosts):
         monkeypatch.setattr(module, "host_of", lambda host, _record: host)
@@ -131,9 +130,9 @@ def test_kind_without_its_row_is_refused(tmp_path):
 
 def test_each_folder_has_a_row_that_can_be_loaded():
     folders = {path.parent.name for path in Path(table.__file__).parent.glob("*/__init__.py")}
-    assert {row.place.split(".")[3] for row in table.KINDS} == folders
+    assert {row.load.__code__.co_names[0].split(".")[3] for row in table.KINDS} == folders
     for row in table.KINDS:
-        assert isinstance(pkgutil.resolve_name(row.place), type if row.scope == "agent" else Kind)
+        assert isinstance(row.load(), type if row.scope == "agent" else Kind)
 
 
 def test_idle_agent_loads_no_kind_and_nothing_of_keadm():
