@@ -1,8 +1,10 @@
 """The checks of what the chart installs: CRDs, the cloud side's Pods, the leader and the webhooks."""
 
+import re
 from collections.abc import Iterator
 from typing import Any
 
+import anyio
 import msgspec
 
 from beehive.api import crd, noderollout_crd
@@ -11,12 +13,12 @@ from beehive.api.kinds import OPTIONAL_KINDS, JobKind
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import GROUP, KIND, PLURAL
 from beehive.api.version import numbers
-from beehive.errors import RejectedError
+from beehive.errors import RejectedError, UnavailableError
 from modules.admission import registration
 from modules.console.doctor.cluster import CHART, Cluster, Object, at, has_condition
 from modules.console.doctor.findings import Check, Finding
 from modules.console.output import format_duration, parse_time
-from modules.kube.responses import error_message, succeeded
+from modules.kube.responses import Reply, error_message, succeeded
 
 EDGE_LABEL = "node-role.kubernetes.io/edge"
 NODES = "/api/v1/nodes"
@@ -25,6 +27,7 @@ WEBHOOKS = tuple(
     f"/apis/admissionregistration.k8s.io/v1/{one}webhookconfigurations" for one in ("validating", "mutating")
 )
 _KUBELET_PORT = 10250
+_WEBHOOK_TIMEOUT = 10
 _OLDEST = (1, 27, 0)
 _NEWEST_TESTED = (1, 37)
 
@@ -197,15 +200,11 @@ async def webhooks(cluster: Cluster, check: Check) -> list[Finding]:
             _resources(registration.webhooks(registered["kind"], {})) - _resources(registered["webhooks"])
         ):
             found.append(check.warning(f"{name} is outdated, and omits {', '.join(missing)}", cluster.helm()))
-    spec = {"version": "v1.0.0", "nodeNames": ["beehive-doctor"]}
-    job = {"apiVersion": f"{GROUP}/v1alpha1", "kind": KIND, "metadata": {"generateName": "doctor-"}, "spec": spec}
-    # The API server gives up after `timeout`, and otherwise would wait longer for a conversion than this command.
-    path = f"/apis/{GROUP}/v1alpha1/{PLURAL}?dryRun=All&timeout=10s"
-    reply = await cluster.client.create(path, msgspec.json.encode(job))
+    reply = await _create_through_webhook(cluster)
     if reply.status >= 500:
         why, port = error_message(reply), cluster.settings["admission"].port
         fix = cluster.kubectl(f"describe service {register.service}") if register.service else logs
-        if register.service and (reply.status == 504 or "timeout" in why.lower().replace("?timeout", "")):
+        if register.service and (reply.status == 504 or re.search(r"(?<!\?)timeout|deadline exceeded", why.lower())):
             why += f". A firewall must let the control plane reach port {port} of the Pods"
             if port != _KUBELET_PORT:
                 why += f"; most allow {_KUBELET_PORT}"
@@ -214,6 +213,22 @@ async def webhooks(cluster: Cluster, check: Check) -> list[Finding]:
     elif not (succeeded(reply) or found):
         raise RejectedError(error_message(reply))
     return check.or_ok(found, "the API server reaches the webhook")
+
+
+async def _create_through_webhook(cluster: Cluster) -> Reply:
+    """Create a job as a dry run. At its timeout, the API server either responds with 504 or closes the connection."""
+    spec = {"version": "v1.0.0", "nodeNames": ["beehive-doctor"]}
+    job = {"apiVersion": f"{GROUP}/v1alpha1", "kind": KIND, "metadata": {"generateName": "doctor-"}, "spec": spec}
+    # The API server gives up after `timeout`, and otherwise would wait longer for a conversion than this command.
+    path = f"/apis/{GROUP}/v1alpha1/{PLURAL}?dryRun=All&timeout={_WEBHOOK_TIMEOUT}s"
+    began = anyio.current_time()
+    try:
+        return await cluster.client.create(path, msgspec.json.encode(job))
+    except UnavailableError:
+        if anyio.current_time() - began < 0.9 * _WEBHOOK_TIMEOUT:
+            raise
+        await cluster.client.get("/version")  # This raises if the API server itself is gone.
+        return Reply(504, b'{"message": "the request timed out"}')
 
 
 def _resources(hooks: list[Object]) -> set[str]:
