@@ -8,7 +8,9 @@ import os
 import shutil
 import stat
 import threading
-from collections.abc import Callable
+from collections import deque
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 from typing import Any, BinaryIO, TypeAlias, TypeVar
 
@@ -20,6 +22,7 @@ from beehive import files
 _T = TypeVar("_T")
 _CHUNK = 1024 * 1024
 _SYNC_TIMEOUT = 60.0
+_SYNC_THREADS, _MAX_UNSYNCED = 8, 128
 _FICLONE = 0x40049409
 _LABEL = "security.selinux"
 
@@ -30,6 +33,19 @@ Attributes: TypeAlias = tuple[tuple[str, bytes], ...]
 class Files(files.Files):
     """File operations on this host's disk."""
 
+    _syncs: "_BackgroundSyncs | None" = None
+
+    @contextlib.contextmanager
+    def syncing_in_background(self) -> Iterator[None]:
+        """Let this thread's `copy` return before its sync. The copies are durable when the block ends without error."""
+        with ThreadPoolExecutor(_SYNC_THREADS) as pool:
+            self._syncs = syncs = _BackgroundSyncs(pool)
+            try:
+                yield
+            finally:
+                self._syncs = None
+            syncs.wait(0)
+
     def copy(self, source: Path, target: Path, like: Path | None = None) -> None:
         """Copy and sync a file, taking mode, owner and extended attributes from `like` or else from the source."""
         with source.open("rb") as reader:
@@ -38,7 +54,10 @@ class Files(files.Files):
                 _copy_content(reader.fileno(), writer)
                 writer.flush()
                 _adopt(like or source, writer.fileno())
-                os.fsync(writer.fileno())
+                if (syncs := self._syncs) and syncs.thread == threading.get_ident():
+                    syncs.start(descriptor, target)
+                else:
+                    os.fsync(descriptor)
 
     def make(self, path: Path, build: Callable[[Path], None]) -> None:
         """Call `build` to write the file, then set its mode to 0600 and sync it."""
@@ -136,6 +155,31 @@ class Files(files.Files):
     def build(self, path: Path, build: Callable[[Path], None]) -> None:
         """Replace a file atomically with one that the `build` callback writes."""
         self.replace_with(path, lambda new: self.make(new, build))
+
+
+class _BackgroundSyncs:
+    """Syncs files in threads, so that the file system can combine the syncs."""
+
+    def __init__(self, pool: ThreadPoolExecutor) -> None:
+        self._pool, self.thread = pool, threading.get_ident()
+        self._running: deque[Future[None]] = deque()
+
+    def start(self, descriptor: int, path: Path) -> None:
+        self.wait(_MAX_UNSYNCED)
+        self._running.append(self._pool.submit(self._sync, os.dup(descriptor), path))
+
+    def wait(self, left: int) -> None:
+        """Wait until at most this many syncs are unfinished. Raises OSError if one has failed."""
+        while len(self._running) > left:
+            self._running.popleft().result()
+
+    @staticmethod
+    def _sync(descriptor: int, path: Path) -> None:
+        try:
+            with files.named(path):
+                os.fsync(descriptor)
+        finally:
+            os.close(descriptor)
 
 
 def digest_of(path: Path) -> str:

@@ -60,6 +60,11 @@ def _wait_for_result(host: Host, plan: Plan) -> AttemptResult:
     unit, key = host.tool_unit(plan.uid, plan.attempt), attempt_key(plan.uid, plan.attempt)
     alive = time.monotonic()
     while True:
+        holder = current_holder(host.layout.lock)
+        if holder and (holder.uid, holder.attempt) == (plan.uid, plan.attempt):
+            time.sleep(_POLL)  # Queries would keep systemd busy while it stops and starts the service.
+            alive = time.monotonic()
+            continue
         status = host.services.status(unit)
         record = load_record(host.layout, key)
         if record and record.result and not status.active:

@@ -40,6 +40,8 @@ SETTLED_NS = 2_000_000_000
 MAX_INLINE = 2000
 """The number of entries from which they are written to an index."""
 _THREADS, _BATCH, _FEW = 8, 512, 16
+_SMALL = 1_000_000
+"""The size below which threads would lose more time waiting for the interpreter than they gain."""
 
 
 class Selection(Struct, frozen=True, kw_only=True):
@@ -83,19 +85,32 @@ class Saver:
         gone = {path for path, entry in self.entries.items() if entry.role not in kept}
         logs = database.logs_of(selection.sqlite) if selection.sqlite else ()
 
-        def changed() -> Iterator[tuple[str, str]]:
-            for path, role, found in disk.walk(scopes, roles):
-                if self._stamps.get(path) == stamp_of(found):
-                    gone.discard(path)
-                elif path not in logs and path not in selection.sources:
-                    yield path, role
-            yield from ((path, scopes[0].role) for path in selection.sources)
+        def save(path_and_role: tuple[str, str]) -> Entry | None:
+            return self._save(disk, selection, *path_and_role, stopped=stopped)
 
-        for entry in self._each(lambda one: self._save(disk, selection, *one, stopped=stopped), changed()):
+        def note(entry: Entry | None) -> None:
+            if entry is None:
+                return
             gone.discard(entry.path)
             if entry != self.entries.get(entry.path):
                 self.entries[entry.path] = entry
                 self._amended.add(entry.path)
+
+        def changed() -> Iterator[tuple[str, str]]:
+            for path, role, found in disk.walk(scopes, roles):
+                if self._stamps.get(path) == stamp_of(found):
+                    gone.discard(path)
+                elif path in logs or path in selection.sources:
+                    continue
+                elif stopped and found.st_size < _SMALL:
+                    note(save((path, role)))
+                else:
+                    yield path, role
+            yield from ((path, scopes[0].role) for path in selection.sources)
+
+        with self._files.syncing_in_background():
+            for entry in self._each(save, changed()):
+                note(entry)
         for path in gone:
             del self.entries[path]
             self._stamps.pop(path, None)
@@ -154,7 +169,7 @@ class Saver:
             entry, name = entry_of(path, role, found, attributes_of(descriptor)), selection.names.get(path, "")
             if path == selection.sqlite and (not stopped or database.has_log(disk.at(path))):
                 return self._store(entry, name, lambda to: database.write_copy(self._files, Path(disk.at(path)), to))
-            if _is_settled(disk, path, found, now):
+            if _is_settled(disk, path, found, now) and not (stopped and has_changed):  # A flush adds to the downtime.
                 with contextlib.suppress(OSError):
                     os.fdatasync(descriptor)
                     self._stamps[path] = stamp_of(found)
