@@ -33,8 +33,8 @@ class Config(Settings, frozen=True, kw_only=True):
     }
 
     servers: tuple[str, ...] = ("127.0.0.1:10000",)
-    """The hub's addresses as `host:port`, tried in order. A standby rejects the connection at once, so the next one is
-    tried.
+    """The hub's addresses as `host:port`. The first is tried first, and the others in random order. A standby or a
+    full hub rejects the connection at once.
     """
     identity: str = "/etc/beehive/pki"
     """Directory with `ca.crt`, `node.pem` and `identity.json`, as `beehive edge join` writes them."""

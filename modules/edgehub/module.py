@@ -7,6 +7,8 @@ import logging
 from collections import Counter
 from pathlib import Path
 
+import anyio
+
 from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.errors import UnavailableError
@@ -92,7 +94,7 @@ class EdgeHub:
         endpoint.ready()
         endpoint.waiting_for(f"the cloud: {self._error}")
         with contextlib.closing(Routes(self.nudge)):
-            async with asyncio.TaskGroup() as group:
+            async with anyio.create_task_group() as group:
                 tasks = [group.create_task(one) for one in (self._stay_connected(endpoint), self._renewer.run())]
                 await self._listen(endpoint)
                 for task in tasks:
@@ -190,7 +192,7 @@ class EdgeHub:
     async def _wait(self, state: reconnect.State, now: float) -> reconnect.Input:
         due = state.until - now if isinstance(state, reconnect.Waiting) else 0.0
         try:
-            async with asyncio.timeout(max(0.0, due)):
+            with anyio.fail_after(max(0.0, due)):
                 await self._nudge.wait()
         except TimeoutError:
             return reconnect.Alarm()
@@ -198,10 +200,10 @@ class EdgeHub:
         return reconnect.Nudge()
 
     async def _dial(self, endpoint: Endpoint) -> Connection | None:
-        """Try each server once, in order, and return the first connection, or None if all fail."""
+        """Try each server once, and return the first connection, or None if all fail."""
         await self._network.await_identity(endpoint)
         errors: list[str] = []  # Keep every error, so a standby's does not hide the leader's.
-        for server in self._config.servers:
+        for server in reconnect.dial_order(self._config.servers, self._environment.random):
             try:
                 connection = await self._network.dial(server)
             except UnavailableError as problem:

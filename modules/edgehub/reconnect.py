@@ -6,7 +6,7 @@ cloud's close frame takes precedence. A connection that ends within 5 s does not
 is what happens when two hosts share an identity.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import TypeAlias
 
 from msgspec import Struct
@@ -83,6 +83,11 @@ class Lost(Struct, frozen=True):
 
 
 Input: TypeAlias = Alarm | Nudge | Opened | Failed | Lost
+
+
+def dial_order(servers: Sequence[str], random: Callable[[], float]) -> list[str]:
+    """Return the first server, and then the others in random order, so that a dead hub's nodes spread over them."""
+    return [*servers[:1], *sorted(servers[1:], key=lambda _: random())]
 
 
 def begin(now: float) -> Waiting:

@@ -8,6 +8,7 @@ file, prints `ready` once all nodes are connected, and writes the records when i
 import asyncio
 import contextlib
 import itertools
+import random
 import ssl
 import sys
 import time
@@ -31,6 +32,7 @@ from beehive.messages import wire
 from beehive.messages.tasks import CancelTask, ReportAck, StartTask, TaskReport
 from modules.cloudhub import pki
 from modules.edgehub.client import Dial, Uplink, dial
+from modules.edgehub.reconnect import dial_order
 from tests.support.fakes.jobs import OLD, a_report, rolled_back, success
 
 _AGAIN = 0.1
@@ -189,14 +191,14 @@ class Edges:
         return link
 
     async def _live(self, node: str) -> None:
-        turn = hash(node)
+        first = hash(node) % len(self.settings.servers)
+        servers = (*self.settings.servers[first:], *self.settings.servers[:first])
         while True:
-            server = self.settings.servers[turn % len(self.settings.servers)]
-            try:
-                await self._talk(node, server, await self._dial(node, server))
-            except UnavailableError:
-                await asyncio.sleep(_AGAIN)
-            turn += 1
+            for server in dial_order(servers, random.random):
+                try:
+                    await self._talk(node, server, await self._dial(node, server))
+                except UnavailableError:
+                    await asyncio.sleep(_AGAIN)
 
     async def _talk(self, node: str, server: str, link: Uplink) -> None:
         self._links[node] = link

@@ -3,8 +3,10 @@
 import asyncio
 import itertools
 import os
+import random
 import subprocess
 import sys
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -18,6 +20,7 @@ from beehive.messages.uplink import CloudLost, CloudReached, LinkState, SendToCl
 from modules.edgehub.client import _phrase
 from modules.edgehub.config import Config
 from modules.edgehub.module import EdgeHub
+from modules.edgehub.reconnect import dial_order
 from tests import TOP
 from tests.support.fakes.peers import alone
 from tests.support.hub.loopback import TASK, UID, report
@@ -79,6 +82,13 @@ async def test_backoff_grows_and_state_reports_the_error(tmp_path: Path, environ
         gaps = [round(later - earlier, 3) for earlier, later in itertools.pairwise(ScriptedNetwork.last.dials)]
         assert gaps == [0.25, 0.5, 1.0, 2.0, 4.0, 8.0]  # The test's random source returns 0.5.
         assert host.module.waits_for == ""
+
+
+def test_first_server_is_preferred_and_the_others_share_its_nodes():
+    draw = random.Random(1).random
+    orders = ["".join(dial_order("abcd", draw)) for _ in range(3000)]
+    assert all(order[0] == "a" and sorted(order) == list("abcd") for order in orders)
+    assert Counter(order[1] for order in orders) == pytest.approx(dict.fromkeys("bcd", 1000), rel=0.1)
 
 
 async def test_route_change_connects_immediately(tmp_path: Path, environment: Environment) -> None:
