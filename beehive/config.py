@@ -203,14 +203,14 @@ def _inconsistencies(section: Any, path: str, reader: Reader) -> Iterator[Proble
         full = f"{path}.{name}"
         if all(problem.path != full for problem in reader.problems):
             yield Problem(reader.lines.get(full) or reader.lines.get(path) or "default", full, text)
-    for field in msgspec.structs.fields(section):
+    for field in _fields(section.__class__):
         if is_struct(field.type):
             yield from _inconsistencies(getattr(section, field.name), f"{path}.{field.encode_name}", reader)
 
 
 def _out_of_range(section: Any) -> Iterator[tuple[str, str]]:
     """Yield the numbers that are negative or absurdly large, or are 0 although the section lists them in `POSITIVE`."""
-    for field in msgspec.structs.fields(section):
+    for field in _fields(section.__class__):
         value, positive = getattr(section, field.name), field.name in getattr(section, "POSITIVE", ())
         if isinstance(value, int | float) and (value < 0 or (positive and value == 0)):
             yield field.encode_name, "must be more than 0" if positive else "must not be negative"
@@ -249,7 +249,7 @@ def _is_service_link(name: str, value: str) -> bool:
 def build(kind: type[S], values: Mapping[str, Any]) -> S:
     """Build the Struct from values that have already been validated."""
     made = {}
-    for field in msgspec.structs.fields(kind):
+    for field in _fields(kind):
         value = values.get(field.encode_name, msgspec.UNSET)
         if isinstance(value, Mapping) and is_struct(field.type):
             value = build(field.type, value)
@@ -269,7 +269,7 @@ def environment_names(kind: type[Struct], section: str) -> dict[str, str]:
 def former_paths(kind: type[Struct], path: str) -> dict[str, str]:
     """Map the former dotted path of each renamed setting in a section to its current path."""
     found = {f"{path}.{former}": f"{path}.{current}" for former, current in former_keys(kind).items()}
-    for field in msgspec.structs.fields(kind):
+    for field in _fields(kind):
         if is_struct(field.type):
             found |= former_paths(field.type, f"{path}.{field.encode_name}")
     return found
@@ -283,8 +283,14 @@ def _variable(path: str) -> str:
     return "BEEHIVE_" + path.replace(".", "_").upper()
 
 
+@functools.cache
+def _fields(kind: type) -> tuple[msgspec.structs.FieldInfo, ...]:
+    """Return a Struct's fields, whose annotations msgspec would evaluate again at each call."""
+    return msgspec.structs.fields(kind)
+
+
 def _leaves(kind: type[Struct], path: str) -> Iterator[tuple[str, Any]]:
-    for field in msgspec.structs.fields(kind):
+    for field in _fields(kind):
         below = f"{path}.{field.encode_name}"
         if is_struct(field.type):
             yield from _leaves(field.type, below)

@@ -10,12 +10,11 @@ import os
 import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
-from typing import Any, ClassVar, Literal
+from typing import TYPE_CHECKING, Any, ClassVar, Literal
 
 from msgspec import Struct
 
 from beehive import config as configuration
-from beehive.admin import Admin
 from beehive.bus import Bus
 from beehive.config import Duration, Port
 from beehive.environment import Environment
@@ -31,6 +30,9 @@ from beehive.signals import ForcedExit, StopOnSignal
 from beehive.supervisor import Supervisor
 from beehive.tracing import Tracing
 from beehive.watchdog import Watchdog
+
+if TYPE_CHECKING:
+    from beehive.admin import Admin
 
 _EDGE_WATCHDOG_FACTOR = 30.0
 """The watchdog's interval on the edge, in multiples of `blockedAfter`. A small host should wake rarely, and its event
@@ -129,7 +131,9 @@ class Process:
                 closing.callback(self._open_admin(loop, watchdog).close)
             await self.supervisor.run(stop)
 
-    def _open_admin(self, loop: asyncio.AbstractEventLoop, watchdog: Watchdog) -> Admin:
+    def _open_admin(self, loop: asyncio.AbstractEventLoop, watchdog: Watchdog) -> "Admin":
+        from beehive.admin import Admin  # noqa: PLC0415 - commands import this file only for its settings
+
         settings = self.settings.admin
         admin = Admin(self.supervisor, loop, settings.address, settings.port, self.tracing, watchdog)
         try:

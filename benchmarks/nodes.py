@@ -3,10 +3,12 @@
 A real kube-apiserver holds Nodes with an inventory, five conditions and the other status fields of a kubelet, but
 without its list of images. Two finished jobs cover all of them. Each command runs as a process, in alternating order,
 and its wall-clock time counts.
+
+Before that, `beehive job list` is compared with `kubectl get nuj` for three jobs, which measures a command's start.
 """
 
+import os
 import subprocess
-import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -26,6 +28,8 @@ from tests.support.servers.build import KUBECTL, build
 
 COUNT, ROUNDS = 10_000, 5
 GOAL = Goal("beehive / kubectl", "beehive node list", "kubectl get nodes", 1.5, at_least=False)
+FEW, SMALL_ROUNDS = 3, 21
+SMALL_GOAL = Goal("beehive / kubectl", "beehive job list", "kubectl get nuj", 6.0, at_least=False)
 _AT = "2027-01-01T00:00:00Z"
 _TARGETS = (TargetInfo(name="edgecore", version="v1.23.1", shown_by_node=True), TargetInfo(name="beehive", agent=True))
 
@@ -72,36 +76,55 @@ def fill(server: ApiServer) -> None:
         assert server.request("PUT", f"{JOBS}/from-{first}/status", created | {"status": status}).status == 200
 
 
-def measure(server: ApiServer) -> dict[str, list[float]]:
-    """Return each command's seconds in each round."""
-    commands = [(GOAL.over, [*COMMAND, "node", "list"]), (GOAL.under, [str(build(KUBECTL)), "get", "nodes"])]
-    seconds: dict[str, list[float]] = {name: [] for name, _ in commands}
-    for _ in range(ROUNDS):
-        for name, command in commands:
+def measure(server: ApiServer, goal: Goal, rounds: int, rows: int) -> dict[str, list[float]]:
+    """Return the seconds of the goal's two commands in each round. A first round fills their caches."""
+    programs = {"beehive": COMMAND, "kubectl": [str(build(KUBECTL))]}
+    environment = {**os.environ, "KUBECONFIG": str(server.kubeconfig), "PYTHONDONTWRITEBYTECODE": ""}
+    commands = [goal.over, goal.under]
+    seconds: dict[str, list[float]] = {command: [] for command in commands}
+    for _ in range(1 + rounds):
+        for command in commands:
+            program, *arguments = command.split()
             began = time.monotonic()
-            printed = subprocess.run(
-                [*command, "--kubeconfig", str(server.kubeconfig)], capture_output=True, check=True
-            )
-            seconds[name].append(time.monotonic() - began)
-            assert printed.stdout.count(b"\n") == COUNT + 1
+            printed = subprocess.check_output([*programs[program], *arguments], env=environment)
+            seconds[command].append(time.monotonic() - began)
+            assert printed.count(b"\n") == rows + 1
         commands.reverse()
+    return {command: values[1:] for command, values in seconds.items()}
+
+
+def measure_small(server: ApiServer) -> dict[str, list[float]]:
+    """Install the CRD, and time the listing of a few jobs."""
+    server.kubectl("apply", "-f", "-", stdin=crd_yaml())
+    server.kubectl("wait", "--for=condition=Established", "crd", "--all")
+    for number in range(FEW):
+        spec = {"version": "v1.23.1", "nodeNames": ["edge-1"]}
+        job = {"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": f"small-{number}"}, "spec": spec}
+        assert server.request("POST", JOBS, job).status == 201
+    seconds = measure(server, SMALL_GOAL, SMALL_ROUNDS, FEW)
+    server.kubectl("delete", "nuj", "--all")
     return seconds
 
 
+def show(title: str, goal: Goal, seconds: dict[str, list[float]]) -> None:
+    """Print one comparison."""
+    result = ratio(goal, seconds)
+    rows = [[f"{case}, seconds", str(spread(values)), ""] for case, values in seconds.items()]
+    rows.append([goal.text, str(result), f"at most {goal.bound}: {'met' if goal.reached(result.median) else 'missed'}"])
+    print(table([title, "median [range]", "goal"], rows), end="\n\n", flush=True)
+
+
 def main() -> None:
-    """Measure, and print the table."""
+    """Measure, and print the tables."""
     with tempfile.TemporaryDirectory(prefix="beehive-bench-") as name:
         server = ApiServer.started(Path(name))
         try:
+            show(f"{FEW} jobs", SMALL_GOAL, small := measure_small(server))
             fill(server)
-            seconds = measure(server)
+            show(f"{COUNT:,} Nodes", GOAL, large := measure(server, GOAL, ROUNDS, COUNT))
         finally:
             server.remove()
-    result = ratio(GOAL, seconds)
-    rows = [[f"{case}, seconds", str(spread(values)), ""] for case, values in seconds.items()]
-    rows.append([GOAL.text, str(result), f"at most {GOAL.bound}: {'met' if GOAL.reached(result.median) else 'missed'}"])
-    sys.stdout.write(f"{table([f'{COUNT:,} Nodes', 'median [range]', 'goal'], rows)}\n")
-    write("nodes", seconds)
+    write("nodes", small | large)
 
 
 if __name__ == "__main__":

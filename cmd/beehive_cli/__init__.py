@@ -37,7 +37,7 @@ def main() -> None:
         arguments = ["job", *arguments]
     atexit.register(gc.freeze)  # The collection at exit would only delay it.
     if arguments and not arguments[0].startswith(("-", "keadm")):
-        gc.set_threshold(50_000)  # An operator's command spent a quarter of its time collecting during its imports.
+        gc.set_threshold(200_000)  # An operator's command spent a quarter of its time collecting during its imports.
     from beehive_cli.root import run  # noqa: PLC0415
 
     sys.exit(run(arguments))

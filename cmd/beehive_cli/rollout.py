@@ -28,7 +28,6 @@ from beehive_cli.rollout_options import do, manifest_of, name, print_result, pri
 from modules.console.output import columns, wrapped
 from modules.console.rollout import actions, build, render
 from modules.console.rollout import plan as rollout_plan
-from modules.console.rollout import watch as rollout_watch
 from modules.console.rollout.client import Found, Rollouts
 from modules.rollout.plan.jobs import owned_jobs
 
@@ -99,6 +98,8 @@ def describe(name: str, output: str | None, everything: bool, where: Cluster) ->
 @click.option("--timeout", default="", callback=duration, metavar="T", help="Stop watching after this time.")
 def watch(name: str, timeout: float | None, where: Cluster) -> int:
     """Watch a rollout until it ends. Exit with 0 if it is Completed, and with 1 otherwise."""
+    from modules.console.rollout import watch as rollout_watch  # noqa: PLC0415 - only the live view needs rich
+
     return EXIT_OK if do(where, lambda rollouts: rollout_watch.watch(rollouts, name, timeout)) else EXIT_FAILED
 
 

@@ -179,8 +179,7 @@ class Client:
             limit.check_leadership()
             generation, started = self._connection.generation, loop.time()
             try:
-                with limit.scope():
-                    reply = await self._exchange(method, path, query or {}, body, kind)
+                reply = await limit.run(self._exchange(method, path, query or {}, body, kind))
             except TimeoutError as error:
                 limit.check_leadership()
                 raise self._no_response(_verb(method, query or {}), error) from None

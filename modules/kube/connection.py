@@ -5,7 +5,6 @@ library reads files only once and never reruns a kubeconfig's credential plugin.
 """
 
 import asyncio
-import importlib
 import os
 import ssl
 import time
@@ -18,7 +17,7 @@ import aiohttp
 from beehive.documents import DocumentError, read_text
 from beehive.errors import UnavailableError
 from beehive.text import shortened
-from modules.kube import kubeconfig
+from modules.kube import credentials, kubeconfig
 from modules.kube.config import Config
 from modules.kube.deadline import CURRENT_CALL
 from modules.net import trust
@@ -55,8 +54,8 @@ class Connection:
         self._in_cluster = "" if config.kubeconfig else _in_cluster_server(environment)
         if not (config.server or self._files or self._in_cluster):
             raise kubeconfig.not_found(environment)
-        if self._files:  # Only a kubeconfig needs this slow import, which must not use up the first call's timeout.
-            importlib.import_module("kubernetes_asyncio")
+        if self._files:  # Only a kubeconfig needs this import, which must not use up the first call's timeout.
+            credentials.import_loader()
         self._impersonation: list[tuple[str, str]] = []
         self._settings: _Settings | None = None
         self._client: aiohttp.ClientSession | None = None
@@ -143,14 +142,10 @@ class Connection:
         return await self._load(selection)
 
     async def _load(self, selection: kubeconfig.Selection) -> _Settings:
-        from kubernetes_asyncio.client.configuration import Configuration  # noqa: PLC0415
-        from kubernetes_asyncio.config import ConfigException, load_kube_config_from_dict  # noqa: PLC0415
-
-        loaded = Configuration()
         try:
-            await load_kube_config_from_dict(selection.document(), client_configuration=loaded)
+            loaded = await credentials.load(selection.document())
             self._impersonation = selection.impersonation()
-        except (ConfigException, TypeError, KeyError, AttributeError, AssertionError, ValueError) as error:
+        except (TypeError, KeyError, AttributeError, AssertionError, ValueError) as error:
             raise kubeconfig.invalid(f"{self.url} cannot be used: {_error_text(error)}") from None
         token_file = selection.user.get("tokenFile")
         self._token = _TokenFile(token_file) if token_file else None

@@ -1,18 +1,17 @@
 """Limit an API call to its deadline and to the time for which this process is the leader."""
 
 import asyncio
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
-
-import anyio
+from typing import TypeVar
 
 from beehive.errors import UnavailableError
 
+_T = TypeVar("_T")
 LeaderUntil = Callable[[], float]
 """Returns the event loop time at which leadership expires. It is called before and during each write."""
 CURRENT_CALL: ContextVar["CallDeadline | None"] = ContextVar("call", default=None)
-"""The limit whose `scope` this task is in."""
+"""The limit whose `run` this task is in."""
 _NOT_LEADER = "this process is not the leader"
 
 
@@ -31,22 +30,19 @@ class CallDeadline:
         if self._leader_until and self._leader_until() <= self._loop.time():
             raise UnavailableError(_NOT_LEADER) from None
 
-    @contextmanager
-    def scope(self) -> Iterator[None]:
-        """Cancel the enclosed block and raise TimeoutError when the limit is reached."""
-        with anyio.CancelScope() as scope:
-            self._timer = self._loop.call_at(self.end(), self._on_timer, scope)
+    async def run(self, call: Awaitable[_T]) -> _T:
+        """Await the call, or cancel it and raise TimeoutError when the limit is reached."""
+        async with asyncio.timeout(None) as timeout:  # noqa: TID251 - anyio's cost shows in `wave` and `nodes`
+            self._timer = self._loop.call_at(self.end(), self._on_timer, timeout)
             token = CURRENT_CALL.set(self)
             try:
-                yield
+                return await call
             finally:
                 self._timer.cancel()
                 CURRENT_CALL.reset(token)
-        if scope.cancelled_caught:
-            raise TimeoutError
 
-    def _on_timer(self, scope: anyio.CancelScope) -> None:
+    def _on_timer(self, timeout: asyncio.Timeout) -> None:
         if (end := self.end()) <= self._loop.time():
-            scope.cancel()
+            timeout.reschedule(end)
         else:
-            self._timer = self._loop.call_at(end, self._on_timer, scope)
+            self._timer = self._loop.call_at(end, self._on_timer, timeout)

@@ -5,6 +5,7 @@ import contextlib
 import sys
 from typing import Any
 
+import anyio
 from msgspec.structs import replace
 
 from beehive.api.kinds import disrupts, kind_of, reference
@@ -25,7 +26,6 @@ from beehive.api.work import summary_of
 from beehive.errors import RejectedError
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.text import some
-from modules.console.drawing import EscapingConsole
 from modules.console.job import plan
 from modules.console.job.build import Manifest, job_of
 from modules.console.job.client import Jobs
@@ -163,12 +163,13 @@ async def watch(jobs: Jobs, name: str, timeout: float | None, *, require_all: bo
     With `require_all`, every selected node must also be at the job's version.
     Raise RejectedError if it does not finish within `timeout` seconds.
     """
+    from modules.console.drawing import EscapingConsole  # noqa: PLC0415
     from modules.console.job.watch import final_summary, screen  # noqa: PLC0415 - only needed for the live view
 
     console = EscapingConsole()
     last: NodeUpgradeJob | None = None
     try:
-        async with asyncio.timeout(timeout):
+        with anyio.fail_after(timeout):
             with screen(console) as display:
                 async with contextlib.aclosing(jobs.follow(name, _warn)) as following:
                     async for found in following:
