@@ -7,6 +7,7 @@ import logging
 import ssl
 from collections.abc import Callable
 
+import anyio
 from nats.aio.client import Client
 from nats.aio.msg import Msg
 from nats.errors import Error as NatsError
@@ -86,7 +87,7 @@ class Connection:
 
     async def _connect(self, client: Client, server: str) -> None:
         context = await asyncio.to_thread(_context, self._config)
-        async with asyncio.timeout(2 * _CONNECT_TIMEOUT):
+        with anyio.fail_after(2 * _CONNECT_TIMEOUT):
             await client.connect(
                 f"tls://{server}",
                 name=self._name,
@@ -156,7 +157,7 @@ def _context(config: Config) -> ssl.SSLContext:
 
 async def _close(client: Client) -> None:
     with contextlib.suppress(*_ERRORS, RuntimeError):  # uvloop raises RuntimeError for a write to a closed transport.
-        async with asyncio.timeout(_CLOSE_TIMEOUT):
+        with anyio.move_on_after(_CLOSE_TIMEOUT, shield=True):
             await client.close()
 
 

@@ -7,6 +7,8 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from typing import Any, get_args
 
+import anyio
+from anyio.lowlevel import checkpoint_if_cancelled
 from msgspec import Struct
 from msgspec.structs import replace
 
@@ -78,7 +80,7 @@ class ControllerBridge:
     async def run(self, endpoint: Endpoint) -> None:
         """Run until the inbox is closed."""
         self._endpoint, self._clock = endpoint, asyncio.get_running_loop().time
-        async with asyncio.TaskGroup() as self._group:
+        async with anyio.create_task_group() as self._group:
             self._group.create_task(self._connection.run())
             checks = self._group.create_task(self._check_periodically())
             endpoint.ready()
@@ -152,7 +154,7 @@ class _Term:
         self._relist: asyncio.TimerHandle | None = None
         self._posts: dict[int, tuple[Link, int]] = {}
         self._tickets = bridge._epochs
-        self._calls: set[asyncio.Task[None]] = set()
+        self._calls: set[anyio.CancelScope] = set()
         self.problem = "no hub is linked"
         self.hubs_by_state: dict[Labels, float] = {("linked",): 0, ("unreachable",): 0}
 
@@ -160,8 +162,8 @@ class _Term:
         """Close all links. The hubs keep their nodes, and link to the next leader."""
         for link in self._links.values():
             link.close()
-        for task in self._calls:
-            task.cancel()
+        for call in self._calls:
+            call.cancel()
         if self._relist:
             self._relist.cancel()
         self._endpoint.publish(PresenceChanged(open_since=0.0, relist=True))
@@ -288,9 +290,8 @@ class _Term:
             case SessionAlive():
                 directory.alive(hub, message)
             case codec.Call():
-                task = self._group.create_task(self._serve(link, message))
-                self._calls.add(task)
-                task.add_done_callback(self._calls.discard)
+                self._calls.add(scope := anyio.CancelScope())
+                self._group.create_task(self._serve_in(scope, link, message))
             case codec.SomeSessions():
                 self._listing.setdefault(hub, []).extend(message.sessions)
             case codec.Synced():
@@ -329,6 +330,12 @@ class _Term:
             return deliver(self._endpoint, replace(message, epoch=epoch))
         self._counters["fenced"] += 1
         return None
+
+    async def _serve_in(self, scope: anyio.CancelScope, link: Link, call: codec.Call) -> None:
+        with scope:
+            await checkpoint_if_cancelled()
+            await self._serve(link, call)
+        self._calls.discard(scope)
 
     async def _serve(self, link: Link, call: codec.Call) -> None:
         error = "the controller does not allow this request; give it and the hubs the same cloudhub settings"

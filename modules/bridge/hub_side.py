@@ -1,7 +1,6 @@
 """The bridge of a hub. It keeps one link to the leader, and stands in for the controller's modules."""
 
 import asyncio
-import contextlib
 import itertools
 import logging
 import re
@@ -9,6 +8,9 @@ import socket
 from collections import Counter
 from collections.abc import Awaitable
 from typing import get_args
+
+import anyio
+from anyio.abc import TaskGroup
 
 from beehive.environment import Environment
 from beehive.errors import ConfigError, Problem
@@ -96,7 +98,7 @@ class HubBridge:
         if not self._config.servers:
             advice = "must be set for --mode hub, which reaches the controller through NATS"
             raise ConfigError("the configuration", [Problem("default", "bridge.servers", advice)])
-        async with asyncio.TaskGroup() as group:
+        async with anyio.create_task_group() as group:
             self._run = _Run(self._config, self._environment, endpoint, group, self.counters)
             await self._run.loop()
 
@@ -109,7 +111,7 @@ class _Run:
         config: Config,
         environment: Environment,
         endpoint: Endpoint,
-        group: asyncio.TaskGroup,
+        group: TaskGroup,
         counters: Counter[str],
     ) -> None:
         self._endpoint, self._group, self._counters = endpoint, group, counters
@@ -149,10 +151,9 @@ class _Run:
         """Tell the leader that this hub has no nodes left, so that it does not wait for the hub to return."""
         link = self._link
         link.send(codec.Leaving())
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(_FLUSH_TIMEOUT):
-                while self.is_linked and link is self._link and link.stream.backlog:  # noqa: ASYNC110 - only at exit
-                    await asyncio.sleep(0.02)
+        with anyio.move_on_after(_FLUSH_TIMEOUT):
+            while self.is_linked and link is self._link and link.stream.backlog:  # noqa: ASYNC110 - only at exit
+                await asyncio.sleep(0.02)
 
     # ---- the link ---------------------------------------------------------------------------------------------------
 

@@ -7,6 +7,8 @@ from collections import Counter
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+import anyio
+from anyio.abc import TaskGroup
 from msgspec import Struct
 
 from beehive.errors import InboxFullError, UndeliverableError
@@ -29,7 +31,7 @@ _YIELD_EVERY = 128
 class Side(Struct, frozen=True):
     """What the links of one bridge have in common."""
 
-    group: asyncio.TaskGroup
+    group: TaskGroup
     counters: Counter[str]
     publish: Callable[["Link", bytes], Awaitable[None]]
     decode: Callable[[bytes], Any]
@@ -96,14 +98,15 @@ class Link:
                 header = Header(self.hub, self.number, self.token, found[0], stream.handled)
                 await self._side.publish(self, codec.pack(header, found[1]))
                 continue
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout_at(stream.due):
-                    await self._wake.wait()
+            with anyio.move_on_at(stream.due):
+                await self._wake.wait()
 
     async def _handle_batches(self) -> None:
         side = self._side
         while True:
             for nth, line in enumerate(await self._batches.get(), 1):
+                if self._closed:
+                    return
                 try:
                     message = side.decode(line)
                 except codec.INVALID as error:  # Its text could quote a secret.
@@ -112,7 +115,7 @@ class Link:
                 side.counters["received"] += 1
                 if (pending := side.handle(self, message)) is not None:
                     await pending
-                if nth % _YIELD_EVERY == 0 or self._closed:
+                if nth % _YIELD_EVERY == 0:
                     await asyncio.sleep(0)
             self.stream.done()
             self._wake.set()

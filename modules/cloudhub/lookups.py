@@ -1,6 +1,6 @@
 """What remains of cloudhub in a controller whose hubs are separate: the parts that need the jobs and the Nodes."""
 
-import asyncio
+import anyio
 
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RequestTimeoutError, UnavailableError
@@ -40,9 +40,9 @@ class HubLookups:
         """Serve requests concurrently until the inbox is closed."""
         grants = JobGrants(endpoint.ask, self._config.mirror.images)
         trust = TrustMonitor(endpoint, self._config.secrets, self._environment, self.metrics)
-        monitoring: asyncio.Task[None] | None = None
+        monitoring: anyio.TaskHandle[None] | None = None
         endpoint.ready()
-        async with asyncio.TaskGroup() as group:
+        async with anyio.create_task_group() as group:
             try:
                 async for envelope in endpoint.messages():
                     match envelope.body:

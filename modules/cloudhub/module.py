@@ -1,10 +1,12 @@
 """CloudHub's message loop, which opens and closes both ports as leadership changes and forwards messages."""
 
 import asyncio
-import contextlib
 import logging
 from functools import cached_property
 
+import anyio
+from anyio.abc import TaskGroup
+from anyio.lowlevel import checkpoint_if_cancelled
 from msgspec import Struct
 
 from beehive.environment import Environment
@@ -128,19 +130,19 @@ class CloudHub:
         """Run until the inbox is closed. Raise RuntimeFailedError if a port is in use."""
         self.claim()
         try:
-            async with asyncio.TaskGroup() as group:
+            async with anyio.create_task_group() as group:
                 await self._begin(endpoint, self._listeners, group).loop()
         finally:
             self.release()
 
-    def _begin(self, endpoint: Endpoint, listeners: list[Listener], group: asyncio.TaskGroup) -> "Running":
+    def _begin(self, endpoint: Endpoint, listeners: list[Listener], group: TaskGroup) -> "Running":
         return Running(self, endpoint, listeners, group)
 
 
 class Running:
     """The state of one run of the hub, which must not survive a restart of the module."""
 
-    def __init__(self, hub: CloudHub, endpoint: Endpoint, listeners: list[Listener], group: asyncio.TaskGroup) -> None:
+    def __init__(self, hub: CloudHub, endpoint: Endpoint, listeners: list[Listener], group: TaskGroup) -> None:
         self._config, self._environment, self._journal = hub._config, hub._environment, hub._journal
         self._endpoint = endpoint
         self._group = group
@@ -173,7 +175,7 @@ class Running:
         self._next_sweep = 0.0
         self._draining = False
         self._one_opening = asyncio.Lock()
-        self._opening: asyncio.Task[None] | None = None
+        self._opening: anyio.TaskHandle[None] | None = None
         self._lease_changed = asyncio.Event()
         """Set when the end of the leader lease changes."""
         self._watchers = [SecretWatcher(one, self._load_failed) for one in (self._load_revocations, self._load_pki)]
@@ -268,9 +270,8 @@ class Running:
         while True:
             self._lease_changed.clear()
             at = self._clock() + 1.0 if self._opening is None else min(self._next_sweep, self._registry.until)
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout_at(at):
-                    await self._lease_changed.wait()
+            with anyio.move_on_at(at):
+                await self._lease_changed.wait()
             self._run_checks()
 
     def _run_checks(self) -> None:
@@ -294,10 +295,11 @@ class Running:
 
     async def _lead(self) -> None:
         """Load the PKI, open the ports, and keep the PKI up to date until `_close`. Only one call runs at a time."""
-        async with self._one_opening, asyncio.TaskGroup() as group:
+        async with self._one_opening, anyio.create_task_group() as group:
             for watcher in self._watchers:
                 await watcher.catch_up()
                 group.create_task(watcher.follow())
+            await checkpoint_if_cancelled()  # The hub may have closed just as the last response arrived.
             self._endpoint.ready()
             self._open()
             group.create_task(self._pod_join.publish_ca(self._registry.warn))

@@ -5,6 +5,8 @@ import itertools
 from collections import Counter
 from collections.abc import Callable
 
+import anyio
+
 from beehive.errors import InboxFullError, UndeliverableError
 from beehive.messages.fleet import NodeMessage, PostResult
 from beehive.messages.tasks import TaskReport
@@ -35,7 +37,7 @@ class PendingPosts:
         answer: asyncio.Future[str] = asyncio.get_running_loop().create_future()
         self._waiting[ticket] = answer
         try:
-            async with asyncio.timeout(POST_TIMEOUT):
+            with anyio.fail_after(POST_TIMEOUT):
                 message = NodeMessage(node=node, epoch=0, body=report, ticket=ticket)
                 await self._endpoint.send(message, timeout=POST_TIMEOUT)
                 return await answer

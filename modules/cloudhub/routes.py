@@ -1,6 +1,5 @@
 """The Starlette routes of the HTTPS port, which match those of KubeEdge's CloudCore, and the mirror's."""
 
-import asyncio
 import contextlib
 import logging
 from collections import Counter
@@ -9,6 +8,7 @@ from email.utils import formatdate
 from functools import partial
 from typing import Any
 
+import anyio
 from msgspec import Struct
 from starlette.applications import Starlette
 from starlette.requests import ClientDisconnect, Request
@@ -70,11 +70,10 @@ class _TooLarge(PlainTextResponse):
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         await send({"type": "http.response.start", "status": self.status_code, "headers": self.raw_headers})
         await send({"type": "http.response.body", "body": self.body, "more_body": True})
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(_LINGER):
-                left = _MAX_LINGERING
-                while left > 0 and (message := await receive()).get("more_body"):
-                    left -= len(message.get("body", b""))
+        with anyio.move_on_after(_LINGER):
+            left = _MAX_LINGERING
+            while left > 0 and (message := await receive()).get("more_body"):
+                left -= len(message.get("body", b""))
         await send({"type": "http.response.body", "body": b""})
 
 

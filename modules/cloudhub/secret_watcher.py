@@ -1,8 +1,9 @@
 """Reload Secrets when they change. Each watcher runs independently, so one failing Secret delays no other."""
 
 import asyncio
-import contextlib
 from collections.abc import Awaitable, Callable
+
+import anyio
 
 from beehive.backoff import doubling
 from beehive.errors import RejectedError, UnavailableError
@@ -38,6 +39,5 @@ class SecretWatcher:
             await self.catch_up()
 
     async def _rest(self, seconds: float) -> None:
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await self.stale.wait()
+        with anyio.move_on_after(seconds):
+            await self.stale.wait()

@@ -1,7 +1,10 @@
 """The hub of `--mode hub`. It stays open whoever leads, and hands its nodes over gradually when it must close."""
 
-import asyncio
 import math
+
+import anyio
+from anyio.abc import TaskGroup
+from anyio.lowlevel import checkpoint_if_cancelled
 
 from beehive.message import Envelope, Lagged
 from beehive.messages.accounts import ReviewPodToken
@@ -62,7 +65,7 @@ class SeparateHub(CloudHub):
     asks: Kinds = (GetSecret, PutSecret, NodeExists, ListGrants, ReviewPodToken, PatchObject)
     _running: "_SeparateRunning | None" = None
 
-    def _begin(self, endpoint: Endpoint, listeners: list[Listener], group: asyncio.TaskGroup) -> Running:
+    def _begin(self, endpoint: Endpoint, listeners: list[Listener], group: TaskGroup) -> Running:
         self._running = _SeparateRunning(self, endpoint, listeners, group)
         return self._running
 
@@ -75,7 +78,7 @@ class SeparateHub(CloudHub):
 class _SeparateRunning(Running):
     """One run of a separate hub."""
 
-    _handing_over: asyncio.Task[None] | None = None
+    _handing_over: anyio.TaskHandle[None] | None = None
     _link = 0
     """The bridge's link for which the sessions have yet to be listed, or 0."""
 
@@ -145,6 +148,7 @@ class _SeparateRunning(Running):
         await self._hand_over("this hub is shutting down")
 
     async def _hand_over(self, why: str) -> None:
+        await checkpoint_if_cancelled()  # The link may have returned before this task began.
         self._shut()
         self._endpoint.waiting_for(f"its nodes to move to other hubs, because {why}")
         await self._registry.hand_over(why)

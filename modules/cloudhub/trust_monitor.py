@@ -5,6 +5,8 @@ import contextlib
 import logging
 from collections.abc import Mapping
 
+import anyio
+
 from beehive.environment import Environment
 from beehive.errors import BeehiveError, RejectedError
 from beehive.messages.kubernetes import ListNodes, RecordEvent
@@ -48,9 +50,8 @@ class TrustMonitor:
                 except BeehiveError as error:
                     log.debug("the CA cannot be compared with the Nodes: %s", error)
                     delay = _RETRY
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout(delay):
-                        await self.stale.wait()
+                with anyio.move_on_after(delay):
+                    await self.stale.wait()
         finally:
             self._problems = []
 

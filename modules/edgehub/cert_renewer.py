@@ -1,12 +1,13 @@
 """Keeps the node's certificate valid by renewing it, or by joining again with a token after it has expired."""
 
 import asyncio
-import contextlib
 import logging
 from collections import Counter
 from collections.abc import Callable
 from itertools import product
 from pathlib import Path
+
+import anyio
 
 from beehive.backoff import doubling
 from beehive.documents import DocumentError, read_text
@@ -76,9 +77,8 @@ class CertificateRenewer:
 
     async def _sleep(self, seconds: float) -> None:
         self._changed.clear()
-        with contextlib.suppress(TimeoutError):
-            async with asyncio.timeout(seconds):
-                await self._changed.wait()
+        with anyio.move_on_after(seconds):
+            await self._changed.wait()
 
     def _log_failure(self, error: BeehiveError) -> None:
         if isinstance(error, identity.NotJoinedError):  # The connect loop already reports that.

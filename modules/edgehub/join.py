@@ -3,7 +3,6 @@
 The token's first segment is the hash of the CA certificate. The CA that the cloud presents must match that hash.
 """
 
-import asyncio
 import hashlib
 import hmac
 import re
@@ -13,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 from urllib.parse import urlsplit
 
+import anyio
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
@@ -192,12 +192,12 @@ async def _get(url: str, through: Through, headers: dict[str, str] | None = None
     headers = {**(headers or {}), "Accept-Encoding": "identity"}
     proxy = for_hub(url, through.proxy)
     try:
-        async with (
-            asyncio.timeout(through.timeout),
-            httpx.AsyncClient(timeout=through.timeout, **http.options(through.context, proxy)) as client,
-            client.stream("GET", url, headers=headers, content=body or None) as answer,
-        ):
-            content = await _beginning(answer)
+        with anyio.fail_after(through.timeout):
+            async with (
+                httpx.AsyncClient(timeout=through.timeout, **http.options(through.context, proxy)) as client,
+                client.stream("GET", url, headers=headers, content=body or None) as answer,
+            ):
+                content = await _beginning(answer)
     except httpx.LocalProtocolError:  # Its message quotes the header.
         raise RejectedError("the token contains characters that no token has") from None
     except (httpx.HTTPError, httpx.InvalidURL, ValueError, TimeoutError) as error:

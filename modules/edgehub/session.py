@@ -8,10 +8,11 @@ taskmanager's inbox is full.
 """
 
 import asyncio
-import contextlib
 import logging
 from collections import Counter
 from collections.abc import Callable
+
+import anyio
 
 from beehive.api.inventory import Inventory
 from beehive.environment import Environment
@@ -60,7 +61,7 @@ class Session:
         self._delivering = 0
         self._close_requested = asyncio.Event()
         self._network_changed = asyncio.Event()
-        self._asking: asyncio.Timeout | None = None
+        self._asking: anyio.CancelScope | None = None
         """The timeout of the ping in progress."""
         self.latency = 0.0
         """The round-trip time of the last ping in seconds, or 0 before the first pong."""
@@ -68,7 +69,7 @@ class Session:
     async def run(self, endpoint: Endpoint, config: Config) -> None:
         """Process messages until the connection closes."""
         self._ca_announced(self._connection.ca)
-        async with asyncio.TaskGroup() as group:
+        async with anyio.create_task_group() as group:
             work = (self._heartbeat(config), self._repeat(endpoint, config), self._close_on_request())
             tasks = [group.create_task(one) for one in work]
             try:
@@ -90,8 +91,8 @@ class Session:
         """Check the peer's liveness now with a short timeout, which also applies to a ping already in progress."""
         self._network_changed.set()
         soon = asyncio.get_running_loop().time() + _SHORT_PING_TIMEOUT
-        if self._asking is not None and soon < (self._asking.when() or 0.0):
-            self._asking.reschedule(soon)
+        if self._asking is not None:
+            self._asking.deadline = min(soon, self._asking.deadline)
 
     async def _close_on_request(self) -> None:
         await self._close_requested.wait()
@@ -164,16 +165,15 @@ class Session:
                 self._counters["dead_peers"] += 1
                 self._connection.cut()
                 return
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout_at(began + config.heartbeat):
-                    await self._network_changed.wait()
+            with anyio.move_on_at(began + config.heartbeat):
+                await self._network_changed.wait()
 
     async def _is_alive(self, timeout: float) -> bool:
         """Ping the peer. A missing pong is not a failure while reading is paused because taskmanager is full."""
         answered = False
         clock = asyncio.get_running_loop().time
         try:
-            async with asyncio.timeout(timeout) as self._asking:
+            with anyio.fail_after(timeout) as self._asking:
                 await self._send(wire.keepalive(self._environment.new_id(), self._environment.now()))
                 pinged = clock()
                 answered = await self._connection.alive()

@@ -131,7 +131,7 @@ class Recorder:
             self._queue_sums()
         queue = self._urgent or self._routine
         numbers = list(islice(queue, _BUSY_BATCH_SIZE if self._busy() else _BATCH_SIZE))
-        async with asyncio.TaskGroup() as group:
+        async with asyncio.TaskGroup() as group:  # noqa: TID251 - anyio's cost for each task shows in `wave`
             writes = [group.create_task(self._write(queue.pop(number), queue)) for number in numbers]
         return all(write.result() for write in writes)
 

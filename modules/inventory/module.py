@@ -6,6 +6,8 @@ import heapq
 import logging
 from collections import Counter
 
+import anyio
+from anyio.lowlevel import checkpoint_if_cancelled
 from msgspec.structs import replace
 
 from beehive.api.inventory import is_connected
@@ -83,8 +85,8 @@ class InventoryKeeper:
         """Run until the inbox is closed."""
         clock = asyncio.get_running_loop().time
         endpoint.ready()
-        async with asyncio.TaskGroup() as group:
-            task: asyncio.Task[None] | None = None
+        async with anyio.create_task_group() as group:
+            task: anyio.TaskHandle[None] | None = None
             async for envelope in endpoint.messages():
                 body = envelope.body
                 if isinstance(body, LeadershipChanged):
@@ -177,7 +179,13 @@ class _Term:
     async def run(self) -> None:
         """Check each node that has changed or whose timer has fired, until the task is cancelled."""
         slots = asyncio.Semaphore(self._config.max_concurrent_writes)
-        async with asyncio.TaskGroup() as group:
+
+        async def update(name: str) -> None:
+            await checkpoint_if_cancelled()
+            await self._update(name)
+            slots.release()
+
+        async with anyio.create_task_group() as group:
             while True:
                 self._wake.clear()
                 while self._stale:
@@ -188,12 +196,11 @@ class _Term:
                     if self._needs_write(name):
                         self._held[name] = float("inf")
                         await slots.acquire()
-                        group.create_task(self._update(name)).add_done_callback(lambda _: slots.release())
+                        group.create_task(update(name))
                     if nth % _YIELD_EVERY == 0:
                         await asyncio.sleep(0)
-                with contextlib.suppress(TimeoutError):
-                    async with asyncio.timeout_at(self._timers[0][0] if self._timers else None):
-                        await self._wake.wait()
+                with anyio.move_on_at(self._timers[0][0] if self._timers else None):
+                    await self._wake.wait()
 
     async def _list(self) -> None:
         """List the Nodes and the sessions. Nothing is known about absent agents unless every hub is open."""

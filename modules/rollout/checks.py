@@ -3,6 +3,10 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Mapping
 
+import anyio
+from anyio.abc import TaskGroup
+from anyio.lowlevel import checkpoint_if_cancelled
+
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from beehive.module_metrics import ModuleMetrics
@@ -23,13 +27,13 @@ class Checks:
         interval: float,
         environment: Environment,
         metrics: ModuleMetrics,
-        group: asyncio.TaskGroup,
+        group: TaskGroup,
         on_result: Callable[[], None],
     ) -> None:
         self._query, self._interval, self._environment, self._metrics = query, interval, environment, metrics
         self._group, self._on_result = group, on_result
         self._slots = asyncio.Semaphore(_MAX_CONCURRENT_QUERIES)
-        self._tasks: dict[str, dict[tuple[str, float], asyncio.Task[None]]] = {}
+        self._tasks: dict[str, dict[tuple[str, float], anyio.TaskHandle[None]]] = {}
         self._results: dict[str, dict[str, CheckResult]] = {}
 
     def results(self, uid: str) -> Mapping[str, CheckResult]:
@@ -55,7 +59,9 @@ class Checks:
     async def _poll(self, query: str, soak_end: float, results: dict[str, CheckResult]) -> None:
         """Query at the interval and at the end of the soak. Stop at a series, so that no later result replaces it."""
         while True:
-            result = results[query] = await self._ask(query)
+            result = await self._ask(query)
+            await checkpoint_if_cancelled()  # The result of a forgotten query must not be stored.
+            results[query] = result
             self._metrics.add(
                 declared.CHECKS, "failed" if result.found else "unavailable" if result.error else "passed"
             )

@@ -6,10 +6,11 @@ fleet.
 """
 
 import asyncio
-import contextlib
 import functools
 import math
 from typing import NamedTuple
+
+import anyio
 
 from beehive.api.noderollout import UID_LABEL
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, NodeUpgradeJob
@@ -113,7 +114,7 @@ class RolloutModule:
     async def run(self, endpoint: Endpoint) -> None:
         """Receive events until the inbox is closed. Passes run in another task, so that the inbox does not fill up."""
         self._loop = asyncio.get_running_loop()
-        async with asyncio.TaskGroup() as group:
+        async with anyio.create_task_group() as group:
             interval, on_result = self._config.prometheus.interval, functools.partial(self._schedule, _URGENT_DELAY)
             checks = Checks(self._query, interval, self._environment, self.metrics, group, on_result)
             reconciler = self._reconciler = Reconciler(endpoint, self._environment, checks)
@@ -203,10 +204,9 @@ class RolloutModule:
     async def _until_due(self) -> None:
         while self._due > self._loop.time():
             self._wakeup.clear()
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout_at(None if self._due == math.inf else self._due):
-                    await self._wakeup.wait()
-                    continue
+            with anyio.move_on_at(self._due):
+                await self._wakeup.wait()
+                continue
             break
         self._due = math.inf
 

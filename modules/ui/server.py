@@ -1,11 +1,11 @@
 """Run the page's server on loopback until it is interrupted."""
 
-import asyncio
 import secrets
 import socket
 from collections.abc import Callable
 from types import FrameType
 
+import anyio
 import uvicorn
 
 from beehive.environment import Environment
@@ -58,7 +58,7 @@ async def serve(api: Config, report: str, port: int, announce: Callable[[str], N
                 server_header=False,
                 proxy_headers=False,
             )
-            async with asyncio.TaskGroup() as group:
+            async with anyio.create_task_group() as group:
                 watching = group.create_task(cluster.run())
                 announce(f"http://{_LOOPBACK}:{port}/#token={token}")
                 await _Server(config, page.close).serve([listener])

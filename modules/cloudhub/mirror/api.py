@@ -1,11 +1,11 @@
 """The mirror's routes: the read side of the OCI distribution API. Errors have that API's format."""
 
-import asyncio
 import contextlib
 import re
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any
 
+import anyio
 from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
@@ -77,7 +77,7 @@ class MirrorApi:
 
     async def _respond(self, serving: Awaitable[Response], wanted: Wanted, unknown: str) -> Response:
         try:
-            async with asyncio.timeout(_TIMEOUT):
+            with anyio.fail_after(_TIMEOUT):
                 return await serving
         except ImageNotFoundError as error:
             return _error(404, unknown, error.reason)

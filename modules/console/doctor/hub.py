@@ -7,6 +7,7 @@ import ssl
 from collections.abc import Iterator
 from urllib.parse import urlsplit
 
+import anyio
 from cryptography import x509
 
 from beehive.api.inventory import inventory_of
@@ -101,7 +102,7 @@ async def _https(cluster: Cluster, check: Check, url: str, ca: bytes) -> Finding
 async def _port(cluster: Cluster, check: Check, server: str, ca: bytes) -> Finding:
     try:
         address = urlsplit(f"//{server}")
-        async with asyncio.timeout(5):
+        with anyio.fail_after(5):
             _, writer = await asyncio.open_connection(address.hostname, address.port or 443, ssl=_trusting(ca))
     except ssl.SSLCertVerificationError as error:
         whose = await untrusted.explanation(error, f"https://{server}", "")

@@ -1,12 +1,12 @@
 """`beehive rollout watch`: redraw the stages in place on a terminal, or otherwise print one line per change."""
 
-import asyncio
 import contextlib
 import os
 import sys
 import time
 from collections.abc import Callable, Iterator
 
+import anyio
 from rich.console import Console
 from rich.live import Live
 from rich.text import Text
@@ -38,12 +38,13 @@ def has_settled(rollout: NodeRollout) -> bool:
 async def watch(rollouts: Rollouts, name: str, timeout: float | None) -> bool:
     """Display the rollout until it has settled, and return whether it is Completed. Raise RejectedError on timeout."""
     try:
-        async with asyncio.timeout(timeout), contextlib.aclosing(rollouts.follow(name, _warn)) as following:
-            with display(EscapingConsole()) as show:
-                async for rollout in following:
-                    show(rollout)
-                    if has_settled(rollout):
-                        return rollout.status.phase == api.COMPLETED
+        with anyio.fail_after(timeout):
+            async with contextlib.aclosing(rollouts.follow(name, _warn)) as following:
+                with display(EscapingConsole()) as show:
+                    async for rollout in following:
+                        show(rollout)
+                        if has_settled(rollout):
+                            return rollout.status.phase == api.COMPLETED
     except TimeoutError:
         raise RejectedError(
             f"Rollout {name} has not ended within {timeout:g} s. To see why, run: beehive rollout describe {name}"

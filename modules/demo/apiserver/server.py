@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Any, Self
 
+import anyio
 import uvicorn
 
 from beehive import ports
@@ -62,9 +63,8 @@ class _Uvicorn(uvicorn.Server):
         """Tick once a second, which updates uvicorn's Date header, until the server is told to stop."""
         while not self.ending.is_set():
             await self.on_tick(0)
-            with contextlib.suppress(TimeoutError):
-                async with asyncio.timeout(_TICK):
-                    await self.ending.wait()
+            with anyio.move_on_after(_TICK):
+                await self.ending.wait()
 
     async def shutdown(self, sockets: list[socket.socket] | None = None) -> None:
         """Close the connections. Fall back to uvicorn's shutdown, which polls every 0.1 s, only if some remain."""

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator, Callable, Iterator
 from datetime import datetime
 from typing import Any, Final, NamedTuple
 
+import anyio
 import msgspec
 
 from modules.demo.apiserver import render
@@ -132,7 +133,7 @@ def _shown(name: str, change: Change) -> Stored:
 
 async def _wait(wakeup: asyncio.Event, seconds: float) -> None:
     try:
-        async with asyncio.timeout(max(seconds, 0)):
+        with anyio.fail_after(max(seconds, 0)):
             await wakeup.wait()
     except TimeoutError:
         return

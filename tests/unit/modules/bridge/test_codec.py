@@ -4,6 +4,7 @@ import asyncio
 from collections import Counter
 from typing import get_args
 
+import anyio
 import pytest
 from msgspec.structs import replace
 
@@ -35,7 +36,7 @@ def test_registry_logins_cross_but_are_not_logged(caplog):
     assert codec.to_hub(line).body == task
 
     async def receive_as_an_invalid_tag():
-        async with asyncio.TaskGroup() as group:
+        async with anyio.create_task_group() as group:
             side = Side(group, Counter(), lambda *_: asyncio.sleep(0), codec.to_hub, lambda *_: None)
             link = Link(side, "hub", 1)
             link.receive(codec.Header("hub", 1, batch=1), line.replace(b"tasks.start-task", b"hunter2") + b"\n")
