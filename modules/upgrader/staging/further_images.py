@@ -24,6 +24,7 @@ from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
 from modules.upgrader.redaction import with_last_log_line
 from modules.upgrader.staging import signing, stager
 from modules.upgrader.staging.images import Access, ImageRequest, containerd, host_architecture, image_directory
+from modules.upgrader.staging.images.export import written_names
 from modules.upgrader.staging.images.fetch import save
 from modules.upgrader.staging.images.request import Evidence
 from modules.upgrader.staging.images.signatures import check_signed
@@ -139,9 +140,9 @@ def _import(host: Host, archive: Path, timeout: float) -> None:
 def prune(host: Host, versions: Iterable[str]) -> None:
     """Delete the archives that keadm has installed, except those of these versions."""
     with contextlib.suppress(OSError, RejectedError):
-        kept = {_file_name(image) for version in versions for image in needed_images(host, version)}
+        kept = {_file_name(image.name) for version in versions for image in needed_images(host, version)}
         for archive in host.layout.images_dir.glob(f"{_PREFIX}*_*_*.tar") if host.layout.images_dir else ():
-            if archive.name not in kept:
+            if archive.name not in kept and archive.name in map(_file_name, written_names(archive)):
                 host.files.discard(archive)
 
 
@@ -173,8 +174,8 @@ def _is_staged(host: Host, version: str, image: Tagged) -> bool:
 
 
 def _archive(host: Host, version: str, image: Tagged) -> Path:
-    return host.layout.upgrade(version) / ".images" / _file_name(image)
+    return host.layout.upgrade(version) / ".images" / _file_name(image.name)
 
 
-def _file_name(image: Tagged) -> str:
-    return f"{_PREFIX}{re.sub(r'[/:]', '_', image.name)[-200:]}.tar"
+def _file_name(image: str) -> str:
+    return f"{_PREFIX}{re.sub(r'[/:]', '_', image)[-200:]}.tar"

@@ -3,7 +3,9 @@
 containerd imports the first form, and RKE2 reads its runtime image from the second. All functions block.
 """
 
+import contextlib
 import io
+import itertools
 import os
 import tarfile
 from collections.abc import Callable, Sequence
@@ -51,6 +53,17 @@ def write_archive(
         file.write(bytes(2 * tarfile.BLOCKSIZE))
         file.flush()
         os.fsync(file.fileno())
+
+
+def written_names(path: Path) -> list[str]:
+    """Return the names that `write_archive` has given to an archive. Other programs order their members differently."""
+    with contextlib.suppress(OSError, tarfile.TarError, msgspec.MsgspecError), tarfile.open(path, "r:") as archive:
+        first = list(itertools.islice(archive, 3))
+        is_own = [member.name for member in first] == ["manifest.json", "oci-layout", "index.json"]
+        if is_own and (file := archive.extractfile(first[0])):
+            (saved,) = msgspec.json.decode(file.read(oci.MAX_MANIFEST_BYTES), type=tuple[dict[str, str | list[str]]])
+            return list(saved.get("RepoTags", ()))
+    return []
 
 
 def _add(

@@ -150,3 +150,20 @@ async def test_archives_are_kept_for_as_long_as_a_rollback_may_need_them(edge):
         version for version in versions if not further_images.missing_images(Host(host.config), version)
     ] == versions[1:]
     assert (host.layout.images_dir / "mine.tar").exists()
+
+
+async def test_archives_that_only_look_like_beehives_are_not_deleted(edge):
+    host = edge(target=TARGET)
+    offer_runtime(host)
+    assert await further_images.stage(host.host, NEW, Access()) is None
+    further_images.install(host.host, NEW, 60)
+    (own,) = host.layout.images_dir.iterdir()
+    others = {
+        f"{own.stem}-keep.tar": own.read_bytes(),
+        "beehive-docker.io_team_app_1.tar": saved("docker.io/team/app:1"),
+        "beehive-being_copied_now.tar": b"",
+    }
+    for name, content in others.items():
+        own.with_name(name).write_bytes(content)
+    further_images.prune(host.host, ())
+    assert {path.name for path in own.parent.iterdir()} == others.keys()
