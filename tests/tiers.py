@@ -137,7 +137,12 @@ TIERS = {
             "zsh": "zsh",
             "fish": "fish",
         },
-        exhaustive_programs={"qemu-aarch64-static": "qemu-user-static"},
+        exhaustive_programs={
+            "qemu-aarch64-static": "qemu-user-static",
+            "dockerd": "docker.io",
+            "pass": "pass",
+            "gcc": "build-essential",
+        },
         servers=True,
         artifacts=True,
     ),

@@ -1,7 +1,6 @@
 """`beehive image build` and `beehive image delta`."""
 
 import asyncio
-import os
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
@@ -89,7 +88,7 @@ def build(
         layout=layout,
         plain_http=plain_http,
         ca_file=ca_file,
-        auth_file=auth_file or _logins(),
+        auth_file=auth_file,
         names_in_full=True,
     )
     tag = tag_of(canonical(version))
@@ -172,7 +171,7 @@ def delta(
     except RejectedError as error:
         raise click.UsageError(error.reason) from None
     location = Location(
-        repository=repository, layout=layout, plain_http=plain_http, ca_file=ca_file, auth_file=auth_file or _logins()
+        repository=repository, layout=layout, plain_http=plain_http, ca_file=ca_file, auth_file=auth_file
     )
 
     async def make(work: Path) -> list[StoredPatch]:
@@ -182,17 +181,6 @@ def delta(
 
     with tempfile.TemporaryDirectory(prefix="beehive-delta-") as work:
         _print(asyncio.run(make(Path(work))), output)
-
-
-def _logins() -> Path | None:
-    """Return the first file that exists of those in which skopeo and Docker keep their logins."""
-    runtime, docker = os.environ.get("XDG_RUNTIME_DIR"), os.environ.get("DOCKER_CONFIG") or "~/.docker"
-    names = (
-        os.environ.get("REGISTRY_AUTH_FILE"),
-        runtime and f"{runtime}/containers/auth.json",
-        f"{docker}/config.json",
-    )
-    return next((path for name in names if name and os.access(path := Path(name).expanduser(), os.R_OK)), None)
 
 
 def _print(stored: Sequence[StoredPatch], output: str | None) -> None:

@@ -45,6 +45,13 @@ def parse(header: str) -> list[Challenge]:
     return found
 
 
+def for_pushing(challenge: Challenge, repository: str) -> Challenge:
+    """Return the challenge with a scope that includes pushing, if it asks only for pulling."""
+    scopes = (challenge.parameters.get("scope") or f"repository:{repository}:pull").split()
+    scope = " ".join(f"{one},push" if one.endswith(":pull") else one for one in scopes)
+    return Challenge(challenge.scheme, {**challenge.parameters, "scope": scope})
+
+
 def token_address(challenge: Challenge, repository: str) -> str:
     """Return the URL from which to request a bearer token for pulling from `repository`."""
     realm = challenge.parameters.get("realm", "")

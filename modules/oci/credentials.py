@@ -105,10 +105,10 @@ def _is_host(host: str, pattern: str) -> bool:
     return is_alike and all(map(fnmatchcase, name.split("."), wanted.split(".")))
 
 
-def parse(data: bytes) -> dict[str, Credentials]:
+def parse(data: bytes, *, is_legacy: bool = False) -> dict[str, Credentials]:
     """Return the complete credentials by `host[:port][/path]`. Raise ValueError, which never quotes the content."""
     found, of_hosts = {}, {}
-    for key, credentials in entries(data).items():
+    for key, credentials in entries(data, is_legacy=is_legacy).items():
         if credentials.is_complete:
             host, path = _split(key)
             found[f"{host}/{path}".rstrip("/")] = credentials

@@ -80,6 +80,8 @@ class Endpoint(Struct, frozen=True, kw_only=True):
     """A bearer token to send with the first request."""
     login: Callable[[], Credentials | None] | None = None
     """A blocking function that returns the credentials. It is called whenever the registry asks for them."""
+    will_push: bool = False
+    """Whether to ask for push tokens from the start. Until then, Quay refuses even to read a new repository."""
     missing_login: str = "provide a login for it"
     denied_login: str = "check its login"
     missing_tls: str = ""
@@ -276,6 +278,8 @@ class RegistryHttp:
 
     async def _token(self, bearer: challenge.Challenge, login: Credentials | None) -> str:
         """Get an access token: anonymously, with a password, or in exchange for an identity token."""
+        if self._endpoint.will_push:
+            bearer = challenge.for_pushing(bearer, self._repository)
         url = challenge.token_address(bearer, self._repository)
         if login and login.identity_token:
             form = challenge.refresh_form(bearer, self._repository, login.identity_token)

@@ -10,8 +10,8 @@ from typing import Any, Protocol
 import msgspec
 
 from beehive.errors import RejectedError
+from modules.console.image.logins import find_login
 from modules.oci import MANIFEST, registry
-from modules.oci.credentials import credentials_for
 from modules.oci.layout import NAMES, is_name
 from modules.oci.model import Descriptor
 from modules.oci.reference import Repository, content_digest
@@ -73,7 +73,8 @@ async def opened(location: Location) -> AsyncIterator[tuple[Images, Writer]]:
         address=repository.address,
         plain_http=(repository.address,) if location.plain_http else (),
         tls=registry.Tls(ca_files=(location.ca_file,) if location.ca_file else ()),
-        login=lambda: credentials_for(repository.address, location.auth_file, repository.path),
+        login=lambda: find_login(repository.address, repository.path, location.auth_file),
+        will_push=True,
         missing_login="log in with docker or skopeo, or name a file with a login in --auth-file",
         denied_login="use a login that may pull from and push to this repository",
         missing_tls="pass --plain-http if that is intended",

@@ -25,7 +25,7 @@ from modules.upgrader.staging.images import (
 from tests.support.servers.containerd import containerd
 from tests.support.servers.images import installation_package
 from tests.support.servers.registry import PASSWORD, USER, Registry
-from tests.support.servers.token_server import TokenServer
+from tests.support.servers.token_server import requiring_tokens
 
 REPOSITORY, VERSION, PROGRAM = "team/package", "v1.23.0", b"a program"
 GOOD, BAD = ({"auth": base64.b64encode(f"{USER}:{word}".encode()).decode()} for word in (PASSWORD, "wrong"))
@@ -36,18 +36,9 @@ def private(tmp_path_factory):
     """A registry with TLS that accepts only the tokens of its token server."""
     directory = tmp_path_factory.mktemp("private")
     registry = Registry.started(directory, secure=True)
-    tokens = TokenServer(directory, directory / "serving.pem")
     digest = registry.push(REPOSITORY, VERSION, installation_package(PROGRAM))
-    registry.process.stop()
-    with tokens.running() as address:
-        config = (directory / "config.yml").read_text().partition("auth:")[0]
-        auth = f"realm: 'https://{address}/token', service: test, issuer: tokens, rootcertbundle: {tokens.bundle}"
-        (directory / "config.yml").write_text(f"{config}auth: {{token: {{{auth}}}}}\n")
-        (directory / "certs").mkdir()
-        shutil.copy(registry.ca_file, directory / "certs")
-        registry.start()
+    with requiring_tokens(registry) as tokens:
         yield registry, tokens, digest
-        registry.remove()
 
 
 def request(host):

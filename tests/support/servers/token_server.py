@@ -4,6 +4,7 @@ import base64
 import contextlib
 import gzip
 import json
+import shutil
 import ssl
 import threading
 from collections.abc import Iterator
@@ -18,6 +19,8 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.x509.oid import NameOID
 
+from tests.support.servers.registry import PASSWORD, USER, Registry
+
 
 class TokenServer:
     """A token server for docker-registry, which expects a JWT with the certificate in its header."""
@@ -25,7 +28,11 @@ class TokenServer:
     def __init__(self, directory: Path, certificate: Path | None = None) -> None:
         self._tls = certificate
         self.style = ["anonymous"]
-        """Any of `anonymous` (no login is needed), `gzip` and `redirect`."""
+        """Any of `anonymous` (no login is needed), `gzip`, `redirect` and `quay`.
+
+        With `quay`, a token grants nothing for a repository until one has been requested for pushing to it.
+        """
+        self._created: set[str] = set()
         self.login = ""
         """The accepted `username:password` in base64. The identity token `refresh` is accepted too."""
         self._key = ec.generate_private_key(ec.SECP256R1())
@@ -39,9 +46,12 @@ class TokenServer:
         self.asked: list[tuple[str, str | None]] = []
 
     def token(self, scope: str) -> str:
-        _, name, actions = scope.split(":")
-        now = datetime.now(UTC)
-        access = [{"type": "repository", "name": name, "actions": actions.split(",")}]
+        now, access = datetime.now(UTC), []
+        for _, name, actions in (one.split(":") for one in scope.split()):
+            if "push" in actions:
+                self._created.add(name)
+            if name in self._created or "quay" not in self.style:
+                access.append({"type": "repository", "name": name, "actions": actions.split(",")})
         claims = {"iss": "tokens", "sub": "", "aud": "test", "exp": now + timedelta(minutes=5), "nbf": now, "iat": now}
         der = base64.b64encode(self._certificate.public_bytes(serialization.Encoding.DER)).decode()
         more = {"jti": "1", "access": access}
@@ -53,13 +63,13 @@ class TokenServer:
 
         class Handler(BaseHTTPRequestHandler):
             def do_GET(self) -> None:
-                query = dict(parse_qsl(urlsplit(self.path).query))
-                owner.asked.append((query["scope"], self.headers.get("Authorization")))
+                scope = " ".join(value for name, value in parse_qsl(urlsplit(self.path).query) if name == "scope")
+                owner.asked.append((scope, self.headers.get("Authorization")))
                 if "redirect" in owner.style and self.path.startswith("/token"):
                     self.respond(307, b"", Location=f"/moved{self.path}")
                 else:
                     known = "anonymous" in owner.style or self.headers.get("Authorization") == f"Basic {owner.login}"
-                    self.grant(query["scope"], "token", known)
+                    self.grant(scope, "token", known)
 
             def do_POST(self) -> None:
                 length = self.headers["Content-Length"]  # skopeo sends the form as one chunk
@@ -71,7 +81,7 @@ class TokenServer:
                 self.grant(form["scope"], "access_token", known)
 
             def grant(self, scope: str, key: str, known: bool) -> None:
-                body = json.dumps({key: owner.token(scope)}).encode()
+                body = json.dumps({key: owner.token(scope if known else "")}).encode()
                 if not known:
                     self.respond(401, b"")
                 elif "gzip" in owner.style:
@@ -101,3 +111,21 @@ class TokenServer:
             yield f"127.0.0.1:{server.server_address[1]}"
             server.shutdown()
             thread.join()
+
+
+@contextlib.contextmanager
+def requiring_tokens(registry: Registry, *style: str) -> Iterator[TokenServer]:
+    """Restart a secure registry with a token server, and remove it afterwards. `certs` beside its CA is for skopeo."""
+    directory = registry.ca_file.parent
+    tokens = TokenServer(directory, directory / "serving.pem")
+    tokens.style, tokens.login = list(style), base64.b64encode(f"{USER}:{PASSWORD}".encode()).decode()
+    registry.process.stop()
+    with tokens.running() as address:
+        config = (directory / "config.yml").read_text().partition("auth:")[0]
+        auth = f"realm: 'https://{address}/token', service: test, issuer: tokens, rootcertbundle: {tokens.bundle}"
+        (directory / "config.yml").write_text(f"{config}auth: {{token: {{{auth}}}}}\n")
+        (directory / "certs").mkdir()
+        shutil.copy(registry.ca_file, directory / "certs")
+        registry.start()
+        yield tokens
+        registry.remove()
