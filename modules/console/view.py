@@ -10,7 +10,7 @@ from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.api.reasons import ReasonCode
 from beehive.text import some
 from modules.console.output import aligned, cut, parse_time, relative
-from modules.taskmanager.cloud.plan.summary import step_of
+from modules.taskmanager.cloud.rules.summary import step_of
 
 COLOURS = {
     api.SUCCESSFUL: "green",

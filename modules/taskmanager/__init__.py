@@ -18,7 +18,7 @@ __all__ = ["Config", "make_cloud", "make_edge", "remembered_in", "summarize_in"]
 
 def make_cloud(config: Config, world: Environment, journal: Journal) -> Module:
     """Create the controller. All its state is stored in job statuses and on Nodes, so the journal is unused."""
-    from modules.taskmanager.cloud import CloudTaskManager  # noqa: PLC0415 - the edge process must not import this
+    from modules.taskmanager.cloud.module import CloudTaskManager  # noqa: PLC0415 - the edge must not import this
 
     return CloudTaskManager(config.cloud, world)
 

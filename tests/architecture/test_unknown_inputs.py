@@ -38,7 +38,7 @@ from beehive.messages.tasks import FEATURES
 from modules import upgrader
 from modules.rollout.plan.model import CheckResult
 from modules.taskmanager.cloud.plan import gates
-from modules.taskmanager.cloud.plan.model import Observation, PendingUpdates, PlanContext
+from modules.taskmanager.cloud.rules.model import Observation, PendingUpdates, PlanContext
 from modules.upgrader.agent.health import HealthMonitor
 from modules.upgrader.agent.steps import StepRunner
 from modules.upgrader.attempt.hosts import Hosts
@@ -465,7 +465,7 @@ def gates_in(pattern):
 
 def test_every_gate_has_a_row():
     """The gates for etcd have their own tests, against real members."""
-    wanted = {gate.__name__ for gate in gates.GATES if not gate.__module__.endswith(".etcd")}
+    wanted = {gate.__name__ for gate in gates.GATES if not gate.__module__.endswith(".etcd.rules")}
     wanted |= {f"stage.{name}" for name in Stage.__struct_fields__ if name != "name"}
     wanted |= {f"verify.{name}" for name in Verification.__struct_fields__}
     wanted |= {name for name, _ in inspect.getmembers(checks, inspect.isfunction) if name.startswith("check_")}

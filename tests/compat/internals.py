@@ -17,6 +17,7 @@ MOVED: dict[str, str] = {
     "modules.console.papers:declared": "modules.console.docgen:declared",
     "modules.console.docgen:declared": "tests.support.docgen.pages:declared",
     "modules.taskmanager.cordon:cordon_of": "modules.taskmanager.cloud.plan.cordon:cordon_of",
+    "modules.taskmanager.cloud.plan.cordon:cordon_of": "modules.taskmanager.cloud.rules.ownership:cordon_of",
     "modules.upgrader.packages.store:Transaction": "modules.upgrader.kinds.packages.store:Transaction",
     "modules.upgrader.packages.store:Unfinished": "modules.upgrader.kinds.packages.store:Unfinished",
     "modules.upgrader.further_images:_Staged": "modules.upgrader.staging.further_images:_Staged",

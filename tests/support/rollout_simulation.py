@@ -32,12 +32,7 @@ from modules.rollout.plan.claims import claims
 from modules.rollout.plan.events import events
 from modules.rollout.plan.model import CheckResult, Decision, JobChange, Observed
 from modules.rollout.plan.planner import decide
-from modules.taskmanager.cloud.plan import Fleet
-from modules.taskmanager.cloud.plan.commands import start_task
-from modules.taskmanager.cloud.plan.cordon import Change, Owner, cordon_of, patch_of
-from modules.taskmanager.cloud.plan.model import PendingUpdates
-from modules.taskmanager.cloud.plan.phases import registry_to_query
-from modules.taskmanager.cloud.plan.planner import plan
+from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, plan
 from tests.support.fakes.jobs import HOUR_AGO, OLD, START, a_node, rolled_back, success
 from tests.support.noderollouts import decoded, manifest
 from tests.support.rollout_hosts import BROKER, BY_HAND, BY_ROLLOUT, BY_UNDO, CURRENT, Health, Host, Program
@@ -45,8 +40,16 @@ from tests.support.rollout_hosts import BROKER, BY_HAND, BY_ROLLOUT, BY_UNDO, CU
 try:
     from modules.rollout.plan.claims import Claims
     from modules.rollout.plan.classify import Indexes
-    from modules.taskmanager.cloud.plan.rollout_nodes import record_patch
-except ImportError:
+    from modules.taskmanager.cloud.features.cordon.rules import Change, patch_of, record_patch
+    from modules.taskmanager.cloud.features.images.rules import registry_to_query
+    from modules.taskmanager.cloud.rules.commands import start_task
+    from modules.taskmanager.cloud.rules.ownership import Owner, cordon_of
+except ImportError:  # Release 0.2.0.
+    from modules.taskmanager.cloud.plan.commands import start_task
+    from modules.taskmanager.cloud.plan.cordon import Change, Owner, cordon_of, patch_of
+
+    from modules.taskmanager.cloud.plan.phases import registry_to_query
+
     record_patch = None
 
 HOLD, ORIGINAL_UID = "beehive/hold", "beehive/original-uid"

@@ -20,7 +20,7 @@ from modules.console.doctor.findings import Check, Finding
 from modules.console.doctor.installation import EDGE_LABEL, NODES, why_not_ready
 from modules.console.output import format_duration, parse_time
 from modules.etcdmanager.findings import COUNTING
-from modules.taskmanager.cloud.plan.auto_suspension import is_auto_suspended
+from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended
 from modules.taskmanager.codes import clean_version
 
 JOBS = f"/apis/{API_VERSION}/{PLURAL}"

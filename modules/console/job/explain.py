@@ -27,8 +27,8 @@ from beehive.text import some
 from modules.console.output import format_duration, parse_time, relative
 from modules.console.view import outcome_of
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.plan.auto_suspension import is_auto_suspended, suspension_message
-from modules.taskmanager.cloud.plan.summary import VERIFY, step_of
+from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended, suspension_message
+from modules.taskmanager.cloud.rules.summary import VERIFY, step_of
 from modules.taskmanager.codes import nodes
 
 _MAX_REMEDIES = 3

@@ -35,8 +35,9 @@ from modules.console.job.explain import tolerates
 from modules.console.job.plan_fleet import absence, fleet_of
 from modules.console.job.plan_rules import WindowPreview, rule_remarks, window_preview, with_rules, without_rules
 from modules.console.output import hanging_indent, wrapped
-from modules.taskmanager.cloud.plan import PendingUpdates, begins, plan
-from modules.taskmanager.cloud.plan.summary import ACCEPTED
+from modules.taskmanager.cloud.plan import PendingUpdates, plan
+from modules.taskmanager.cloud.rules.jobs import begins
+from modules.taskmanager.cloud.rules.summary import ACCEPTED
 from modules.taskmanager.codes import nodes as count_of_nodes
 
 _UID = "~ planned"

@@ -14,7 +14,7 @@ from modules.console.job.errors import error_for
 from modules.console.resource import Kind, list_items
 from modules.kube.client import Client
 from modules.kube.pods import Pod, summary
-from modules.taskmanager.cloud.plan.eviction import leaves
+from modules.taskmanager.cloud.features.drain.rules import leaves
 
 _BUDGETS = Kind("PodDisruptionBudget", "/apis/policy/v1/poddisruptionbudgets", "", error_for)
 

@@ -10,9 +10,9 @@ from beehive.api.node import Node
 from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING
 from beehive.messages.etcd import QuorumEvaluated
 from modules.console.job.plan import Group, Preview
-from modules.taskmanager.cloud.plan.etcd import objection, runs_etcd
-from modules.taskmanager.cloud.plan.etcd_version import version_objection
-from modules.taskmanager.cloud.plan.model import End
+from modules.taskmanager.cloud.features.etcd.rules import objection, runs_etcd
+from modules.taskmanager.cloud.features.etcd.version import version_objection
+from modules.taskmanager.cloud.rules.model import End
 
 
 def with_verdict(expected: Preview, nodes: Mapping[str, Node], verdict: QuorumEvaluated, now: float) -> Preview:

@@ -16,11 +16,11 @@ from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, SKIPPED, JobStatus,
 from beehive.api.work import Reboot, work_of
 from beehive.environment import rfc3339
 from beehive.text import some
+from modules.taskmanager.cloud.features.skew.rules import is_control_plane, server_versions, step_of, violation
 from modules.taskmanager.cloud.plan.disruption import within_disruption_budget
-from modules.taskmanager.cloud.plan.entries import entries_of
-from modules.taskmanager.cloud.plan.model import Fleet, PendingUpdates, PlanContext, Wait
-from modules.taskmanager.cloud.plan.version_skew import is_control_plane, server_versions, step_of, violation
-from modules.taskmanager.cloud.plan.windows import in_window, window_of
+from modules.taskmanager.cloud.rules.entries import entries_of
+from modules.taskmanager.cloud.rules.model import Fleet, PendingUpdates, PlanContext, Wait
+from modules.taskmanager.cloud.rules.windows import in_window, window_of
 
 
 class WindowPreview(Struct, frozen=True):

@@ -10,7 +10,3 @@
 * `event_recorder` emits Events and log lines for each status write. `metrics` defines the metrics.
 * `requeue` schedules the next reconcile. `yielder` keeps long loops from blocking the event loop.
 """
-
-from modules.taskmanager.cloud.module import CloudTaskManager
-
-__all__ = ["CloudTaskManager"]

@@ -14,9 +14,9 @@ from beehive.api.nodeupgradejob import IN_PROGRESS, KIND, PENDING, NodeEntry, No
 from beehive.messages.fleet import InventoryReported, NodeOffline, NodeOnline, Online, Session
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager.cloud.job_state import JobState, is_older
-from modules.taskmanager.cloud.plan import Fleet
-from modules.taskmanager.cloud.plan.cordon import has_cordon
-from modules.taskmanager.cloud.plan.node_index import NodeIndex
+from modules.taskmanager.cloud.rules.model import Fleet
+from modules.taskmanager.cloud.rules.node_index import NodeIndex
+from modules.taskmanager.cloud.rules.ownership import has_cordon
 from modules.taskmanager.codes import AFTER_SUCCESS
 from modules.taskmanager.config import CloudConfig
 

@@ -24,9 +24,9 @@ from beehive.module_metrics import ModuleMetrics
 from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.job_state import JobState, PendingReport
 from modules.taskmanager.cloud.metrics import STEP, steps
-from modules.taskmanager.cloud.plan.commands import cancel_task, lease, roll_back_task
-from modules.taskmanager.cloud.plan.cordon import cordon_of
-from modules.taskmanager.cloud.plan.entries import attempt_of, entries_of
+from modules.taskmanager.cloud.rules.commands import cancel_task, lease, roll_back_task
+from modules.taskmanager.cloud.rules.entries import attempt_of, entries_of
+from modules.taskmanager.cloud.rules.ownership import cordon_of
 from modules.taskmanager.cloud.yielder import Yielder
 from modules.taskmanager.codes import AFTER_SUCCESS, ROLLBACK_REQUESTED
 

@@ -6,9 +6,9 @@ A finished job carries no finalizer, so it can be deleted, and the CRD with it, 
 from beehive.environment import Environment, from_rfc3339
 from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.job_state import JobState
-from modules.taskmanager.cloud.job_writer import JobWriter
-from modules.taskmanager.cloud.plan.cordon import cordon_of
 from modules.taskmanager.cloud.requeue import RequeueTimer
+from modules.taskmanager.cloud.rules.ownership import cordon_of
+from modules.taskmanager.cloud.writes import JobWriter
 
 _DELETION_TIMEOUT = 30.0
 """Seconds that a deletion waits for the job's nodes to be uncordoned. Remaining nodes are uncordoned afterwards."""

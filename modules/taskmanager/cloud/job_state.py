@@ -26,10 +26,9 @@ from beehive.messages.fleet import NodeMessage
 from beehive.messages.tasks import TaskReport
 from beehive.module_metrics import ModuleMetrics
 from modules.taskmanager.cloud.metrics import ERRORS
-from modules.taskmanager.cloud.plan import begins
-from modules.taskmanager.cloud.plan.phases import is_retried
-from modules.taskmanager.cloud.plan.rate_limit import Bucket
 from modules.taskmanager.cloud.requeue import RequeueTimer
+from modules.taskmanager.cloud.rules.jobs import begins, is_retried
+from modules.taskmanager.cloud.rules.rate_limit import Bucket
 from modules.taskmanager.codes import AFTER_SUCCESS
 from modules.taskmanager.config import CloudConfig
 

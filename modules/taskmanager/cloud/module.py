@@ -52,8 +52,8 @@ from beehive.messages.logins import ReadLogins
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from beehive.router import Kinds
+from modules.taskmanager.cloud.features.etcd.quorum import no_verdict
 from modules.taskmanager.cloud.metrics import ALL, ERRORS, INITIAL_SERIES
-from modules.taskmanager.cloud.quorum import no_verdict
 from modules.taskmanager.cloud.reconciler import Reconciler
 from modules.taskmanager.cloud.requests import Response
 from modules.taskmanager.cloud.yielder import LeadershipLostError

@@ -9,10 +9,10 @@ from beehive.api.version import agent_version, is_newer, is_version
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.cache import ClusterCache
-from modules.taskmanager.cloud.cordons import CordonReconciler
 from modules.taskmanager.cloud.dispatcher import Dispatcher
+from modules.taskmanager.cloud.features.cordon.patcher import CordonReconciler
+from modules.taskmanager.cloud.features.cordon.rules import Change
 from modules.taskmanager.cloud.job_state import JobState, PendingReport
-from modules.taskmanager.cloud.plan.cordon import Change
 from modules.taskmanager.cloud.plan.events import result_event
 from modules.taskmanager.cloud.requests import AsyncRequests
 

@@ -10,9 +10,9 @@ from typing import Protocol
 from beehive.api.kinds import disrupts
 from beehive.environment import Environment
 from modules.taskmanager.cloud.cache import ClusterCache
-from modules.taskmanager.cloud.plan.auto_suspension import is_auto_suspended, needs_auto_suspension
-from modules.taskmanager.cloud.plan.cordon import Owner, cordon_of
-from modules.taskmanager.cloud.plan.entries import attempt_of
+from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended, needs_auto_suspension
+from modules.taskmanager.cloud.rules.entries import attempt_of
+from modules.taskmanager.cloud.rules.ownership import Owner, cordon_of
 
 
 class NodePreparation(Protocol):

@@ -17,28 +17,27 @@ from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.cache import ClusterCache
-from modules.taskmanager.cloud.cordons import CordonReconciler
-from modules.taskmanager.cloud.digest_resolver import DigestResolver
 from modules.taskmanager.cloud.dispatcher import Dispatcher
-from modules.taskmanager.cloud.drainer import Drainer
 from modules.taskmanager.cloud.event_recorder import EventRecorder
+from modules.taskmanager.cloud.features.cordon.patcher import CordonReconciler
+from modules.taskmanager.cloud.features.drain.drainer import Drainer
+from modules.taskmanager.cloud.features.etcd.quorum import QuorumTracker
+from modules.taskmanager.cloud.features.images.digests import DigestResolver
+from modules.taskmanager.cloud.features.images.logins import PullLogins
+from modules.taskmanager.cloud.features.prefetch.prefetcher import Prefetcher
+from modules.taskmanager.cloud.features.reboot.queries import RebootQueries
+from modules.taskmanager.cloud.features.skew.server_version import ServerVersion
+from modules.taskmanager.cloud.features.verification.pod_baseline import PodBaseline
+from modules.taskmanager.cloud.features.verification.verifier import Verifier
 from modules.taskmanager.cloud.finalizer import FinalizerWriter
 from modules.taskmanager.cloud.job_state import JobErrorBoundary, JobState, PendingReport
-from modules.taskmanager.cloud.job_writer import JobWriter, Written
 from modules.taskmanager.cloud.metrics import PENDING_REPORTS
 from modules.taskmanager.cloud.orphans import OrphanRecorder
-from modules.taskmanager.cloud.plan import PendingUpdates, Plan, Planner, Start
-from modules.taskmanager.cloud.plan.auto_suspension import needs_auto_suspension
-from modules.taskmanager.cloud.plan.commands import start_task
 from modules.taskmanager.cloud.plan.gates import eligibility_changed, only_version_changed
+from modules.taskmanager.cloud.plan.planner import Planner
 from modules.taskmanager.cloud.plan.reports import is_free
-from modules.taskmanager.cloud.pod_baseline import PodBaseline
-from modules.taskmanager.cloud.prefetcher import Prefetcher
 from modules.taskmanager.cloud.preparation import Preparations
-from modules.taskmanager.cloud.pull_logins import PullLogins
-from modules.taskmanager.cloud.quorum import QuorumTracker
-from modules.taskmanager.cloud.reboot_queries import RebootQueries
-from modules.taskmanager.cloud.report_handler import ReportHandler
+from modules.taskmanager.cloud.reports import ReportHandler
 from modules.taskmanager.cloud.requests import (
     AsyncRequests,
     DigestsFound,
@@ -55,9 +54,11 @@ from modules.taskmanager.cloud.requests import (
     StatusWritten,
 )
 from modules.taskmanager.cloud.requeue import RequeueTimer
-from modules.taskmanager.cloud.server_version import ServerVersion
+from modules.taskmanager.cloud.rules.auto_suspension import needs_auto_suspension
+from modules.taskmanager.cloud.rules.commands import start_task
+from modules.taskmanager.cloud.rules.model import PendingUpdates, Plan, Start
 from modules.taskmanager.cloud.ttl import delete_expired
-from modules.taskmanager.cloud.verifier import Verifier
+from modules.taskmanager.cloud.writes import JobWriter, Written
 from modules.taskmanager.cloud.yielder import Yielder
 from modules.taskmanager.config import CloudConfig
 

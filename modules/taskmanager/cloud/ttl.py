@@ -3,8 +3,8 @@
 from beehive.environment import Environment, from_rfc3339
 from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.job_state import JobState
-from modules.taskmanager.cloud.job_writer import JobWriter
 from modules.taskmanager.cloud.requeue import RequeueTimer
+from modules.taskmanager.cloud.writes import JobWriter
 
 
 def delete_expired(cache: ClusterCache, writer: JobWriter, timer: RequeueTimer, environment: Environment) -> None:

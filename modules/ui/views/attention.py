@@ -9,7 +9,7 @@ from beehive.api.nodeupgradejob import FAILURE, SUCCESSFUL, UNKNOWN, NodeUpgrade
 from modules.console.job.explain import ended
 from modules.rollout.plan.model import HEALTH_UNKNOWN, TARGETS_DOWN
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.plan.auto_suspension import is_auto_suspended
+from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended
 from modules.ui.cluster import Snapshot
 from modules.ui.views.rollouts import waiting_sentence
 

@@ -9,7 +9,7 @@ from tests.vectors import vector
 
 # The API server sets creationTimestamp itself, so this cloud counts every job as old.
 CLOUD = (
-    "from modules.taskmanager.cloud.plan import auto_suspension; auto_suspension._MAX_AGE_HOURS = 0; "
+    "from modules.taskmanager.cloud.rules import auto_suspension; auto_suspension._MAX_AGE_HOURS = 0; "
     "from beehive_cli import main; main()"
 )
 

@@ -17,7 +17,7 @@ from modules.etcdmanager.findings import COUNTING
 from modules.etcdmanager.report import KEY, Report, ReportContext, report
 from modules.etcdmanager.sharing import own_links
 from modules.etcdmanager.verdict import verdict
-from modules.taskmanager.cloud.plan.etcd import objection
+from modules.taskmanager.cloud.features.etcd.rules import objection
 from tests.support.etcd.cycles import watching
 
 

@@ -6,8 +6,8 @@ Run it as `python -m tests.support.fakes.faulty_cloud`, with the arguments of `b
 from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob
 from beehive_cli import main
 from modules.taskmanager.cloud.plan import planner as rounds
-from modules.taskmanager.cloud.plan.model import PlanContext
 from modules.taskmanager.cloud.plan.phases import next_status
+from modules.taskmanager.cloud.rules.model import PlanContext
 
 
 def _trips(job: NodeUpgradeJob, scene: PlanContext) -> JobStatus:

@@ -25,7 +25,7 @@ from modules.informer.config import Config, Lease
 from modules.informer.module import Informer
 from modules.kube.client import Client
 from modules.kube.connection import Connection
-from modules.taskmanager.cloud import CloudTaskManager
+from modules.taskmanager.cloud.module import CloudTaskManager
 from modules.taskmanager.config import CloudConfig
 from tests.support.contracts.api_fixture import JOBS, NODES, Object
 from tests.support.fakes.edges import edge_node

@@ -18,7 +18,7 @@ from beehive.messages.tasks import TaskReport
 from beehive.module import Endpoint, Module
 from beehive.router import Declaration
 from beehive.trace import Tracer
-from modules.taskmanager.cloud import CloudTaskManager
+from modules.taskmanager.cloud.module import CloudTaskManager
 from modules.taskmanager.config import CloudConfig, EdgeConfig
 from modules.taskmanager.edge.module import EdgeTaskManager
 from modules.taskmanager.edge.state import Moment

@@ -44,7 +44,7 @@ from beehive.messages.kubernetes import (
 )
 from beehive.messages.tasks import CancelTask, LeaseRequest, ReportAck, StartTask, TaskReport
 from beehive.router import Kinds
-from modules.taskmanager.cloud import CloudTaskManager
+from modules.taskmanager.cloud.module import CloudTaskManager
 from modules.taskmanager.config import CloudConfig
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.fakes.kubernetes import Store

@@ -9,7 +9,7 @@ from beehive.api.node import Node
 from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, Plan, plan
-from modules.taskmanager.cloud.plan.model import Observation
+from modules.taskmanager.cloud.rules.model import Observation
 from tests.support.fakes.jobs import START, fleet, with_status
 
 Said = Mapping[str, TaskReport | Sequence[TaskReport]]

@@ -16,7 +16,7 @@ from beehive.api.nodeupgradejob import FAILURE, SKIPPED, UNKNOWN, NodeEntry, Nod
 from beehive.api.version import is_newer, numbers
 from beehive.text import some
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.plan.model import ALLOW, Decision, End, PlanContext, Wait
+from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, PlanContext, Wait
 
 _MAX_KUBELET_LAG = 3
 """The number of minor versions by which a kubelet may be older than the API server."""

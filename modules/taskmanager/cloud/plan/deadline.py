@@ -1,4 +1,4 @@
-"""Compute the deadline of an InProgress node, and its entry after the deadline has passed."""
+"""End or requeue the InProgress entries that are overdue or cannot be started."""
 
 import math
 
@@ -17,22 +17,13 @@ from beehive.api.nodeupgradejob import (
 )
 from beehive.api.version import same
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.plan.entries import moved, since
-from modules.taskmanager.cloud.plan.etcd import endangers_quorum
+from modules.taskmanager.cloud.features.etcd.rules import endangers_quorum
+from modules.taskmanager.cloud.features.reboot.rules import skip_if_unneeded
 from modules.taskmanager.cloud.plan.gates import ended, offline, on_offline, supports_rollback
-from modules.taskmanager.cloud.plan.model import End, PlanContext
-from modules.taskmanager.cloud.plan.reboots import skip_if_unneeded
-from modules.taskmanager.cloud.plan.targets import outdated_agent
-from modules.taskmanager.cloud.plan.windows import window_of
-
-DEFAULT_CONFIRMATION_SECONDS = 3600
-"""Seconds that a node is assumed to wait for its administrator's confirmation if it reported no limit."""
-
-
-def deadline(entry: NodeEntry, spec: NodeUpgradeJobSpec) -> float:
-    """Return the deadline of an InProgress entry, in seconds since the epoch."""
-    waits = entry.wait_seconds or (DEFAULT_CONFIRMATION_SECONDS if entry.reason_code == codes.WAITING else 0)
-    return since(entry) + waits + (spec.timeout_seconds or DEFAULT_TIMEOUT)
+from modules.taskmanager.cloud.rules.entries import deadline, moved
+from modules.taskmanager.cloud.rules.model import End, PlanContext
+from modules.taskmanager.cloud.rules.targets import outdated_agent
+from modules.taskmanager.cloud.rules.windows import window_of
 
 
 def expire(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) -> None:

@@ -13,11 +13,11 @@ from beehive.api.nodeupgradejob import DisruptionBudget, NodeEntry, NodeUpgradeJ
 from beehive.api.reasons import ReasonCode
 from beehive.text import some
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.plan.cordon import is_cordoned_by_others
-from modules.taskmanager.cloud.plan.entries import entries_of
-from modules.taskmanager.cloud.plan.model import ALLOW, Decision, PlanContext, Wait
-from modules.taskmanager.cloud.plan.node_index import Group, group_of
-from modules.taskmanager.cloud.plan.shared_limits import rollout_of
+from modules.taskmanager.cloud.rules.entries import entries_of
+from modules.taskmanager.cloud.rules.jobs import rollout_of
+from modules.taskmanager.cloud.rules.model import ALLOW, Decision, PlanContext, Wait
+from modules.taskmanager.cloud.rules.node_index import Group, group_of
+from modules.taskmanager.cloud.rules.ownership import is_cordoned_by_others
 
 _OUT, _IN_DOUBT = "out", "in doubt"
 _LEFT_BROKEN = (ReasonCode.ROLLBACK_FAILED, ReasonCode.NODE_UNHEALTHY, ReasonCode.REBOOT_FAILED)

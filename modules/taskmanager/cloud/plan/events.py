@@ -28,7 +28,7 @@ from beehive.api.work import summary_of
 from beehive.messages.kubernetes import RecordEvent
 from beehive.text import shortened, some
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.plan.auto_suspension import HELD, shows_auto_suspension, suspension_message
+from modules.taskmanager.cloud.rules.auto_suspension import HELD, shows_auto_suspension, suspension_message
 
 _MAX_SINGLE_FAILURE_EVENTS = 3
 """The number of failures that get an Event each. After that, there is one Event for each tenth of the job's nodes."""

@@ -5,12 +5,10 @@ and the first one that does not allow the node decides. To add a rule, write its
 """
 
 from collections.abc import Iterable
-from functools import lru_cache
 
 from beehive.api.health import may_be_unhealthy
-from beehive.api.inventory import DOWN, INVENTORY, is_connected, running_version, target_of
+from beehive.api.inventory import INVENTORY
 from beehive.api.kinds import JobKind, disrupts
-from beehive.api.limits import MAX_VERSION_LENGTH
 from beehive.api.node import Node, hold_of, is_ready, ready_changed_at, version_of
 from beehive.api.nodeupgradejob import (
     DEFAULT_TIMEOUT,
@@ -21,29 +19,24 @@ from beehive.api.nodeupgradejob import (
     NodeUpgradeJob,
     NodeUpgradeJobSpec,
 )
-from beehive.api.selection import is_candidate, matches
-from beehive.api.version import is_newer, same
-from beehive.api.work import work_of
 from beehive.environment import rfc3339
 from modules.taskmanager import codes
+from modules.taskmanager.cloud.features.etcd.rules import keeps_etcd_quorum, one_etcd_node_at_a_time
+from modules.taskmanager.cloud.features.images.rules import has_logins
+from modules.taskmanager.cloud.features.prefetch.rules import prefetched
+from modules.taskmanager.cloud.features.reboot.rules import may_reboot
+from modules.taskmanager.cloud.features.skew.rules import keeps_version_skew
 from modules.taskmanager.cloud.plan.control_plane import control_plane_in_order
-from modules.taskmanager.cloud.plan.cordon import is_cordoned_by_others
 from modules.taskmanager.cloud.plan.disruption import within_disruption_budget
-from modules.taskmanager.cloud.plan.entries import moved, since
-from modules.taskmanager.cloud.plan.etcd import keeps_etcd_quorum, one_etcd_node_at_a_time
-from modules.taskmanager.cloud.plan.model import ALLOW, Decision, End, Gate, PlanContext, Wait
-from modules.taskmanager.cloud.plan.prefetch import prefetched
-from modules.taskmanager.cloud.plan.pull_secrets import has_logins
-from modules.taskmanager.cloud.plan.reboots import may_reboot
-from modules.taskmanager.cloud.plan.rollout_nodes import not_withdrawn
-from modules.taskmanager.cloud.plan.targets import agent_understands, lacks_target
-from modules.taskmanager.cloud.plan.version_skew import keeps_version_skew
-from modules.taskmanager.cloud.plan.windows import in_window
+from modules.taskmanager.cloud.rules.eligibility import eligible, not_withdrawn, one_host, still_selected
+from modules.taskmanager.cloud.rules.entries import moved, since
+from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, Gate, PlanContext, Wait
+from modules.taskmanager.cloud.rules.ownership import is_cordoned_by_others
+from modules.taskmanager.cloud.rules.targets import agent_understands
+from modules.taskmanager.cloud.rules.windows import in_window
 
 BUSY_RETRY_SECONDS = 30.0
 """Seconds after which a busy node is tried again if it has not reported that it is free."""
-_MAX_COMPARED_LENGTH = 2 * MAX_VERSION_LENGTH
-"""The length to which a node's version is cut. A longer string is not a valid version, whether cut or not."""
 
 
 def not_in_another_job(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
@@ -66,53 +59,6 @@ def not_backing_off(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
     return ALLOW if context.now >= until or offline(entry.node_name, job.spec, context)[0] else Wait(reason, until)
 
 
-def still_selected(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
-    """Skip a node that the job's selector no longer selects, so that a node can opt out by changing a label."""
-    selector, node = job.spec.label_selector, context.nodes.get(entry.node_name)
-    if (
-        selector is None
-        or node is None
-        or (is_candidate(job.spec, node) and matches(selector, node.metadata.labels or {}))
-    ):
-        return ALLOW
-    return End(SKIPPED, codes.NO_LONGER_SELECTED, codes.explain(SKIPPED, codes.NO_LONGER_SELECTED, ""))
-
-
-def eligible(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
-    """End a node that does not exist, cannot be upgraded by this job, or needs no upgrade. This also runs at Init.
-
-    The version that counts is the one running on the host. A Node that is not Ready may show an outdated one, and so
-    may a Node whose kubelet has just been broken by an upgrade, so in those cases and in a rollback the host decides.
-    It also decides if the version comes from the inventory of an agent that is not connected, or the service is down.
-    """
-    node = context.nodes.get(entry.node_name)
-    if node is None or not (job.spec.target or is_candidate(job.spec, node)):
-        code = codes.NOT_FOUND if node is None else codes.NOT_AN_EDGE_NODE
-        return End(FAILURE, code, codes.explain(FAILURE, code, ""))
-    if skip := lacks_target(job, node):
-        return skip
-    if work_of(job.spec):
-        return ALLOW
-    target = target_of(node, job.spec.target)
-    is_current = is_ready(node) if target is None or target.shown_by_node else is_connected(node)
-    if job.spec.rollback is not None or not is_current or (target and target.unfinished):
-        return ALLOW
-    if target and target.health and target.health.state == DOWN:
-        return ALLOW
-    version = running_version(node, job.spec.target)
-    return _by_version(version[:_MAX_COMPARED_LENGTH], job.spec.version, job.spec.allow_downgrade)
-
-
-@lru_cache(maxsize=64)  # a fleet has few versions, and each node is checked twice
-def _by_version(version: str, wanted: str, allow_downgrade: bool) -> Decision:
-    if same(version, wanted):
-        return End(SKIPPED, codes.ALREADY_AT_VERSION, codes.explain(SKIPPED, codes.ALREADY_AT_VERSION, wanted))
-    if not allow_downgrade and is_newer(version, wanted):
-        reason = f"runs {codes.clean_version(version)}, which is newer, and allowDowngrade is false"
-        return End(SKIPPED, codes.NEWER, reason)
-    return ALLOW
-
-
 def not_held(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Skip a node that an operator holds."""
     reason = hold_of(context.nodes[entry.node_name])
@@ -127,13 +73,6 @@ def reachable(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> De
     if code:
         return on_offline(job.spec, code, reason)
     return Wait(reason, until) if reason else ALLOW
-
-
-def one_host(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
-    """Fail a node whose identity two hosts use, because it is not known which of them would be upgraded."""
-    if entry.node_name in context.fleet.duplicates:
-        return End(FAILURE, codes.DUPLICATE_IDENTITY, "two hosts are connected as this node; neither was started")
-    return ALLOW
 
 
 def supports_rollback(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:

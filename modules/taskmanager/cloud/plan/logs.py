@@ -13,8 +13,8 @@ from beehive.api.nodeupgradejob import FAILURE, JobStatus, NodeLog, NodeUpgradeJ
 from beehive.api.size import MAX_OBJECT_SIZE, RESERVE, base_size, json_size
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.plan.entries import entries_of
 from modules.taskmanager.cloud.plan.size import size
+from modules.taskmanager.cloud.rules.entries import entries_of
 
 
 def with_logs(job: NodeUpgradeJob, status: JobStatus, reports: Mapping[str, Sequence[TaskReport]]) -> JobStatus:

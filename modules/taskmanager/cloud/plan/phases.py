@@ -28,27 +28,27 @@ from beehive.api.nodeupgradejob import (
     JobStatus,
     NodeEntry,
     NodeUpgradeJob,
-    RegistryAPI,
 )
 from beehive.api.selection import selected
 from beehive.api.size import base_size, fits
 from beehive.api.validate import problems
 from beehive.environment import rfc3339
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.plan.auto_suspension import is_auto_suspended
-from modules.taskmanager.cloud.plan.builds import bind_builds, has_users
+from modules.taskmanager.cloud.features.etcd.rules import clear_quorum_risk
+from modules.taskmanager.cloud.features.images.rules import registry_to_query
+from modules.taskmanager.cloud.features.prefetch.rules import count_prefetched, failed_prefetches, record_prefetches
+from modules.taskmanager.cloud.features.verification.rules import verify
 from modules.taskmanager.cloud.plan.deadline import expire
-from modules.taskmanager.cloud.plan.entries import OPEN, Budget, attempt_of, entries_of, moved
-from modules.taskmanager.cloud.plan.etcd import clear_quorum_risk
 from modules.taskmanager.cloud.plan.gates import first_entries
 from modules.taskmanager.cloud.plan.logs import with_logs
-from modules.taskmanager.cloud.plan.model import PendingUpdates, PlanContext
-from modules.taskmanager.cloud.plan.prefetch import count_prefetched, failed_prefetches, record_prefetches
 from modules.taskmanager.cloud.plan.scheduler import assign
-from modules.taskmanager.cloud.plan.shared_limits import rollout_of
 from modules.taskmanager.cloud.plan.size import all_fitted
-from modules.taskmanager.cloud.plan.summary import Note, accepted, conditions, counted, waiting
-from modules.taskmanager.cloud.plan.verification import verify
+from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended
+from modules.taskmanager.cloud.rules.builds import bind_builds, has_users
+from modules.taskmanager.cloud.rules.entries import OPEN, Budget, attempt_of, entries_of, moved
+from modules.taskmanager.cloud.rules.jobs import begins, is_retried
+from modules.taskmanager.cloud.rules.model import PendingUpdates, PlanContext
+from modules.taskmanager.cloud.rules.summary import Note, accepted, conditions, counted, waiting
 
 _replace = msgspec.structs.replace
 _DRAINS_BY_DEFAULT = ", or set skipDrain; kubeadm nodes are drained when their minor version changes"
@@ -99,14 +99,6 @@ def _new(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     return _replace(status, conditions=conditions(job, status, context.now))
 
 
-def registry_to_query(job: NodeUpgradeJob) -> RegistryAPI | None:
-    """Return the registry to query, if a valid new job names one instead of digests. Such a job never runs unpinned."""
-    pins = job.spec.image_digest_gatter
-    if not begins(job) or pins is None or pins.by_architecture():
-        return None
-    return None if job.metadata.deletion_timestamp or problems(job.spec) else pins.registry_api
-
-
 def needs_pod_access(job: NodeUpgradeJob) -> bool:
     """Return whether the job is new and verifies Pods, so that the permission to list them must be checked first."""
     return job.spec.verification().pods and begins(job) and not job.metadata.deletion_timestamp
@@ -117,11 +109,6 @@ def needs_drain_access(job: NodeUpgradeJob, nodes: Mapping[str, Node]) -> bool:
     if not begins(job) or job.metadata.deletion_timestamp:
         return False
     return bool(job.spec.drain) or any(drain_of(job.spec, nodes.get(name)) for name in selected(job.spec, nodes))
-
-
-def begins(job: NodeUpgradeJob) -> bool:
-    """Return whether the job has yet to select its nodes: it is new, or it was Invalid and is being retried."""
-    return job.status.phase == NEW or (job.status.reason == codes.INVALID and is_retried(job))
 
 
 def _invalid(job: NodeUpgradeJob, status: JobStatus, errors: Sequence[str], now: float) -> JobStatus:
@@ -185,14 +172,6 @@ def _adopt(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:
     for index, entry in enumerate(entries):
         if entry.phase in OPEN and not entry.attempt:
             entries[index] = _replace(entry, attempt=attempt_of(entry, job.status), since=entry.since or rfc3339(now))
-
-
-def is_retried(job: NodeUpgradeJob) -> bool:
-    """Return whether spec.retry was raised and the status does not reflect that yet.
-
-    A rollout's job is never retried, because that would erase the failures for which the rollout has stopped.
-    """
-    return job.spec.retry > job.status.observed_retry and not job.spec.abort and not rollout_of(job)
 
 
 def _retry(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> None:

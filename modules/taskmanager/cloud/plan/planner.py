@@ -8,12 +8,12 @@ from beehive.api.kinds import kind_of
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, JobStatus, NodeUpgradeJob
 from beehive.api.selection import selected
-from modules.taskmanager.cloud.plan.entries import entries_of
-from modules.taskmanager.cloud.plan.model import Fleet, Holder, PendingUpdates, Plan, PlanContext, Start
-from modules.taskmanager.cloud.plan.phases import begins, is_settled, next_status
+from modules.taskmanager.cloud.plan.phases import is_settled, next_status
 from modules.taskmanager.cloud.plan.reports import merged_entries
-from modules.taskmanager.cloud.plan.shared_limits import rollout_of
-from modules.taskmanager.cloud.plan.windows import window_of
+from modules.taskmanager.cloud.rules.entries import entries_of
+from modules.taskmanager.cloud.rules.jobs import age, begins, rollout_of
+from modules.taskmanager.cloud.rules.model import Fleet, Holder, PendingUpdates, Plan, PlanContext, Start
+from modules.taskmanager.cloud.rules.windows import window_of
 from modules.taskmanager.codes import AFTER_SUCCESS
 
 
@@ -148,8 +148,3 @@ def _claim(holders: dict[str, Holder], names: Iterable[str], job: NodeUpgradeJob
     holder = Holder(job.metadata.uid, job.metadata.name, kind_of(job).disrupts)
     for name in names:
         holders.setdefault(name, holder)
-
-
-def age(job: NodeUpgradeJob) -> tuple[str, str]:
-    """Return the sort key that puts older jobs first: creationTimestamp, then UID."""
-    return job.metadata.creation_timestamp or "", job.metadata.uid

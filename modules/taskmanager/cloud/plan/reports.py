@@ -41,7 +41,7 @@ from beehive.environment import from_rfc3339, rfc3339
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.details import with_details
-from modules.taskmanager.cloud.plan.entries import entries_of
+from modules.taskmanager.cloud.rules.entries import entries_of
 
 LEGACY_ATTEMPT = -1
 """The attempt in reports from an upstream EdgeCore, which has no attempts. They apply to the InProgress entry."""

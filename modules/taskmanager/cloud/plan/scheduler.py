@@ -16,10 +16,10 @@ from beehive.api.nodeupgradejob import (
 from beehive.api.work import work_of
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan import gates
-from modules.taskmanager.cloud.plan.entries import Budget, in_flight, moved
-from modules.taskmanager.cloud.plan.model import End, Holder, PlanContext, Wait
 from modules.taskmanager.cloud.plan.shared_limits import limits_of
-from modules.taskmanager.cloud.plan.summary import Note
+from modules.taskmanager.cloud.rules.entries import Budget, in_flight, moved
+from modules.taskmanager.cloud.rules.model import End, Holder, PlanContext, Wait
+from modules.taskmanager.cloud.rules.summary import Note
 
 _LARGE_BATCH, _AHEAD = 500, 8
 

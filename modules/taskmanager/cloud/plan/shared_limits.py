@@ -8,9 +8,10 @@ import math
 from collections.abc import Sequence
 from typing import NamedTuple
 
-from beehive.api.noderollout import ATTEMPT_LABEL, MAX_FAILURES_LABEL, REVISION_LABEL, STAGE_LABEL, UID_LABEL
-from beehive.api.nodeupgradejob import KIND, NodeUpgradeJob
-from modules.taskmanager.cloud.plan.model import PlanContext
+from beehive.api.noderollout import ATTEMPT_LABEL, MAX_FAILURES_LABEL, REVISION_LABEL, STAGE_LABEL
+from beehive.api.nodeupgradejob import NodeUpgradeJob
+from modules.taskmanager.cloud.rules.jobs import rollout_of
+from modules.taskmanager.cloud.rules.model import PlanContext
 
 
 class Limits(NamedTuple):
@@ -19,11 +20,6 @@ class Limits(NamedTuple):
     concurrency: int | None
     failures: float
     """The job starts no node while it has more failures than this."""
-
-
-def rollout_of(job: NodeUpgradeJob) -> str:
-    """Return the UID of the job's rollout, or an empty string."""
-    return (job.metadata.labels or {}).get(UID_LABEL, "") if job.kind == KIND else ""
 
 
 def limits_of(job: NodeUpgradeJob, context: PlanContext) -> Limits:

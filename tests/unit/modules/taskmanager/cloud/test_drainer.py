@@ -6,7 +6,7 @@ from beehive.api.nodeupgradejob import Drain, Window
 from beehive.environment import rfc3339
 from beehive.messages.drain import CheckDrainAccess, Evicted, EvictPod, ListNodePods, NodePod, NodePods
 from beehive.messages.kubernetes import Rejected
-from modules.taskmanager.cloud.plan.eviction import objection, to_evict
+from modules.taskmanager.cloud.features.drain.rules import objection, to_evict
 from tests.support.fakes.jobs import phases
 from tests.support.taskmanager.controller import Cluster, unreachable
 

@@ -16,8 +16,8 @@ from beehive.environment import Environment
 from beehive.messages.kubernetes import NodeGone, PatchJobStatus, PatchNode
 from beehive.messages.tasks import StartTask
 from modules.taskmanager.cloud.plan import planner
-from modules.taskmanager.cloud.plan.commands import lease, start_task
 from modules.taskmanager.cloud.reconciler import Reconciler
+from modules.taskmanager.cloud.rules.commands import lease, start_task
 from tests.support.fakes.edges import names
 from tests.support.fakes.jobs import OLD, a_report, phases, success
 from tests.support.taskmanager.controller import Cluster, Write

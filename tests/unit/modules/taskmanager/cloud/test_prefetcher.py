@@ -8,7 +8,7 @@ from beehive.api.nodeupgradejob import Prefetch, Rollback, Window
 from beehive.environment import rfc3339
 from beehive.messages.kubernetes import JobChanged
 from beehive.messages.tasks import FEATURES, PrefetchReport, PrefetchTask
-from modules.taskmanager.cloud.prefetcher import RESEND_SECONDS
+from modules.taskmanager.cloud.features.prefetch.prefetcher import RESEND_SECONDS
 from tests.support.fakes.jobs import NEW, phases
 from tests.support.taskmanager.controller import Cluster
 

@@ -7,7 +7,7 @@ from beehive.messages.kubernetes import OtherJobChanged
 from beehive.messages.logins import Logins, ReadLogins, RegistryLogin
 from beehive.messages.tasks import FEATURES, StartTask
 from beehive.tracing import format_body
-from modules.taskmanager.cloud.pull_logins import REFRESH_SECONDS
+from modules.taskmanager.cloud.features.images.logins import REFRESH_SECONDS
 from tests.support.fakes.jobs import a_report
 from tests.support.taskmanager.controller import Cluster
 

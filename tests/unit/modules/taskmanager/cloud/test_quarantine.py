@@ -139,7 +139,7 @@ async def test_deleted_job_with_foreign_finalizer_releases_its_nodes(environment
     ("rule", "stored"),
     [
         ("cloud.plan.reports._validated", False),
-        ("cloud.job_writer.status_patch", False),
+        ("cloud.writes.status_patch", False),
         ("cloud.event_recorder.events", True),
         ("cloud.event_recorder.log_lines", True),
     ],
@@ -162,7 +162,7 @@ async def test_error_in_report_handling_spares_other_jobs(
         await cluster.until(lambda: "b#1" in cluster.started(), "the other goes on", limit=10)
 
 
-@pytest.mark.parametrize("rule", ["cloud.reconciler.start_task", "cloud.cordons.patch_of"])
+@pytest.mark.parametrize("rule", ["cloud.reconciler.start_task", "cloud.features.cordon.patcher.patch_of"])
 async def test_error_in_cordon_or_start_spares_other_jobs(
     environment: Environment, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, rule: str
 ) -> None:

@@ -7,7 +7,7 @@ from beehive.api.kinds import REBOOTS, decode_spec
 from beehive.messages.drain import CheckDrainAccess, ListNodePods, NodePods
 from beehive.messages.kubernetes import OtherJobChanged
 from beehive.messages.tasks import FEATURES, REBOOT_QUERY_FEATURE, PrefetchReport, PrefetchTask
-from modules.taskmanager.cloud.reboot_queries import TIMEOUT_SECONDS
+from modules.taskmanager.cloud.features.reboot.queries import TIMEOUT_SECONDS
 from tests.support.fakes.jobs import phases
 from tests.support.taskmanager.controller import Cluster
 

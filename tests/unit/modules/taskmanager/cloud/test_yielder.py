@@ -17,8 +17,8 @@ from beehive.module_metrics import ModuleMetrics
 from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.dispatcher import Dispatcher
 from modules.taskmanager.cloud.plan import Plan
-from modules.taskmanager.cloud.plan.commands import cancel_task
 from modules.taskmanager.cloud.reconciler import Reconciler
+from modules.taskmanager.cloud.rules.commands import cancel_task
 from modules.taskmanager.cloud.yielder import LeadershipLostError, Yielder
 from tests.support.fakes.edges import names
 from tests.support.fakes.jobs import a_report, rolled_back, success

@@ -9,16 +9,8 @@ from hypothesis import strategies as st
 
 from beehive.api.node import CORDON, HISTORY, KEEP_CORDONED, Cordon, Node
 from modules.demo.apiserver.patch_json import apply
-from modules.taskmanager.cloud.plan.cordon import (
-    Change,
-    Owner,
-    Patch,
-    cordon_of,
-    has_cordon,
-    is_applied,
-    late_history,
-    patch_of,
-)
+from modules.taskmanager.cloud.features.cordon.rules import Change, Patch, late_history, patch_of
+from modules.taskmanager.cloud.rules.ownership import Owner, cordon_of, has_cordon, is_applied
 from tests.support.fakes.jobs import NEW, OLD, a_node
 
 OWNER = Owner(job="north", uid="uid-north", attempt=1, from_version=OLD)

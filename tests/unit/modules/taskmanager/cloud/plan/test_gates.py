@@ -1,7 +1,7 @@
 """A gate that is added to `GATES` can delay or end a node without any other change to the planner."""
 
 from modules.taskmanager.cloud.plan import gates
-from modules.taskmanager.cloud.plan.model import ALLOW, End, Wait
+from modules.taskmanager.cloud.rules.model import ALLOW, End, Wait
 from tests.support.fakes.jobs import START, a_job, nodes, phases
 from tests.support.taskmanager.planning import planned, settled
 

@@ -8,8 +8,8 @@ from beehive.api.meta import condition
 from beehive.api.nodeupgradejob import ImageDigests, LabelSelector, NodeUpgradeJob, RegistryAPI, SelectorRequirement
 from beehive.api.selection import matches
 from beehive.environment import rfc3339
-from modules.taskmanager.cloud.plan import registry_to_query
-from modules.taskmanager.cloud.plan.commands import start_task
+from modules.taskmanager.cloud.features.images.rules import registry_to_query
+from modules.taskmanager.cloud.rules.commands import start_task
 from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, nodes, phases, with_spec
 from tests.support.taskmanager.planning import planned, settled, written
 

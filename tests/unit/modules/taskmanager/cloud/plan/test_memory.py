@@ -7,8 +7,8 @@ import pytest
 
 from beehive.api.node import CORDON
 from beehive.api.nodeupgradejob import ActionResult
-from modules.taskmanager.cloud.plan.cordon import cordon_of
 from modules.taskmanager.cloud.plan.reports import flow_of
+from modules.taskmanager.cloud.rules.ownership import cordon_of
 from tests.support.fakes.jobs import a_job, a_node
 from tests.support.taskmanager.planning import planned
 

@@ -5,7 +5,7 @@ from hypothesis import strategies as st
 
 from beehive.api.inventory import INVENTORY, Inventory, TargetInfo, encoded
 from beehive.api.node import CONTROL_PLANE_LABEL, is_ready
-from modules.taskmanager.cloud.plan.node_index import NodeIndex
+from modules.taskmanager.cloud.rules.node_index import NodeIndex
 from tests.support.fakes.jobs import a_node
 
 KUBEADM = {INVENTORY: encoded(Inventory(targets=(TargetInfo(name="kubernetes", control_plane=True),)))}

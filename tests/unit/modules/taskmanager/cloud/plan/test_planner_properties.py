@@ -24,7 +24,7 @@ from beehive.messages.tasks import TaskReport
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.job_state import JobState
 from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, Plan, plan
-from modules.taskmanager.cloud.plan.model import Observation
+from modules.taskmanager.cloud.rules.model import Observation
 from modules.taskmanager.config import CloudConfig
 from tests.support.fakes.jobs import (
     NEW,

@@ -8,9 +8,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from beehive.api.nodeupgradejob import ImageDigests, JobStatus, NodeUpgradeJob, RegistryAPI
-from modules.taskmanager.cloud.plan.commands import lease, start_task, task_spec
 from modules.taskmanager.cloud.plan.events import events, log_lines
-from modules.taskmanager.cloud.plan.rate_limit import Bucket
+from modules.taskmanager.cloud.rules.commands import lease, start_task
+from modules.taskmanager.cloud.rules.rate_limit import Bucket
+from modules.taskmanager.cloud.rules.task_spec import task_spec
 from tests.support.fakes.jobs import (
     START,
     a_job,

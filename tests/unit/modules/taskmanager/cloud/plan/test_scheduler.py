@@ -7,8 +7,8 @@ import pytest
 from beehive.api.node import Node, NodeCondition, NodeStatus
 from beehive.api.nodeupgradejob import NodeEntry
 from beehive.environment import rfc3339
-from modules.taskmanager.cloud.plan import summary
 from modules.taskmanager.cloud.plan.gates import BUSY_RETRY_SECONDS
+from modules.taskmanager.cloud.rules import summary
 from tests.support.fakes.jobs import (
     NEW,
     START,

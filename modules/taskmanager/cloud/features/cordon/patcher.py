@@ -1,0 +1,284 @@
+"""Patch Nodes to the cordon state that `plan/cordon.py` computes: concurrently, but one patch at a time per node."""
+
+import logging
+from collections import OrderedDict
+from collections.abc import Container, Mapping
+from itertools import takewhile
+
+import msgspec
+
+from beehive.api.inventory import history_key, running_version
+from beehive.api.node import Node
+from beehive.api.nodeupgradejob import SUCCESSFUL, NodeEntry, NodeUpgradeJob
+from beehive.api.work import work_of
+from beehive.backoff import doubling
+from beehive.environment import Environment
+from beehive.error_boundary import ErrorBoundary
+from beehive.messages.kubernetes import Conflict, NotFound, Patched, PatchNode, Rejected, Unreachable, WriteResult
+from modules.taskmanager import codes
+from modules.taskmanager.cloud.cache import ClusterCache
+from modules.taskmanager.cloud.features.cordon.rules import Change, Patch, late_history, patch_of, record_patch
+from modules.taskmanager.cloud.features.verification.pod_baseline import PodBaseline
+from modules.taskmanager.cloud.job_state import RESTORED, JobState, went_back
+from modules.taskmanager.cloud.requests import AsyncRequests, NodeWritten
+from modules.taskmanager.cloud.requeue import RequeueTimer
+from modules.taskmanager.cloud.rules.entries import deadline
+from modules.taskmanager.cloud.rules.ownership import Owner, cordon_of, is_applied
+from modules.taskmanager.config import CloudConfig
+
+log = logging.getLogger(__name__)
+_FIRST_WINDOW = 2
+"""The number of concurrent patches after an idle period. Each response allows one more (slow start), because each patch
+needs its own connection and the first node should not wait for dozens of TLS handshakes.
+"""
+_HANG_SECONDS = 1.0
+"""Seconds after which an unanswered patch no longer occupies the window. It still counts against the limit."""
+_REPORT_AFTER_TRIES = 2
+"""The number of failed tries after which the job's status reports a cordon failure."""
+
+
+class PatchFailure(msgspec.Struct, frozen=True):
+    """A failed Node patch and the time of its retry, on the event loop's clock."""
+
+    why: str
+    reported: str
+    """The error shown in the job's status. It is updated only on tries 1, 2, 4, 8 and so on, because the text may
+    differ on every try.
+    """
+    tries: int
+    at: float
+    rejected: bool
+    """Whether the patch was rejected after the node's deadline, and the planner has yet to act on that."""
+
+
+class PendingPatch(msgspec.Struct, frozen=True):
+    """A Node patch that awaits its response."""
+
+    uid: str
+    version: str
+    """The resourceVersion from which the patch was computed."""
+    late: Change | None
+    """The late success that the patch adds to the history annotation, if any."""
+    hangs_at: float
+    """When the patch starts to count as hanging, on the event loop's clock."""
+
+
+class CordonReconciler:
+    """The `NodePreparation` that cordons a node. The patch that uncordons it also adds to its history annotation."""
+
+    def __init__(
+        self,
+        cache: ClusterCache,
+        requests: AsyncRequests,
+        timer: RequeueTimer,
+        config: CloudConfig,
+        environment: Environment,
+        pods: PodBaseline,
+    ) -> None:
+        self._owners: Mapping[str, Owner] = {}
+        """The assignment of each node that must be cordoned."""
+        self.late: dict[str, Change] = {}
+        """By node, a success that was reported after the node had been uncordoned."""
+        self._environment = environment
+        self._boundary = ErrorBoundary("the cordon of a node", environment, log)
+        self._cache = cache
+        self._requests = requests
+        self._timer = timer
+        self._config = config
+        self._pods = pods
+        self._queue: OrderedDict[str, None] = OrderedDict()
+        """The nodes that are waiting to be reconciled, in order."""
+        self._pending: dict[str, PendingPatch] = {}
+        self._failures: dict[str, PatchFailure] = {}
+        self._window = _FIRST_WINDOW
+        self._assigned = False
+        """Whether `ensure` has been called. Until then, every cordon would appear to be orphaned."""
+
+    def take_rejections(self) -> dict[str, str]:
+        """Return, by node, why its cordon was rejected.
+
+        While the node's job cannot be written either, each rejection is returned only once, because the Node may well
+        become writable together with the job.
+        """
+        found = {node: one for node, one in self._failures.items() if one.rejected and node in self._owners}
+        for node, one in found.items():
+            state = self._cache.states.get(self._owners[node].uid)
+            if state is not None and state.error:
+                self._failures[node] = msgspec.structs.replace(one, rejected=False)
+        return {node: one.why for node, one in found.items()}
+
+    def delays(self) -> dict[str, str]:
+        """Return, by node, why its patch keeps failing. Ignore a single failure."""
+        failing = ((node, one) for node, one in self._failures.items() if one.tries >= _REPORT_AFTER_TRIES)
+        return {node: f"not cordoned, so not started: {one.reported}" for node, one in failing}
+
+    def errors(self) -> list[tuple[str, str]]:
+        """Return each node whose last patch failed, with the error. A health probe calls this from another thread."""
+        return [(node, one.why) for node, one in self._failures.copy().items()]
+
+    def is_ready(self, node: str, owner: Owner) -> bool:
+        """Return whether the cordon for this assignment has been applied."""
+        return is_applied(self._cache.nodes.get(node), owner)
+
+    def ensure(self, owners: Mapping[str, Owner]) -> None:
+        """Cordon these nodes."""
+        self._owners, self._assigned = owners, True
+        self._queue.update(dict.fromkeys(owners))
+        self._drain_queue()
+
+    def release(self, assigned: Container[str]) -> None:
+        """Uncordon the nodes that are not assigned, write the pending history lines, and retry the failed patches."""
+        self._queue.update(dict.fromkeys(name for name in (*self._cache.cordoned, *self.late) if name not in assigned))
+        self._queue.update(dict.fromkeys(self._failures))  # even if no patch is needed, so that the error is cleared
+        self._drain_queue()
+
+    def touch(self, name: str) -> None:
+        """Reconcile one node after it has changed."""
+        if self._assigned:
+            self._queue[name] = None
+            self._drain_queue()
+
+    def _drain_queue(self) -> None:
+        """Start as many patches as the window allows. The rest follow as earlier ones finish or start to hang."""
+        now = self._timer.now
+        limit = self._limit(now)
+        while self._queue and len(self._pending) < limit:
+            name, _ = self._queue.popitem(last=False)
+            error = self._failures.get(name)
+            if name in self._pending:
+                continue
+            if error is not None and error.at > now:
+                self._timer.soon(error.at)
+            else:
+                self._try(name)
+        if not self._pending:
+            self._window = _FIRST_WINDOW
+        elif self._queue and len(self._pending) < self._config.max_concurrent_cordons:
+            self._timer.soon(next(reversed(self._pending.values())).hangs_at)
+
+    def _limit(self, now: float) -> int:
+        """Return the limit on concurrent patches, or 0 until half the window is free, because batches cost less CPU."""
+        hanging = len(list(takewhile(lambda one: one.hangs_at <= now, self._pending.values())))
+        window = min(self._window, self._config.max_concurrent_cordons - hanging)
+        return hanging + window if len(self._pending) - hanging <= window // 2 else 0
+
+    def _try(self, name: str) -> None:
+        """Patch one node. Treat an exception as a rejection for that node alone, so that other nodes continue."""
+        with self._boundary.guarding(node=name) as guard:
+            self._patch(name)
+        if guard.incident:
+            self._back_off(name, f"an internal error in the controller (incident {guard.incident})", rejected=True)
+            self._timer.soon(self._failures[name].at)
+
+    def _patch(self, name: str) -> None:
+        node = self._cache.nodes.get(name)
+        late = self.late.get(name)
+        operations: Patch = ()
+        if node is not None:
+            owner = self._owners.get(name)
+            operations = patch_of(node, owner, self._success(node), self._pods.ready_pods(name, owner))
+            if operations:
+                operations += record_patch(node, owner, self._find_entry)
+            if not operations and late is not None:
+                operations = late_history(node, late)
+            else:
+                late = None
+        if node is None or not operations:
+            self._clear_failure(name)
+            self.late.pop(name, None)
+            return
+        meta = node.metadata
+        self._pending[name] = PendingPatch(meta.uid, meta.resource_version, late, self._timer.now + _HANG_SECONDS)
+        request = PatchNode(name=name, uid=meta.uid, resource_version=meta.resource_version, operations=operations)
+        term = self._requests.term
+        self._requests.ask(request, lambda response, _: NodeWritten(term=term, node=name, answer=response))
+
+    def _find_entry(self, uid: str, node: str) -> tuple[NodeUpgradeJob, NodeEntry] | None:
+        state = self._cache.states.get(uid)
+        entry = state.entry(node) if state else None
+        return (state.job, entry) if state and entry else None
+
+    def succeeded_late(self, state: JobState, entry: NodeEntry) -> None:
+        """Queue a history line for a late success. It gets its own patch unless a pending uncordon includes it."""
+        spec = state.job.spec
+        if work_of(spec) is None:
+            self.late[entry.node_name] = Change(entry.historic_version, _new_version(entry, state), spec.target)
+
+    def is_in_history(self, entry: NodeEntry, state: JobState) -> bool:
+        """Return whether the node's history annotation needs no line for this success.
+
+        That is so if the line exists, if another controller ran the upgrade, or if the Node was deleted or recreated.
+        """
+        node = self._cache.nodes.get(entry.node_name)
+        if node is None or not entry.attempt or (node.metadata.creation_timestamp or "") > entry.since:
+            return True
+        lines = (node.metadata.annotations or {}).get(history_key(node, state.job.spec.target), "").split(";")
+        return any(one.endswith(f"->{_new_version(entry, state)}") for one in lines)
+
+    def _success(self, node: Node) -> Change | None:
+        """Return the version change of the attempt in the node's cordon annotation, if that attempt succeeded."""
+        cordon = cordon_of(node)
+        state = self._cache.states.get(cordon.uid) if cordon else None
+        entry = state.entry(node.metadata.name) if state else None
+        if cordon is None or state is None or entry is None or work_of(state.job.spec):
+            return None
+        unverified = state.deleting and entry.reason_code == codes.VERIFYING
+        if not (entry.phase == SUCCESSFUL or unverified) or entry.attempt != cordon.attempt:
+            return None
+        target = state.job.spec.target
+        old = entry.historic_version or cordon.from_version or codes.clean_version(running_version(node, target))
+        return Change(old, _new_version(entry, state), target)
+
+    def handle_response(self, name: str, response: WriteResult) -> None:
+        """Handle the response to a Node patch."""
+        sent = self._pending.pop(name, None)
+        if sent is None:
+            return
+        self._window += 1
+        match response:
+            case Patched(object=Node() as node):
+                self._clear_failure(name)
+                self._cache.adopt_node(node)
+                if sent.late is not None and self.late.get(name) == sent.late:
+                    del self.late[name]
+            case NotFound():
+                self._clear_failure(name)
+                self._cache.drop_node(name, sent.uid)
+            case Conflict(object=Node() as node) if went_back(node, sent.version):
+                self._back_off(name, RESTORED, rejected=False)
+            case Conflict(object=Node() as node) if node.metadata.resource_version != sent.version:
+                self._cache.adopt_node(node)
+            case Rejected(reason=why) | Unreachable(reason=why):
+                self._back_off(name, why, rejected=isinstance(response, Rejected))
+            case _:
+                self._back_off(name, "another client changed the Node", rejected=True)
+        self.touch(name)
+
+    def _is_overdue(self, name: str) -> bool:
+        owner = self._owners.get(name)
+        state = self._cache.states.get(owner.uid) if owner else None
+        entry = state.entry(name) if state else None
+        return state is not None and entry is not None and deadline(entry, state.job.spec) <= self._environment.now()
+
+    def _clear_failure(self, name: str) -> None:
+        """Clear the node's error and request a reconcile, since the job's status may show that error."""
+        if self._failures.pop(name, None):
+            self._timer.soon()
+
+    def _back_off(self, name: str, why: str, rejected: bool) -> None:
+        former = self._failures.get(name)
+        tries = former.tries + 1 if former else 1
+        delays = doubling(self._config.initial_backoff, self._config.max_backoff)
+        delay = next(delay for index, delay in enumerate(delays, 1) if index == min(tries, 16))
+        reported = former.reported if former and tries.bit_count() > 1 else why
+        self._failures[name] = PatchFailure(
+            why, reported, tries, self._timer.now + delay, rejected and self._is_overdue(name)
+        )
+        if self._failures[name].rejected or tries == _REPORT_AFTER_TRIES:
+            self._timer.soon()
+        if tries == 1:
+            log.warning("patching Node %s failed and will be retried: %s", name, why)
+
+
+def _new_version(entry: NodeEntry, state: JobState) -> str:
+    return entry.current_version or state.job.spec.version_for(entry.node_name)

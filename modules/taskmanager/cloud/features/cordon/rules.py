@@ -1,0 +1,154 @@
+"""Compute Node patches from one rule: Beehive cordons a node exactly while the node has an InProgress entry.
+
+The cordon annotation holds the state, so the rule also covers restarts. While the annotation names the InProgress
+entry, the cordon counts as applied, and Beehive respects it if someone uncordons the node. Once the job is gone or the
+entry has left InProgress, the node's previous state is restored, unless someone changed that state meanwhile or asked
+for the node to stay cordoned. An upgrade of the agent itself gets the annotation, but leaves the node schedulable.
+
+An uncordon by hand is recorded in the annotation, at the cost of a third patch. Otherwise Beehive would take the
+administrator's next cordon for its own and remove it.
+"""
+
+from collections.abc import Callable, Sequence
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
+
+from beehive.api.installation import SUCCEEDED, Installation
+from beehive.api.inventory import history_key, running_version
+from beehive.api.node import CORDON, KEEP_CORDONED, READY_PODS, Cordon, Node, with_history
+from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
+from beehive.api.rollout_records import installation_key, installation_of, installation_on
+from beehive.api.version import same
+from beehive.messages.kubernetes import PatchOperation
+from modules.taskmanager.cloud.rules.ownership import Owner, cordon_of, has_cordon, is_applied, owns_flag
+
+Patch = tuple[PatchOperation, ...]
+FindEntry = Callable[[str, str], tuple[NodeUpgradeJob, NodeEntry] | None]
+"""Returns the job with a UID and its entry for a node."""
+
+
+class Change(Struct, frozen=True):
+    """The old and new version of a successful upgrade, for the history annotation."""
+
+    old: str
+    new: str
+    target: str | None = None
+
+
+def patch_of(node: Node, owner: Owner | None, success: Change | None, ready_pods: Sequence[str] = ()) -> Patch:
+    """Return the patch that cordons the node for `owner`, or uncordons it if there is none. It may be empty.
+
+    `success` is the version change of the attempt in the annotation, if that attempt succeeded. The same patch adds it
+    to the history annotation. `ready_pods` are recorded with a new cordon, for the verification after the upgrade.
+    """
+    if owner is None:
+        return (*_uncordoned(node), *_pods(node, ()), *_history(node, success)) if has_cordon(node) else ()
+    if is_applied(node, owner):
+        return _lifted(node)
+    return (*_cordoned(node, owner), *_pods(node, ready_pods), *_history(node, success))
+
+
+def late_history(node: Node, change: Change) -> Patch:
+    """Return the patch that records a success reported after the uncordon, unless the history already ends with it."""
+    history = (node.metadata.annotations or {}).get(history_key(node, change.target), "")
+    return () if history.endswith(f"{change.old}->{change.new}") else (*_annotations(node), *_history(node, change))
+
+
+def _cordoned(node: Node, owner: Owner) -> Patch:
+    cordon, now = cordon_of(node), node.spec.unschedulable
+    was = now and not owns_flag(cordon)
+    value = Cordon(
+        job=owner.job,
+        uid=owner.uid,
+        attempt=owner.attempt,
+        was_unschedulable=was,
+        from_version=owner.from_version,
+        lifted=not owner.disruptive,
+    )
+    annotation = annotate(CORDON, msgspec.json.encode(value).decode())
+    if not owner.disruptive:  # The cordon of the node's previous attempt may still have to be lifted.
+        return (*_annotations(node), annotation, *_released_flag(node))
+    flag = () if now else (PatchOperation(op="add", path="/spec/unschedulable", value=True),)
+    return (*_annotations(node), annotation, *flag)
+
+
+def _lifted(node: Node) -> Patch:
+    """Record that someone else uncordoned the node, so that a cordon they add later is not removed at the end."""
+    cordon = cordon_of(node)
+    if cordon is None or node.spec.unschedulable or not owns_flag(cordon):
+        return ()
+    return (annotate(CORDON, msgspec.json.encode(msgspec.structs.replace(cordon, lifted=True)).decode()),)
+
+
+def _uncordoned(node: Node) -> Patch:
+    return (PatchOperation(op="remove", path=_path(CORDON)), *_released_flag(node))
+
+
+def _released_flag(node: Node) -> Patch:
+    kept = KEEP_CORDONED in (node.metadata.annotations or {})
+    if not owns_flag(cordon_of(node)) or kept or not node.spec.unschedulable:
+        return ()
+    return (PatchOperation(op="remove", path="/spec/unschedulable"),)
+
+
+def _pods(node: Node, ready_pods: Sequence[str]) -> Patch:
+    if ready_pods:
+        return (annotate(READY_PODS, ",".join(ready_pods)),)
+    present = READY_PODS in (node.metadata.annotations or {})
+    return (PatchOperation(op="remove", path=_path(READY_PODS)),) if present else ()
+
+
+def _history(node: Node, success: Change | None) -> Patch:
+    if success is None:
+        return ()
+    key = history_key(node, success.target)
+    before = (node.metadata.annotations or {}).get(key, "")
+    return (annotate(key, with_history(before, success.old, success.new)),)
+
+
+def _annotations(node: Node) -> Patch:
+    """Return the patch that creates the annotations map if the node has none."""
+    if node.metadata.annotations is not None:
+        return ()
+    return (PatchOperation(op="add", path="/metadata/annotations", value={}),)
+
+
+def annotate(key: str, value: str) -> PatchOperation:
+    """Return the operation that sets an annotation."""
+    return PatchOperation(op="add", path=_path(key), value=value)
+
+
+def _path(key: str) -> str:
+    return "/metadata/annotations/" + key.replace("~", "~0").replace("/", "~1")
+
+
+def record_patch(node: Node, owner: Owner | None, find_entry: FindEntry) -> Patch:
+    """Return the operations that record a rollout's attempt whose cordon ends, and then the one whose cordon begins.
+
+    They are part of the cordon's patch, so the record is stored before the host is told anything.
+    """
+    if owner and is_applied(node, owner):
+        return ()
+    operations: Patch = ()
+    for attempt in (cordon_of(node), owner):
+        found = attempt and find_entry(attempt.uid, node.metadata.name)
+        if attempt and found and found[1].attempt == attempt.attempt:
+            operations += _record(node, *found)
+    return operations
+
+
+def _record(node: Node, job: NodeUpgradeJob, entry: NodeEntry) -> Patch:
+    record = installation_of(job, entry)
+    if record is None:
+        return ()
+    key = installation_key(node, job.spec.target)
+    if record.rollback and (undone := installation_on(node, key)) and undone.rollout == record.rollout:
+        record = replace(record, stage=undone.stage)
+    return (annotate(key, msgspec.json.encode(_with_shown(record, node, job)).decode()),)
+
+
+def _with_shown(record: Installation, node: Node, job: NodeUpgradeJob) -> Installation:
+    is_shown = record.result == SUCCEEDED and same(running_version(node, job.spec.target), record.runs)
+    return replace(record, shown=is_shown)

@@ -1,0 +1,1 @@
+"""Evict a node's Pods before it starts."""

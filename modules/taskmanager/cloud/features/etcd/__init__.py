@@ -1,0 +1,1 @@
+"""Protect etcd's quorum."""

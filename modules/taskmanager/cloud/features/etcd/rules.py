@@ -1,0 +1,112 @@
+"""The gates that protect etcd's quorum.
+
+An etcd Node starts only while no other one is in progress, and only on a verdict that allows it. The verdict must come
+from a probe that began after the node became Pending and after the previous etcd Node had finished. An older one could
+count a member that has stopped since.
+
+If etcd comes to need a Node that has been assigned, its host is cancelled. Unless it has begun `Upgrade`, the host then
+reports that it is free, which requeues it.
+"""
+
+from collections.abc import Mapping
+
+from beehive.api.kinds import kind_of
+from beehive.api.node import CONTROL_PLANE_LABEL, Node, is_etcd
+from beehive.api.nodeupgradejob import PENDING, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
+from beehive.environment import rfc3339
+from beehive.messages.etcd import QuorumEvaluated
+from modules.taskmanager import codes
+from modules.taskmanager.cloud.features.etcd.version import version_objection
+from modules.taskmanager.cloud.rules.entries import moved, since
+from modules.taskmanager.cloud.rules.model import ALLOW, Decision, PlanContext, Wait
+
+_SMALLEST_WITH_A_SPARE = 3
+_OVERRIDE = "a job with allowQuorumLoss"
+
+
+def runs_etcd(node: Node, verdict: QuorumEvaluated) -> bool:
+    """Return whether the Node runs an etcd member. Until the members have been looked up, any control plane may."""
+    name, labels = node.metadata.name, node.metadata.labels or {}
+    if is_etcd(node) or name in verdict.critical_nodes:
+        return True
+    if verdict.node_selector and verdict.node_selector.items() <= labels.items():
+        return True
+    return CONTROL_PLANE_LABEL in labels if verdict.nodes is None else name in verdict.nodes
+
+
+def is_member(name: str, nodes: Mapping[str, Node], verdict: QuorumEvaluated) -> bool:
+    """Return whether the named host runs an etcd member. It may still do so after its Node has been deleted."""
+    return runs_etcd(nodes[name], verdict) if name in nodes else name in (verdict.nodes or ())
+
+
+def objection(name: str, spec: NodeUpgradeJobSpec, verdict: QuorumEvaluated, now: float) -> Wait | None:
+    """Return why the verdict does not let this etcd Node go down, or None if it does."""
+    if spec.allow_quorum_loss:
+        return None
+    if not verdict.known:
+        return _unknown(verdict.reason)
+    if verdict.valid_until is not None and now >= verdict.valid_until:
+        return _unknown(f"the members were last probed at {rfc3339(verdict.observed_at or 0)}")
+    if verdict.voters and verdict.nodes is not None and name not in verdict.nodes:
+        return _unknown("the last probe did not cover this Node; check etcdmanager.nodeSelector")
+    if name not in verdict.critical_nodes:
+        return None
+    reason = codes.explain(PENDING, codes.QUORUM_AT_RISK, spec.version)
+    if verdict.reason:
+        reason = codes.one_line(f"{reason}: {verdict.reason.split(': ', 1)[-1].removesuffix('.')}")
+    if verdict.voters and verdict.voters < _SMALLEST_WITH_A_SPARE:
+        size = "one voter" if verdict.voters == 1 else "two voters"
+        reason = f"etcd has only {size}, so it loses its quorum while this node restarts; use {_OVERRIDE}"
+    return Wait(reason, verdict.valid_until, codes.QUORUM_AT_RISK)
+
+
+def _unknown(why: str) -> Wait:
+    return Wait(f"it is not known whether etcd needs it for its quorum ({why}); {_OVERRIDE} does not wait")
+
+
+def one_etcd_node_at_a_time(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Make an etcd node wait while another is InProgress. Two members that can each be spared may not be together."""
+    name, nodes, verdict = entry.node_name, context.nodes, context.updates.quorum
+    if not runs_etcd(nodes[name], verdict):
+        return ALLOW
+    down = (one for one, holder in context.taken.items() if holder.disrupts)
+    other = next((one for one in down if one != name and is_member(one, nodes, verdict)), "")
+    return Wait(f"etcd nodes are upgraded one at a time, and {other} is in progress") if other else ALLOW
+
+
+def keeps_etcd_quorum(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Make an etcd node wait until a recent enough verdict says that the quorum survives without it."""
+    verdict = context.updates.quorum
+    node = context.nodes[entry.node_name]
+    if not runs_etcd(node, verdict):
+        return ALLOW
+    too_old = version_objection(job.spec, node, verdict)
+    if job.spec.allow_quorum_loss and not too_old:
+        return ALLOW
+    if wait := objection(entry.node_name, job.spec, verdict, context.now):
+        return wait
+    if verdict.observed_at is not None and verdict.observed_at < _due_at(entry, context):
+        return Wait("waiting for the next probe of the etcd members", verdict.valid_until)
+    return too_old or ALLOW
+
+
+def _due_at(entry: NodeEntry, context: PlanContext) -> float:
+    """Return the time before which a probe says nothing about this node's start."""
+    pending_since = since(entry)
+    if pending_since > context.now:  # the clock has gone back
+        return context.updates.etcd_idle_since
+    return max(context.updates.etcd_idle_since, pending_since + 1)  # the entry's time is rounded down to seconds
+
+
+def endangers_quorum(job: NodeUpgradeJob, name: str, verdict: QuorumEvaluated) -> bool:
+    """Return whether the latest verdict says that etcd needs this assigned node, so that it must not go on."""
+    return name in verdict.critical_nodes and kind_of(job).disrupts and not job.spec.allow_quorum_loss
+
+
+def clear_quorum_risk(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) -> None:
+    """Clear QuorumAtRisk from the nodes that the verdict no longer holds back."""
+    for index, entry in enumerate(entries):
+        if entry.reason_code != codes.QUORUM_AT_RISK:
+            continue
+        if objection(entry.node_name, job.spec, context.updates.quorum, context.now) is None:
+            entries[index] = moved(entry, context.now, PENDING)

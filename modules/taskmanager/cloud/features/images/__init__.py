@@ -1,0 +1,1 @@
+"""Get what a job's images need: their digests, and the logins for their registries."""

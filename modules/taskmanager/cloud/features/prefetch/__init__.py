@@ -1,0 +1,1 @@
+"""Have nodes download their job's image ahead of their turn."""

@@ -1,0 +1,174 @@
+"""Have Pending nodes download their job's image ahead of their turn, a limited number at a time.
+
+Only the results are stored, in the job's entries. A new leader asks the remaining nodes again, and they resume their
+downloads. It stops any other node that reports a download.
+
+A prefetch is not an attempt: it changes nothing that runs, so repeating it is harmless. The upgrade never relies on its
+result. Its check verifies the staged files again and downloads what is missing, so failures are counted in one place.
+"""
+
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+
+from msgspec.structs import replace
+
+from beehive.api.nodeupgradejob import PENDING, PREFETCH_DONE, NodeEntry
+from beehive.environment import Environment
+from beehive.messages.tasks import PREFETCH_FEATURE, PrefetchReport, PrefetchTask
+from modules.taskmanager import codes
+from modules.taskmanager.cloud.cache import ClusterCache
+from modules.taskmanager.cloud.dispatcher import Dispatcher
+from modules.taskmanager.cloud.features.prefetch.rules import prefetches
+from modules.taskmanager.cloud.job_state import JobState
+from modules.taskmanager.cloud.requeue import RequeueTimer
+from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended, needs_auto_suspension
+from modules.taskmanager.cloud.rules.eligibility import eligible, one_host, still_selected
+from modules.taskmanager.cloud.rules.jobs import age, rollout_of
+from modules.taskmanager.cloud.rules.model import ALLOW, PendingUpdates, PlanContext
+from modules.taskmanager.cloud.rules.targets import outdated_agent
+from modules.taskmanager.cloud.rules.task_spec import task_spec
+
+RESEND_SECONDS = 60.0
+"""Seconds after which a task is repeated if its node has not reported."""
+_MAX_UNANSWERED = 5
+_FIRST_BACKOFF, _BACKOFF_FACTOR, _MAX_BACKOFF = 60.0, 4, 86_400.0
+"""The backoff grows quickly, because each try may cost a whole download on a metered link."""
+_GATES = (still_selected, eligible, one_host)
+"""The gates that a node must pass to prefetch. They all precede the gate that waits for the prefetch."""
+
+
+@dataclass(slots=True)
+class _Download:
+    """A node that was told to prefetch and has not reported a result."""
+
+    uid: str
+    job: str
+    epoch: int
+    resend_at: float = 0.0
+    unanswered: int = 0
+
+
+class Prefetcher:
+    """The scheduler of prefetches for one leader term. Its times are on the event loop's clock."""
+
+    def __init__(
+        self, cache: ClusterCache, dispatcher: Dispatcher, timer: RequeueTimer, environment: Environment
+    ) -> None:
+        self._cache, self._dispatcher, self._timer, self._environment = cache, dispatcher, timer, environment
+        self._downloads: dict[str, _Download] = {}
+        """By node. A host runs one prefetch at a time."""
+        self._results: dict[str, dict[str, str]] = {}
+        """By job UID and Pending node, why its last prefetch failed, or an empty string if it succeeded."""
+        self._backoffs: dict[str, dict[str, tuple[float, float]]] = {}
+        """By job UID and node, the time of the next try after a failure, and the delay that led to it."""
+
+    def results(self) -> Mapping[str, Mapping[str, str]]:
+        """Return the results for the planner. Forget those of nodes that have started, which a retry asks again."""
+        states = {state.uid: state for state in self._jobs()}
+        self._backoffs = {uid: backoffs for uid, backoffs in self._backoffs.items() if uid in states}
+        self._results = {
+            uid: {node: problem for node, problem in results.items() if _awaits_image(states[uid].entry(node))}
+            for uid, results in self._results.items()
+            if uid in states
+        }
+        return self._results
+
+    async def handle(self, node: str, report: PrefetchReport) -> bool:
+        """Handle a node's report. Return whether it is a result, which a reconcile must record."""
+        download = self._downloads.get(node)
+        if download is None or download.uid != report.uid:
+            if not report.result:
+                await self._dispatcher.prefetch(node, PrefetchTask(job=report.job, uid=report.uid, spec=None))
+        elif report.result:
+            self._finish(node, "" if report.result == PREFETCH_DONE else report.reason or "no reason was reported")
+            return True
+        else:
+            download.resend_at, download.unanswered = self._timer.now + RESEND_SECONDS, 0
+        return False
+
+    def _finish(self, node: str, problem: str) -> None:
+        uid = self._downloads.pop(node).uid
+        self._results.setdefault(uid, {})[node] = codes.one_line(problem)
+        if problem:
+            backoffs = self._backoffs.setdefault(uid, {})
+            delay = min(_MAX_BACKOFF, backoffs[node][1] * _BACKOFF_FACTOR) if node in backoffs else _FIRST_BACKOFF
+            backoffs[node] = self._timer.now + delay, delay
+
+    async def reconcile(self) -> None:
+        """Stop the prefetches that are no longer wanted, fill the free slots, and send the tasks that are due."""
+        states = {state.uid: state for state in self._jobs()}
+        if not (states or self._downloads):
+            return
+        context = PlanContext(self._cache.nodes, self._cache.fleet(), PendingUpdates(), self._environment.now())
+        busy = {entry.node_name for _, entry in self._cache.in_flight()}
+        for node, download in list(self._downloads.items()):
+            state = states.get(download.uid)
+            if state is None or node in busy or not self._may_prefetch(state, state.entry(node), context):
+                del self._downloads[node]
+                await self._dispatcher.prefetch(node, PrefetchTask(job=download.job, uid=download.uid, spec=None))
+        self._assign(states, busy, context)
+        for node, download in list(self._downloads.items()):
+            await self._send_if_due(node, download, states[download.uid])
+
+    def _jobs(self) -> list[JobState]:
+        """Return the jobs whose nodes prefetch now, oldest first."""
+        found = (state for state in self._cache.states.values() if prefetches(state.job) and state.open)
+        now = self._environment.now()
+        running = (one for one in found if not (one.stopped or one.is_quarantined or is_auto_suspended(one.job)))
+        return sorted((one for one in running if not needs_auto_suspension(one.job, now)), key=lambda one: age(one.job))
+
+    def _may_prefetch(self, state: JobState, entry: NodeEntry | None, context: PlanContext) -> bool:
+        return (
+            entry is not None
+            and _awaits_image(entry)
+            and PREFETCH_FEATURE in context.fleet.features.get(entry.node_name, ())
+            and outdated_agent(state.job, entry.node_name, context) is None
+            and all(gate(state.job, entry, context) == ALLOW for gate in _GATES)
+        )
+
+    def _assign(self, states: Mapping[str, JobState], busy: set[str], context: PlanContext) -> None:
+        """Give the free slots to nodes. The jobs of one rollout share theirs."""
+        groups = {uid: rollout_of(state.job) or uid for uid, state in states.items()}
+        used = Counter(groups[download.uid] for download in self._downloads.values())
+        for uid, state in states.items():
+            due = (one for one in self._due(state) if one.node_name not in busy)
+            candidates = (one.node_name for one in due if self._may_prefetch(state, one, context))
+            limit = state.job.spec.prefetch.concurrency if state.job.spec.prefetch else 0
+            while used[groups[uid]] < limit and (node := next(candidates, None)):
+                self._downloads[node] = _Download(uid, state.job.metadata.name, self._cache.sessions[node].epoch)
+                used[groups[uid]] += 1
+
+    def _due(self, state: JobState) -> Iterator[NodeEntry]:
+        """Yield the entries of the idle nodes that have no result, or have failed and waited for their backoff."""
+        results, backoffs = self._results.get(state.uid, {}), self._backoffs.get(state.uid, {})
+        for entry in state.job.status.node_status or ():
+            node = entry.node_name
+            if not _awaits_image(entry) or node in self._downloads or results.get(node) == "":
+                continue
+            if node in results and backoffs[node][0] > self._timer.now:
+                self._timer.soon(backoffs[node][0])
+            else:
+                yield entry
+
+    async def _send_if_due(self, node: str, download: _Download, state: JobState) -> None:
+        now, epoch = self._timer.now, self._cache.sessions[node].epoch
+        if download.epoch != epoch:
+            download.epoch, download.resend_at, download.unanswered = epoch, now, 0
+        if download.resend_at <= now and download.unanswered >= _MAX_UNANSWERED:
+            self._finish(node, f"the node did not respond to {_MAX_UNANSWERED} requests")
+            self._timer.soon()
+            return
+        if download.resend_at <= now:
+            download.resend_at, download.unanswered = now + RESEND_SECONDS, download.unanswered + 1
+            status = state.job.status
+            spec = replace(task_spec(state.job.spec, status.digests, node), builds=status.builds or ())
+            await self._dispatcher.prefetch(node, PrefetchTask(job=download.job, uid=download.uid, spec=spec))
+        self._timer.soon(download.resend_at)
+
+
+def _awaits_image(entry: NodeEntry | None) -> bool:
+    """Return whether the entry has yet to start, and is not stored as prefetched."""
+    if entry is None or entry.phase != PENDING:
+        return False
+    return entry.prefetch != PREFETCH_DONE and entry.reason_code != codes.VERIFYING

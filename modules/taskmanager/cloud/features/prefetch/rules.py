@@ -1,0 +1,54 @@
+"""The planner's rules for `spec.prefetch`: record the nodes' results, and start no node that is still downloading."""
+
+from collections.abc import Sequence
+
+import msgspec
+
+from beehive.api.noderollout import PREFETCH_LABEL
+from beehive.api.nodeupgradejob import PENDING, PREFETCH_DONE, PREFETCH_FAILED, NodeEntry, NodeUpgradeJob
+from beehive.messages.tasks import PREFETCH_FEATURE
+from modules.taskmanager import codes
+from modules.taskmanager.cloud.rules.model import ALLOW, Decision, PlanContext, Wait
+
+_FAILED = "prefetch failed: "
+
+
+def prefetches(job: NodeUpgradeJob) -> bool:
+    """Return whether the job's nodes download ahead of their turn. A rollback downloads nothing."""
+    return job.spec.prefetch is not None and job.spec.rollback is None
+
+
+def prefetched(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Wait for the node's first prefetch, so that it does not download while it is cordoned and holds a slot.
+
+    A node whose prefetch has failed starts as it would without one, and its check then decides whether it fails.
+    """
+    if stage := (job.metadata.labels or {}).get(PREFETCH_LABEL):
+        return Wait(f"this job only prefetches for stage {stage} of its rollout")
+    if entry.prefetch or not prefetches(job) or PREFETCH_FEATURE not in context.fleet.features.get(entry.node_name, ()):
+        return ALLOW
+    return Wait("the image is being prefetched")
+
+
+def record_prefetches(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) -> None:
+    """Write the nodes' results into their entries. Another message of an entry takes precedence."""
+    results = context.updates.prefetches.get(job.metadata.uid, {})
+    for index, entry in enumerate(entries if results else ()):
+        problem = results.get(entry.node_name)
+        if problem is None or entry.phase != PENDING:
+            continue
+        reason = entry.reason if entry.reason_code else codes.one_line(_FAILED + problem) if problem else ""
+        updated = msgspec.structs.replace(entry, prefetch=PREFETCH_FAILED if problem else PREFETCH_DONE, reason=reason)
+        if updated != entry:
+            entries[index] = updated
+
+
+def count_prefetched(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> int | None:
+    """Return the value of `status.prefetched`."""
+    return [entry.prefetch for entry in entries].count(PREFETCH_DONE) if prefetches(job) else None
+
+
+def failed_prefetches(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> list[NodeEntry]:
+    """Return the Pending entries that show why their prefetch failed."""
+    pending = (entry for entry in entries if entry.phase == PENDING) if prefetches(job) else ()
+    return [entry for entry in pending if entry.prefetch == PREFETCH_FAILED and entry.reason and not entry.reason_code]

@@ -1,0 +1,97 @@
+"""Ask a host at its turn whether it needs the reboot of a job with `ifRequired`, before it is cordoned and drained.
+
+The question is the task's prefetch, which is no attempt. Nothing is stored, so a new leader asks again. A host that
+does not answer "no" is prepared and started, and its own check then decides.
+"""
+
+from collections.abc import Container, Mapping
+from dataclasses import dataclass
+
+from beehive.api.work import Reboot, work_of
+from beehive.messages.tasks import REBOOT_QUERY_FEATURE, PrefetchReport, PrefetchTask
+from modules.taskmanager import codes
+from modules.taskmanager.cloud.cache import ClusterCache
+from modules.taskmanager.cloud.dispatcher import Dispatcher
+from modules.taskmanager.cloud.requeue import RequeueTimer
+from modules.taskmanager.cloud.rules.ownership import Owner
+from modules.taskmanager.cloud.rules.task_spec import task_spec
+
+TIMEOUT_SECONDS = 90.0
+_RESEND_SECONDS = 15.0
+
+
+@dataclass(slots=True)
+class _Query:
+    """The question for one assignment. Its times are on the event loop's clock."""
+
+    owner: Owner
+    expires_at: float
+    send_at: float = 0.0
+    may_need_reboot: bool | None = None
+
+
+class RebootQueries:
+    """The `NodePreparation` that asks the host. It must run before the others."""
+
+    def __init__(self, cache: ClusterCache, dispatcher: Dispatcher, timer: RequeueTimer) -> None:
+        self._cache, self._dispatcher, self._timer = cache, dispatcher, timer
+        self._queries: dict[str, _Query] = {}
+
+    def ensure(self, owners: Mapping[str, Owner]) -> None:
+        """Begin a query for each new assignment that needs one, and give up those that have timed out."""
+        for node, owner in owners.items():
+            if self.is_ready(node, owner):
+                continue
+            query = self._queries.get(node)
+            if query is None or query.owner != owner:
+                self._queries[node] = _Query(owner, self._timer.now + TIMEOUT_SECONDS)
+            elif query.may_need_reboot is None and query.expires_at <= self._timer.now:
+                query.may_need_reboot = True
+
+    async def send(self) -> None:
+        """Send the questions that are due."""
+        for node, query in list(self._queries.items()):
+            if query.may_need_reboot is not None or self.is_ready(node, query.owner):
+                continue
+            if query.send_at <= self._timer.now:
+                query.send_at, job = self._timer.now + _RESEND_SECONDS, self._cache.states[query.owner.uid].job
+                task = PrefetchTask(job=job.metadata.name, uid=query.owner.uid, spec=task_spec(job.spec, None, node))
+                await self._dispatcher.prefetch(node, task)
+            self._timer.soon(query.send_at)
+
+    def handle(self, node: str, report: PrefetchReport) -> bool:
+        """Record a host's answer. Return whether the report belongs to a query."""
+        query = self._queries.get(node)
+        if query is None or query.owner.uid != report.uid:
+            return False
+        if report.result and query.may_need_reboot is None:
+            query.may_need_reboot = report.code != codes.REBOOT_NOT_REQUIRED
+        return True
+
+    def unneeded(self) -> frozenset[tuple[str, str, int]]:
+        """Return the job UID, node and attempt of each host that has answered that it needs no reboot."""
+        owners = ((node, one.owner) for node, one in self._queries.items() if one.may_need_reboot is False)
+        return frozenset((owner.uid, node, owner.attempt) for node, owner in owners)
+
+    def is_ready(self, node: str, owner: Owner) -> bool:
+        """Return whether the host may need the reboot, cannot be asked, or has been started."""
+        state = self._cache.states.get(owner.uid)
+        work = work_of(state.job.spec) if state else None
+        if state is None or state.stopped or not (isinstance(work, Reboot) and work.if_required):
+            return True
+        entry, session, query = state.entry(node), self._cache.sessions.get(node), self._queries.get(node)
+        if entry is None or entry.action_flow or (session and REBOOT_QUERY_FEATURE not in session.features):
+            return True
+        return query is not None and query.owner == owner and query.may_need_reboot is True
+
+    def release(self, assigned: Container[str]) -> None:
+        """Forget the answers of the nodes that are not assigned."""
+        self._queries = {node: query for node, query in self._queries.items() if node in assigned}
+
+    def delays(self) -> dict[str, str]:
+        """Return nothing, because a query cannot fail."""
+        return {}
+
+    def take_rejections(self) -> dict[str, str]:
+        """Return nothing, because a query cannot fail."""
+        return {}

@@ -1,0 +1,1 @@
+"""Apply Kubernetes' version skew policy."""

@@ -1,0 +1,217 @@
+"""Decide whether the Node of a host that reported success is healthy, and have the host roll back if it is not.
+
+The entry's reason code holds the state, so a new leader continues where the previous one stopped:
+
+    Verifying -> Successful
+              -> RollbackRequested -> RollingBack -> the host's final report (RolledBack or RollbackFailed)
+              -> NodeUnhealthy, if no rollback is possible, or the host stops responding during one
+
+After a late report the node holds no slot and no cordon. Its entry keeps its phase while it is verified, and it is
+never rolled back, because another job may own the node by then.
+"""
+
+import math
+from collections.abc import Sequence
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from beehive.api.inventory import target_of
+from beehive.api.kinds import kind_of
+from beehive.api.kubeadm import NO_WAY_BACK, upgrades_control_plane
+from beehive.api.node import READY_PODS, Node, is_ready, ready_changed_at, version_of
+from beehive.api.nodeupgradejob import DEFAULT_TIMEOUT, FAILURE, IN_PROGRESS, SUCCESSFUL, NodeEntry, NodeUpgradeJob
+from beehive.api.version import same_tag
+from beehive.api.work import work_of
+from beehive.text import some
+from modules.taskmanager import codes
+from modules.taskmanager.cloud.features.verification import target_health
+from modules.taskmanager.cloud.rules.entries import moved, since
+from modules.taskmanager.cloud.rules.model import Observation, PlanContext
+from modules.taskmanager.cloud.rules.summary import Note
+
+_NOT_OBSERVED = Observation()
+
+
+class Problem(NamedTuple):
+    """Why a Node does not count as healthy yet."""
+
+    message: str
+    certain: bool = True
+    """False if the Node may be healthy, because a lookup has no result yet."""
+    polled: bool = False
+    """Whether only another lookup can show that the problem has ended."""
+
+
+def verify(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) -> list[Note]:
+    """Advance the entries whose hosts have reported success. Return a note for each that is still being verified."""
+    notes = []
+    observations = context.updates.observations.get(job.metadata.uid, {})
+    for index, entry in enumerate(entries):
+        if entry.reason_code not in codes.AFTER_SUCCESS:
+            continue
+        if entry.reason_code != codes.VERIFYING:
+            entries[index] = _await_rollback(job, entry, context)
+            continue
+        entries[index], awaited = _verified(job, entry, observations.get(entry.node_name, _NOT_OBSERVED), context)
+        if awaited:
+            notes.append(Note(entry.node_name, f"verifying: {awaited}"))
+    return notes
+
+
+def _verified(job: NodeUpgradeJob, entry: NodeEntry, seen: Observation, context: PlanContext) -> tuple[NodeEntry, str]:
+    """Return the updated entry and, if the verification continues, what it is waiting for."""
+    settings, node = job.spec.verification(), context.nodes.get(entry.node_name)
+    if failure := target_health.find_failure(job, entry, context):
+        return _failed(job, entry, f"verification failed: {failure}", context), ""
+    problem = node_problem(job, entry, node, seen.has_lease, seen.is_renewed)
+    if problem is None and checked_pods(job, node):
+        problem = _pod_problem(seen)
+    if problem is None:
+        return _healthy(job, entry, seen, context)
+    if not problem.certain and not seen.forbidden:
+        return entry, f"{problem.message}: {seen.error}" if seen.error else problem.message
+    message = problem.message if problem.certain else seen.error
+    if not _has_passed(after(since(entry), settings.timeout_seconds, context.updates.outages), context):
+        return entry, message
+    if not problem.certain:
+        return _unhealthy(entry, f"the Node could not be verified, and was not rolled back: {message}", context), ""
+    return _failed(job, entry, f"verification failed after {settings.timeout_seconds} s: {message}", context), ""
+
+
+def _healthy(job: NodeUpgradeJob, entry: NodeEntry, seen: Observation, context: PlanContext) -> tuple[NodeEntry, str]:
+    """End the verification once the Node has been healthy for `minReadySeconds`, even if that is after the timeout."""
+    settings, until = job.spec.verification(), 0.0
+    if seconds := settings.min_ready_seconds:
+        until = after(max(since(entry), seen.stable_since), seconds, context.updates.outages)
+        pods_outdated = seen.unready_pods is not None and seen.pods_listed_at < until
+        if not _has_passed(until, context) or pods_outdated:
+            target_health.watch(job, entry, context, seconds)
+            return entry, f"the Node must stay healthy for {seconds} s"
+    if doubt := target_health.find_doubt(job, entry, context, until):
+        message = f"the target's health is unknown: {doubt}"
+        deadline = after(max(since(entry), until), settings.timeout_seconds, context.updates.outages)
+        if not _has_passed(max(deadline, context.fleet.excused_until(entry.node_name)), context):
+            return entry, message
+        return _unhealthy(entry, codes.one_line(f"{message}; it was not rolled back"), context), ""
+    return moved(entry, context.now, SUCCESSFUL, "", entry.reason), ""
+
+
+def node_problem(
+    job: NodeUpgradeJob, entry: NodeEntry, node: Node | None, has_lease: bool | None, is_renewed: bool = False
+) -> Problem | None:
+    """Return what is wrong with the Node itself. The problem is uncertain exactly if the Node's Lease would decide."""
+    auto = job.spec.verification().node == "Auto"
+    if node is None:
+        return None if auto else Problem("the Node does not exist")
+    if work_of(job.spec):
+        return _liveness_problem(job, node, has_lease, is_renewed)
+    shown, wanted = _shown_version(job, node), job.spec.version_for(entry.node_name)
+    has_version, ready = same_tag(shown, wanted), is_ready(node)
+    if ready and (has_version or not _reports_target(entry, shown)):
+        return None
+    if auto and not has_version and (ready or _was_not_ready(job, node)):
+        if has_lease is None:
+            return Problem("looking up the Node's Lease", certain=False)
+        if not has_lease:
+            return None
+    if not ready:
+        return Problem("the Node is not Ready")
+    return Problem(f"the Node shows {codes.clean_version(shown)} instead of {wanted}")
+
+
+def _liveness_problem(job: NodeUpgradeJob, node: Node, has_lease: bool | None, is_renewed: bool) -> Problem | None:
+    """Judge a Node that shows no new version by its Lease, because it stays Ready for a while without a kubelet."""
+    is_excused = job.spec.verification().node == "Auto" and not is_ready(node) and _was_not_ready(job, node)
+    if not (is_ready(node) or is_excused):
+        return Problem("the Node is not Ready")
+    if has_lease is None:
+        return Problem("looking up the Node's Lease", certain=False)
+    if has_lease and is_excused:
+        return Problem("the Node is not Ready")
+    return Problem("the Node's Lease has not been renewed", polled=True) if has_lease and not is_renewed else None
+
+
+def _shown_version(job: NodeUpgradeJob, node: Node) -> str:
+    """Return the Node's version, or an empty string if the inventory says that it is not that of the job's target.
+
+    An unknown program that is a host's default target may still be what the Node shows.
+    """
+    target = target_of(node, job.spec.target)
+    is_other = target is not None and not target.shown_by_node and (target.agent or job.spec.target is not None)
+    return "" if is_other else version_of(node)
+
+
+def _reports_target(entry: NodeEntry, shown: str) -> bool:
+    """Return whether the Node's version is that of the upgraded program, and not of another, such as its kubelet.
+
+    That is so if it equals the version that the host replaced. A very large job may have had no room to store that
+    version, and then it is assumed.
+    """
+    return bool(shown) and (not entry.historic_version or same_tag(shown, entry.historic_version))
+
+
+def _was_not_ready(job: NodeUpgradeJob, node: Node) -> bool:
+    """Return whether a Node that is not Ready has been so since before the job started."""
+    return job.spec.starts_not_ready() and ready_changed_at(node) <= (job.status.start_time or "")
+
+
+def checked_pods(job: NodeUpgradeJob, node: Node | None) -> list[str]:
+    """Return the Pods that must be Ready again, which were recorded on the Node when it was cordoned."""
+    if node is None or not job.spec.verification().pods:
+        return []
+    return [name for name in (node.metadata.annotations or {}).get(READY_PODS, "").split(",") if name]
+
+
+def _pod_problem(seen: Observation) -> Problem | None:
+    if seen.unready_pods is None:
+        return Problem("listing the node's Pods", certain=False)
+    return Problem(f"Pods are not Ready again: {some(seen.unready_pods)}") if seen.unready_pods else None
+
+
+def _failed(job: NodeUpgradeJob, entry: NodeEntry, cause: str, context: PlanContext) -> NodeEntry:
+    if not kind_of(job).reversible:
+        return _unhealthy(entry, cause, context)
+    if (node := context.nodes.get(entry.node_name)) and upgrades_control_plane(job.spec, node):
+        return _unhealthy(entry, f"{cause}; {NO_WAY_BACK}", context)
+    if job.spec.rollback is not None:  # undoing it would return to the version that the operator wants to leave
+        return _unhealthy(entry, f"the backup was restored, but {cause}", context)
+    if entry.phase != IN_PROGRESS:
+        return _unhealthy(entry, f"{cause}; not rolled back, because the host's report came late", context)
+    requested = moved(entry, context.now, IN_PROGRESS, codes.ROLLBACK_REQUESTED, codes.one_line(cause))
+    return _await_rollback(job, replace(requested, wait_seconds=entry.wait_seconds), context)
+
+
+def _await_rollback(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> NodeEntry:
+    """End the entry if its agent cannot roll back, or has sent no report for `timeoutSeconds`."""
+    fleet, requested = context.fleet, entry.reason_code == codes.ROLLBACK_REQUESTED
+    if requested and fleet.cannot_roll_back(entry.node_name):
+        return _unhealthy(entry, f"{entry.reason}; the agent is too old to roll back on request", context)
+    if not fleet.open_since:
+        return entry
+    seconds = (job.spec.timeout_seconds or DEFAULT_TIMEOUT) + entry.wait_seconds
+    until = max(after(since(entry), seconds, context.updates.outages), fleet.excused_until(entry.node_name))
+    if not _has_passed(until, context):
+        return entry
+    silence = "did not respond to the rollback request" if requested else "began to roll back, but sent no result"
+    return _unhealthy(entry, f"{entry.reason}; the host {silence} within {seconds} s", context)
+
+
+def _unhealthy(entry: NodeEntry, reason: str, context: PlanContext) -> NodeEntry:
+    return moved(entry, context.now, FAILURE, codes.NODE_UNHEALTHY, codes.one_line(reason.removeprefix("; ")))
+
+
+def after(start: float, seconds: float, outages: Sequence[tuple[float, float]]) -> float:
+    """Return the time at which `seconds` have passed since `start`, without counting the outages."""
+    end = start + seconds
+    for began, ended in outages:
+        if ended > start and began < end:
+            end += ended - max(began, start)
+    return end
+
+
+def _has_passed(moment: float, context: PlanContext) -> bool:
+    """Return whether this time has come. If it has not, schedule a reconcile for it."""
+    if context.now < moment < math.inf:
+        context.requeue_times.append(moment)
+    return moment <= context.now

@@ -1,0 +1,215 @@
+"""Classify messages from nodes. A report that changes an entry is acknowledged once stored; others at once."""
+
+from enum import Enum
+
+from beehive.api.nodeupgradejob import IN_PROGRESS, NEW, NodeEntry
+from beehive.messages.fleet import NodeMessage
+from beehive.messages.kubernetes import Jobs, ListJobs, Unreachable
+from beehive.messages.tasks import LeaseRequest, PrefetchReport, TaskReport
+from modules.taskmanager import codes
+from modules.taskmanager.cloud.cache import ClusterCache
+from modules.taskmanager.cloud.dispatcher import Dispatcher
+from modules.taskmanager.cloud.job_state import JobErrorBoundary, JobState, PendingReport
+from modules.taskmanager.cloud.orphans import OrphanRecorder
+from modules.taskmanager.cloud.plan.reports import LEGACY_ATTEMPT, applies, is_free
+from modules.taskmanager.cloud.requests import AsyncRequests, JobsListed
+from modules.taskmanager.cloud.requeue import RequeueTimer
+from modules.taskmanager.cloud.rules.commands import cancel_task
+
+_MAX_UNMATCHED = 1000
+_LIST_DELAY_FACTOR = 10
+"""The pause after listing all jobs, as a multiple of the list's duration. A node that keeps reporting on unknown jobs
+must not keep the controller and the API server busy.
+"""
+_LIST_DELAY_RANGE = 0.02, 30.0
+"""The shortest and longest pause between two lists, in seconds. keadm on a node may be waiting for a POST's
+response.
+"""
+
+
+class Disposition(Enum):
+    """The ways in which a node's message can relate to the cached job."""
+
+    MERGE = "the message changes the entry"
+    ACKNOWLEDGE = "the message is already stored, or is about an earlier attempt"
+    UNKNOWN = "the job does not exist or does not include the node"
+    ORPHAN = "the message would change the entry, but the job is being deleted"
+    LIST_JOBS = "the cached job may be out of date"
+    DEFER = "the stored status has no attempt numbers, or classifying the message raised an exception"
+
+
+def classify(state: JobState, node: str, body: TaskReport | LeaseRequest) -> Disposition:
+    """Classify a node's message by its attempt, and then by whether it would change the entry."""
+    if state.deleting:
+        entry = state.entry(node)
+        changes_entry = isinstance(body, TaskReport) and entry is not None and applies(entry, body, state.job)
+        return Disposition.ORPHAN if changes_entry else Disposition.ACKNOWLEDGE
+    if state.job.status.phase == NEW:
+        return Disposition.LIST_JOBS
+    entry = state.entry(node)
+    if entry is None:
+        return Disposition.UNKNOWN
+    legacy = body.attempt == LEGACY_ATTEMPT
+    if not legacy and state.is_foreign:
+        return Disposition.DEFER
+    if isinstance(body, TaskReport) and body.final and body.attempt > 0 and not state.job.status.observed_generation:
+        # Beehive started this attempt, so the ended job was read under a CRD that lacks fields.
+        return Disposition.DEFER
+    if not legacy and body.attempt != entry.attempt:
+        return Disposition.ACKNOWLEDGE if body.attempt < entry.attempt else Disposition.LIST_JOBS
+    if isinstance(body, LeaseRequest):
+        return Disposition.MERGE
+    return Disposition.MERGE if applies(entry, body, state.job) else Disposition.ACKNOWLEDGE
+
+
+class ReportHandler:
+    """The handler of node messages for one leader term."""
+
+    def __init__(
+        self,
+        cache: ClusterCache,
+        dispatcher: Dispatcher,
+        requests: AsyncRequests,
+        timer: RequeueTimer,
+        boundary: JobErrorBoundary,
+        orphans: OrphanRecorder,
+    ) -> None:
+        self.free: set[str] = set()
+        """The nodes that have reported since the last plan that they are free."""
+        self._cache = cache
+        self._dispatcher = dispatcher
+        self._requests = requests
+        self._timer = timer
+        self._boundary = boundary
+        self._orphans = orphans
+        self._unmatched: list[NodeMessage] = []
+        self._listing_for: list[NodeMessage] = []
+        self._began = self._not_before = 0.0
+        """When the last list of all jobs began, and when the next may begin, on the event loop's clock."""
+
+    async def handle(self, message: NodeMessage, listed: bool = False) -> JobState | None:
+        """Handle one message, and return its job if there is now a report to write.
+
+        `listed` says that all jobs were just listed for this message, so an unknown job does not exist.
+        """
+        body = message.body
+        if isinstance(body, PrefetchReport):
+            return None  # It is the prefetcher's.
+        state = self._state_of(body)
+        disposition = Disposition.LIST_JOBS if state is None else self._classify(state, message.node, body)
+        if isinstance(body, TaskReport) and (body.final or is_free(body)):
+            self.free.add(message.node)
+        elif isinstance(body, TaskReport) and body.code == codes.BUSY:
+            self.free.discard(message.node)
+        if disposition is Disposition.LIST_JOBS and not listed:
+            await self._await_list(message)
+        elif disposition is Disposition.DEFER:
+            await self._dispatcher.defer(message)
+        elif isinstance(body, LeaseRequest):
+            await self._handle_lease_request(message, body, state)
+        elif disposition is Disposition.MERGE and state is not None:
+            if state.add_report(PendingReport(body, message)):
+                return state
+            await self._dispatcher.defer(message)
+        else:
+            outcome = "seen" if disposition in (Disposition.ACKNOWLEDGE, Disposition.ORPHAN) else "unknown"
+            if state is None or disposition is Disposition.ORPHAN:
+                await self._orphans.handle(PendingReport(body, message), outcome)
+            else:
+                await self._dispatcher.acknowledge(message, body, state, outcome)
+            await self.cancel_if_unassigned(message, body, state)
+        return None
+
+    def _classify(self, state: JobState, node: str, body: TaskReport | LeaseRequest) -> Disposition:
+        disposition = Disposition.DEFER
+        with self._boundary.job(state):
+            disposition = classify(state, node, body)
+        return disposition  # noqa: RET504 - the error boundary may swallow an exception
+
+    def take_stored(self, state: JobState) -> tuple[PendingReport, ...]:
+        """Remove and return the job's pending reports that are already stored and need no write."""
+        return state.take_stored(
+            lambda one: self._classify(state, one.message.node, one.report) is Disposition.ACKNOWLEDGE
+        )
+
+    def _state_of(self, body: TaskReport | LeaseRequest) -> JobState | None:
+        """Return the message's job. Both name and UID must match, except that an upstream EdgeCore sends no UID."""
+        if body.attempt == LEGACY_ATTEMPT and not body.uid and isinstance(body, TaskReport):
+            return self._cache.named(body.job)
+        state = self._cache.states.get(body.uid)
+        return state if state is not None and state.job.metadata.name == body.job else None
+
+    # ---- jobs that are not in the cache -----------------------------------------------------------------------------
+
+    async def _await_list(self, message: NodeMessage) -> None:
+        if len(self._unmatched) >= _MAX_UNMATCHED:
+            await self._dispatcher.defer(message)
+            return
+        self._unmatched.append(message)
+        self.list_jobs()
+
+    def list_jobs(self) -> None:
+        """List all jobs once for all waiting messages, if a list is due. Later messages wait for the next list."""
+        if self._listing_for or not self._unmatched:
+            return
+        if self._not_before > self._timer.now:
+            self._timer.soon(self._not_before)
+            return
+        self._listing_for, self._unmatched, self._began = self._unmatched, [], self._timer.now
+        term = self._requests.term
+
+        def then(answer: Jobs | Unreachable, _: float) -> JobsListed:
+            return JobsListed(term=term, jobs=None if isinstance(answer, Unreachable) else answer.items)
+
+        self._requests.ask(ListJobs(fresh=True, all_kinds=True), then)
+
+    async def handle_list(self, result: JobsListed) -> None:
+        """Handle the result of a list, and process the messages that waited for it."""
+        waited, self._listing_for = self._listing_for, []
+        now = self._timer.now
+        min_delay, max_delay = _LIST_DELAY_RANGE
+        self._not_before = now + min(max_delay, max(min_delay, _LIST_DELAY_FACTOR * (now - self._began)))
+        for job in result.jobs or ():
+            self._cache.adopt_job(job, now)
+        for message in waited:
+            if result.jobs is None:
+                await self._dispatcher.defer(message)
+            else:
+                await self.handle(message, listed=True)
+        self.list_jobs()
+
+    # ---- lease requests, and nodes that work without an assignment --------------------------------------------------
+
+    async def _handle_lease_request(self, message: NodeMessage, request: LeaseRequest, state: JobState | None) -> None:
+        """Handle a lease request. Cancel an attempt that is not current; otherwise let the next reconcile resend the
+        start.
+
+        The start is not sent from here because that reconcile may withdraw the assignment.
+        """
+        if state is not None and _is_current(state, message.node, request):
+            self._dispatcher.forget(message.node)
+            return
+        why = "the job was deleted" if state is None else "this node is not in progress in the job"
+        await self._dispatcher.respond(message, cancel_task(request.job, request.uid, request.attempt, why))
+
+    async def cancel_if_unassigned(self, message: NodeMessage, body: TaskReport, state: JobState | None) -> None:
+        """Cancel a node that reports progress although its entry is not InProgress, because it holds no slot."""
+        if body.final or body.code == codes.BUSY or is_free(body) or body.attempt == LEGACY_ATTEMPT:
+            return
+        entry = state.entry(message.node) if state else None
+        if entry is None or entry.attempt != body.attempt or not _is_expected(entry):
+            why = "this node is not in progress in the job"
+            await self._dispatcher.respond(message, cancel_task(body.job, body.uid, body.attempt, why))
+
+
+def _is_current(state: JobState, node: str, request: LeaseRequest) -> bool:
+    entry = state.entry(node)
+    if entry is None or state.stopped:
+        return False
+    return entry.phase == IN_PROGRESS and entry.attempt == request.attempt
+
+
+def _is_expected(entry: NodeEntry) -> bool:
+    """Return whether a progress report is plausible: the entry is InProgress, or the final report overtook it."""
+    overtaken = entry.reason_code == codes.VERIFYING or codes.is_reported_by_node(entry.phase, entry.reason_code)
+    return entry.phase == IN_PROGRESS or overtaken

@@ -1,0 +1,88 @@
+"""Helpers that count and update the node entries of a job's status."""
+
+from collections.abc import Iterable, Sequence
+from functools import lru_cache
+
+import msgspec
+
+from beehive.api.nodeupgradejob import (
+    DEFAULT_TIMEOUT,
+    FAILURE,
+    IN_PROGRESS,
+    PENDING,
+    UNKNOWN,
+    JobStatus,
+    NodeEntry,
+    NodeUpgradeJobSpec,
+)
+from beehive.api.tolerance import tolerance
+from beehive.environment import from_rfc3339, rfc3339
+from modules.taskmanager import codes
+
+OPEN = (PENDING, IN_PROGRESS)
+DEFAULT_CONFIRMATION_SECONDS = 3600
+"""Seconds that a node is assumed to wait for its administrator's confirmation if it reported no limit."""
+
+
+def in_flight(entries: Iterable[NodeEntry]) -> int:
+    """Count the InProgress entries. Each uses one of the job's concurrency slots."""
+    return [entry.phase for entry in entries].count(IN_PROGRESS)
+
+
+def moved(entry: NodeEntry, now: float, phase: str, code: str = "", reason: str = "") -> NodeEntry:
+    """Return a copy of the entry that enters `phase` at `now`."""
+    return msgspec.structs.replace(
+        entry, phase=phase, reason_code=code, reason=reason, since=rfc3339(now), wait_seconds=0
+    )
+
+
+def since(entry: NodeEntry) -> float:
+    """Return `entry.since` in seconds since the epoch. An invalid time gives 0.0, so the entry expires, not hangs."""
+    return parse_time(entry.since)
+
+
+@lru_cache(maxsize=1024)  # the entries of one write share their timestamp
+def parse_time(text: str) -> float:
+    """Return an RFC 3339 time in seconds since the epoch, or 0.0 if it is invalid."""
+    try:
+        return from_rfc3339(text)
+    except (ValueError, OverflowError):
+        return 0.0
+
+
+def deadline(entry: NodeEntry, spec: NodeUpgradeJobSpec) -> float:
+    """Return the deadline of an InProgress entry, in seconds since the epoch."""
+    waits = entry.wait_seconds or (DEFAULT_CONFIRMATION_SECONDS if entry.reason_code == codes.WAITING else 0)
+    return since(entry) + waits + (spec.timeout_seconds or DEFAULT_TIMEOUT)
+
+
+def attempt_of(entry: NodeEntry, status: JobStatus) -> int:
+    """Return the entry's attempt. KubeEdge writes none, so its entries get the attempt of the job's current retry."""
+    return entry.attempt or status.observed_retry + 1
+
+
+def entries_of(status: JobStatus) -> tuple[NodeEntry, ...]:
+    return status.node_status or ()
+
+
+class Budget:
+    """A job's failure budget, computed in exact arithmetic.
+
+    Once nodes have been skipped because the budget was exceeded, it stays exceeded whatever late reports say. Only
+    `spec.retry` resets it.
+    """
+
+    def __init__(self, tolerate: str, entries: Sequence[NodeEntry]) -> None:
+        self.tolerance = tolerance(tolerate)
+        self.total = len(entries)
+        phases = [entry.phase for entry in entries]
+        self.failed = phases.count(FAILURE) + phases.count(UNKNOWN)
+        self._was_exceeded = codes.BUDGET_EXCEEDED in [entry.reason_code for entry in entries]
+
+    def count(self, entry: NodeEntry) -> None:
+        """Count the entry if it has just become Failure or Unknown."""
+        self.failed += entry.phase in (FAILURE, UNKNOWN)
+
+    @property
+    def exceeded(self) -> bool:
+        return self._was_exceeded or self.tolerance.exceeded(self.failed, self.total)

@@ -1,0 +1,183 @@
+"""Derive a status's summary fields from its entries: the counters, the waiting message and the conditions."""
+
+from collections import Counter
+from collections.abc import Iterable, Sequence
+
+import msgspec
+from msgspec import Struct
+
+from beehive.api.kinds import UPGRADES, JobKind, kind_of
+from beehive.api.meta import Condition, condition, set_condition
+from beehive.api.nodeupgradejob import (
+    BACK_UP,
+    CHECK,
+    COMPLETED,
+    FAILURE,
+    IN_PROGRESS,
+    INIT,
+    PENDING,
+    ROLL_BACK,
+    SKIPPED,
+    SUCCESSFUL,
+    UNKNOWN,
+    WAITING_CONFIRMATION,
+    JobStatus,
+    NodeEntry,
+    NodeUpgradeJob,
+)
+from beehive.api.tolerance import tolerance
+from beehive.environment import rfc3339
+from beehive.text import some
+from modules.taskmanager import codes
+from modules.taskmanager.cloud.rules.auto_suspension import HELD, is_auto_suspended, suspension_message
+from modules.taskmanager.cloud.rules.entries import OPEN
+
+_MAX_NAMED = 3
+"""The number of reasons that the waiting message names."""
+_MAX_WAITING_LENGTH = 512
+VERIFY = "Verify"
+"""The step that is shown while the cloud verifies a Node. Unlike the others, it is not an action of the host."""
+ACCEPTED, PROGRESSING, COMPLETE, FAILED, SUSPENDED = "Accepted", "Progressing", "Complete", "Failed", "Suspended"
+
+
+class Note(Struct, frozen=True):
+    """The reason why a node is waiting although a slot is available for it."""
+
+    node: str
+    why: str
+
+
+def counted(status: JobStatus, entries: Sequence[NodeEntry]) -> JobStatus:
+    """Return the status with these entries and their counters."""
+    count = Counter(entry.phase for entry in entries)
+    open_ = sum(count[phase] for phase in OPEN)
+    return msgspec.structs.replace(
+        status,
+        node_status=tuple(entries),
+        total=len(entries),
+        pending=count[PENDING],
+        in_progress=count[IN_PROGRESS],
+        successful=count[SUCCESSFUL],
+        failed=count[FAILURE],
+        skipped=count[SKIPPED],
+        unknown=count[UNKNOWN],
+        done=f"{len(entries) - open_}/{len(entries)}",
+    )
+
+
+def waiting(job: NodeUpgradeJob, entries: Sequence[NodeEntry], notes: Sequence[Note]) -> str:
+    """Describe in one line what an open job is waiting for. Ignore notes about nodes that have since finished."""
+    if is_auto_suspended(job):
+        return suspension_message(job)
+    parts = []
+    pending = sum(entry.phase == PENDING for entry in entries)
+    noted = {note.node for note in notes}
+    still_open = {entry.node_name for entry in entries if entry.node_name in noted and entry.phase in OPEN}
+    if running := [entry for entry in entries if entry.phase == IN_PROGRESS and entry.node_name not in noted]:
+        parts.append(some(running, lambda entry: f"{entry.node_name} ({step_of(entry, kind_of(job))})"))
+    if job.spec.suspend and pending:
+        parts.append("suspended: no further node is started")
+    grouped: dict[str, list[str]] = {}
+    for note in notes:
+        if note.node not in still_open:
+            continue
+        grouped.setdefault(note.why, []).append(note.node)
+    parts += [f"{some(nodes)}: {why}" for why, nodes in list(grouped.items())[:_MAX_NAMED]]
+    if not parts:
+        parts.append(f"{codes.nodes(pending)} to start")
+    return codes.one_line("; ".join(parts), _MAX_WAITING_LENGTH)
+
+
+def step_of(entry: NodeEntry, kind: JobKind = UPGRADES) -> str:
+    """Infer an InProgress node's current action from its results."""
+    if entry.reason_code == codes.WAITING:
+        return WAITING_CONFIRMATION
+    if entry.reason_code in codes.AFTER_SUCCESS:
+        return VERIFY if entry.reason_code == codes.VERIFYING else ROLL_BACK
+    last = (entry.action_flow or (None,))[-1]
+    if last is None:
+        return "reported" if entry.revision else "started"
+    if last.status != "True":
+        return ROLL_BACK
+    return BACK_UP if kind.reversible and last.action in (CHECK, WAITING_CONFIRMATION) else kind.change
+
+
+# ---- conditions --------------------------------------------------------------------------------------------------
+
+
+def conditions(job: NodeUpgradeJob, status: JobStatus, now: float) -> tuple[Condition, ...]:
+    """Return the conditions for a status whose counters, phase and reason are set, all at the current generation.
+
+    `Accepted` keeps its value from Init, because the fields that it validated are immutable.
+    """
+    result = tuple(
+        msgspec.structs.replace(one, observed_generation=job.metadata.generation) if one.type == ACCEPTED else one
+        for one in status.conditions or ()
+    )
+    for type_, value, reason, message in _condition_values(job, status):
+        if type_ == SUSPENDED and not job.spec.suspend and condition(result, SUSPENDED) is None:
+            continue
+        result = set_condition(result, _condition(job, type_, value, reason, message, now))
+    return result
+
+
+def accepted(job: NodeUpgradeJob, status: JobStatus, problems: Sequence[str], now: float) -> tuple[Condition, ...]:
+    """Return the conditions with `Accepted` set, which says whether the job is valid."""
+    reason = codes.INVALID if problems else "Valid"
+    closed = status.total - status.pending
+    message = (
+        "; ".join(problems)
+        or f"{codes.nodes(status.total)} selected, {closed} of them failed or skipped without being started"
+    )
+    result = status.conditions or ()
+    return set_condition(result, _condition(job, ACCEPTED, not problems, reason, message, now))
+
+
+def _condition(job: NodeUpgradeJob, type_: str, value: bool, reason: str, message: str, now: float) -> Condition:
+    return Condition(
+        type=type_,
+        status=str(value),
+        reason=reason,
+        message=codes.one_line(message, 1024),
+        last_transition_time=rfc3339(now),
+        observed_generation=job.metadata.generation,
+    )
+
+
+def _condition_values(job: NodeUpgradeJob, status: JobStatus) -> Iterable[tuple[str, bool, str, str]]:
+    ended = status.phase in (COMPLETED, FAILURE)
+    done = f"{status.done} done"
+    yield PROGRESSING, not ended and not _is_paused(job, status), *_progress(job, status)
+    yield COMPLETE, status.phase == COMPLETED, status.reason or status.phase or INIT, done
+    failed = status.failed + status.unknown
+    yield FAILED, status.phase == FAILURE, *_failure(job, status, failed)
+    reason, text = ("Suspended", "no further node is started") if job.spec.suspend else ("Running", "not suspended")
+    if is_auto_suspended(job):
+        reason, text = HELD, "the job ended while it was held" if ended else suspension_message(job)
+    yield SUSPENDED, job.spec.suspend, reason, text
+
+
+def _is_paused(job: NodeUpgradeJob, status: JobStatus) -> bool:
+    return is_auto_suspended(job) or (job.spec.suspend and not status.in_progress)
+
+
+def _progress(job: NodeUpgradeJob, status: JobStatus) -> tuple[str, str]:
+    if status.phase in (COMPLETED, FAILURE):
+        return status.reason or status.phase, f"{status.done} done"
+    if is_auto_suspended(job):
+        return HELD, suspension_message(job)
+    if status.in_progress:
+        text = f"{status.in_progress} of {job.spec.concurrency} slots busy: {status.waiting}"
+        return "NodesInFlight", text
+    return ("Suspended" if job.spec.suspend else "Waiting"), status.waiting or f"{codes.nodes(status.pending)} to start"
+
+
+def _failure(job: NodeUpgradeJob, status: JobStatus, failed: int) -> tuple[str, str]:
+    if status.reason == codes.INVALID:
+        return codes.INVALID, "the job is invalid; see the Accepted condition"
+    tolerated = tolerance(job.spec.failure_tolerate).max_failures(status.total)
+    text = f"{failed} failed, {tolerated} tolerated ({job.spec.failure_tolerate or '0.1'} of {status.total})"
+    if status.phase == FAILURE:
+        return status.reason, text
+    cut = any(entry.reason_code == codes.BUDGET_EXCEEDED for entry in status.node_status or ())
+    return (codes.BUDGET_EXCEEDED if cut or failed > tolerated else "WithinTolerance"), text

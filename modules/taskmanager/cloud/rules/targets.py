@@ -1,0 +1,58 @@
+"""The gates for a job that names its target: the node's agent must understand the task, and its host must have it."""
+
+from beehive.api.inventory import TargetInfo, inventory_of, parsed, target_of
+from beehive.api.node import Node
+from beehive.api.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob
+from beehive.api.work import work_of
+from beehive.messages.tasks import TARGETS_FEATURE, required_features
+from modules.taskmanager import codes
+from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, PlanContext, Wait
+from modules.taskmanager.cloud.rules.task_spec import task_spec
+
+
+def lacks_target(job: NodeUpgradeJob, node: Node) -> End | None:
+    """Return the decision to skip a node whose inventory shows that it does not have the job's target."""
+    inventory = inventory_of(node) if job.spec.target else None
+    if inventory is None or inventory.target(job.spec.target):
+        return None
+    others = ", ".join(one.name for one in inventory.targets) or "none"
+    return End(SKIPPED, codes.NO_SUCH_TARGET, codes.one_line(f"has no target {job.spec.target}; it has {others}"))
+
+
+def outdated_agent(job: NodeUpgradeJob, name: str, context: PlanContext) -> End | None:
+    """Return the decision to skip a connected node whose agent would ignore a part of the task."""
+    features = context.fleet.features.get(name, ())
+    if name not in context.fleet.online:
+        return None
+    return context.once((outdated_agent, job.metadata.uid, features), lambda: _lacks_features(job, name, features))
+
+
+def _lacks_features(job: NodeUpgradeJob, name: str, features: tuple[str, ...]) -> End | None:
+    missing = ", ".join(one for one in required_features(task_spec(job.spec, None, name)) if one not in features)
+    reason = f"its agent is too old for this job; it lacks: {missing}"
+    return End(SKIPPED, codes.AGENT_TOO_OLD, reason) if missing else None
+
+
+def agent_understands(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
+    """Skip a node whose agent is too old for the task, and wait for a new agent's first inventory."""
+    if skip := outdated_agent(job, entry.node_name, context):
+        return skip
+    node = context.nodes[entry.node_name]
+    if (job.spec.target and inventory_of(node) is None) or _hides_kubernetes(job, node, context):
+        return Wait("its agent's inventory is not on the Node yet")
+    return ALLOW
+
+
+def _hides_kubernetes(job: NodeUpgradeJob, node: Node, context: PlanContext) -> bool:
+    """Return whether the Node may not show yet that the rules for kubeadm or for version skew apply to this upgrade."""
+    name = node.metadata.name
+    if work_of(job.spec) or job.spec.rollback is not None or name not in context.fleet.sessions:
+        return False
+    if reported := parsed(context.fleet.reported(name)):
+        return _role(reported.target(job.spec.target)) != _role(target_of(node, job.spec.target))
+    is_expected = name in context.index.servers and TARGETS_FEATURE in context.fleet.features.get(name, ())
+    return is_expected and inventory_of(node) is None
+
+
+def _role(target: TargetInfo | None) -> tuple[bool, bool] | None:
+    return (target.runs_kubeadm, target.control_plane) if target and target.kubernetes else None
