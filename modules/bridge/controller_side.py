@@ -30,6 +30,7 @@ from beehive.messages.fleet import (
 )
 from beehive.messages.hubs import SessionAlive
 from beehive.messages.kubernetes import LeadershipChanged, RecordEvent, SecretChanged
+from beehive.messages.leadership import Leadership, Transition
 from beehive.module import Endpoint
 from beehive.module_metrics import Labels, ModuleMetrics
 from beehive.router import Kinds
@@ -63,7 +64,7 @@ class ControllerBridge:
         self._connection = Connection(config, "controller", self._receive, environment.random())
         self._epochs = itertools.count(int(environment.now() * 1e6))
         """The epochs for the fleet, which start above those of an earlier run."""
-        self._until = 0.0
+        self._leadership = Leadership()
         self._term: _Term | None = None
         self.counters: Counter[str] = Counter()
         self.metrics = ModuleMetrics(metrics.CONNECTED, metrics.HUBS, metrics.MESSAGES, metrics.RETRANSMISSIONS)
@@ -92,16 +93,12 @@ class ControllerBridge:
                 self._end_term()
                 self._connection.close()
 
-    def _leads(self) -> bool:
-        return self._clock() < self._until
-
     def _handle(self, envelope: Envelope) -> None:
         body = envelope.body
-        if not self._leads():
+        if not self._leadership.is_held():
             self._end_term()
         if isinstance(body, LeadershipChanged):
-            self._until = body.until
-            if not self._leads():
+            if self._leadership.update(body.until) is Transition.NOT_HELD:
                 self._end_term()
             elif self._term is None:
                 self._term, self._connection.subject = _Term(self), codec.LEADER_SUBJECT
@@ -121,13 +118,13 @@ class ControllerBridge:
         except codec.INVALID:
             self.counters["invalid"] += 1
             return
-        if self._term and self._leads():
+        if self._term and self._leadership.is_held():
             self._term.receive(header, data)
 
     async def _check_periodically(self) -> None:
         while True:
             await asyncio.sleep(TICK)
-            if not self._leads():
+            if not self._leadership.is_held():
                 self._end_term()
             elif self._term:
                 self._term.tick()
@@ -139,7 +136,7 @@ class _Term:
     def __init__(self, bridge: ControllerBridge) -> None:
         self._endpoint, self._environment, self._access = bridge._endpoint, bridge._environment, bridge._access
         self._connection, self._group, self._counters = bridge._connection, bridge._group, bridge.counters
-        self._leads: Callable[[], bool] = bridge._leads
+        self._leads: Callable[[], bool] = bridge._leadership.is_held
         self._side = Side(self._group, self._counters, self._publish, codec.from_hub, self._handle_remote)
         self._directory = Directory(bridge._epochs.__next__, bridge._clock, self._endpoint.publish, self._send)
         self._roster = Roster()

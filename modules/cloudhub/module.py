@@ -251,7 +251,7 @@ class Running:
                 self._close("this replica is shutting down")
 
     def _lead_until(self, until: float) -> None:
-        self._registry.until = until
+        self._registry.leadership.update(until)
         self._lease_changed.set()
         if self._registry.leads() and self._opening is None and not self._draining:
             self._opening = self._group.create_task(self._lead())
@@ -269,8 +269,8 @@ class Running:
         """Run the periodic checks in their own task, so that a burst of messages does not read the clock for each."""
         while True:
             self._lease_changed.clear()
-            at = self._clock() + 1.0 if self._opening is None else min(self._next_sweep, self._registry.until)
-            with anyio.move_on_at(at):
+            until = self._registry.leadership.until
+            with anyio.move_on_at(self._clock() + 1.0 if self._opening is None else min(self._next_sweep, until)):
                 await self._lease_changed.wait()
             self._run_checks()
 
@@ -385,7 +385,7 @@ class Running:
             return
         self._opening.cancel()
         self._opening = None
-        self._registry.until = 0.0
+        self._registry.leadership.update(0.0)
         self._posts.give_up()
         self._shut()
         if self._web is not None:

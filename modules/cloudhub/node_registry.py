@@ -29,6 +29,7 @@ from beehive.messages.fleet import (
 )
 from beehive.messages.hubs import EvictSession, ProbeSession
 from beehive.messages.kubernetes import RecordEvent
+from beehive.messages.leadership import Leadership
 from beehive.messages.tasks import RollBackTask, StartTask, required_features
 from beehive.module import Endpoint
 from modules.cloudhub import identity
@@ -67,7 +68,7 @@ class RateLimit(Struct, frozen=True):
 
 
 class NodeRegistry:
-    """All connected nodes. `until` is the end of the leader lease on the loop's clock, checked for every frame."""
+    """All connected nodes. The leader lease is checked for every frame."""
 
     def __init__(
         self,
@@ -77,7 +78,7 @@ class NodeRegistry:
         start: Callable[[Any], object],
         limit: RateLimit,
     ) -> None:
-        self.until = 0.0
+        self.leadership = Leadership()
         self.revocations = Revocations()
         """The revocation list that was last applied to the open sessions."""
         self.counters: Counter[str] = Counter()
@@ -127,7 +128,7 @@ class NodeRegistry:
 
     def leads(self) -> bool:
         """Return whether the leader lease is valid, so that frames may be sent and accepted."""
-        return self._clock() < self.until
+        return self.leadership.is_held()
 
     # ---- connecting and disconnecting -------------------------------------------------------------------------------
 
@@ -299,7 +300,7 @@ class NodeRegistry:
                 self._other(peer, read, body)
             elif read.node != node:
                 self._drop_frame(peer, read, "about_another_node", f"{node} may not report for {read.node}")
-            elif self._clock() >= self.until:
+            elif self._clock() >= self.leadership.until:
                 self.counters["without_leadership"] += 1
             else:
                 self.forwarder.forward(

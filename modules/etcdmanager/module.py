@@ -16,6 +16,7 @@ from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RejectedError, RequestTimeoutError, UnavailableError
 from beehive.message import Envelope
 from beehive.messages.kubernetes import LeadershipChanged, ListNodes
+from beehive.messages.leadership import Leadership, Transition
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics, Values
 from modules.etcdmanager.client import EtcdClient
@@ -92,7 +93,7 @@ class EtcdManager:
         self._executor = Executor(config, environment, self._etcd)
         self._writer = NodeWriter(config, environment, self.counters)
         self._next = environment.now()
-        self._leader_until = 0.0
+        self._leadership = Leadership()
         self._arrived: Iterable[Envelope] = ()
         """The unread messages, while a cycle runs that began with the Lease."""
         self._last_success = 0.0
@@ -124,17 +125,17 @@ class EtcdManager:
                     self._arrived = ()
                     self._next = max(self._next, self._environment.now() + _MIN_PAUSE)
                 elif isinstance(envelope.body, LeadershipChanged):
-                    if not self._is_leader() and envelope.body.until > anyio.current_time():
+                    transition = self._leadership.update(envelope.body.until)
+                    if transition is Transition.ACQUIRED:
                         self._writer.forget()  # another Beehive process may have written in the meantime
                         self._next = self._environment.now()  # upgrades of etcd nodes wait for this evaluation
-                    self._leader_until = envelope.body.until
         finally:
             await self._etcd.close()
 
     def _is_leader(self) -> bool:
         """A scan can outlast a renewal of the Lease, so the renewals that have arrived during a cycle count too."""
         renewals = (one.body.until for one in self._arrived if isinstance(one.body, LeadershipChanged))
-        ends = (self._leader_until, *renewals)
+        ends = (self._leadership.until, *renewals)
         return all(ends) and anyio.current_time() < ends[-1]
 
     # ---- one cycle --------------------------------------------------------------------------------------------------

@@ -1,7 +1,5 @@
 """The etcdmanager of a process without endpoints. It publishes the verdict of the stored report and needs no gRPC."""
 
-import anyio
-
 from beehive.environment import Environment
 from beehive.errors import PeerFailedError, RejectedError, RequestTimeoutError, UnavailableError
 from beehive.message import Lagged
@@ -16,6 +14,7 @@ from beehive.messages.kubernetes import (
     RecordEvent,
     Unreachable,
 )
+from beehive.messages.leadership import Leadership, Transition
 from beehive.module import Endpoint
 from modules.etcdmanager.config import Config, effective
 from modules.etcdmanager.report import Report
@@ -62,7 +61,7 @@ class ReportReader:
         self._report: Report | None = None
         self._verdict = no_verdict("the report has not been read yet", self._config.node_selector, None)
         self._next = environment.now()
-        self._leader_until = 0.0
+        self._leadership = Leadership()
 
     async def run(self, endpoint: Endpoint) -> None:
         """Read the report periodically, and at once when this process becomes the leader, until the inbox closes."""
@@ -74,16 +73,13 @@ class ReportReader:
                 endpoint.publish(self._verdict)
                 self._next = self._environment.now() + self._interval()
             elif isinstance(envelope.body, LeadershipChanged):
-                if not self._is_leader() and envelope.body.until:
+                transition = self._leadership.update(envelope.body.until)
+                if transition is Transition.ACQUIRED:
                     self._next = self._environment.now()
-                self._leader_until = envelope.body.until
-
-    def _is_leader(self) -> bool:
-        return anyio.current_time() < self._leader_until
 
     def _interval(self) -> float:
         period = float(self._config.period)
-        if self._report is None or not self._is_leader():
+        if self._report is None or not self._leadership.is_held():
             return period
         return max(_MIN_INTERVAL, min(period, self._report.period) / _READS_PER_PERIOD)
 

@@ -39,6 +39,7 @@ from beehive.messages.kubernetes import (
     Unreachable,
     WriteResult,
 )
+from beehive.messages.leadership import Leadership, Transition
 from beehive.module import Endpoint
 from beehive.router import Kinds
 from modules.inventory.changes import connected_patch, disconnected_patch, inventory_patch, label_patch
@@ -71,8 +72,7 @@ class InventoryKeeper:
         self._labels_offline = labels_offline
         self._config, self._environment = config, environment
         self.counters: Counter[str] = Counter()
-        self._until = 0.0
-        """The end of the leader lease, on the event loop's clock."""
+        self._leadership = Leadership()
         self._term: _Term | None = None
 
     @property
@@ -83,18 +83,17 @@ class InventoryKeeper:
 
     async def run(self, endpoint: Endpoint) -> None:
         """Run until the inbox is closed."""
-        clock = asyncio.get_running_loop().time
         endpoint.ready()
         async with anyio.create_task_group() as group:
             task: anyio.TaskHandle[None] | None = None
             async for envelope in endpoint.messages():
                 body = envelope.body
                 if isinstance(body, LeadershipChanged):
-                    led, self._until = self._until > clock(), body.until
-                    if task and not (led and self._until > clock()):
+                    transition = self._leadership.update(body.until)
+                    if task and transition is not Transition.RENEWED:
                         task.cancel()
                         task = self._term = None
-                    if task is None and self._until > clock():
+                    if transition is Transition.ACQUIRED:
                         self._term = _Term(self, endpoint)
                         task = group.create_task(self._term.run())
                 elif self._term:

@@ -31,6 +31,7 @@ from beehive.messages.kubernetes import (
     RecordEvent,
     StoreRestored,
 )
+from beehive.messages.leadership import Leadership, Transition
 from beehive.messages.rollouts import AnnotateRollout, CreateJob, ListRollouts, PutRolloutStatus, RolloutsChanged
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
@@ -93,8 +94,7 @@ class RolloutModule:
         self._config, self._environment = checked(config), environment
         self._query = query or functools.partial(prometheus.query, self._config.prometheus)
         self._reconciler: Reconciler | None = None
-        self._until = 0.0
-        """The end of the leader lease, on the event loop's clock."""
+        self._leadership = Leadership()
         self._due = math.inf
         """The time of the next pass, on the event loop's clock."""
         self._wakeup = asyncio.Event()
@@ -135,7 +135,7 @@ class RolloutModule:
         """Schedule a pass after each change of a rollout. It is urgent unless the change is this module's own."""
         while await self._rollouts_changed.wait():
             self._rollouts_changed.clear()
-            is_own = self._leads() and await reconciler.shows_only_own_progress()
+            is_own = self._leadership.is_held() and await reconciler.shows_only_own_progress()
             self._schedule(_routine_delay(reconciler) if is_own else _URGENT_DELAY)
 
     def _handle(self, body: Message, reconciler: Reconciler) -> None:
@@ -152,8 +152,7 @@ class RolloutModule:
                 self._milestones.pop(uid, None)
                 self._schedule(_routine_delay(reconciler))
             case LeadershipChanged(until=until):
-                led, self._until = self._leads(), until
-                if not (led and self._leads()):
+                if self._leadership.update(until) is not Transition.RENEWED:
                     reconciler.fresh = True
                     self._schedule(0.0)
             case _:
@@ -176,9 +175,6 @@ class RolloutModule:
             return not before.has_ended and all(one.runs_out for one in others)
         return state != before
 
-    def _leads(self) -> bool:
-        return self._until > self._loop.time()
-
     def _schedule(self, delay: float) -> None:
         due = self._loop.time() + delay
         if due < self._due:
@@ -189,7 +185,7 @@ class RolloutModule:
         delays = doubling(_FIRST_BACKOFF, _MAX_BACKOFF)
         while True:
             await self._until_due()
-            if not self._leads():
+            if not self._leadership.is_held():
                 reconciler.stand_by()
                 continue
             await reconciler.reconcile()

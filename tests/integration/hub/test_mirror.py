@@ -203,7 +203,7 @@ async def test_attachments_are_served_soon_after_they_are_pushed_and_after_a_lea
             await asyncio.to_thread(registry.push_layout, release.layout, release.path, tag)
         await until(are_served, "the hub has forgotten that the tags were missing", 60)
         cloud.hub.grant(0)
-        await until(lambda: cloud.hub.module.fleet.until == 0, "the hub has closed")
+        await until(lambda: cloud.hub.module.fleet.leadership.until == 0, "the hub has closed")
         await cloud.hub.lead()
         assert await statuses("blobs", blobs) == {200}
 

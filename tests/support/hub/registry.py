@@ -37,5 +37,5 @@ def fleet() -> NodeRegistry:
         Endpoint("cloudhub", bus), Environment(), Sessions(1), asyncio.ensure_future, RateLimit(100.0, 100.0)
     )
     made.forwarder.forward = lambda connection, message: connection.heard.append(message)
-    made.until = asyncio.get_running_loop().time() + 60
+    made.leadership.update(asyncio.get_running_loop().time() + 60)
     return made
