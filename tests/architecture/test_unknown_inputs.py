@@ -33,12 +33,14 @@ from beehive.api.work import Reboot, TaskJobSpec
 from beehive.config import Duration
 from beehive.errors import BeehiveError, UnavailableError
 from beehive.messages.fleet import Session
-from beehive.messages.logins import Logins
 from beehive.messages.tasks import FEATURES
 from modules import upgrader
 from modules.rollout.plan.model import CheckResult
+from modules.taskmanager.cloud.features.drain.rules import check_access
+from modules.taskmanager.cloud.features.verification.rules import Observation
 from modules.taskmanager.cloud.plan import gates
-from modules.taskmanager.cloud.rules.model import Observation, PendingUpdates, PlanContext
+from modules.taskmanager.cloud.rules.model import PlanContext
+from modules.taskmanager.cloud.rules.result import OK, Failed, Pending
 from modules.upgrader.agent.health import HealthMonitor
 from modules.upgrader.agent.steps import StepRunner
 from modules.upgrader.attempt.hosts import Hosts
@@ -58,7 +60,7 @@ from tests.support.health import CHANGING, CRASHED, WELL, inventory
 from tests.support.noderollouts import CANARY, REST
 from tests.support.rollout_hosts import BROKER
 from tests.support.rollout_simulation import Simulation
-from tests.support.taskmanager.planning import settled
+from tests.support.taskmanager.planning import settled, updates_of
 from tests.support.upgrader.driver import run_step
 from tests.support.upgrader.signatures import DIGEST, KEY, signature
 
@@ -88,7 +90,7 @@ def start(a=NODE, b=None, online=ONLINE, spec=None, entry=None, others=(), annot
     job = replace(job, spec=spec) if isinstance(spec, NodeUpgradeJobSpec) else job
     job = replace(job, metadata=replace(job.metadata, annotations=annotations))
     job = with_status(job, replace(job.status, node_status=(entry, *others), failed=len(others)))
-    context = PlanContext({one.metadata.name: one for one in (a, b) if one}, online, PendingUpdates(**updates), START)
+    context = PlanContext({one.metadata.name: one for one in (a, b) if one}, online, updates_of(**updates), START)
     context.merged[job.metadata.uid] = job.status.node_status
     return getattr(gates.evaluate(gates.for_kind(kind_of(job.spec)), job, entry, context), "reason", "")
 
@@ -102,16 +104,17 @@ def start_beside(phase):
     return "" if status.in_progress else status.waiting
 
 
-def begin(spec, **updates):
+def begin(spec, drain_access):
     """Plan a new job that needs something before any node starts."""
     job = replace(a_job(), spec=msgspec.convert({"version": NEW, "nodeNames": ["a"], **spec}, NodeUpgradeJobSpec))
-    status = settled(job, nodes={"a": NODE}, **updates).status
+    prechecks = {"uid-north": [check_access(job, {"a": NODE}, lambda: drain_access)]}
+    status = settled(job, nodes={"a": NODE}, prechecks=prechecks).status
     return "" if status.in_progress else status.waiting or status.reason or "the job has not begun"
 
 
 def verify(a, online=ONLINE, seen=None, report=None, **settings):
     """Have node a report success, and let 100 s pass."""
-    job = settled(a_job("a", verify=Verification(**settings)), nodes={"a": node()}, pod_access={"uid-north": ""})
+    job = settled(a_job("a", verify=Verification(**settings)), nodes={"a": node()})
     given = {"nodes": {"a": a} if a else {}, "online": online, "observations": {"uid-north": {"a": seen or LEASED}}}
     status = settled(settled(job, said={"a": report or success()}, **given), at=100, **given).status
     return status.node_status[0].reason or ("" if status.successful else status.waiting)
@@ -285,8 +288,8 @@ ROWS = [
     ),
     row(
         "has_logins", "the pull Secrets", start, {}, "the informer refuses a Secret that is missing or empty",
-        refused={"missing_logins": {"uid-north": Logins(problem="forbidden")}},
-        late={"missing_logins": {"uid-north": Logins(problem="being read", is_transient=True)}},
+        refused={"missing_logins": {"uid-north": Failed("forbidden")}},
+        late={"missing_logins": {"uid-north": Pending()}},
     ),
     row(
         "may_reboot", "the host's consent", start, {"spec": TaskJobSpec(work=Reboot())}, "the host checks again",
@@ -329,8 +332,8 @@ ROWS = [
         stale={"b": with_conditions(node(name="b"), Ready="Unknown")},
     ),
     row(
-        "drain", "the right to evict", begin, {"spec": {"drain": {}}, "drain_access": {"uid-north": ""}},
-        "each eviction is authorised again", late={"drain_access": {}}, refused={"drain_access": {"uid-north": "no"}},
+        "drain", "the right to evict", begin, {"spec": {"drain": {}}, "drain_access": OK},
+        "each eviction is authorised again", late={"drain_access": Pending()}, refused={"drain_access": Failed("no")},
     ),
     row(
         "verify.node", "the Node", verify, {"a": node(version=NEW), "node": "Required"},

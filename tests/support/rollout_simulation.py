@@ -41,9 +41,11 @@ try:
     from modules.rollout.plan.claims import Claims
     from modules.rollout.plan.classify import Indexes
     from modules.taskmanager.cloud.features.cordon.rules import Change, patch_of, record_patch
-    from modules.taskmanager.cloud.features.images.rules import registry_to_query
+    from modules.taskmanager.cloud.features.images.rules import DigestFacts, registry_to_query
+    from modules.taskmanager.cloud.features.prefetch.rules import PrefetchFacts
     from modules.taskmanager.cloud.rules.commands import start_task
     from modules.taskmanager.cloud.rules.ownership import Owner, cordon_of
+    from modules.taskmanager.cloud.rules.result import OK, Ok
 except ImportError:  # Release 0.2.0.
     from modules.taskmanager.cloud.plan.commands import start_task
     from modules.taskmanager.cloud.plan.cordon import Change, Owner, cordon_of, patch_of
@@ -380,12 +382,7 @@ class Simulation:
         sessions = {name: replace(one, inventory=self.reported[name]) for name, one in self._sessions.items()}
         fleet = replace(fleet, sessions=sessions) if record_patch else fleet
         before = {(job.metadata.uid, entry.node_name) for job, entry in self.in_flight()}
-        digests = {uid: {"amd64": self.digest} for uid, job in jobs.items() if registry_to_query(job)}
-        prefetches = {uid: dict.fromkeys(self.online, "") for uid, job in jobs.items() if job.spec.prefetch}
-        updates = PendingUpdates(
-            reports=self._reports, digests=digests, drain_access=dict.fromkeys(jobs, ""), prefetches=prefetches
-        )
-        planned = plan(jobs, self.nodes, fleet, updates, self.now)
+        planned = plan(jobs, self.nodes, fleet, self._updates(jobs), self.now)
         self._reports = {}
         self._ask_hosts(planned)
         for uid, status in planned.statuses.items():
@@ -396,6 +393,17 @@ class Simulation:
                 if api.UID_LABEL in (job.metadata.labels or {}):
                     self._check_start(job, entry.node_name, jobs)
         self._patch_nodes()
+
+    def _updates(self, jobs) -> PendingUpdates:
+        """Return the planner's input, in which every lookup and prefetch has succeeded."""
+        found, done = (Ok({"amd64": self.digest}), OK) if record_patch else ({"amd64": self.digest}, "")
+        digests = {uid: found for uid, job in jobs.items() if registry_to_query(job)}
+        prefetches = {uid: dict.fromkeys(self.online, done) for uid, job in jobs.items() if job.spec.prefetch}
+        if record_patch:
+            return PendingUpdates(reports=self._reports, facts=[DigestFacts(digests), PrefetchFacts(prefetches)])
+        return PendingUpdates(
+            reports=self._reports, digests=digests, drain_access=dict.fromkeys(jobs, ""), prefetches=prefetches
+        )
 
     def _patch_nodes(self) -> None:
         """Cordon and uncordon the Nodes, with the task manager's own patches."""

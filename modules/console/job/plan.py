@@ -35,8 +35,10 @@ from modules.console.job.explain import tolerates
 from modules.console.job.plan_fleet import absence, fleet_of
 from modules.console.job.plan_rules import WindowPreview, rule_remarks, window_preview, with_rules, without_rules
 from modules.console.output import hanging_indent, wrapped
+from modules.taskmanager.cloud.features.images.rules import DigestFacts
 from modules.taskmanager.cloud.plan import PendingUpdates, plan
 from modules.taskmanager.cloud.rules.jobs import begins
+from modules.taskmanager.cloud.rules.result import Ok
 from modules.taskmanager.cloud.rules.summary import ACCEPTED
 from modules.taskmanager.codes import nodes as count_of_nodes
 
@@ -116,7 +118,7 @@ def _all_at_once(
     spec = msgspec.structs.replace(job.spec, concurrency=MAX_CONCURRENCY, suspend=False, prefetch=None)
     jobs = {one.metadata.uid: one for one in (*others, NodeUpgradeJob(metadata=meta, spec=spec, kind=job.kind))}
     fleet = fleet_of(nodes)
-    updates = PendingUpdates(digests={_UID: {}}, pod_access={_UID: ""}, drain_access={_UID: ""})  # lookups succeed
+    updates = PendingUpdates(facts=[DigestFacts({_UID: Ok({})})])  # lookups succeed
     nodes = {name: _without_order(node) for name, node in nodes.items()}
     while status := plan(jobs, nodes, fleet, updates, now).statuses.get(_UID):
         # The selector may use the etcd label, so both are removed once Init has selected the nodes.

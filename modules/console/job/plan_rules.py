@@ -16,10 +16,11 @@ from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, SKIPPED, JobStatus,
 from beehive.api.work import Reboot, work_of
 from beehive.environment import rfc3339
 from beehive.text import some
-from modules.taskmanager.cloud.features.skew.rules import is_control_plane, server_versions, step_of, violation
+from modules.taskmanager.cloud.features.skew.rules import check_skew, is_control_plane, server_versions, step_of
 from modules.taskmanager.cloud.plan.disruption import within_disruption_budget
 from modules.taskmanager.cloud.rules.entries import entries_of
 from modules.taskmanager.cloud.rules.model import Fleet, PendingUpdates, PlanContext, Wait
+from modules.taskmanager.cloud.rules.result import Failed
 from modules.taskmanager.cloud.rules.windows import in_window, window_of
 
 
@@ -47,8 +48,8 @@ def with_rules(
     started = {entry.node_name: entry for entry in entries_of(status) if entry.phase == IN_PROGRESS}
     for name in sorted(started, key=lambda name: not is_control_plane(nodes[name])):
         entry = started[name]
-        if problem := violation(job.spec, nodes[name], servers, api_server):
-            started[name] = replace(entry, phase=SKIPPED, reason=problem)
+        if isinstance(skew := check_skew(job.spec, nodes[name], servers, api_server), Failed):
+            started[name] = replace(entry, phase=SKIPPED, reason=skew.reason)
             continue
         if name in servers and step_of(job.spec, nodes[name]):
             servers[name] = job.spec.version_for(name)

@@ -1,12 +1,12 @@
-"""The NodeUpgradeJob controller. This package does the I/O, and the pure functions in `plan/` make the decisions.
+"""The controller of all kinds of job. Start reading at `reconciler`. Each layer imports only those below it.
 
-* `module` is the message loop. It creates a new `reconciler` for each leader term.
-* `cache` holds the jobs, nodes and sessions. `job_state` holds one job's unwritten reports, write state and quarantine.
-* `report_handler` classifies the messages from nodes. `dispatcher` sends all messages to nodes.
-* `job_writer` and `finalizer` patch jobs. `digest_resolver` looks up image digests.
-* `preparation` runs the steps that precede a node's start. `pod_baseline` and `cordons` are such steps.
-* `verifier` looks up what the verification of a Node needs. `orphans` records the outcomes of deleted jobs.
-* `requests` runs those calls in the background, and defines the messages that carry their responses.
-* `event_recorder` emits Events and log lines for each status write. `metrics` defines the metrics.
-* `requeue` schedules the next reconcile. `yielder` keeps long loops from blocking the event loop.
+1. `module` is the message loop. It creates a `reconciler` for each leader term.
+2. The reconciler's parts: `sync` fills the cache, `reports` handles the messages from nodes, `writes` and `finalizer`
+   patch jobs, `assignments` prepares and starts nodes, `orphans` records the outcomes of deleted jobs, and
+   `event_recorder` emits Events and log lines.
+3. `plan/` is the pure planner.
+4. `features/` has a folder for each feature, such as the drain. Features get their data through `lookup`.
+5. `term` holds what all of these share: the `cache` with each `job_state` and `write_state`, the `dispatcher` of
+   messages to nodes, background `requests`, the `requeue` timer, the `yielder` and the `metrics`.
+6. `rules/` has the pure types and rules that the planner and the features share.
 """

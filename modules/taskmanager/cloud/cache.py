@@ -9,14 +9,16 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 
 from msgspec.structs import replace
 
-from beehive.api.node import Node
+from beehive.api.node import Cordon, Node
 from beehive.api.nodeupgradejob import IN_PROGRESS, KIND, PENDING, NodeEntry, NodeUpgradeJob
 from beehive.messages.fleet import InventoryReported, NodeOffline, NodeOnline, Online, Session
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager.cloud.job_state import JobState, is_older
+from modules.taskmanager.cloud.rules.entries import deadline
+from modules.taskmanager.cloud.rules.jobs import begins
 from modules.taskmanager.cloud.rules.model import Fleet
 from modules.taskmanager.cloud.rules.node_index import NodeIndex
-from modules.taskmanager.cloud.rules.ownership import has_cordon
+from modules.taskmanager.cloud.rules.ownership import Owner, cordon_of, has_cordon
 from modules.taskmanager.codes import AFTER_SUCCESS
 from modules.taskmanager.config import CloudConfig
 
@@ -33,15 +35,15 @@ class ClusterCache:
         self.states: dict[str, JobState] = {}
         self.unsettled: dict[str, JobState] = {}
         """The jobs that had work left when the last reconcile began. A large rollout leaves hundreds that have none."""
+        self.beginning: dict[str, JobState] = {}
+        """Those of them that have yet to select their nodes, and are neither deleted nor quarantined."""
+        self.owners: dict[str, Owner] = {}
+        """The stored assignment of each node that has one, as the last reconcile found it."""
         self.nodes: dict[str, Node] = {}
         self.cordoned: dict[str, None] = {}
         """The nodes that carry Beehive's cordon annotation, in the order in which the annotation was first observed."""
         self.index = NodeIndex()
         self.sessions: dict[str, Session] = {}
-        self._online: dict[str, bool] = {}
-        """Whether each connected node is an upstream KubeEdge peer, kept in the planner's format to avoid converting
-        thousands of sessions in every reconcile.
-        """
         self._duplicates: frozenset[str] = frozenset()
         self._features: dict[str, tuple[str, ...]] = {}
         self.open_since = 0.0
@@ -65,8 +67,27 @@ class ClusterCache:
         return state
 
     def find_unsettled(self) -> None:
-        """Bring `unsettled` up to date, at the start of a reconcile."""
+        """Bring `unsettled` and `beginning` up to date, at the start of a reconcile."""
         self.unsettled = {uid: state for uid, state in self.states.items() if not state.is_settled}
+        self.beginning = {
+            uid: state
+            for uid, state in self.unsettled.items()
+            if begins(state.job) and not (state.deleting or state.is_quarantined)
+        }
+
+    def find_entry(self, uid: str, node: str) -> tuple[NodeUpgradeJob, NodeEntry] | None:
+        """Return the job with this UID and its stored entry for the node."""
+        state = self.states.get(uid)
+        return (state.job, entry) if state and (entry := state.entry(node)) else None
+
+    def is_overdue(self, uid: str, node: str, now: float) -> bool:
+        """Return whether the node's deadline in this job has passed. `now` is wall-clock time."""
+        found = self.find_entry(uid, node)
+        return found is not None and deadline(found[1], found[0].spec) <= now
+
+    def job_of(self, node: str) -> JobState | None:
+        """Return the job to which the node is assigned."""
+        return self.states.get(self.owners[node].uid) if node in self.owners else None
 
     def is_in_unsettled_job(self, node: str) -> bool:
         """Return whether a job with work left has the node, or has yet to select its nodes."""
@@ -75,11 +96,11 @@ class ClusterCache:
     def is_unfinished(self, node: str) -> bool:
         """Return whether a job has yet to start or to finish the node."""
         entries = filter(None, (state.entry(node) for state in self.unsettled.values()))
-        return any(one.phase in (PENDING, IN_PROGRESS) or one.reason_code in AFTER_SUCCESS for one in entries)
+        return any(entry.phase in (PENDING, IN_PROGRESS) or entry.reason_code in AFTER_SUCCESS for entry in entries)
 
     def named(self, name: str) -> JobState | None:
         """Return the most recently created NodeUpgradeJob with this name."""
-        found = [one for one in self.states.values() if (one.job.metadata.name, one.job.kind) == (name, KIND)]
+        found = [state for state in self.states.values() if (state.job.metadata.name, state.job.kind) == (name, KIND)]
         return max(found, key=lambda state: state.job.metadata.creation_timestamp or "") if found else None
 
     def jobs(self) -> dict[str, NodeUpgradeJob]:
@@ -98,6 +119,11 @@ class ClusterCache:
             self.cordoned.setdefault(name)
         else:
             self.cordoned.pop(name, None)
+
+    def cordon_for(self, name: str, uid: str) -> Cordon | None:
+        """Return the node's cordon annotation if it names this job."""
+        cordon = cordon_of(self.nodes[name]) if name in self.cordoned else None
+        return cordon if cordon and cordon.uid == uid else None
 
     def _index(self, name: str) -> None:
         if node := self.nodes.get(name):
@@ -129,7 +155,7 @@ class ClusterCache:
         known = self.sessions.get(event.node)
         if known is None or known.epoch != event.epoch:
             self.sessions[event.node] = Session(event.node, event.epoch, now, event.legacy, event.features)
-            self._online[event.node], self._features[event.node] = event.legacy, event.features
+            self._features[event.node] = event.features
             self._index(event.node)
         self._lost.pop(event.node, None)
         if self._without_room.pop(event.node, None) is not None:
@@ -141,7 +167,7 @@ class ClusterCache:
         """Record the end of a session, unless a newer session has already replaced it."""
         known = self.sessions.get(event.node)
         if known is not None and known.epoch <= event.epoch:
-            del self.sessions[event.node], self._online[event.node], self._features[event.node]
+            del self.sessions[event.node], self._features[event.node]
             self._lost[event.node] = now
             self._index(event.node)
 
@@ -168,7 +194,7 @@ class ClusterCache:
 
     def replace_sessions(self, online: Online, now: float) -> None:
         """Replace all sessions with a full list, at startup or after missed events. Missing nodes count as lost now."""
-        found = {one.node: one for one in online.sessions}
+        found = {session.node: session for session in online.sessions}
         for node in self.sessions:
             if node not in found:
                 self._lost[node] = now
@@ -177,9 +203,8 @@ class ClusterCache:
             if before.get(name) != found.get(name):
                 self._index(name)
         self._without_room = OrderedDict((node, at) for node, at in self._without_room.items() if node not in found)
-        self._duplicates = frozenset(one.node for one in online.sessions if one.duplicate)
-        self._online = {one.node: one.legacy for one in online.sessions}
-        self._features = {one.node: one.features for one in online.sessions}
+        self._duplicates = frozenset(session.node for session in online.sessions if session.duplicate)
+        self._features = {session.node: session.features for session in online.sessions}
         self.set_open_since(online.open_since, now)
 
     def set_open_since(self, open_since: float, now: float) -> None:
@@ -192,15 +217,15 @@ class ClusterCache:
         """Return the sessions for the planner. No node counts as offline until this leader has watched for a while."""
         since = max(self.open_since, self._watching_since) if self.open_since else 0.0
         return Fleet(
-            self._online,
-            self._lost,
-            since,
-            self._config.offline_after,
-            self._duplicates,
-            self._features,
-            self.sessions,
-            self._refused,
-            self._congested_at,
+            online=self.sessions,
+            lost=self._lost,
+            open_since=since,
+            offline_after=self._config.offline_after,
+            duplicates=self._duplicates,
+            features=self._features,
+            sessions=self.sessions,
+            refused=self._refused,
+            congested_at=self._congested_at,
         )
 
     def in_flight(self) -> Iterator[tuple[JobState, NodeEntry]]:

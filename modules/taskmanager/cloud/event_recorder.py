@@ -1,17 +1,18 @@
 """Emit Events and log lines for status writes in the background, so that they never delay a node."""
 
-import asyncio
 import logging
 from collections import deque
 from collections.abc import Iterable, Iterator
+from functools import partial
 from itertools import chain, islice
 
+import anyio
+
 from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob
-from beehive.environment import Environment, rfc3339
+from beehive.environment import rfc3339
 from beehive.error_boundary import ErrorBoundary
-from modules.taskmanager.cloud.cache import ClusterCache
 from modules.taskmanager.cloud.plan.events import Line, events, log_lines, warnings_since
-from modules.taskmanager.cloud.requests import AsyncRequests
+from modules.taskmanager.cloud.term import Term
 
 log = logging.getLogger(__name__)
 _LARGE_BATCH = 8
@@ -25,11 +26,11 @@ _INHERITED = 600.0
 class EventRecorder:
     """The recorder of one leader term. An exception loses only one write's remaining output; the job continues."""
 
-    def __init__(self, cache: ClusterCache, requests: AsyncRequests, environment: Environment) -> None:
-        self._cache, self._requests = cache, requests
-        self._boundary = ErrorBoundary("the Events of a job", environment, log)
+    def __init__(self, term: Term) -> None:
+        self._cache, self._requests = term.cache, term.requests
+        self._boundary = ErrorBoundary("the Events of a job", term.environment, log)
         self._unlogged: deque[Iterator[Line]] = deque()
-        self._in_order = asyncio.Lock()
+        self._in_order = anyio.Lock(fast_acquire=True)
 
     def inherit(self, now: float) -> None:
         """Record the recent warnings again, because the previous leader may have ended before it wrote them."""
@@ -39,10 +40,10 @@ class EventRecorder:
 
     def record(self, before: JobStatus, job: NodeUpgradeJob) -> None:
         """Record the change from the status `before` to the job's stored status. Writes are recorded in order."""
-        self._requests.start(self._record_events(before, job))
+        self._requests.start(partial(self._record_events, before, job))
         self._unlogged.append(self._lines(before, job))
         if len(self._unlogged) == 1:
-            self._requests.start(self._log_all())
+            self._requests.start(self._log_all)
 
     async def _record_events(self, before: JobStatus, job: NodeUpgradeJob) -> None:
         """Emit the Events promptly, since the next leader repeats only warnings. Only the first cordons of a large
@@ -50,7 +51,7 @@ class EventRecorder:
         """
         async with self._in_order:
             if job.status.in_progress - before.in_progress >= _LARGE_BATCH:
-                await asyncio.sleep(_BATCH_DELAY)
+                await anyio.sleep(_BATCH_DELAY)
             with self._boundary.guarding(job=job.metadata.name):
                 self._requests.record_events(events(before, job, self._cache.nodes))
 
@@ -59,7 +60,7 @@ class EventRecorder:
         try:
             while self._unlogged:
                 while batch := list(islice(self._unlogged[0], _LINES_PER_BATCH)):
-                    await asyncio.sleep(_BATCH_DELAY if len(batch) > _LINES_PER_BATCH // 4 else 0)
+                    await anyio.sleep(_BATCH_DELAY if len(batch) > _LINES_PER_BATCH // 4 else 0)
                     _log(batch)
                 self._unlogged.popleft()
         finally:  # if the term has ended, the remaining lines can still be logged

@@ -1,13 +1,17 @@
-"""Adds the finalizer before a job can touch a node, and removes it when nothing is left to undo.
+"""Add the finalizer before a job can touch a node, remove it when nothing is left to undo, and apply the job's TTL.
 
 A finished job carries no finalizer, so it can be deleted, and the CRD with it, after Beehive was uninstalled.
 """
 
-from beehive.environment import Environment, from_rfc3339
-from modules.taskmanager.cloud.cache import ClusterCache
-from modules.taskmanager.cloud.job_state import JobState
-from modules.taskmanager.cloud.requeue import RequeueTimer
-from modules.taskmanager.cloud.rules.ownership import cordon_of
+from beehive.api.kinds import kind_of
+from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.environment import from_rfc3339
+from beehive.messages.kubernetes import PatchOperation
+from modules.taskmanager.cloud.job_state import FinalizerRemoval, JobState
+from modules.taskmanager.cloud.rules.auto_suspension import uid_patch
+from modules.taskmanager.cloud.rules.entries import parse_time
+from modules.taskmanager.cloud.term import Term
+from modules.taskmanager.cloud.write_state import WritePhase
 from modules.taskmanager.cloud.writes import JobWriter
 
 _DELETION_TIMEOUT = 30.0
@@ -19,15 +23,12 @@ _MAX_RELEASES = 4
 class FinalizerWriter:
     """The writer of job finalizers for one leader term."""
 
-    def __init__(self, cache: ClusterCache, writer: JobWriter, timer: RequeueTimer, environment: Environment) -> None:
+    def __init__(self, term: Term, writer: JobWriter) -> None:
         self._deletion_waits = False
         """Whether a deletion is waiting for nodes to be uncordoned."""
         self._awaited: dict[str, str] = {}
         """By UID of a finished job, the last of the nodes that are still cordoned for it."""
-        self._cache = cache
-        self._writer = writer
-        self._timer = timer
-        self._environment = environment
+        self._term, self._cache, self._timer, self._writer = term, term.cache, term.timer, writer
 
     @property
     def waits(self) -> bool:
@@ -35,14 +36,20 @@ class FinalizerWriter:
 
         Only one node of each finished job is checked, so that thousands of uncordons do not cause a reconcile each.
         """
-        return self._deletion_waits or not all(self._is_cordoned(node, uid) for uid, node in self._awaited.items())
+        return self._deletion_waits or not all(self._cache.cordon_for(node, uid) for uid, node in self._awaited.items())
 
     def reconcile(self) -> None:
         """Add the finalizer to active jobs and remove it from deleted ones. Runs before the jobs are planned."""
         self._deletion_waits = False
         for state in self._cache.unsettled.values():
-            if not state.writing:
-                self._reconcile_job(state)
+            if state.active:
+                state.finalizer_removal = FinalizerRemoval.NOT_BEGUN
+            if state.write.is_in_flight or self._timer.postpone_until(state.write.not_before):
+                continue
+            if not state.deleting and not state.has_finalizer and state.active:
+                self._writer.patch(state, (_addition(state.job), *uid_patch(state.job)))
+            elif state.deleting and state.has_finalizer and self._is_cleared(state):
+                self._writer.patch(state, (_removal(state.job),))
 
     def release_finished(self) -> None:
         """Remove the finalizer from finished jobs whose cordons are undone.
@@ -50,50 +57,66 @@ class FinalizerWriter:
         Runs after the status writes were started, so that a rejected removal never blocks a late report.
         """
         finished = [state for state in self._cache.unsettled.values() if not state.active and not state.deleting]
-        free = _MAX_RELEASES - sum(state.writing for state in finished)
+        free = _MAX_RELEASES - sum(state.write.is_in_flight for state in finished)
         self._awaited = {}
         for state in finished:
-            if state.released or state.writing or state.unanswered or state.pending:
+            is_busy = state.pending or state.write.phase in (WritePhase.IN_FLIGHT, WritePhase.UNCERTAIN)
+            if is_busy or state.finalizer_removal is FinalizerRemoval.DONE:
                 continue
-            if not state.has_finalizer:
-                if state.releasing:  # the removal was applied, but its response was lost
-                    state.released, state.error = True, ""
-            elif state.not_before > self._timer.now:
-                self._timer.soon(state.not_before)
-            elif node := self._last_cordoned(state):
+            if not state.has_finalizer and state.finalizer_removal is FinalizerRemoval.REQUESTED:
+                state.finalizer_removal = FinalizerRemoval.DONE  # The response was lost.
+                state.write.stored(state.job)
+            if not state.has_finalizer or self._timer.postpone_until(state.write.not_before):
+                continue
+            if node := self._last_cordoned(state):
                 self._awaited[state.uid] = node
             elif free > 0:
                 free -= 1
-                state.releasing = True
-                self._writer.finalizer(state, present=False)
+                state.finalizer_removal = FinalizerRemoval.REQUESTED
+                self._writer.patch(state, (_removal(state.job),))
 
-    def _reconcile_job(self, state: JobState) -> None:
-        if state.active:
-            state.releasing = state.released = False
-        if state.not_before > self._timer.now:
-            self._timer.soon(state.not_before)
-        elif not state.deleting and not state.has_finalizer and state.active:
-            self._writer.finalizer(state, present=True)
-        elif state.deleting and state.has_finalizer and self._is_cleared(state):
-            self._writer.finalizer(state, present=False)
+    def delete_expired(self) -> None:
+        """Delete the jobs whose `ttlSecondsAfterFinished` has passed, and schedule a reconcile for the next one."""
+        for state in self._cache.states.values():
+            if (expires_at := _expires_at(state)) is not None:
+                at = max(self._timer.now + expires_at - self._term.environment.now(), state.write.not_before)
+                if not self._timer.postpone_until(at):
+                    self._writer.delete(state)
 
     def _last_cordoned(self, state: JobState) -> str | None:
-        return next((name for name in reversed(self._cache.cordoned) if self._is_cordoned(name, state.uid)), None)
-
-    def _is_cordoned(self, name: str, uid: str) -> bool:
-        cordon = cordon_of(self._cache.nodes[name]) if name in self._cache.cordoned else None
-        return cordon is not None and cordon.uid == uid
+        return next((name for name in reversed(self._cache.cordoned) if self._cache.cordon_for(name, state.uid)), None)
 
     def _is_cleared(self, state: JobState) -> bool:
         """Return whether the job's nodes are all uncordoned or the wait has timed out, so that no deletion hangs."""
         if self._last_cordoned(state) is None:
             return True
-        try:
-            over = from_rfc3339(state.job.metadata.deletion_timestamp or "") + _DELETION_TIMEOUT
-        except ValueError:
-            return True
-        left = over - self._environment.now()
-        self._deletion_waits = self._deletion_waits or left > 0
-        if left > 0:
-            self._timer.soon(self._timer.now + left)
-        return left <= 0
+        left = (
+            parse_time(state.job.metadata.deletion_timestamp or "") + _DELETION_TIMEOUT - self._term.environment.now()
+        )
+        waits = self._timer.postpone_until(self._timer.now + left)
+        self._deletion_waits |= waits
+        return not waits
+
+
+def _addition(job: NodeUpgradeJob) -> PatchOperation:
+    if job.metadata.finalizers:
+        return PatchOperation(op="add", path="/metadata/finalizers/-", value=kind_of(job).finalizer)
+    return PatchOperation(op="add", path="/metadata/finalizers", value=[kind_of(job).finalizer])
+
+
+def _removal(job: NodeUpgradeJob) -> PatchOperation:
+    index = (job.metadata.finalizers or ()).index(kind_of(job).finalizer)
+    return PatchOperation(op="remove", path=f"/metadata/finalizers/{index}")
+
+
+def _expires_at(state: JobState) -> float | None:
+    """Return the wall-clock time at which the job expires, or None if it has no TTL or still has work to do."""
+    ttl = state.job.spec.ttl_seconds_after_finished
+    if ttl is None or state.active or state.deleting or state.has_finalizer:
+        return None
+    if state.write.is_in_flight or state.pending or state.after_success():
+        return None
+    try:
+        return from_rfc3339(state.job.status.completion_time or "") + ttl
+    except ValueError:
+        return None

@@ -1,12 +1,10 @@
-"""The controller's state for one job: its unwritten reports, the writes whose outcome is unknown, its quarantine."""
+"""The controller's state for one job: its unwritten reports, the state of its writes, and its quarantine."""
 
-import logging
 from collections import deque
-from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from collections.abc import Mapping
+from enum import Enum, auto
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from beehive.api.kinds import kind_of
 from beehive.api.node import Node
@@ -15,20 +13,13 @@ from beehive.api.nodeupgradejob import (
     FAILURE,
     IN_PROGRESS,
     NEW,
-    JobStatus,
     NodeEntry,
     NodeUpgradeJob,
 )
-from beehive.backoff import doubling
-from beehive.environment import Environment
-from beehive.error_boundary import ErrorBoundary
 from beehive.messages.fleet import NodeMessage
 from beehive.messages.tasks import TaskReport
-from beehive.module_metrics import ModuleMetrics
-from modules.taskmanager.cloud.metrics import ERRORS
-from modules.taskmanager.cloud.requeue import RequeueTimer
 from modules.taskmanager.cloud.rules.jobs import begins, is_retried
-from modules.taskmanager.cloud.rules.rate_limit import Bucket
+from modules.taskmanager.cloud.write_state import WritePhase, WriteState
 from modules.taskmanager.codes import AFTER_SUCCESS
 from modules.taskmanager.config import CloudConfig
 
@@ -44,41 +35,30 @@ class PendingReport(Struct, frozen=True):
     message: NodeMessage
 
 
+class FinalizerRemoval(Enum):
+    """How far this leader has got with removing the finalizer since the job finished.
+
+    It does not do so twice: KubeEdge's controller, if it still runs, adds the same finalizer back, and both would write
+    without end.
+    """
+
+    NOT_BEGUN = auto()
+    REQUESTED = auto()
+    DONE = auto()
+
+
 class JobState:
     """A cached job with its unwritten reports and the state of its writes."""
 
     def __init__(self, job: NodeUpgradeJob, config: CloudConfig, now: float) -> None:
         self.job = job
-        self.bucket = Bucket(config.burst, config.flush, now)
-        self.not_before = 0.0
-        """The earliest time of the next write, on the event loop's clock. It is used mainly for backoff."""
-        self.base = job.status
-        """The stored status when the last write began. The watch may deliver that write before its response arrives."""
-        self.base_version = ""
-        """The resourceVersion from which the last write was computed. The watch may deliver a newer one first."""
-        self.writing = False
-        """Whether a write awaits its response. The job is not planned until the response arrives."""
-        self.unanswered: list[JobStatus] = []
-        """Statuses that may or may not have been stored. Of tries that differ only in timestamps, the last is kept."""
+        self.write = WriteState(job, config, now)
+        self.finalizer_removal = FinalizerRemoval.NOT_BEGUN
         self.pending: dict[str, deque[PendingReport]] = {}
-        self.in_write: dict[str, int] = {}
-        """By node, how many of its reports the current write includes."""
-        self.rejected_status: JobStatus | None = None
-        """A status that the API server rejected permanently. The same status is not submitted again."""
-        self.error = ""
-        """Why the last write failed, if an operator should know. It is empty after a successful write."""
-        self.quarantined_generation = -1
-        """The generation for which the job is quarantined because planning raised an exception, or -1."""
+        self.quarantined_generation: int | None = None
+        """The generation for which the job is quarantined because planning raised an exception."""
         self.incident = ""
         """The incident ID under which that exception was logged."""
-        self.releasing = False
-        """This leader has tried to remove the finalizer since the job finished."""
-        self.released = False
-        """This leader removed the finalizer after the job finished. It does not do so twice: KubeEdge's controller, if
-        it still runs, adds the same finalizer back, and both would write without end."""
-        self._config = config
-        self._delays = doubling(config.initial_backoff, config.max_backoff)
-        self._rejection = ""
         self._indexes: dict[str, int] | None = None
         self._in_flight: list[NodeEntry] | None = None
         self._after_success: list[NodeEntry] | None = None
@@ -109,7 +89,8 @@ class JobState:
     @property
     def is_stuck(self) -> bool:
         """Whether other jobs should not wait for this one: it is quarantined, rejected permanently or cannot start."""
-        return self.is_quarantined or self.rejected_status is not None or (bool(self.error) and begins(self.job))
+        cannot_begin = self.write.error is not None and begins(self.job)
+        return self.is_quarantined or self.write.invalid_status is not None or cannot_begin
 
     @property
     def open(self) -> bool:
@@ -123,7 +104,8 @@ class JobState:
     @property
     def is_settled(self) -> bool:
         """Whether the job has ended and needs nothing more, apart from its deletion after a TTL."""
-        if self.writing or self.pending or self.unanswered or self.error or self.releasing != self.released:
+        is_writing = self.write.phase is not WritePhase.IDLE or self.write.error is not None
+        if is_writing or self.pending or self.finalizer_removal is FinalizerRemoval.REQUESTED:
             return False
         if self.active or self.deleting or self.job.metadata.finalizers or self.is_quarantined:
             return False
@@ -137,6 +119,11 @@ class JobState:
         numbers are meaningless until Beehive has written it.
         """
         return self.open and self.job.status.phase != NEW and not self.job.status.observed_generation
+
+    @property
+    def shows_unanswered_write(self) -> bool:
+        """Whether a status whose write got no response has proved to be stored."""
+        return self.write.phase is WritePhase.UNCERTAIN and self.write.is_unanswered(self.job.status)
 
     def entry(self, node: str) -> NodeEntry | None:
         """Return the node's entry in the stored status."""
@@ -159,14 +146,13 @@ class JobState:
             self._after_success = [entry for entry in entries if entry.reason_code in AFTER_SUCCESS]
         return self._after_success
 
-    def adopt(self, job: NodeUpgradeJob) -> bool:
-        """Replace the cached job unless the given one is older. Return whether it was replaced."""
+    def adopt(self, job: NodeUpgradeJob) -> None:
+        """Replace the cached job unless the given one is older."""
         if is_older(job, self.job):
-            return False
+            return
         if job.status.node_status is not self.job.status.node_status:
             self._indexes = self._in_flight = self._after_success = None
         self.job = job
-        return True
 
     def add_report(self, pending: PendingReport) -> bool:
         """Keep a report until it is written. Return False if too many of this node's reports are pending.
@@ -175,8 +161,8 @@ class JobState:
         Reports that came by HTTP POST are all kept, because each needs its own response.
         """
         queue = self.pending.setdefault(pending.message.node, deque())
-        for index, one in enumerate(queue):
-            if one.report == pending.report and not (one.message.ticket or pending.message.ticket):
+        for index, queued in enumerate(queue):
+            if queued.report == pending.report and not (queued.message.ticket or pending.message.ticket):
                 queue[index] = pending
                 return True
         if len(queue) >= MAX_PENDING_REPORTS:
@@ -186,145 +172,29 @@ class JobState:
 
     def reports(self) -> dict[str, tuple[TaskReport, ...]]:
         """Return the unwritten reports by node."""
-        return {node: tuple(one.report for one in queue) for node, queue in self.pending.items()}
+        return {node: tuple(queued.report for queued in queue) for node, queue in self.pending.items()}
 
-    def begin_write(self, status: JobStatus, planned: bool = True) -> None:
-        """Record the start of a status write. A `planned` status includes all reports received so far."""
-        self.begin()
-        self.base = self.job.status
-        self.in_write = {node: len(queue) for node, queue in self.pending.items()} if planned else {}
-        if self.unanswered and is_alike(self.unanswered[-1], status):
-            self.unanswered.pop()
-        self.unanswered.append(status)
+    def count_reports(self) -> dict[str, int]:
+        """Count the unwritten reports by node."""
+        return {node: len(queue) for node, queue in self.pending.items()}
 
-    def begin(self) -> None:
-        """Record the start of any write to the job."""
-        self.writing, self.base_version = True, self.job.metadata.resource_version
-
-    def has_changed(self, job: NodeUpgradeJob) -> bool:
-        """Return whether the job differs from the one that the last write was computed from.
-
-        The same resourceVersion can read differently once Beehive's CRD replaces one that lacks fields.
-        """
-        return job.metadata.resource_version != self.base_version or job.status != self.job.status
-
-    def written(self) -> list[PendingReport]:
-        """Record a successful write, and return the reports that it stored so that they can be acknowledged."""
-        stored = []
-        for node, count in self.in_write.items():
+    def take_reports(self, counts: Mapping[str, int] | None = None) -> list[PendingReport]:
+        """Remove and return this many of each node's oldest reports, or by default all reports."""
+        taken = []
+        for node, count in (self.count_reports() if counts is None else counts).items():
             queue = self.pending[node]
-            stored += [queue.popleft() for _ in range(count)]
+            taken += [queue.popleft() for _ in range(count)]
             if not queue:
                 del self.pending[node]
-        self._stored()
-        return stored
-
-    def found(self) -> bool:
-        """Return whether an unanswered write proves to be stored. Its reports remain here for `take_stored`."""
-        if self.writing or not self._is_unanswered():
-            return False
-        self._stored()
-        return True
-
-    def _is_unanswered(self) -> bool:
-        """Return whether the stored status is the result of one of the unanswered writes."""
-        status = self.job.status
-        return status in self.unanswered or (
-            status is not self.base and any(is_alike(one, status) for one in self.unanswered)
-        )
-
-    def _stored(self) -> None:
-        self.settled()
-        self.rejected_status, self._rejection, self.error = None, "", ""
-        self._delays = doubling(self._config.initial_backoff, self._config.max_backoff)
-
-    def settled(self) -> None:
-        """Record that the outcome of all earlier writes is known."""
-        self.writing = False
-        self.in_write = {}
-        self.unanswered = []
-
-    def conflicted(self) -> None:
-        """Record a conflict. The stored status is another writer's, or comes from an earlier unanswered write."""
-        is_stored = self._is_unanswered()
-        self.settled()
-        if is_stored:
-            self.unanswered = [self.job.status]
-
-    def unknown(self, now: float) -> None:
-        """Record that the outcome of the last write is unknown, and back off."""
-        self.writing = False
-        self.in_write = {}
-        self.not_before = now + next(self._delays)
-
-    def rejected(self, now: float, why: str, permanent: bool) -> bool:
-        """Record that the last write was rejected, and back off. Return whether the reason is new."""
-        self.rejected_status = self.unanswered[-1] if self.unanswered and permanent else None
-        self.settled()
-        self.not_before = now + next(self._delays)
-        is_new, self._rejection = why != self._rejection, why
-        return is_new
-
-    def take_stored(self, is_stored: Callable[[PendingReport], bool]) -> tuple[PendingReport, ...]:
-        """Remove and return the reports that are already stored, stopping at each node's first that is not."""
-        stored: list[PendingReport] = []
-        for node, queue in list(self.pending.items()):
-            while queue and is_stored(queue[0]):
-                stored.append(queue.popleft())
-            if not queue:
-                del self.pending[node]
-        return tuple(stored)
-
-    def drop_pending(self) -> list[PendingReport]:
-        """Remove and return all pending reports, when no write is going to store them."""
-        everything = [one for queue in self.pending.values() for one in queue]
-        self.pending = {}
-        self.in_write = {}
-        return everything
+        return taken
 
 
-def is_older(one: NodeUpgradeJob | Node, other: NodeUpgradeJob | Node) -> bool:
+def is_older(resource: NodeUpgradeJob | Node, other: NodeUpgradeJob | Node) -> bool:
     """Compare by resourceVersion. Return False unless both are numbers; a later 409 corrects a wrong guess."""
-    return went_back(one, other.metadata.resource_version)
+    return went_back(resource, other.metadata.resource_version)
 
 
-def went_back(one: NodeUpgradeJob | Node, resource_version: str) -> bool:
+def went_back(resource: NodeUpgradeJob | Node, resource_version: str) -> bool:
     """Return whether the object is older than the given resourceVersion."""
-    own = one.metadata.resource_version
+    own = resource.metadata.resource_version
     return own.isdecimal() and resource_version.isdecimal() and int(own) < int(resource_version)
-
-
-def is_alike(one: JobStatus, other: JobStatus) -> bool:
-    """Return whether two statuses are equal apart from their timestamps."""
-    return one.done == other.done and _timeless(one) == _timeless(other)
-
-
-def _timeless(status: JobStatus) -> JobStatus:
-    entries = tuple(replace(entry, since="") for entry in status.node_status or ())
-    pending = tuple(replace(one, last_transition_time="") for one in status.conditions or ())
-    return replace(status, start_time=None, completion_time=None, node_status=entries, conditions=pending)
-
-
-log = logging.getLogger(__name__)
-
-
-class JobErrorBoundary:
-    """The error boundary around each job's work, so that an exception in one job does not affect the others.
-
-    A guarded block must not await, or the boundary would also catch the LeadershipLostError that ends a term.
-    """
-
-    def __init__(self, timer: RequeueTimer, environment: Environment, metrics: ModuleMetrics) -> None:
-        self._timer = timer
-        self._metrics = metrics
-        self._plans = ErrorBoundary("the plan of a job", environment, log)
-
-    @contextmanager
-    def job(self, state: JobState) -> Iterator[None]:
-        """Quarantine the job until its spec changes if the block raises. The next reconcile reports that on the job."""
-        with self._plans.guarding(job=state.job.metadata.name) as guard:
-            yield
-        if guard.incident and not state.is_quarantined:
-            state.quarantined_generation, state.incident = state.job.metadata.generation, guard.incident
-            self._metrics.add(ERRORS, "plan")
-            self._timer.soon()

@@ -37,12 +37,12 @@ def steps(results: Iterable[ActionResult], started_at: float | None) -> Iterator
     before = (
         started_at if results and results[0].action == CHECK else None
     )  # keadm's own report lacks the earlier steps
-    for one in results:
+    for result in results:
         try:
-            ended = from_rfc3339(one.time)
+            ended = from_rfc3339(result.time)
         except (ValueError, OverflowError):
             before = None
             continue
-        if before is not None and one.action in _STEPS:
-            yield one.action, "ok" if one.status == "True" else "failed", max(0.0, ended - before)
+        if before is not None and result.action in _STEPS:
+            yield result.action, "ok" if result.status == "True" else "failed", max(0.0, ended - before)
         before = ended

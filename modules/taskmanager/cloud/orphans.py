@@ -3,18 +3,16 @@
 import logging
 
 from beehive.api import limits
-from beehive.api.nodeupgradejob import FAILURE, SUCCESSFUL
+from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, SUCCESSFUL
 from beehive.api.validate import is_text
 from beehive.api.version import agent_version, is_newer, is_version
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.cache import ClusterCache
-from modules.taskmanager.cloud.dispatcher import Dispatcher
-from modules.taskmanager.cloud.features.cordon.patcher import CordonReconciler
+from modules.taskmanager.cloud.features.cordon.patcher import CordonPatcher
 from modules.taskmanager.cloud.features.cordon.rules import Change
 from modules.taskmanager.cloud.job_state import JobState, PendingReport
 from modules.taskmanager.cloud.plan.events import result_event
-from modules.taskmanager.cloud.requests import AsyncRequests
+from modules.taskmanager.cloud.term import Term
 
 log = logging.getLogger(__name__)
 
@@ -22,13 +20,8 @@ log = logging.getLogger(__name__)
 class OrphanRecorder:
     """The recorder of outcomes that no job's status can hold, for one leader term."""
 
-    def __init__(
-        self, cache: ClusterCache, cordons: CordonReconciler, dispatcher: Dispatcher, requests: AsyncRequests
-    ) -> None:
-        self._cache = cache
-        self._cordons = cordons
-        self._dispatcher = dispatcher
-        self._requests = requests
+    def __init__(self, term: Term, cordons: CordonPatcher) -> None:
+        self._term, self._cache, self._cordons = term, term.cache, cordons
         self._targets: dict[str, str] = {}
         """By UID of a deleted job, the target that it named."""
         self._last: dict[str, tuple[str, int, str]] = {}
@@ -41,16 +34,29 @@ class OrphanRecorder:
         node, report = pending.message.node, pending.report
         if report.final:
             code = report.code if codes.is_final(report.code) else codes.UNEXPLAINED
-            old, new = (codes.clean_version(agent_version(one)) for one in (report.from_version, report.to_version))
+            old, new = (
+                codes.clean_version(agent_version(version)) for version in (report.from_version, report.to_version)
+            )
             change = Change(old, new, self._find_target(report))
             reason = "" if report.changes else report.reason  # That of a configuration update can quote values.
             self._record(node, report.job, (report.uid, report.attempt, code), change, reason)
         if report.final and node in self._cordons.late:
             self._unacknowledged.setdefault(node, {})[bool(pending.message.ticket)] = pending, outcome
         else:
-            await self._dispatcher.acknowledge(pending.message, report, None, outcome)
+            await self._term.dispatcher.acknowledge(pending.message, report, None, outcome)
 
-    def job_gone(self, state: JobState) -> None:
+    async def job_gone(self, state: JobState) -> None:
+        """Forget a deleted job, cancel its nodes and record their outcomes. The next reconcile uncordons them."""
+        self._cache.states.pop(state.uid, None)
+        self._term.dispatcher.forget_gone_jobs()
+        for entry in state.job.status.node_status or ():
+            if entry.phase == IN_PROGRESS:
+                await self._term.dispatcher.cancel(state, entry, "the job was deleted")
+        self._record_unverified(state)
+        for pending in state.take_reports():
+            await self.handle(pending, "unknown")
+
+    def _record_unverified(self, state: JobState) -> None:
         """Record the nodes whose success was acknowledged, but whose verification or rollback had not ended."""
         if target := state.job.spec.target:
             self._targets[state.uid] = target
@@ -62,12 +68,12 @@ class OrphanRecorder:
                 entry.node_name, state.job.metadata.name, (state.uid, entry.attempt, code), change, entry.reason
             )
 
-    async def acknowledge_recorded(self, node: str = "") -> None:
+    async def acknowledge_recorded(self, node: str | None = None) -> None:
         """Acknowledge the reports whose history line has been written, of one node or by default of all."""
         for name in [node] if node else list(self._unacknowledged):
             if name in self._unacknowledged and name not in self._cordons.late:
                 for pending, outcome in self._unacknowledged.pop(name).values():
-                    await self._dispatcher.acknowledge(pending.message, pending.report, None, outcome)
+                    await self._term.dispatcher.acknowledge(pending.message, pending.report, None, outcome)
 
     def _find_target(self, report: TaskReport) -> str | None:
         """Return the target of the report's job. An agent older than 0.3.0 and keadm do not name it."""
@@ -91,7 +97,7 @@ class OrphanRecorder:
         fields = {"job": job, "node": name, "attempt": attempt, "phase": phase, "reason": message}
         log.log(logging.WARNING if phase == FAILURE else logging.INFO, "node of a deleted job ended", extra=fields)
         if node := self._cache.nodes.get(name):
-            self._requests.record_events((result_event(node, phase, f"job {job} (deleted): {message}"),))
+            self._term.requests.record_events((result_event(node, phase, f"job {job} (deleted): {message}"),))
             if phase == SUCCESSFUL and is_version(change.old) and is_version(change.new):
                 self._cordons.late[name] = change
                 self._cordons.touch(name)

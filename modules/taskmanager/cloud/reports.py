@@ -1,20 +1,20 @@
 """Classify messages from nodes. A report that changes an entry is acknowledged once stored; others at once."""
 
+from collections.abc import Iterable, Sequence
 from enum import Enum
+from itertools import takewhile
 
 from beehive.api.nodeupgradejob import IN_PROGRESS, NEW, NodeEntry
 from beehive.messages.fleet import NodeMessage
 from beehive.messages.kubernetes import Jobs, ListJobs, Unreachable
 from beehive.messages.tasks import LeaseRequest, PrefetchReport, TaskReport
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.cache import ClusterCache
-from modules.taskmanager.cloud.dispatcher import Dispatcher
-from modules.taskmanager.cloud.job_state import JobErrorBoundary, JobState, PendingReport
+from modules.taskmanager.cloud.features.base import Feature
+from modules.taskmanager.cloud.job_state import JobState, PendingReport
 from modules.taskmanager.cloud.orphans import OrphanRecorder
 from modules.taskmanager.cloud.plan.reports import LEGACY_ATTEMPT, applies, is_free
-from modules.taskmanager.cloud.requests import AsyncRequests, JobsListed
-from modules.taskmanager.cloud.requeue import RequeueTimer
 from modules.taskmanager.cloud.rules.commands import cancel_task
+from modules.taskmanager.cloud.term import Term
 
 _MAX_UNMATCHED = 1000
 _LIST_DELAY_FACTOR = 10
@@ -65,36 +65,47 @@ def classify(state: JobState, node: str, body: TaskReport | LeaseRequest) -> Dis
 class ReportHandler:
     """The handler of node messages for one leader term."""
 
-    def __init__(
-        self,
-        cache: ClusterCache,
-        dispatcher: Dispatcher,
-        requests: AsyncRequests,
-        timer: RequeueTimer,
-        boundary: JobErrorBoundary,
-        orphans: OrphanRecorder,
-    ) -> None:
+    def __init__(self, term: Term, features: Sequence[Feature], orphans: OrphanRecorder) -> None:
         self.free: set[str] = set()
         """The nodes that have reported since the last plan that they are free."""
-        self._cache = cache
-        self._dispatcher = dispatcher
-        self._requests = requests
-        self._timer = timer
-        self._boundary = boundary
-        self._orphans = orphans
-        self._unmatched: list[NodeMessage] = []
-        self._listing_for: list[NodeMessage] = []
+        self._term, self._cache, self._timer = term, term.cache, term.timer
+        self._features, self._orphans = features, orphans
+        self._unmatched: list[tuple[NodeMessage, TaskReport | LeaseRequest]] = []
+        self._listing_for: list[tuple[NodeMessage, TaskReport | LeaseRequest]] = []
         self._began = self._not_before = 0.0
         """When the last list of all jobs began, and when the next may begin, on the event loop's clock."""
 
-    async def handle(self, message: NodeMessage, listed: bool = False) -> JobState | None:
-        """Handle one message, and return its job if there is now a report to write.
+    async def handle(self, message: NodeMessage) -> None:
+        """Handle a node's message, and schedule a reconcile for the earliest time at which it can have an effect."""
+        node, body = message.node, message.body
+        if isinstance(body, PrefetchReport):
+            for feature in self._features:
+                if await feature.on_prefetch_report(node, body):
+                    break
+            return
+        state = await self._route(message, body)
+        if state is not None and isinstance(body, TaskReport) and body.final:
+            for feature in self._features:
+                feature.on_final_report(state, node, body)
+        if isinstance(body, LeaseRequest) or self._is_awaited(node):
+            self._timer.batch()
+        else:
+            self._term.reconcile_when_writable(state)
+
+    def _is_awaited(self, node: str) -> bool:
+        """Return whether the node has reported that it is free and a job is waiting for that."""
+        if node not in self.free:
+            return False
+        entries = (state.entry(node) for state in self._cache.states.values() if state.job.status.pending)
+        return any(entry is not None and entry.reason_code == codes.BUSY for entry in entries)
+
+    async def _route(
+        self, message: NodeMessage, body: TaskReport | LeaseRequest, listed: bool = False
+    ) -> JobState | None:
+        """Queue or answer a message, and return its job if there is now a report to write.
 
         `listed` says that all jobs were just listed for this message, so an unknown job does not exist.
         """
-        body = message.body
-        if isinstance(body, PrefetchReport):
-            return None  # It is the prefetcher's.
         state = self._state_of(body)
         disposition = Disposition.LIST_JOBS if state is None else self._classify(state, message.node, body)
         if isinstance(body, TaskReport) and (body.final or is_free(body)):
@@ -102,35 +113,45 @@ class ReportHandler:
         elif isinstance(body, TaskReport) and body.code == codes.BUSY:
             self.free.discard(message.node)
         if disposition is Disposition.LIST_JOBS and not listed:
-            await self._await_list(message)
+            await self._await_list(message, body)
         elif disposition is Disposition.DEFER:
-            await self._dispatcher.defer(message)
+            await self._term.dispatcher.defer(message)
         elif isinstance(body, LeaseRequest):
             await self._handle_lease_request(message, body, state)
         elif disposition is Disposition.MERGE and state is not None:
             if state.add_report(PendingReport(body, message)):
                 return state
-            await self._dispatcher.defer(message)
+            await self._term.dispatcher.defer(message)
         else:
             outcome = "seen" if disposition in (Disposition.ACKNOWLEDGE, Disposition.ORPHAN) else "unknown"
             if state is None or disposition is Disposition.ORPHAN:
                 await self._orphans.handle(PendingReport(body, message), outcome)
             else:
-                await self._dispatcher.acknowledge(message, body, state, outcome)
-            await self.cancel_if_unassigned(message, body, state)
+                await self._term.dispatcher.acknowledge(message, body, state, outcome)
+            await self._cancel_if_unassigned(message, body, state)
         return None
 
     def _classify(self, state: JobState, node: str, body: TaskReport | LeaseRequest) -> Disposition:
         disposition = Disposition.DEFER
-        with self._boundary.job(state):
+        with self._term.guarding(state):
             disposition = classify(state, node, body)
         return disposition  # noqa: RET504 - the error boundary may swallow an exception
 
-    def take_stored(self, state: JobState) -> tuple[PendingReport, ...]:
-        """Remove and return the job's pending reports that are already stored and need no write."""
-        return state.take_stored(
-            lambda one: self._classify(state, one.message.node, one.report) is Disposition.ACKNOWLEDGE
-        )
+    def count_stored(self, state: JobState) -> dict[str, int]:
+        """Count, by node, how many of its oldest pending reports the job's status already holds."""
+
+        def is_stored(pending: PendingReport) -> bool:
+            return self._classify(state, pending.message.node, pending.report) is Disposition.ACKNOWLEDGE
+
+        return {node: len(list(takewhile(is_stored, queue))) for node, queue in state.pending.items()}
+
+    async def acknowledge(self, state: JobState, reports: Iterable[PendingReport]) -> None:
+        """Acknowledge reports that are stored."""
+        async for pending in self._term.yielder.between(reports):
+            if is_free(pending.report):  # the node refused its last start, so a new assignment must be sent again
+                self._term.dispatcher.forget(pending.message.node)
+            await self._term.dispatcher.acknowledge(pending.message, pending.report, state)
+            await self._cancel_if_unassigned(pending.message, pending.report, state)
 
     def _state_of(self, body: TaskReport | LeaseRequest) -> JobState | None:
         """Return the message's job. Both name and UID must match, except that an upstream EdgeCore sends no UID."""
@@ -141,42 +162,35 @@ class ReportHandler:
 
     # ---- jobs that are not in the cache -----------------------------------------------------------------------------
 
-    async def _await_list(self, message: NodeMessage) -> None:
+    async def _await_list(self, message: NodeMessage, body: TaskReport | LeaseRequest) -> None:
         if len(self._unmatched) >= _MAX_UNMATCHED:
-            await self._dispatcher.defer(message)
+            await self._term.dispatcher.defer(message)
             return
-        self._unmatched.append(message)
+        self._unmatched.append((message, body))
         self.list_jobs()
 
     def list_jobs(self) -> None:
         """List all jobs once for all waiting messages, if a list is due. Later messages wait for the next list."""
-        if self._listing_for or not self._unmatched:
-            return
-        if self._not_before > self._timer.now:
-            self._timer.soon(self._not_before)
-            return
-        self._listing_for, self._unmatched, self._began = self._unmatched, [], self._timer.now
-        term = self._requests.term
+        if self._unmatched and not self._listing_for and not self._timer.postpone_until(self._not_before):
+            self._listing_for, self._unmatched, self._began = self._unmatched, [], self._timer.now
+            request = ListJobs(fresh=True, all_kinds=True)
+            self._term.requests.look_up(lambda: self._term.requests.response(request), self._handle_list)
 
-        def then(answer: Jobs | Unreachable, _: float) -> JobsListed:
-            return JobsListed(term=term, jobs=None if isinstance(answer, Unreachable) else answer.items)
-
-        self._requests.ask(ListJobs(fresh=True, all_kinds=True), then)
-
-    async def handle_list(self, result: JobsListed) -> None:
+    async def _handle_list(self, jobs: Jobs | Unreachable) -> None:
         """Handle the result of a list, and process the messages that waited for it."""
         waited, self._listing_for = self._listing_for, []
         now = self._timer.now
         min_delay, max_delay = _LIST_DELAY_RANGE
         self._not_before = now + min(max_delay, max(min_delay, _LIST_DELAY_FACTOR * (now - self._began)))
-        for job in result.jobs or ():
+        for job in jobs.items if isinstance(jobs, Jobs) else ():
             self._cache.adopt_job(job, now)
-        for message in waited:
-            if result.jobs is None:
-                await self._dispatcher.defer(message)
+        for message, body in waited:
+            if isinstance(jobs, Unreachable):
+                await self._term.dispatcher.defer(message)
             else:
-                await self.handle(message, listed=True)
+                await self._route(message, body, listed=True)
         self.list_jobs()
+        self._timer.soon()
 
     # ---- lease requests, and nodes that work without an assignment --------------------------------------------------
 
@@ -187,19 +201,19 @@ class ReportHandler:
         The start is not sent from here because that reconcile may withdraw the assignment.
         """
         if state is not None and _is_current(state, message.node, request):
-            self._dispatcher.forget(message.node)
+            self._term.dispatcher.forget(message.node)
             return
         why = "the job was deleted" if state is None else "this node is not in progress in the job"
-        await self._dispatcher.respond(message, cancel_task(request.job, request.uid, request.attempt, why))
+        await self._term.dispatcher.respond(message, cancel_task(request.job, request.uid, request.attempt, why))
 
-    async def cancel_if_unassigned(self, message: NodeMessage, body: TaskReport, state: JobState | None) -> None:
+    async def _cancel_if_unassigned(self, message: NodeMessage, body: TaskReport, state: JobState | None) -> None:
         """Cancel a node that reports progress although its entry is not InProgress, because it holds no slot."""
         if body.final or body.code == codes.BUSY or is_free(body) or body.attempt == LEGACY_ATTEMPT:
             return
         entry = state.entry(message.node) if state else None
         if entry is None or entry.attempt != body.attempt or not _is_expected(entry):
             why = "this node is not in progress in the job"
-            await self._dispatcher.respond(message, cancel_task(body.job, body.uid, body.attempt, why))
+            await self._term.dispatcher.respond(message, cancel_task(body.job, body.uid, body.attempt, why))
 
 
 def _is_current(state: JobState, node: str, request: LeaseRequest) -> bool:

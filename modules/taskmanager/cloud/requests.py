@@ -3,17 +3,21 @@
 Each such message carries the leader term in which the request began, so that outdated responses are ignored.
 """
 
-import asyncio
-from collections.abc import Callable, Coroutine, Iterable
+import contextlib
+from collections.abc import Awaitable, Callable, Iterable
+from functools import partial
+from itertools import count
 from typing import Any, TypeAlias, TypeVar
 
-from beehive.api.nodeupgradejob import NodeUpgradeJob
+import anyio
+from anyio.abc import TaskGroup
+from anyio.lowlevel import checkpoint_if_cancelled
+
 from beehive.errors import InboxFullError, PeerFailedError, RequestTimeoutError, UndeliverableError
 from beehive.message import Command, Request
-from beehive.messages.images import DigestsResult
-from beehive.messages.kubernetes import Pods, RecordEvent, Rejected, Unreachable, WriteResult
-from beehive.messages.logins import Logins
+from beehive.messages.kubernetes import RecordEvent, Rejected, Unreachable, WriteResult
 from beehive.module import Endpoint
+from modules.taskmanager.cloud.rules.result import Failed, Ok, Pending, Result
 
 R = TypeVar("R")
 _DELIVERY_TIMEOUT = 86400.0
@@ -23,59 +27,75 @@ _DELIVERY_TIMEOUT = 86400.0
 class AsyncRequests:
     """The background requests of one leader term. `end` cancels them all and discards their responses."""
 
-    def __init__(self, term: int, endpoint: Endpoint, group: asyncio.TaskGroup, timeout: float) -> None:
-        self.term = term
-        self._endpoint = endpoint
-        self._group = group
-        self._timeout = timeout
-        self._tasks: set[asyncio.Task[None]] = set()
+    def __init__(self, term: int, endpoint: Endpoint, group: TaskGroup, timeout: float) -> None:
+        self._term, self._endpoint, self._group, self._timeout = term, endpoint, group, timeout
+        self._scopes: set[anyio.CancelScope] = set()
+        self._tickets = count(1)
+        self._finished: dict[int, Callable[[], Awaitable[None]]] = {}
+        """By ticket, what to do with a result whose `LookedUp` is in the inbox."""
 
-    def ask(self, request: Request[R], then: Callable[[R | Unreachable, float], Command]) -> None:
-        """Start a request. `then` turns its response and duration in seconds into the message for the controller."""
-        self.start(self._ask(request, then))
+    def write(self, request: Request[WriteResult], then: Callable[[WriteResult], Command]) -> None:
+        """Start a write. `then` turns its response into the message for the controller."""
+
+        async def run() -> None:
+            await self._send(then(await self.response(request)))
+
+        self.start(run)
+
+    def look_up(self, fetch: Callable[[], Awaitable[R]], then: Callable[[R], Awaitable[None]]) -> None:
+        """Run `fetch` in the background. `then` gets its result in the message loop, in order with all messages."""
+
+        async def run() -> None:
+            ticket = next(self._tickets)
+            self._finished[ticket] = partial(then, await fetch())
+            await self._send(LookedUp(term=self._term, ticket=ticket))
+
+        self.start(run)
+
+    async def finish(self, message: "LookedUp") -> None:
+        """Pass the result of `look_up` on."""
+        await self._finished.pop(message.ticket)()
 
     def record_events(self, events: Iterable[RecordEvent]) -> None:
         """Send Events to the informer in the background."""
         if batch := tuple(events):
-            self.start(self._record_events(batch))
+            self.start(partial(self._send, *batch))
+
+    def start(self, work: Callable[[], Awaitable[None]]) -> None:
+        """Run `work` in the background until it finishes or the term ends."""
+        self._scopes.add(scope := anyio.CancelScope())
+        self._group.start_soon(self._run, work, scope)
 
     def end(self) -> None:
         """Cancel all background work at the end of the term."""
-        for task in self._tasks:
-            task.cancel()
+        for scope in self._scopes:
+            scope.cancel()
 
-    def start(self, work: Coroutine[Any, Any, None]) -> None:
-        """Run a coroutine in the background until it finishes or the term ends."""
-        task = self._group.create_task(work)
-        self._tasks.add(task)
-        task.add_done_callback(self._tasks.discard)
+    async def _run(self, work: Callable[[], Awaitable[None]], scope: anyio.CancelScope) -> None:
+        with scope:
+            await work()
+        self._scopes.remove(scope)
 
-    async def _ask(self, request: Request[R], then: Callable[[R | Unreachable, float], Command]) -> None:
-        loop = asyncio.get_running_loop()
-        began = loop.time()
+    async def result(self, request: Request[Any]) -> Result[Any]:
+        """Like `response`, but a rejection is `Failed`, and a missing response is `Pending`."""
         answer = await self.response(request)
-        await self.deliver(then(answer, loop.time() - began))
+        if isinstance(answer, Unreachable):
+            return Pending(answer.reason)
+        return Failed(answer.reason) if isinstance(answer, Rejected) else Ok(answer)
 
     async def response(self, request: Request[R]) -> R | Unreachable:
-        """Send a request and wait for its response. Only background work may call this."""
+        """Send a request and wait for its response. No step of a reconcile may call this."""
+        await checkpoint_if_cancelled()  # A cancelled task runs until it waits, and must send nothing meanwhile.
         try:
             return await self._endpoint.ask(request, self._timeout)
         except (RequestTimeoutError, PeerFailedError, UndeliverableError) as error:
             return Unreachable(str(error))
 
-    async def deliver(self, result: Command) -> None:
-        """Put the result of background work into the controller's inbox."""
-        try:
-            await self._endpoint.send(result, _DELIVERY_TIMEOUT)
-        except UndeliverableError:
-            return  # the inbox is closed because the module is stopping
-
-    async def _record_events(self, events: tuple[RecordEvent, ...]) -> None:
-        for event in events:
-            try:
-                await self._endpoint.send(event, _DELIVERY_TIMEOUT)
-            except (InboxFullError, UndeliverableError):
-                return
+    async def _send(self, *messages: Command) -> None:
+        await checkpoint_if_cancelled()
+        with contextlib.suppress(InboxFullError, UndeliverableError):  # The receiver is stopping.
+            for message in messages:
+                await self._endpoint.send(message, _DELIVERY_TIMEOUT)
 
 
 class StatusWritten(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.status-written"):
@@ -104,87 +124,11 @@ class NodeWritten(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager
     answer: WriteResult
 
 
-class DigestsFound(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.digests-found"):
-    """The response to a LookUpDigests. If it is lost, a restart repeats the lookup."""
+class LookedUp(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.looked-up"):
+    """A lookup has ended. If it is lost, a restart repeats the lookup."""
 
     term: int
-    uid: str
-    answer: DigestsResult
+    ticket: int
 
 
-class LoginsRead(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.logins-read"):
-    """The response to a ReadLogins. If it is lost, a restart reads the Secrets again."""
-
-    term: int
-    uid: str
-    retry: int
-    answer: Logins
-
-
-class JobsListed(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.looked-up"):
-    """A fresh list of all jobs, or None if the list failed. If it is lost, the node repeats its report."""
-
-    term: int
-    jobs: tuple[NodeUpgradeJob, ...] | None
-
-
-class NodeInspected(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.node-inspected"):
-    """The response to a lookup of a Lease or Pods during verification. If it is lost, a restart repeats the lookup."""
-
-    term: int
-    uid: str
-    node: str
-    answer: bool | str | Pods | Rejected | Unreachable
-
-
-class PodsListed(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.pods-listed"):
-    """The response to a ListPods before a job or a node starts. If it is lost, a restart repeats the list."""
-
-    term: int
-    uid: str
-    node: str
-    """The node, or an empty string for the check of the permission."""
-    answer: Pods | Rejected | Unreachable
-
-
-class DrainAccessChecked(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.drain-access-checked"):
-    """The response to a CheckDrainAccess. If it is lost, a restart repeats the check."""
-
-    term: int
-    uid: str
-    answer: Rejected | Unreachable | None
-
-
-class DrainPolled(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.drain-polled"):
-    """The result of listing a node's Pods and evicting them. If it is lost, a restart lists them again."""
-
-    term: int
-    node: str
-    began_at: float
-    """When the drain began, which tells it from a later drain of the node."""
-    obstacle: str
-    """What the drain waits for, or an empty string if the Pods are gone."""
-    is_certain: bool
-    """Whether the API server responded. A drain does not time out during an outage."""
-
-
-class ServerVersionRead(Command, frozen=True, kw_only=True, gc=False, tag="taskmanager.server-version-read"):
-    """The response to a GetServerVersion. If it is lost, a restart repeats the request."""
-
-    term: int
-    answer: str | Unreachable
-
-
-Response: TypeAlias = (
-    StatusWritten
-    | JobWritten
-    | NodeWritten
-    | DigestsFound
-    | JobsListed
-    | NodeInspected
-    | PodsListed
-    | DrainAccessChecked
-    | DrainPolled
-    | ServerVersionRead
-    | LoginsRead
-)
+Response: TypeAlias = StatusWritten | JobWritten | NodeWritten | LookedUp

@@ -9,6 +9,7 @@ _MAX_DELAY = 2.5
 """The longest pause, in seconds. A reconcile that would earn more was probably frozen rather than expensive."""
 _CREDIT = 1.0
 """Seconds of pause that urgent reconciles may defer. The deferred pauses are taken afterwards."""
+_BATCH_WINDOW = 0.05
 _CLOCK_MARGIN = 2e-6
 """A margin in seconds that exceeds the wall clock's rounding error."""
 
@@ -35,6 +36,16 @@ class RequeueTimer:
         """Request a reconcile at the given time on the event loop's clock, or by default as soon as possible."""
         moment = self.now if at is None else at
         self._reconcile_at = moment if self._reconcile_at is None else min(self._reconcile_at, moment)
+
+    def postpone_until(self, at: float) -> bool:
+        """Request a reconcile at this time if it has not come yet. Return whether the caller must wait for that."""
+        if is_early := at > self.now:
+            self.soon(at)
+        return is_early
+
+    def batch(self, not_before: float = 0.0) -> None:
+        """Request a reconcile after a moment, so that the reports of one batch share a write."""
+        self.soon(max(self.now + _BATCH_WINDOW, not_before))
 
     def hurry(self) -> None:
         """Request a reconcile that may defer its pause, because a write has finished and the next step is ready."""

@@ -1,14 +1,15 @@
-"""Patch a job's status, finalizer and suspension. The controller acts on a new status only once it is stored."""
+"""Write to jobs, and follow up each stored status. The controller acts on a new status only once it is stored.
 
-import asyncio
+`write_state.py` has the states through which a write passes.
+"""
+
 import logging
-from collections.abc import Callable
+from collections.abc import Container, Mapping
 
 import msgspec
 
-from beehive.api.kinds import kind_of
 from beehive.api.meta import Condition, set_condition
-from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
+from beehive.api.nodeupgradejob import IN_PROGRESS, KIND, PENDING, SUCCESSFUL, JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.environment import rfc3339
 from beehive.messages.kubernetes import (
     Conflict,
@@ -18,171 +19,204 @@ from beehive.messages.kubernetes import (
     PatchJob,
     PatchJobStatus,
     PatchOperation,
-    RecordEvent,
     Rejected,
     Unreachable,
-    WriteResult,
 )
-from beehive.module_metrics import ModuleMetrics
-from beehive.text import shortened
-from modules.taskmanager.cloud.cache import ClusterCache
-from modules.taskmanager.cloud.job_state import RESTORED, JobErrorBoundary, JobState, PendingReport, is_alike, went_back
+from modules.taskmanager import codes
+from modules.taskmanager.cloud.event_recorder import EventRecorder
+from modules.taskmanager.cloud.features.cordon.patcher import CordonPatcher
+from modules.taskmanager.cloud.job_state import RESTORED, FinalizerRemoval, JobState, went_back
 from modules.taskmanager.cloud.metrics import ERRORS
+from modules.taskmanager.cloud.orphans import OrphanRecorder
+from modules.taskmanager.cloud.plan.events import job_event
 from modules.taskmanager.cloud.plan.scheduler import head_start
 from modules.taskmanager.cloud.plan.status_patch import status_patch
-from modules.taskmanager.cloud.requests import AsyncRequests, JobWritten, StatusWritten
-from modules.taskmanager.cloud.rules.auto_suspension import suspension_patch, uid_patch
+from modules.taskmanager.cloud.reports import ReportHandler
+from modules.taskmanager.cloud.requests import JobWritten, StatusWritten
+from modules.taskmanager.cloud.rules.auto_suspension import needs_auto_suspension, suspension_patch
+from modules.taskmanager.cloud.rules.entries import entries_of
+from modules.taskmanager.cloud.rules.model import Plan
 from modules.taskmanager.cloud.rules.summary import PROGRESSING
+from modules.taskmanager.cloud.term import Term
+from modules.taskmanager.cloud.write_state import is_alike
 
 log = logging.getLogger(__name__)
 _HEAD_START = 0.03
 """Seconds for which the first cordons of a large batch get the CPU and connections before the rest is planned."""
 
 
-class Written(msgspec.Struct, frozen=True):
-    """A completed status write: the job, its previous status, and the reports that the write stored."""
-
-    state: JobState
-    before: JobStatus
-    stored: tuple[PendingReport, ...]
-
-    def moved(self) -> list[tuple[NodeEntry, NodeEntry]]:
-        """Return the old and new version of each entry whose phase changed."""
-        pairs = zip(self.before.node_status or (), self.state.job.status.node_status or (), strict=False)
-        return [(old, new) for old, new in pairs if old is not new and old.phase != new.phase]
-
-
 class JobWriter:
     """The writer of jobs for one leader term."""
 
     def __init__(
-        self, cache: ClusterCache, requests: AsyncRequests, metrics: ModuleMetrics, boundary: JobErrorBoundary
+        self, term: Term, reports: ReportHandler, cordons: CordonPatcher, orphans: OrphanRecorder, events: EventRecorder
     ) -> None:
-        self._boundary = boundary
-        self._cache = cache
-        self._metrics = metrics
-        self._requests = requests
+        self._term, self._cache, self._timer = term, term.cache, term.timer
+        self._reports, self._cordons, self._orphans, self._events = reports, cordons, orphans, events
+        self._included: dict[str, Mapping[str, int]] = {}
+        """By job UID and node, how many of its reports the status that is being written includes."""
 
-    def now(self) -> float:
-        """Return the time on the event loop's clock."""
-        return asyncio.get_running_loop().time()
+    # ---- starting writes --------------------------------------------------------------------------------------------
 
-    def status(self, state: JobState, status: JobStatus, planned: bool = True) -> None:
+    def may_write(self, state: JobState) -> bool:
+        """Return whether the job may be written now. If it is merely too early, schedule a reconcile for later."""
+        now = self._timer.now
+        if state.write.is_in_flight:
+            return False
+        if is_early := (at := state.write.next_at(now)) > now + 1e-6:
+            self._timer.soon(at)
+        return not is_early
+
+    def auto_suspend(self) -> None:
+        """Suspend old and restored jobs. That is the first write to such a job, and precedes any planning."""
+        now = self._term.environment.now()
+        for state in self._cache.unsettled.values():
+            if needs_auto_suspension(state.job, now) and self.may_write(state):
+                self.patch(state, suspension_patch(state.job, now))
+
+    async def write_statuses(self, plan: Plan, postponed: Container[str]) -> None:
+        """Start writing the plan's statuses, and acknowledge the reports that were planned but changed nothing."""
+        unchanged = [
+            state
+            for uid, state in self._cache.unsettled.items()
+            if not (uid in plan.statuses or uid in postponed or state.is_quarantined)
+        ]
+        for uid, status in plan.statuses.items():
+            state = self._cache.states[uid]
+            self._term.dispatcher.assume_started(state)
+            self._write_status(state, status, state.count_reports())
+        for state in self._cache.unsettled.values():
+            if state.is_quarantined and not state.deleting and self.may_write(state):
+                self._report_quarantine(state)
+        for state in unchanged:
+            await self._reports.acknowledge(state, state.take_reports())
+
+    def _write_status(self, state: JobState, status: JobStatus, reports: Mapping[str, int]) -> None:
         """Start writing the status, unless it was rejected permanently before or the rate limit is reached."""
-        if state.rejected_status is not None and is_alike(state.rejected_status, status):
+        write, began = state.write, self._timer.now
+        if (write.invalid_status and is_alike(write.invalid_status, status)) or not write.bucket.take(began):
             return
-        if not state.bucket.take(self.now()):
-            return
-        with self._boundary.job(state):
-            operations = status_patch(state.job.status, status)
-            state.begin_write(status, planned)
-            self._patch_status(state, operations)
+        with self._term.guarding(state):
+            request = PatchJobStatus(operations=status_patch(state.job.status, status), **_identify(state.job))
+            write.begin(state.job, status)
+            self._included[state.uid] = reports
+            self._term.requests.write(
+                request,
+                lambda answer: StatusWritten(
+                    term=self._term.number, uid=state.uid, answer=answer, took=self._timer.now - began
+                ),
+            )
 
-    def _patch_status(self, state: JobState, operations: tuple[PatchOperation, ...]) -> None:
-        meta, term = state.job.metadata, self._requests.term
-        request = PatchJobStatus(
-            name=meta.name,
-            uid=meta.uid,
-            resource_version=meta.resource_version,
-            operations=operations,
-            kind=state.job.kind,
-        )
-        self._requests.ask(
-            request, lambda answer, took: StatusWritten(term=term, uid=meta.uid, answer=answer, took=took)
-        )
-
-    def report_quarantine(self, state: JobState, now: float) -> None:
-        """Write a condition that reports the job's quarantine, unless it is stored already. `now` is wall-clock
-        time.
-        """
+    def _report_quarantine(self, state: JobState) -> None:
+        """Write a condition that reports the job's quarantine, unless it is stored already."""
         why = "the controller raised an internal error for this job; no node is started until its spec changes"
         quarantine = Condition(
             type=PROGRESSING,
             status="False",
             reason="SetAside",
             message=f"{why} (incident {state.incident})",
-            last_transition_time=rfc3339(now),
+            last_transition_time=rfc3339(self._term.environment.now()),
             observed_generation=state.job.metadata.generation,
         )
         conditions = set_condition(state.job.status.conditions or (), quarantine)
         if conditions != state.job.status.conditions:
             waiting = quarantine.message if state.open else ""
             status = msgspec.structs.replace(state.job.status, conditions=conditions, waiting=waiting)
-            self.status(state, status, planned=False)
+            self._write_status(state, status, reports={})
 
-    def finalizer(self, state: JobState, present: bool) -> None:
-        """Add Beehive's finalizer to the job and annotate it with its UID, or remove the finalizer."""
-        finalizers, own = state.job.metadata.finalizers or (), kind_of(state.job).finalizer
-        if present:
-            where = "/metadata/finalizers/-" if finalizers else "/metadata/finalizers"
-            operation = PatchOperation(op="add", path=where, value=own if finalizers else [own])
-        else:
-            operation = PatchOperation(op="remove", path=f"/metadata/finalizers/{finalizers.index(own)}")
-        self._patch_job(state, (operation, *(uid_patch(state.job) if present else ())))
-
-    def auto_suspend(self, state: JobState, now: float) -> None:
-        """Suspend a job that must not start without an operator's approval. `now` is wall-clock time."""
-        self._patch_job(state, suspension_patch(state.job, now))
+    def patch(self, state: JobState, operations: tuple[PatchOperation, ...]) -> None:
+        """Patch the job's metadata or spec."""
+        self._write_job(state, PatchJob(operations=operations, **_identify(state.job)))
 
     def delete(self, state: JobState) -> None:
-        """Delete the job, unless it has changed since it was cached."""
-        meta, term = state.job.metadata, self._requests.term
-        state.begin()
-        request = DeleteJob(name=meta.name, uid=meta.uid, resource_version=meta.resource_version, kind=state.job.kind)
-        self._requests.ask(request, lambda answer, _: JobWritten(term=term, uid=meta.uid, answer=answer))
+        self._write_job(state, DeleteJob(**_identify(state.job)))
 
-    def _patch_job(self, state: JobState, operations: tuple[PatchOperation, ...]) -> None:
-        meta, term = state.job.metadata, self._requests.term
-        state.begin()
-        request = PatchJob(
-            name=meta.name,
-            uid=meta.uid,
-            resource_version=meta.resource_version,
-            operations=operations,
-            kind=state.job.kind,
+    def _write_job(self, state: JobState, request: PatchJob | DeleteJob) -> None:
+        state.write.begin(state.job)
+        self._term.requests.write(
+            request, lambda answer: JobWritten(term=self._term.number, uid=state.uid, answer=answer)
         )
-        self._requests.ask(request, lambda answer, _: JobWritten(term=term, uid=meta.uid, answer=answer))
 
-    def handle_response(self, state: JobState, answer: WriteResult, gone: Callable[[JobState], None]) -> Written | None:
-        """Handle the response to a write, and return the write if it succeeded. Call `gone` if the job is deleted."""
-        match answer:
-            case Patched(object=NodeUpgradeJob() as job):
+    # ---- their outcomes ---------------------------------------------------------------------------------------------
+
+    async def handle_response(self, response: StatusWritten | JobWritten) -> None:
+        """Move the job's write to its next state."""
+        state, included = self._cache.states.get(response.uid), self._included.pop(response.uid, {})
+        self._timer.soon()
+        if state is None:
+            return
+        write, now = state.write, self._timer.now
+        match response.answer:
+            case Patched(object=NodeUpgradeJob() as job, took=took):
                 state.adopt(job)
-                if head_start(job.spec, state.base):
-                    state.not_before = self.now() + _HEAD_START
-                return Written(state, state.base, tuple(state.written()))
-            case Conflict(object=NodeUpgradeJob() as job) if went_back(job, state.base_version):
-                state.error = RESTORED
-                state.unknown(self.now())
-            case Conflict(object=NodeUpgradeJob() as job) if state.has_changed(job):
+                before = write.base
+                write.stored(state.job, not_before=now + _HEAD_START if head_start(job.spec, before) else now)
+                self._timer.hurry()
+                if isinstance(response, StatusWritten):
+                    write.bucket.wrote(took or response.took)  # Only here, since failures would skew the latency.
+                    await self._follow_up(state, before, included)
+                elif state.finalizer_removal is FinalizerRemoval.REQUESTED:
+                    state.finalizer_removal = FinalizerRemoval.DONE
+            case Conflict(object=NodeUpgradeJob() as job) if went_back(job, write.base_version):
+                write.lost(now, RESTORED)
+            case Conflict(object=NodeUpgradeJob() as job) if _has_changed(job, state):
                 state.adopt(job)
-                state.conflicted()
+                write.conflicted(state.job)
             case NotFound():
-                state.settled()
-                gone(state)
+                await self._orphans.job_gone(state)
             case Rejected(reason=why, may_pass=may_pass):
-                state.error = why
-                self._rejected(state, why, permanent=not may_pass)
+                self._report_rejection(state, why)
+                write.rejected(now, why, permanent=not may_pass)
             case Unreachable(reason=why):
-                self._metrics.add(ERRORS, "unanswered")
+                self._term.metrics.add(ERRORS, "unanswered")
                 log.warning("writing job %s failed and will be retried: %s", state.job.metadata.name, why)
-                state.error = why
-                state.unknown(self.now())
+                write.lost(now, why)
             case _:
-                state.unknown(self.now())
-        return None
+                write.lost(now)
 
-    def _rejected(self, state: JobState, why: str, permanent: bool) -> None:
-        name = state.job.metadata.name
-        self._metrics.add(ERRORS, "refused")
-        if state.rejected(self.now(), why, permanent):
-            log.error("the API server rejected a write to job %s: %s", name, why)
-            event = RecordEvent(
-                kind=state.job.kind,
-                name=name,
-                uid=state.uid,
-                warning=True,
-                reason="StatusRefused",
-                note=shortened(why, 1000),
-            )
-            self._requests.record_events((event,))
+    async def confirm_unanswered(self, state: JobState) -> None:
+        """Follow up a status that has proved to be stored although its write got no response."""
+        before = state.write.base
+        state.write.stored(state.job)
+        await self._follow_up(state, before, self._reports.count_stored(state))
+
+    async def _follow_up(self, state: JobState, before: JobStatus, included: Mapping[str, int]) -> None:
+        """Acknowledge the reports in a stored status, cancel the nodes that the controller ended, and emit Events."""
+        stored = state.take_reports(included)
+        finals = [pending for pending in stored if pending.report.final and state.job.kind == KIND]
+        async for pending in self._term.yielder.between(finals):
+            self._term.dispatcher.observe_steps(pending.message.node, pending.report)
+        await self._reports.acknowledge(state, stored)
+        for old, new in zip(entries_of(before), entries_of(state.job.status), strict=False):
+            if old.phase == IN_PROGRESS != new.phase and not _is_reported_by_node(old, new):
+                await self._term.dispatcher.cancel(state, new, "the deadline has passed")
+            if new.phase == SUCCESSFUL and old.phase not in (IN_PROGRESS, SUCCESSFUL):
+                self._cordons.succeeded_late(state, new)
+        self._events.record(before, state.job)
+        await self._term.yielder.pause()
+
+    def _report_rejection(self, state: JobState, why: str) -> None:
+        self._term.metrics.add(ERRORS, "refused")
+        if why != state.write.last_rejection:
+            log.error("the API server rejected a write to job %s: %s", state.job.metadata.name, why)
+            self._term.requests.record_events((job_event(state.job, "StatusRefused", why, warning=True),))
+
+
+def _identify(job: NodeUpgradeJob) -> dict[str, str]:
+    """Return the fields that make a write fail if the job has changed since it was cached."""
+    meta = job.metadata
+    return {"kind": job.kind, "name": meta.name, "uid": meta.uid, "resource_version": meta.resource_version}
+
+
+def _has_changed(job: NodeUpgradeJob, state: JobState) -> bool:
+    """Return whether the job differs from the one that the last write was computed from.
+
+    The same resourceVersion can read differently once Beehive's CRD replaces one that lacks fields.
+    """
+    return job.metadata.resource_version != state.write.base_version or job.status != state.job.status
+
+
+def _is_reported_by_node(old: NodeEntry, new: NodeEntry) -> bool:
+    """Return whether the node's own report caused the change, by ending the entry or by requeueing it as busy."""
+    requeued = new.phase == PENDING and new.revision > old.revision
+    return requeued or codes.is_reported_by_node(new.phase, new.reason_code)

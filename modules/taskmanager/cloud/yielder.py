@@ -1,8 +1,9 @@
 """Yield to the event loop during long work, so that thousands of nodes do not block sockets or Lease renewal."""
 
-import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable
 from typing import TypeVar
+
+import anyio.lowlevel
 
 T = TypeVar("T")
 _NODES_PER_YIELD = 250
@@ -31,7 +32,7 @@ class Yielder:
 
     async def pause(self) -> None:
         """Yield to the event loop once. Raise LeadershipLostError if the lease has ended."""
-        await asyncio.sleep(0)
+        await anyio.lowlevel.checkpoint()
         self.check()
 
     async def after(self, nodes: int) -> None:

@@ -63,7 +63,7 @@ def with_spec(job: NodeUpgradeJob, **changes: Any) -> NodeUpgradeJob:
 
 
 def fleet(*online: str, open_since: float = HOUR_AGO, **more: Any) -> Fleet:
-    return Fleet(online=dict.fromkeys(online, False), open_since=open_since, **more)
+    return Fleet(online=frozenset(online), open_since=open_since, **more)
 
 
 def an_entry(node: str = "a", phase: str = "InProgress", **more: Any) -> NodeEntry:

@@ -8,11 +8,21 @@ import msgspec
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob
 from beehive.messages.tasks import TaskReport
+from modules.taskmanager.cloud.features.etcd.rules import EtcdFacts
+from modules.taskmanager.cloud.features.images.rules import DigestFacts, LoginFacts
+from modules.taskmanager.cloud.features.skew.rules import SkewFacts
+from modules.taskmanager.cloud.features.verification.rules import Observation, VerificationFacts
 from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, Plan, plan
-from modules.taskmanager.cloud.rules.model import Observation
 from tests.support.fakes.jobs import START, fleet, with_status
 
 Said = Mapping[str, TaskReport | Sequence[TaskReport]]
+
+
+def updates_of(**news: Any) -> PendingUpdates:
+    """Build the planner's input. An argument that names a field of a feature's facts goes there."""
+    kinds = (DigestFacts, EtcdFacts, LoginFacts, SkewFacts, VerificationFacts)
+    facts = [kind(**{name: news.pop(name) for name in kind.__struct_fields__ if name in news}) for kind in kinds]
+    return PendingUpdates(facts=facts, **news)
 
 
 def planned(
@@ -22,7 +32,7 @@ def planned(
     without_leases = dict.fromkeys(nodes, Observation(has_lease=False))
     news.setdefault("observations", {one.metadata.uid: without_leases for one in jobs})
     seen = fleet(*nodes) if online is None else online
-    return plan({one.metadata.uid: one for one in jobs}, nodes, seen, PendingUpdates(**news), START + at)
+    return plan({one.metadata.uid: one for one in jobs}, nodes, seen, updates_of(**news), START + at)
 
 
 def written(job: NodeUpgradeJob, plan_: Plan) -> NodeUpgradeJob:

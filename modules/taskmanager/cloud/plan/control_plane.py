@@ -43,7 +43,7 @@ def control_plane_in_order(job: NodeUpgradeJob, entry: NodeEntry, context: PlanC
     state = context.once((_ControlPlane, job.metadata.uid), lambda: _observe(job, context))
     if state.failed:
         return End(SKIPPED, codes.BUDGET_EXCEEDED, f"not started, because control-plane node {state.failed[0]} failed")
-    if busy := [one for one in state.names if one in context.taken and context.taken[one].disrupts]:
+    if busy := [server for server in state.names if server in context.taken and context.taken[server].disrupts]:
         return Wait(f"control-plane node {busy[0]} is in progress")
     if state.unfinished and name not in state.unfinished:
         return _after_unfinished(job, *next(iter(state.unfinished.items())), context)
@@ -63,7 +63,7 @@ def _observe(job: NodeUpgradeJob, context: PlanContext) -> _ControlPlane:
     return _ControlPlane(
         list(servers),
         {name: target.unfinished for name, target in targets.items() if target and target.unfinished},
-        [one.node_name for one in entries if one.node_name in servers and _has_failed(one, job)],
+        [entry.node_name for entry in entries if entry.node_name in servers and _has_failed(entry, job)],
     )
 
 
@@ -75,7 +75,7 @@ def _has_failed(entry: NodeEntry, job: NodeUpgradeJob) -> bool:
 def _after_unfinished(job: NodeUpgradeJob, other: str, version: str, context: PlanContext) -> Wait | End:
     """Wait for the node if this job will start it or has just done so, and otherwise skip."""
     reason = f"control-plane node {other} has not finished its upgrade to {codes.clean_version(version)}"
-    entry = next((one for one in context.merged.get(job.metadata.uid, ()) if one.node_name == other), None)
+    entry = next((entry for entry in context.merged.get(job.metadata.uid, ()) if entry.node_name == other), None)
     if entry is not None and entry.phase != SKIPPED:
         return Wait(reason)
     return End(SKIPPED, codes.VERSION_SKEW, f"{reason}; repeat that first")

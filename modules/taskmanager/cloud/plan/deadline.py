@@ -1,8 +1,5 @@
 """End or requeue the InProgress entries that are overdue or cannot be started."""
 
-import math
-
-from beehive.api.kubeadm import drain_of
 from beehive.api.node import is_ready, version_of
 from beehive.api.nodeupgradejob import (
     DEFAULT_TIMEOUT,
@@ -17,11 +14,11 @@ from beehive.api.nodeupgradejob import (
 )
 from beehive.api.version import same
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.features.etcd.rules import endangers_quorum
-from modules.taskmanager.cloud.features.reboot.rules import skip_if_unneeded
-from modules.taskmanager.cloud.plan.gates import ended, offline, on_offline, supports_rollback
+from modules.taskmanager.cloud.features.drain.rules import is_drain_aborted
+from modules.taskmanager.cloud.features.etcd.rules import EtcdFacts, endangers_quorum
+from modules.taskmanager.cloud.plan.gates import disconnection, ended, on_offline, supports_rollback
 from modules.taskmanager.cloud.rules.entries import deadline, moved
-from modules.taskmanager.cloud.rules.model import End, PlanContext
+from modules.taskmanager.cloud.rules.model import End, PlanContext, Start
 from modules.taskmanager.cloud.rules.targets import outdated_agent
 from modules.taskmanager.cloud.rules.windows import window_of
 
@@ -38,23 +35,18 @@ def expire(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
     for index, entry in enumerate(entries):
         if entry.phase != IN_PROGRESS or entry.reason_code in codes.AFTER_SUCCESS:
             continue
-        if not entry.revision and isinstance(decision := supports_rollback(job, entry, context), End):
-            entries[index] = ended(entry, decision, context.now)  # an older agent has connected since the assignment
-            continue
-        if not entry.revision and (skip := outdated_agent(job, entry.node_name, context)):
-            entries[index] = ended(entry, skip, context.now)
-            continue
-        unstarted = skip_if_unneeded(job, entry, context) or _failed_drain(job, entry, context)
-        entries[index] = unstarted or _expired(job, entry, context)
+        decision = _find_end(job, entry, context)
+        entries[index] = ended(entry, decision, context.now) if decision else _expired(job, entry, context)
 
 
-def _failed_drain(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> NodeEntry | None:
-    obstacle = context.updates.failed_drains.get((job.metadata.uid, entry.node_name, entry.attempt))
-    drain = None if obstacle is None else drain_of(job.spec, context.nodes.get(entry.node_name))
-    if drain is None or job.spec.abort or entry.action_flow:
-        return None
-    reason = codes.one_line(f"not drained within {drain.timeout_seconds} s: {obstacle}")
-    return moved(entry, context.now, FAILURE, codes.DRAIN_FAILED, reason)
+def _find_end(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> End | None:
+    """Return why an assigned node is not started: an older agent has connected since, or a preparation step says so."""
+    if not entry.revision and isinstance(decision := supports_rollback(job, entry, context), End):
+        return decision
+    if not entry.revision and (skip := outdated_agent(job, entry.node_name, context)):
+        return skip
+    assignment = Start(job.metadata.uid, entry.node_name, entry.attempt)
+    return None if entry.action_flow else context.updates.preparation.ended.get(assignment)
 
 
 def _expired(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> NodeEntry:
@@ -65,36 +57,37 @@ def _expired(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Nod
     an abort has stopped, and one that etcd has come to need.
     """
     name, at = entry.node_name, context.fleet.excused_until(entry.node_name)
-    unprepared = context.updates.cordoned_at.get(name) == math.inf
+    unprepared = name in context.updates.preparation.unfinished
     is_closed = not window_of(job, context.nodes.get(name), context.now).is_open
-    is_needed = endangers_quorum(job, name, context.updates.quorum)
+    is_needed = endangers_quorum(job, name, context.facts(EtcdFacts).quorum)
     is_cut_short = not entry.action_flow and (
-        is_closed or is_needed or (unprepared and job.spec.abort and bool(drain_of(job.spec, context.nodes.get(name))))
+        is_closed or is_needed or (unprepared and is_drain_aborted(job, context.nodes.get(name)))
     )
     if not (is_cut_short and unprepared):
         at = max(at, deadline(entry, job.spec))
         if at <= context.now:
-            at = _since_cordon(entry, job.spec, context)
+            at = _since_prepared(entry, job.spec, context)
     if at > context.now:
         context.requeue_times.append(at)
         return entry
     return moved(entry, context.now, PENDING) if is_cut_short else _overdue(entry, job.spec, context)
 
 
-def _since_cordon(entry: NodeEntry, spec: NodeUpgradeJobSpec, context: PlanContext) -> float:
-    """Return the deadline counted from the cordon, since a node is started only once it is cordoned.
+def _since_prepared(entry: NodeEntry, spec: NodeUpgradeJobSpec, context: PlanContext) -> float:
+    """Return the deadline counted from the end of the node's preparation, since it is started only then.
 
-    Return 0.0 if this leader did not cordon the node, the job is aborted or the cordon was rejected.
+    Return 0.0 if this leader did not prepare the node, the job is aborted or a step was rejected.
     """
-    cordoned_at = context.updates.cordoned_at.get(entry.node_name)
-    if cordoned_at is None or spec.abort or entry.node_name in context.updates.cordons:
+    name, preparation = entry.node_name, context.updates.preparation
+    prepared_at = context.now if name in preparation.unfinished else preparation.finished_at.get(name)
+    if prepared_at is None or spec.abort or name in preparation.rejections:
         return 0.0
-    return min(cordoned_at, context.now) + (spec.timeout_seconds or DEFAULT_TIMEOUT)
+    return min(prepared_at, context.now) + (spec.timeout_seconds or DEFAULT_TIMEOUT)
 
 
 def _overdue(entry: NodeEntry, spec: NodeUpgradeJobSpec, context: PlanContext) -> NodeEntry:
-    rejection = context.updates.cordons.get(entry.node_name)
-    unstarted = context.updates.cordoned_at.get(entry.node_name) == math.inf
+    rejection = context.updates.preparation.rejections.get(entry.node_name)
+    unstarted = entry.node_name in context.updates.preparation.unfinished
     if unstarted or (rejection is not None and not entry.revision):
         text = codes.one_line(
             f"the Node could not be cordoned: {rejection or 'the API server did not accept the patch'}"
@@ -105,7 +98,7 @@ def _overdue(entry: NodeEntry, spec: NodeUpgradeJobSpec, context: PlanContext) -
     gone = context.fleet.gone_since(entry.node_name)
     if entry.revision or gone is None:
         return moved(entry, context.now, UNKNOWN, codes.TIMED_OUT, _timeout_message(entry, spec))
-    decision = on_offline(spec, codes.NOT_CONNECTED, offline(entry.node_name, spec, context)[1])
+    decision = on_offline(spec, codes.NOT_CONNECTED, disconnection(entry.node_name, gone, context).reason)
     return ended(entry, decision, context.now) if isinstance(decision, End) else moved(entry, context.now, PENDING)
 
 
@@ -117,5 +110,5 @@ def _timeout_message(entry: NodeEntry, spec: NodeUpgradeJobSpec) -> str:
 def _is_upgraded_edgecore(entry: NodeEntry, spec: NodeUpgradeJobSpec, context: PlanContext) -> bool:
     """Return whether the node is an upstream EdgeCore that is Ready at the target version; its report may be lost."""
     node = context.nodes.get(entry.node_name)
-    legacy = context.fleet.online.get(entry.node_name, False)
-    return legacy and node is not None and is_ready(node) and same(version_of(node), spec.version)
+    is_upstream = context.fleet.is_upstream(entry.node_name)
+    return is_upstream and node is not None and is_ready(node) and same(version_of(node), spec.version)

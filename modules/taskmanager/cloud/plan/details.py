@@ -13,7 +13,7 @@ def with_details(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> N
     """Return the entry with the report's results for the job's own images, or with its changes."""
     match work_of(job.spec):
         case Pull(images=images):
-            reported = {one.image: one for one in report.images or ()}
+            reported = {result.image: result for result in report.images or ()}
             results = tuple(_clean(reported[name]) for name in dict.fromkeys(images) if name in reported)
             return replace(entry, image_status=results or None)
         case ConfigUpdate() if report.changes:
@@ -22,6 +22,6 @@ def with_details(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> N
             return entry
 
 
-def _clean(one: ImageResult) -> ImageResult:
-    status = one.status if one.status in ("True", "False") else "Unknown"
-    return ImageResult(image=one.image, status=status, reason=codes.one_line(one.reason))
+def _clean(result: ImageResult) -> ImageResult:
+    status = result.status if result.status in ("True", "False") else "Unknown"
+    return ImageResult(image=result.image, status=status, reason=codes.one_line(result.reason))

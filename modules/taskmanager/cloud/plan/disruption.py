@@ -69,7 +69,11 @@ def within_disruption_budget(job: NodeUpgradeJob, entry: NodeEntry, context: Pla
     if budget is None or not is_ready(node):
         return ALLOW
     is_listed = entry.node_name in context.index.unavailable
-    if is_listed and (health := _list_health(job, node, context)) and all(one.is_broken for one in health.values()):
+    if (
+        is_listed
+        and (health := _list_health(job, node, context))
+        and all(target.is_broken for target in health.values())
+    ):
         return ALLOW
     keys, uid = budget.group_by or (), job.metadata.uid
     group = group_of(node, keys)
@@ -86,7 +90,7 @@ def _list_health(job: NodeUpgradeJob, node: Node, context: PlanContext) -> dict[
     inventory = latest_inventory(node, reported) or Inventory()
     names = [job.spec.target or inventory.default_target]
     if not kind_of(job).needs_target:
-        names = [one.name for one in inventory.targets if not one.agent]
+        names = [target.name for target in inventory.targets if not target.agent]
     return {name: health for name in names if (health := health_of(node, name, reported))}
 
 
@@ -97,7 +101,7 @@ def _find_cause(job: NodeUpgradeJob, node: Node, context: PlanContext) -> _Cause
     found = _list_health(job, node, context) if job.spec.rollback is None else {}
     for name, health in found.items():
         if health.state != HEALTHY:
-            is_out = all(one.is_broken for one in found.values())
+            is_out = all(target.is_broken for target in found.values())
             return _Cause(_OUT if is_out else _IN_DOUBT, codes.one_line(f"{name} is {health.state}: {health.reason}"))
     return _Cause(_IN_DOUBT, "cordoned") if is_cordoned_by_others(node) else None
 
@@ -105,7 +109,7 @@ def _find_cause(job: NodeUpgradeJob, node: Node, context: PlanContext) -> _Cause
 def _find_unreported(job: NodeUpgradeJob, context: PlanContext) -> Iterator[tuple[str, _Cause]]:
     """Yield the nodes that the job or its rollout has left broken, and whose agents cannot say how they are now."""
     jobs = context.by_rollout.get(rollout_of(job), (job,)) if job.spec.rollback is None else ()
-    for entry in (entry for one in jobs if one.status.failed for entry in entries_of(one.status)):
+    for entry in (entry for sibling in jobs if sibling.status.failed for entry in entries_of(sibling.status)):
         node = context.nodes.get(entry.node_name) if entry.reason_code in _LEFT_BROKEN else None
         if node and not context.fleet.reported(entry.node_name) and _list_health(job, node, context):
             yield entry.node_name, _Cause(_OUT, f"{entry.reason_code}, and its agent has not reported since")

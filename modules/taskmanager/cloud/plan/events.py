@@ -48,14 +48,14 @@ def warnings_since(time: str, job: NodeUpgradeJob, nodes: Mapping[str, Node]) ->
     """Return the warnings for the failures and the end that the job's status shows from this time on."""
     status = job.status
     entries = (
-        one
-        for one in status.node_status or ()
-        if one.phase in (FAILURE, UNKNOWN) or one.reason_code == codes.ROLLBACK_REQUESTED
+        entry
+        for entry in status.node_status or ()
+        if entry.phase in (FAILURE, UNKNOWN) or entry.reason_code == codes.ROLLBACK_REQUESTED
     )
-    found = list(_of_nodes(job, [(one, one) for one in entries if one.since >= time], nodes))
+    found = list(_of_nodes(job, [(entry, entry) for entry in entries if entry.since >= time], nodes))
     if status.phase in _ENDED and status.reason != codes.INVALID and (status.completion_time or "") >= time:
         found.append(_end_event(job))
-    return [one for one in found if one.warning]
+    return [event for event in found if event.warning]
 
 
 def _identified(event: RecordEvent, job: NodeUpgradeJob, *occurrence: object) -> RecordEvent:
@@ -97,26 +97,26 @@ def _was_auto_suspended(before: JobStatus, after: JobStatus) -> bool:
 def _summary(before: JobStatus, job: NodeUpgradeJob) -> Iterator[RecordEvent]:
     status, spec = job.status, job.spec
     if shows_auto_suspension(before) and not shows_auto_suspension(status):
-        yield _on_job(job, "Released", "the hold was released")
+        yield job_event(job, "Released", "the hold was released")
     if _was_validated(before, status) and status.reason == codes.INVALID:
-        message = next((one.message for one in status.conditions or () if one.type == "Accepted"), "")
-        yield _on_job(job, codes.INVALID, message, warning=True)
+        message = next((condition.message for condition in status.conditions or () if condition.type == "Accepted"), "")
+        yield job_event(job, codes.INVALID, message, warning=True)
     elif _was_auto_suspended(before, status):
-        yield _on_job(job, HELD, suspension_message(job), warning=True)
+        yield job_event(job, HELD, suspension_message(job), warning=True)
     elif _was_validated(before, status):
         text = f"{codes.nodes(status.total)}, {spec.concurrency} at a time, tolerance {spec.failure_tolerate or '0.1'}"
-        yield _on_job(job, "Started", text)
+        yield job_event(job, "Started", text)
     elif status.phase != before.phase and status.phase in _ENDED:
         yield _end_event(job)
     elif before.phase in _ENDED and status.phase == IN_PROGRESS:
-        yield _on_job(job, "Retried", f"{codes.nodes(status.pending + status.in_progress)} to retry")
+        yield job_event(job, "Retried", f"{codes.nodes(status.pending + status.in_progress)} to retry")
 
 
 def _end_event(job: NodeUpgradeJob) -> RecordEvent:
     status = job.status
     warning = status.phase == FAILURE or not status.successful
     text = f"{status.successful} {_done(job)}, {status.failed + status.unknown} failed, {status.skipped} skipped"
-    event = _on_job(job, status.reason or status.phase, text, warning=warning)
+    event = job_event(job, status.reason or status.phase, text, warning=warning)
     return _identified(event, job, status.observed_retry)
 
 
@@ -127,15 +127,15 @@ def _progress(
     upgraded = [entry.node_name for _, entry in changed if entry.phase == SUCCESSFUL]
     if upgraded and _passed_tenth(before.successful, status.successful, status.total):
         what = _success(job, job.spec.version) if job.spec.rollback is None else "restored from backup"
-        yield _on_job(job, f"Nodes{kind_of(job).done.title()}", f"{some(upgraded)} {what}; {status.done} done")
+        yield job_event(job, f"Nodes{kind_of(job).done.title()}", f"{some(upgraded)} {what}; {status.done} done")
     failures = [entry for former, entry in changed if former and entry.phase in (FAILURE, UNKNOWN)]
     failed, was = status.failed + status.unknown, before.failed + before.unknown
     if failures and failed <= _MAX_SINGLE_FAILURE_EVENTS:
         for entry in failures:
-            yield _on_job(job, "NodeFailed", f"{entry.node_name}: {_message(entry, job)}", warning=True)
+            yield job_event(job, "NodeFailed", f"{entry.node_name}: {_message(entry, job)}", warning=True)
     elif failures and (was < _MAX_SINGLE_FAILURE_EVENTS or _passed_tenth(was, failed, status.total)):
         text = f"{some([entry.node_name for entry in failures])}; {failed} failed so far"
-        yield _on_job(job, "NodesFailed", text, warning=True)
+        yield job_event(job, "NodesFailed", text, warning=True)
 
 
 class Line(Struct, frozen=True):
@@ -235,7 +235,8 @@ def _done(job: NodeUpgradeJob) -> str:
     return kind_of(job).done if job.spec.rollback is None else "rolled back"
 
 
-def _on_job(job: NodeUpgradeJob, reason: str, note: str, warning: bool = False) -> RecordEvent:
+def job_event(job: NodeUpgradeJob, reason: str, note: str, warning: bool = False) -> RecordEvent:
+    """Return an Event about the job."""
     meta = job.metadata
     return RecordEvent(
         kind=job.kind, name=meta.name, uid=meta.uid, warning=warning, reason=reason, note=shortened(note, 1000)

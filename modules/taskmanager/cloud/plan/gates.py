@@ -1,10 +1,11 @@
 """The gates that a Pending node must pass before it is assigned to a slot.
 
-A gate is a pure function that returns `Allow`, `Wait` or `End` (see `model`). The gates run in the order of `GATES`,
+A gate is a pure function that returns `Allow`, `Wait` or `End` (`rules/model.py`). They run in the order of `GATES`,
 and the first one that does not allow the node decides. To add a rule, write its gate in a new file and list it there.
 """
 
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from beehive.api.health import may_be_unhealthy
 from beehive.api.inventory import INVENTORY
@@ -39,6 +40,13 @@ BUSY_RETRY_SECONDS = 30.0
 """Seconds after which a busy node is tried again if it has not reported that it is free."""
 
 
+class Offline(NamedTuple):
+    """Why `spec.onOffline` applies to a node."""
+
+    code: str
+    reason: str
+
+
 def not_in_another_job(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Wait while another job has the node InProgress."""
     other = context.taken_by_other(entry.node_name, job)
@@ -56,7 +64,8 @@ def not_backing_off(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
     else:
         return ALLOW
     until = since(entry) + delay
-    return ALLOW if context.now >= until or offline(entry.node_name, job.spec, context)[0] else Wait(reason, until)
+    is_offline = isinstance(_find_absence(entry.node_name, job.spec, context), Offline)
+    return ALLOW if context.now >= until or is_offline else Wait(reason, until)
 
 
 def not_held(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
@@ -69,10 +78,8 @@ def not_held(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> De
 
 def reachable(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Apply `onOffline` to a node that is not connected or not Ready, and wait while it is too early to tell."""
-    code, reason, until = offline(entry.node_name, job.spec, context)
-    if code:
-        return on_offline(job.spec, code, reason)
-    return Wait(reason, until) if reason else ALLOW
+    absence = _find_absence(entry.node_name, job.spec, context)
+    return on_offline(job.spec, absence.code, absence.reason) if isinstance(absence, Offline) else absence or ALLOW
 
 
 def supports_rollback(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
@@ -156,27 +163,26 @@ def on_offline(spec: NodeUpgradeJobSpec, code: str, reason: str) -> Wait | End:
     return End(FAILURE if spec.on_offline == "Fail" else SKIPPED, code, f"{reason}; onOffline is {spec.on_offline}")
 
 
-def offline(name: str, spec: NodeUpgradeJobSpec, context: PlanContext) -> tuple[str, str, float | None]:
-    """Return a reason code, a message, and the time from which a disconnected node counts as offline.
-
-    The code is empty if the node is reachable or it is too early to tell. A node without a session counts as offline
-    only after `offline_after`, measured at the earliest from when this leader could first see sessions.
-    """
-    gone = context.fleet.gone_since(name)
-    if gone is not None:
-        if not context.fleet.open_since:
-            return "", "the hub is not accepting connections yet", None
-        at = gone + context.fleet.offline_after
-        if context.now < at:
-            return "", f"no session since {rfc3339(gone)}", at
-        if context.now < (until := context.fleet.excused_until(name)):
-            return "", "cannot connect, because the hub is full; add hubs, or raise their limit", until
-        return codes.NOT_CONNECTED, f"not connected since {rfc3339(gone)}", at
+def _find_absence(name: str, spec: NodeUpgradeJobSpec, context: PlanContext) -> Offline | Wait | None:
+    """Return why the node cannot be reached, or None if it can."""
+    if (gone := context.fleet.gone_since(name)) is not None:
+        return disconnection(name, gone, context)
     node = context.nodes.get(name)
     if node is not None and not is_ready(node) and not spec.starts_not_ready():
         changed = ready_changed_at(node)
-        return codes.NOT_READY, f"the Node is not Ready{f' since {changed}' if changed else ''}", None
-    return "", "", None
+        return Offline(codes.NOT_READY, f"the Node is not Ready{f' since {changed}' if changed else ''}")
+    return None
+
+
+def disconnection(name: str, gone: float, context: PlanContext) -> Offline | Wait:
+    """Judge a node that has had no session since `gone`. It counts as offline only after `offline_after`."""
+    if not context.fleet.open_since:
+        return Wait("the hub is not accepting connections yet")
+    if context.now < (until := gone + context.fleet.offline_after):
+        return Wait(f"no session since {rfc3339(gone)}", until)
+    if context.now < (until := context.fleet.excused_until(name)):
+        return Wait("cannot connect, because the hub is full; add hubs, or raise their limit", until)
+    return Offline(codes.NOT_CONNECTED, f"not connected since {rfc3339(gone)}")
 
 
 def eligibility_changed(before: Node, now: Node) -> bool:

@@ -22,7 +22,7 @@ def with_logs(job: NodeUpgradeJob, status: JobStatus, reports: Mapping[str, Sequ
     if status is job.status or not (status.logs or status.failed):
         return status
     failed = {entry.node_name: entry.attempt for entry in entries_of(status) if entry.phase == FAILURE}
-    logs = {one.node_name: one for one in status.logs or () if failed.get(one.node_name) == one.attempt}
+    logs = {log.node_name: log for log in status.logs or () if failed.get(log.node_name) == log.attempt}
     for node in sorted(failed.keys() & reports.keys()):
         for report in reports[node]:
             if report.log and report.attempt == failed[node] and (node in logs or len(logs) < MAX_LOGS):

@@ -1,7 +1,7 @@
 """Compute a job's next status according to its phase.
 
-* A new job is validated, and fails if it is invalid. It waits for any digest lookup, and then enters Init with all its
-  nodes checked at once. Beside CloudCore, that same status is stored as InProgress.
+* A new job is validated, and fails if it is invalid. It waits for its features' lookups, and then enters Init with all
+  its nodes checked at once. Beside CloudCore, that same status is stored as InProgress.
 * In Init and InProgress, the steps are: merge reports, apply a retry, verify Nodes, expire deadlines, record
   prefetches, skip Pending nodes after an abort or an exceeded failure budget, assign nodes, check for skipping again,
   and end the job if no entry is open.
@@ -13,9 +13,7 @@ from collections.abc import Callable, Mapping, Sequence
 
 import msgspec
 
-from beehive.api.kubeadm import drain_of
 from beehive.api.limits import MAX_NODES
-from beehive.api.node import Node
 from beehive.api.nodeupgradejob import (
     COMPLETED,
     FAILURE,
@@ -35,9 +33,9 @@ from beehive.api.validate import problems
 from beehive.environment import rfc3339
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.etcd.rules import clear_quorum_risk
-from modules.taskmanager.cloud.features.images.rules import registry_to_query
+from modules.taskmanager.cloud.features.images.rules import digests_for
 from modules.taskmanager.cloud.features.prefetch.rules import count_prefetched, failed_prefetches, record_prefetches
-from modules.taskmanager.cloud.features.verification.rules import verify
+from modules.taskmanager.cloud.features.verification.rules import has_verifications, verify
 from modules.taskmanager.cloud.plan.deadline import expire
 from modules.taskmanager.cloud.plan.gates import first_entries
 from modules.taskmanager.cloud.plan.logs import with_logs
@@ -47,11 +45,11 @@ from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended
 from modules.taskmanager.cloud.rules.builds import bind_builds, has_users
 from modules.taskmanager.cloud.rules.entries import OPEN, Budget, attempt_of, entries_of, moved
 from modules.taskmanager.cloud.rules.jobs import begins, is_retried
-from modules.taskmanager.cloud.rules.model import PendingUpdates, PlanContext
+from modules.taskmanager.cloud.rules.model import PlanContext
+from modules.taskmanager.cloud.rules.result import Failed, Ok, Pending
 from modules.taskmanager.cloud.rules.summary import Note, accepted, conditions, counted, waiting
 
 _replace = msgspec.structs.replace
-_DRAINS_BY_DEFAULT = ", or set skipDrain; kubeadm nodes are drained when their minor version changes"
 Phase = Callable[[NodeUpgradeJob, PlanContext], JobStatus]
 
 
@@ -65,19 +63,11 @@ def next_status(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
 
 
 def _new(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
-    digests = context.updates.digests.get(job.metadata.uid)
-    pod_access = context.updates.pod_access.get(job.metadata.uid)
-    drain_access = context.updates.drain_access.get(job.metadata.uid)
-    drains = needs_drain_access(job, context.nodes)
-    unchecked = (needs_pod_access(job) and pod_access is None) or (drains and drain_access is None)
-    if unchecked or (registry_to_query(job) and digests is None):
+    digests = digests_for(job, context)
+    checks = (digests, *context.updates.prechecks.get(job.metadata.uid, ()))
+    if any(isinstance(check, Pending) for check in checks):
         return job.status
-    errors = problems(job.spec) or (
-        [f"spec.imageDigestGatter.registryAPI: {digests}"] if isinstance(digests, str) else []
-    )
-    errors += [f"spec.verify.pods: {pod_access}"] if pod_access else []
-    if drain_access:
-        errors.append(f"spec.drain: {drain_access}{'' if job.spec.drain else _DRAINS_BY_DEFAULT}")
+    errors = [*problems(job.spec), *(check.reason for check in checks if isinstance(check, Failed))]
     names = () if errors else selected(job.spec, context.nodes)
     if len(names) > MAX_NODES:
         errors = [f"spec.labelSelector: {len(names)} nodes; a job has at most {MAX_NODES}; split it into several jobs"]
@@ -89,7 +79,7 @@ def _new(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
         observed_retry=job.spec.retry,
         conditions=job.status.conditions,
         start_time=rfc3339(context.now),
-        digests=None if isinstance(digests, str) or not digests else dict(digests),
+        digests=dict(digests.value) if isinstance(digests, Ok) and digests.value else None,
     )
     if errors:
         return _invalid(job, begun, errors, context.now)
@@ -97,18 +87,6 @@ def _new(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     status = counted(begun, all_fitted(entries, (), job))
     status = _replace(status, conditions=accepted(job, status, (), context.now))
     return _replace(status, conditions=conditions(job, status, context.now))
-
-
-def needs_pod_access(job: NodeUpgradeJob) -> bool:
-    """Return whether the job is new and verifies Pods, so that the permission to list them must be checked first."""
-    return job.spec.verification().pods and begins(job) and not job.metadata.deletion_timestamp
-
-
-def needs_drain_access(job: NodeUpgradeJob, nodes: Mapping[str, Node]) -> bool:
-    """Return whether the job is new and drains, so that the permission to evict Pods must be checked first."""
-    if not begins(job) or job.metadata.deletion_timestamp:
-        return False
-    return bool(job.spec.drain) or any(drain_of(job.spec, nodes.get(name)) for name in selected(job.spec, nodes))
 
 
 def _invalid(job: NodeUpgradeJob, status: JobStatus, errors: Sequence[str], now: float) -> JobStatus:
@@ -151,16 +129,17 @@ def _plan_auto_suspended(job: NodeUpgradeJob, context: PlanContext) -> JobStatus
     if job.spec.abort:
         why = codes.explain(SKIPPED, codes.ABORTED, job.spec.version)
         entries = [
-            moved(one, context.now, SKIPPED, codes.ABORTED, why) if one.phase in OPEN else one for one in entries
+            moved(entry, context.now, SKIPPED, codes.ABORTED, why) if entry.phase in OPEN else entry
+            for entry in entries
         ]
     status = counted(job.status, all_fitted(entries, entries_of(job.status), job))
     return _summarised(job, status, (), context.now)
 
 
 def _delayed(entries: Sequence[NodeEntry], context: PlanContext) -> list[Note]:
-    """Return a note for each assigned node that is waiting for a drain or a failing preparation step."""
-    why = context.updates.delayed
-    unstarted = (one.node_name for one in entries if one.phase == IN_PROGRESS and not one.action_flow)
+    """Return a note for each assigned node that is waiting for a preparation step."""
+    why = context.updates.preparation.delays
+    unstarted = (entry.node_name for entry in entries if entry.phase == IN_PROGRESS and not entry.action_flow)
     return [Note(node, why[node]) for node in unstarted if node in why] if why else []
 
 
@@ -236,10 +215,10 @@ def _end(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> tuple[str, str]:
 # ---- ended -------------------------------------------------------------------------------------------------------
 
 
-def is_settled(job: NodeUpgradeJob, updates: PendingUpdates) -> bool:
+def is_settled(job: NodeUpgradeJob, context: PlanContext) -> bool:
     """Return whether the job has ended and nothing can change it now. A large rollout leaves hundreds of such jobs."""
     status, uid = job.status, job.metadata.uid
-    has_updates = uid in updates.reports or uid in updates.observations or uid in updates.unanswered
+    has_updates = uid in context.updates.reports or uid in context.updates.unanswered or has_verifications(job, context)
     is_edited = status.observed_generation != job.metadata.generation or is_retried(job)
     return status.phase in (COMPLETED, FAILURE) and not has_updates and not is_edited
 
@@ -248,7 +227,7 @@ def _ended(job: NodeUpgradeJob, context: PlanContext) -> JobStatus:
     if is_retried(job):
         return _reopened(job, context)
     status = _observed(job, job.status, context.now)
-    if job.metadata.uid not in context.updates.reports and job.metadata.uid not in context.updates.observations:
+    if job.metadata.uid not in context.updates.reports and not has_verifications(job, context):
         return status
     old = entries_of(status)
     entries = list(context.merged[job.metadata.uid])

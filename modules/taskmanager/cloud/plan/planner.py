@@ -24,10 +24,10 @@ def plan(
 
     An exception in any job propagates. To isolate jobs from each other, run the steps of a `Planner` one by one.
     """
-    one = Planner(jobs, nodes, fleet, updates, now)
-    for step, job in one.steps():
+    planner = Planner(jobs, nodes, fleet, updates, now)
+    for step, job in planner.steps():
         step(job)
-    return one.result()
+    return planner.result()
 
 
 class Planner:
@@ -54,22 +54,18 @@ class Planner:
         """Return (step, job) pairs in the order to run them. All jobs claim their nodes before the first is planned."""
         return product(
             (self._claim_running, self._claim_pending, self._merge_reports, self._plan_job, self._collect_starts),
-            [job for job in self._order if not is_settled(job, self._updates)],
+            [job for job in self._order if not is_settled(job, self._context)],
         )
 
     def result(self) -> Plan:
         """Return the plan that the steps produced."""
-        requeue_at, needs_version = (
-            min(self._context.requeue_times, default=None),
-            self._context.needs_api_server_version,
-        )
         return Plan(
-            self._statuses,
-            tuple(self._start),
-            requeue_at,
-            tuple(self._outside_window),
-            needs_version,
-            tuple(self._context.health_requests),
+            statuses=self._statuses,
+            start=tuple(self._start),
+            requeue_at=min(self._context.requeue_times, default=None),
+            outside_window=tuple(self._outside_window),
+            needs_api_server_version=self._context.needs_api_server_version,
+            health_requests=tuple(self._context.health_requests),
         )
 
     def _merge_reports(self, job: NodeUpgradeJob) -> None:

@@ -141,19 +141,19 @@ def is_free(report: TaskReport) -> bool:
 def flow_of(results: tuple[ActionResult, ...], kind: JobKind = UPGRADES) -> tuple[ActionResult, ...]:
     """Sanitise results for storage: the kind's actions only, True or False, a one-line reason and a valid time."""
     actions, flow = kind.actions, []
-    for one in results[:_MAX_RESULTS]:
-        action = kind.change if one.action == UPGRADE else one.action
+    for result in results[:_MAX_RESULTS]:
+        action = kind.change if result.action == UPGRADE else result.action
         if action in actions:
-            flow.append(_clean(action, one))
+            flow.append(_clean(action, result))
     return tuple(flow)
 
 
-def _clean(action: str, one: ActionResult) -> ActionResult:
-    status = "True" if one.status == "True" else "False"
-    time = _time(one.time) if len(one.time) <= _MAX_TIME_LENGTH else ""  # limits the size of the cache keys
-    if not one.reason and one.action == action and one.status == status and one.time == time:
-        return one
-    return ActionResult(action=action, status=status, reason=codes.one_line(one.reason), time=time)
+def _clean(action: str, result: ActionResult) -> ActionResult:
+    status = "True" if result.status == "True" else "False"
+    time = _time(result.time) if len(result.time) <= _MAX_TIME_LENGTH else ""  # limits the size of the cache keys
+    if not result.reason and result.action == action and result.status == status and result.time == time:
+        return result
+    return ActionResult(action=action, status=status, reason=codes.one_line(result.reason), time=time)
 
 
 @lru_cache(maxsize=4096)
@@ -247,14 +247,14 @@ def _applies_legacy(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -
 
 
 def _new_results(entry: NodeEntry, report: TaskReport) -> dict[str, ActionResult]:
-    known = {one.action for one in entry.action_flow or ()}
-    return {one.action: one for one in flow_of(report.results) if one.action not in known}
+    known = {result.action for result in entry.action_flow or ()}
+    return {result.action: result for result in flow_of(report.results) if result.action not in known}
 
 
 def _merge_legacy(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJob) -> NodeEntry:
     """Merge a report from an upstream EdgeCore. Each covers one action, so the results are collected in flow order."""
     added = _new_results(entry, report)
-    results = {one.action: one for one in entry.action_flow or ()} | added
+    results = {result.action: result for result in entry.action_flow or ()} | added
     flow = tuple(results[action] for action in UPGRADES.actions if action in results)
     if report.final:
         return _closed(entry, replace(report, revision=entry.revision + 1), flow, job)
@@ -271,7 +271,7 @@ def _later_than_dispatch(entry: NodeEntry, report: TaskReport, job: NodeUpgradeJ
 def _dispatched(entry: NodeEntry, job: NodeUpgradeJob) -> float:
     """Estimate when the node was dispatched. `since` is not enough, as each report and the timeout advance it."""
     if entry.revision:
-        checked = next((one.time for one in entry.action_flow or () if one.action == CHECK), "")
+        checked = next((result.time for result in entry.action_flow or () if result.action == CHECK), "")
         return min(from_rfc3339(checked or job.status.start_time or ""), from_rfc3339(entry.since))
     silent_for = (job.spec.timeout_seconds or DEFAULT_TIMEOUT) if entry.phase == UNKNOWN else 0
     return from_rfc3339(entry.since) - silent_for

@@ -24,10 +24,10 @@ class Limits(NamedTuple):
 
 def limits_of(job: NodeUpgradeJob, context: PlanContext) -> Limits:
     """Return the job's share of the limits. A job outside a rollout has only its own."""
-    others = [one for one in context.by_rollout.get(rollout_of(job), ()) if one is not job]
+    others = [other for other in context.by_rollout.get(rollout_of(job), ()) if other is not job]
     if not others:
         return Limits(None, math.inf)
-    uids = {one.metadata.uid for one in others}
+    uids = {other.metadata.uid for other in others}
     in_flight = sum(holder.uid in uids for holder in context.taken.values())
     return Limits(job.spec.concurrency - in_flight, _failures_left(job, others))
 
@@ -35,7 +35,7 @@ def limits_of(job: NodeUpgradeJob, context: PlanContext) -> Limits:
 def _failures_left(job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob]) -> float:
     most = (job.metadata.labels or {}).get(MAX_FAILURES_LABEL, "")
     stage = _stage(job)
-    failed = sum(one.status.failed + one.status.unknown for one in others if _stage(one) == stage)
+    failed = sum(other.status.failed + other.status.unknown for other in others if _stage(other) == stage)
     return int(most) - failed if most.isdecimal() else math.inf
 
 

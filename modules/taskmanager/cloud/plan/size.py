@@ -68,7 +68,7 @@ def size(entry: NodeEntry) -> int:
 
 
 def _failed_images(entry: NodeEntry) -> tuple[ImageResult, ...]:
-    return tuple(one for one in entry.image_status or () if one.status == "False")
+    return tuple(image for image in entry.image_status or () if image.status == "False")
 
 
 def _cut(entry: NodeEntry, over: int, share: int) -> NodeEntry:

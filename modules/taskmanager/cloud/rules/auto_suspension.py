@@ -37,7 +37,7 @@ def needs_auto_suspension(job: NodeUpgradeJob, now: float) -> bool:
         return False
     if is_copy(job.metadata):
         return (meta.annotations or {}).get(HELD_UID) != meta.uid and not _has_own_status(job)
-    if status.observed_generation or any(one.observed_generation for one in status.conditions or ()):
+    if status.observed_generation or any(stored.observed_generation for stored in status.conditions or ()):
         return False
     if HELD_AT in (meta.annotations or {}):
         return False
@@ -58,7 +58,7 @@ def is_auto_suspended(job: NodeUpgradeJob) -> bool:
 def _has_own_status(job: NodeUpgradeJob) -> bool:
     """Return whether a condition changed after the job's creation. Otherwise any status was restored with the job."""
     created = job.metadata.creation_timestamp or ""
-    return any(one.last_transition_time >= created for one in job.status.conditions or ())
+    return any(stored.last_transition_time >= created for stored in job.status.conditions or ())
 
 
 def shows_auto_suspension(status: JobStatus) -> bool:

@@ -40,7 +40,7 @@ def bind_builds(job: NodeUpgradeJob, context: PlanContext) -> tuple[Build, ...] 
 
 def has_users(entries: Sequence[NodeEntry]) -> bool:
     """Return whether a node has the job's build or is getting it. If none has, a retry accepts a corrected image."""
-    return any(one.phase in (SUCCESSFUL, IN_PROGRESS) for one in entries)
+    return any(entry.phase in (SUCCESSFUL, IN_PROGRESS) for entry in entries)
 
 
 def _attempt_of(job: NodeUpgradeJob) -> tuple[str | None, ...]:
@@ -53,11 +53,13 @@ def _attempt_of(job: NodeUpgradeJob) -> tuple[str | None, ...]:
 def _find_stored(job: NodeUpgradeJob, context: PlanContext) -> dict[str, Build]:
     """Return the builds that the job and its siblings have stored, or may have stored, by architecture."""
     attempt = _attempt_of(job)
-    siblings = [one for one in context.by_rollout.get(rollout_of(job), (job,)) if _attempt_of(one) == attempt]
+    siblings = [
+        sibling for sibling in context.by_rollout.get(rollout_of(job), (job,)) if _attempt_of(sibling) == attempt
+    ]
     found: dict[str, Build] = {}
-    for one in siblings:
-        statuses = (one.status, *context.updates.unanswered.get(one.metadata.uid, ()))
-        for build in (*release_of(one).builds, *(build for status in statuses for build in status.builds or ())):
+    for sibling in siblings:
+        statuses = (sibling.status, *context.updates.unanswered.get(sibling.metadata.uid, ()))
+        for build in (*release_of(sibling).builds, *(build for status in statuses for build in status.builds or ())):
             found.setdefault(build.architecture, build)
     return found
 
@@ -65,9 +67,11 @@ def _find_stored(job: NodeUpgradeJob, context: PlanContext) -> dict[str, Build]:
 def _list_reported(job: NodeUpgradeJob, context: PlanContext) -> Iterator[Build]:
     """Yield the valid builds in the unwritten reports of the nodes in progress. A report is untrusted input."""
     reports = context.updates.reports.get(job.metadata.uid, {})
-    found = [(node, one.attempt, one.build) for node, own in reports.items() for one in own if one.build]
+    found = [(node, report.attempt, report.build) for node, own in reports.items() for report in own if report.build]
     running = (
-        {(one.node_name, one.attempt) for one in entries_of(job.status) if one.phase == IN_PROGRESS} if found else ()
+        {(entry.node_name, entry.attempt) for entry in entries_of(job.status) if entry.phase == IN_PROGRESS}
+        if found
+        else ()
     )
     for node, attempt, build in found:
         digests = (build.program, *filter(None, (build.manifest, build.index)))

@@ -111,8 +111,10 @@ def conditions(job: NodeUpgradeJob, status: JobStatus, now: float) -> tuple[Cond
     `Accepted` keeps its value from Init, because the fields that it validated are immutable.
     """
     result = tuple(
-        msgspec.structs.replace(one, observed_generation=job.metadata.generation) if one.type == ACCEPTED else one
-        for one in status.conditions or ()
+        msgspec.structs.replace(stored, observed_generation=job.metadata.generation)
+        if stored.type == ACCEPTED
+        else stored
+        for stored in status.conditions or ()
     )
     for type_, value, reason, message in _condition_values(job, status):
         if type_ == SUSPENDED and not job.spec.suspend and condition(result, SUSPENDED) is None:

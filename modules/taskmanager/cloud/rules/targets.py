@@ -15,7 +15,7 @@ def lacks_target(job: NodeUpgradeJob, node: Node) -> End | None:
     inventory = inventory_of(node) if job.spec.target else None
     if inventory is None or inventory.target(job.spec.target):
         return None
-    others = ", ".join(one.name for one in inventory.targets) or "none"
+    others = ", ".join(target.name for target in inventory.targets) or "none"
     return End(SKIPPED, codes.NO_SUCH_TARGET, codes.one_line(f"has no target {job.spec.target}; it has {others}"))
 
 
@@ -28,7 +28,9 @@ def outdated_agent(job: NodeUpgradeJob, name: str, context: PlanContext) -> End 
 
 
 def _lacks_features(job: NodeUpgradeJob, name: str, features: tuple[str, ...]) -> End | None:
-    missing = ", ".join(one for one in required_features(task_spec(job.spec, None, name)) if one not in features)
+    missing = ", ".join(
+        feature for feature in required_features(task_spec(job.spec, None, name)) if feature not in features
+    )
     reason = f"its agent is too old for this job; it lacks: {missing}"
     return End(SKIPPED, codes.AGENT_TOO_OLD, reason) if missing else None
 

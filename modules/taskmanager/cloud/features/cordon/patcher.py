@@ -1,30 +1,27 @@
-"""Patch Nodes to the cordon state that `plan/cordon.py` computes: concurrently, but one patch at a time per node."""
+"""Patch Nodes to the cordon state that `rules.py` computes: concurrently, but one patch at a time per node."""
 
 import logging
 from collections import OrderedDict
-from collections.abc import Container, Mapping
+from collections.abc import Container, Iterator, Mapping
 from itertools import takewhile
 
 import msgspec
 
 from beehive.api.inventory import history_key, running_version
 from beehive.api.node import Node
-from beehive.api.nodeupgradejob import SUCCESSFUL, NodeEntry, NodeUpgradeJob
+from beehive.api.nodeupgradejob import SUCCESSFUL, NodeEntry
 from beehive.api.work import work_of
 from beehive.backoff import doubling
-from beehive.environment import Environment
 from beehive.error_boundary import ErrorBoundary
 from beehive.messages.kubernetes import Conflict, NotFound, Patched, PatchNode, Rejected, Unreachable, WriteResult
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.cache import ClusterCache
+from modules.taskmanager.cloud.features.base import Obstacle, PreparationStep, find_feature
 from modules.taskmanager.cloud.features.cordon.rules import Change, Patch, late_history, patch_of, record_patch
 from modules.taskmanager.cloud.features.verification.pod_baseline import PodBaseline
 from modules.taskmanager.cloud.job_state import RESTORED, JobState, went_back
-from modules.taskmanager.cloud.requests import AsyncRequests, NodeWritten
-from modules.taskmanager.cloud.requeue import RequeueTimer
-from modules.taskmanager.cloud.rules.entries import deadline
+from modules.taskmanager.cloud.requests import NodeWritten
+from modules.taskmanager.cloud.rules.model import Wait
 from modules.taskmanager.cloud.rules.ownership import Owner, cordon_of, is_applied
-from modules.taskmanager.config import CloudConfig
 
 log = logging.getLogger(__name__)
 _FIRST_WINDOW = 2
@@ -63,103 +60,97 @@ class PendingPatch(msgspec.Struct, frozen=True):
     """When the patch starts to count as hanging, on the event loop's clock."""
 
 
-class CordonReconciler:
-    """The `NodePreparation` that cordons a node. The patch that uncordons it also adds to its history annotation."""
+class CordonPatcher(PreparationStep):
+    """The step that cordons a node. The patch that uncordons it also adds to its history annotation."""
 
-    def __init__(
-        self,
-        cache: ClusterCache,
-        requests: AsyncRequests,
-        timer: RequeueTimer,
-        config: CloudConfig,
-        environment: Environment,
-        pods: PodBaseline,
-    ) -> None:
+    asks = (PatchNode,)
+
+    def set_up(self) -> None:
         self._owners: Mapping[str, Owner] = {}
         """The assignment of each node that must be cordoned."""
         self.late: dict[str, Change] = {}
         """By node, a success that was reported after the node had been uncordoned."""
-        self._environment = environment
-        self._boundary = ErrorBoundary("the cordon of a node", environment, log)
-        self._cache = cache
-        self._requests = requests
-        self._timer = timer
-        self._config = config
-        self._pods = pods
+        self._boundary = ErrorBoundary("the cordon of a node", self._term.environment, log)
+        self._pods = find_feature(PodBaseline, self._earlier)
         self._queue: OrderedDict[str, None] = OrderedDict()
         """The nodes that are waiting to be reconciled, in order."""
         self._pending: dict[str, PendingPatch] = {}
         self._failures: dict[str, PatchFailure] = {}
         self._window = _FIRST_WINDOW
         self._assigned = False
-        """Whether `ensure` has been called. Until then, every cordon would appear to be orphaned."""
+        """Whether `prepare` has been called. Until then, every cordon would appear to be orphaned."""
 
-    def take_rejections(self) -> dict[str, str]:
-        """Return, by node, why its cordon was rejected.
+    async def inherit(self) -> None:
+        """Queue a history line for each node's newest success, if the previous leader did not write it."""
+        newest: dict[str, tuple[JobState, NodeEntry]] = {}
+        for state in self._cache.states.values():
+            async for entry in self._term.yielder.between(state.job.status.node_status or ()):
+                known = newest.get(entry.node_name)
+                if entry.phase == SUCCESSFUL and (known is None or known[1].since < entry.since):
+                    newest[entry.node_name] = state, entry
+        for state, entry in newest.values():
+            if not self._is_in_history(entry, state):
+                self.succeeded_late(state, entry)
 
-        While the node's job cannot be written either, each rejection is returned only once, because the Node may well
-        become writable together with the job.
-        """
-        found = {node: one for node, one in self._failures.items() if one.rejected and node in self._owners}
-        for node, one in found.items():
-            state = self._cache.states.get(self._owners[node].uid)
-            if state is not None and state.error:
-                self._failures[node] = msgspec.structs.replace(one, rejected=False)
-        return {node: one.why for node, one in found.items()}
-
-    def delays(self) -> dict[str, str]:
-        """Return, by node, why its patch keeps failing. Ignore a single failure."""
-        failing = ((node, one) for node, one in self._failures.items() if one.tries >= _REPORT_AFTER_TRIES)
-        return {node: f"not cordoned, so not started: {one.reported}" for node, one in failing}
+    def obstacles(self) -> Iterator[tuple[str, Obstacle]]:
+        for node, failure in self._failures.items():
+            if failure.tries >= _REPORT_AFTER_TRIES:
+                yield node, Wait(f"not cordoned, so not started: {failure.reported}")
+            if failure.rejected and node in self._owners:
+                yield node, Rejected(failure.why)
 
     def errors(self) -> list[tuple[str, str]]:
         """Return each node whose last patch failed, with the error. A health probe calls this from another thread."""
-        return [(node, one.why) for node, one in self._failures.copy().items()]
+        return [(node, failure.why) for node, failure in self._failures.copy().items()]
 
     def is_ready(self, node: str, owner: Owner) -> bool:
         """Return whether the cordon for this assignment has been applied."""
         return is_applied(self._cache.nodes.get(node), owner)
 
-    def ensure(self, owners: Mapping[str, Owner]) -> None:
-        """Cordon these nodes."""
+    def prepare(self, owners: Mapping[str, Owner]) -> None:
+        """Cordon these nodes.
+
+        While a node's job cannot be written either, a rejection counts for only one plan, because the Node may well
+        become writable together with the job.
+        """
+        for node, failure in self._failures.items():
+            if failure.rejected and (state := self._cache.job_of(node)) and state.write.error:
+                self._failures[node] = msgspec.structs.replace(failure, rejected=False)
         self._owners, self._assigned = owners, True
         self._queue.update(dict.fromkeys(owners))
-        self._drain_queue()
+        self._start_patches()
 
     def release(self, assigned: Container[str]) -> None:
         """Uncordon the nodes that are not assigned, write the pending history lines, and retry the failed patches."""
         self._queue.update(dict.fromkeys(name for name in (*self._cache.cordoned, *self.late) if name not in assigned))
         self._queue.update(dict.fromkeys(self._failures))  # even if no patch is needed, so that the error is cleared
-        self._drain_queue()
+        self._start_patches()
 
     def touch(self, name: str) -> None:
         """Reconcile one node after it has changed."""
         if self._assigned:
             self._queue[name] = None
-            self._drain_queue()
+            self._start_patches()
 
-    def _drain_queue(self) -> None:
+    def _start_patches(self) -> None:
         """Start as many patches as the window allows. The rest follow as earlier ones finish or start to hang."""
         now = self._timer.now
         limit = self._limit(now)
         while self._queue and len(self._pending) < limit:
             name, _ = self._queue.popitem(last=False)
-            error = self._failures.get(name)
             if name in self._pending:
                 continue
-            if error is not None and error.at > now:
-                self._timer.soon(error.at)
-            else:
+            if name not in self._failures or not self._timer.postpone_until(self._failures[name].at):
                 self._try(name)
         if not self._pending:
             self._window = _FIRST_WINDOW
-        elif self._queue and len(self._pending) < self._config.max_concurrent_cordons:
+        elif self._queue and len(self._pending) < self._term.config.max_concurrent_cordons:
             self._timer.soon(next(reversed(self._pending.values())).hangs_at)
 
     def _limit(self, now: float) -> int:
         """Return the limit on concurrent patches, or 0 until half the window is free, because batches cost less CPU."""
-        hanging = len(list(takewhile(lambda one: one.hangs_at <= now, self._pending.values())))
-        window = min(self._window, self._config.max_concurrent_cordons - hanging)
+        hanging = len(list(takewhile(lambda patch: patch.hangs_at <= now, self._pending.values())))
+        window = min(self._window, self._term.config.max_concurrent_cordons - hanging)
         return hanging + window if len(self._pending) - hanging <= window // 2 else 0
 
     def _try(self, name: str) -> None:
@@ -178,7 +169,7 @@ class CordonReconciler:
             owner = self._owners.get(name)
             operations = patch_of(node, owner, self._success(node), self._pods.ready_pods(name, owner))
             if operations:
-                operations += record_patch(node, owner, self._find_entry)
+                operations += record_patch(node, owner, self._cache.find_entry)
             if not operations and late is not None:
                 operations = late_history(node, late)
             else:
@@ -190,13 +181,7 @@ class CordonReconciler:
         meta = node.metadata
         self._pending[name] = PendingPatch(meta.uid, meta.resource_version, late, self._timer.now + _HANG_SECONDS)
         request = PatchNode(name=name, uid=meta.uid, resource_version=meta.resource_version, operations=operations)
-        term = self._requests.term
-        self._requests.ask(request, lambda response, _: NodeWritten(term=term, node=name, answer=response))
-
-    def _find_entry(self, uid: str, node: str) -> tuple[NodeUpgradeJob, NodeEntry] | None:
-        state = self._cache.states.get(uid)
-        entry = state.entry(node) if state else None
-        return (state.job, entry) if state and entry else None
+        self._term.requests.write(request, lambda answer: NodeWritten(term=self._term.number, node=name, answer=answer))
 
     def succeeded_late(self, state: JobState, entry: NodeEntry) -> None:
         """Queue a history line for a late success. It gets its own patch unless a pending uncordon includes it."""
@@ -204,7 +189,7 @@ class CordonReconciler:
         if work_of(spec) is None:
             self.late[entry.node_name] = Change(entry.historic_version, _new_version(entry, state), spec.target)
 
-    def is_in_history(self, entry: NodeEntry, state: JobState) -> bool:
+    def _is_in_history(self, entry: NodeEntry, state: JobState) -> bool:
         """Return whether the node's history annotation needs no line for this success.
 
         That is so if the line exists, if another controller ran the upgrade, or if the Node was deleted or recreated.
@@ -213,7 +198,7 @@ class CordonReconciler:
         if node is None or not entry.attempt or (node.metadata.creation_timestamp or "") > entry.since:
             return True
         lines = (node.metadata.annotations or {}).get(history_key(node, state.job.spec.target), "").split(";")
-        return any(one.endswith(f"->{_new_version(entry, state)}") for one in lines)
+        return any(line.endswith(f"->{_new_version(entry, state)}") for line in lines)
 
     def _success(self, node: Node) -> Change | None:
         """Return the version change of the attempt in the node's cordon annotation, if that attempt succeeded."""
@@ -254,12 +239,6 @@ class CordonReconciler:
                 self._back_off(name, "another client changed the Node", rejected=True)
         self.touch(name)
 
-    def _is_overdue(self, name: str) -> bool:
-        owner = self._owners.get(name)
-        state = self._cache.states.get(owner.uid) if owner else None
-        entry = state.entry(name) if state else None
-        return state is not None and entry is not None and deadline(entry, state.job.spec) <= self._environment.now()
-
     def _clear_failure(self, name: str) -> None:
         """Clear the node's error and request a reconcile, since the job's status may show that error."""
         if self._failures.pop(name, None):
@@ -268,12 +247,12 @@ class CordonReconciler:
     def _back_off(self, name: str, why: str, rejected: bool) -> None:
         former = self._failures.get(name)
         tries = former.tries + 1 if former else 1
-        delays = doubling(self._config.initial_backoff, self._config.max_backoff)
+        delays = doubling(self._term.config.initial_backoff, self._term.config.max_backoff)
         delay = next(delay for index, delay in enumerate(delays, 1) if index == min(tries, 16))
         reported = former.reported if former and tries.bit_count() > 1 else why
-        self._failures[name] = PatchFailure(
-            why, reported, tries, self._timer.now + delay, rejected and self._is_overdue(name)
-        )
+        owner = self._owners.get(name)
+        is_overdue = owner is not None and self._cache.is_overdue(owner.uid, name, self._term.environment.now())
+        self._failures[name] = PatchFailure(why, reported, tries, self._timer.now + delay, rejected and is_overdue)
         if self._failures[name].rejected or tries == _REPORT_AFTER_TRIES:
             self._timer.soon()
         if tries == 1:

@@ -1,9 +1,37 @@
-"""Decide which Pods a drain evicts, following `kubectl drain --ignore-daemonsets`."""
+"""Decide when a drain may begin, when it fails, and which Pods it evicts, like `kubectl drain --ignore-daemonsets`."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Mapping, Sequence
 
-from beehive.api.nodeupgradejob import Drain
+from beehive.api.kubeadm import drain_of
+from beehive.api.node import Node
+from beehive.api.nodeupgradejob import Drain, NodeEntry, NodeUpgradeJob
+from beehive.api.selection import selected
 from beehive.messages.drain import NodePod
+from modules.taskmanager.cloud.rules.entries import since
+from modules.taskmanager.cloud.rules.result import OK, Failed, Result
+
+_GRACE_SECONDS = 60
+"""The time that a drain still gets after a leader change or an outage of the API server."""
+_BY_DEFAULT = ", or set skipDrain; kubeadm nodes are drained when their minor version changes"
+
+
+def check_access(job: NodeUpgradeJob, nodes: Mapping[str, Node], ask: Callable[[], Result[object]]) -> Result[object]:
+    """Let a new job that drains any node begin only with the permission to evict Pods, which `ask` looks up."""
+    drains = job.spec.drain or any(drain_of(job.spec, nodes.get(name)) for name in selected(job.spec, nodes))
+    access = ask() if drains else OK
+    if isinstance(access, Failed):
+        return Failed(f"spec.drain: {access.reason}{'' if job.spec.drain else _BY_DEFAULT}")
+    return access
+
+
+def is_drain_aborted(job: NodeUpgradeJob, node: Node | None) -> bool:
+    """Return whether an abort has stopped the drain of a node that is not prepared yet, so that it never will be."""
+    return job.spec.abort and drain_of(job.spec, node) is not None
+
+
+def times_out_at(drain: Drain, entry: NodeEntry, resumed_at: float) -> float:
+    """Return when a drain fails that this leader has been able to work on since `resumed_at`."""
+    return max(since(entry) + drain.timeout_seconds, resumed_at + min(drain.timeout_seconds, _GRACE_SECONDS))
 
 
 def leaves(pod: NodePod) -> bool:
@@ -23,15 +51,22 @@ def to_evict(pods: Iterable[NodePod], assigned_at: str) -> list[NodePod]:
     return sorted(leaving, key=lambda pod: (pod.is_beehive, pod.namespace, pod.name))
 
 
-def objection(pod: NodePod, drain: Drain) -> str:
-    """Return why the job's settings forbid evicting the Pod, or an empty string.
+def objection(pod: NodePod, drain: Drain) -> str | None:
+    """Return why the job's settings forbid evicting the Pod, or None.
 
     Beehive's own Pods keep nothing of value in their emptyDir volume.
     """
     if pod.is_finished or pod.is_terminating:
-        return ""
+        return None
     if pod.has_empty_dir and not drain.delete_empty_dir_data and not pod.is_beehive:
         return "has an emptyDir volume, and drain.deleteEmptyDirData is false"
     if not pod.controller and not drain.force:
         return "has no controller, and drain.force is false"
-    return ""
+    return None
+
+
+def describe(obstacles: Sequence[tuple[NodePod, str]]) -> str:
+    """Name the first Pod that a drain waits for, and say why."""
+    pod, why = obstacles[0]
+    more = f" (and {len(obstacles) - 1} more)" if len(obstacles) > 1 else ""
+    return f"Pod {pod.namespace}/{pod.name}{more} {why}"

@@ -10,6 +10,8 @@ reports that it is free, which requeues it.
 
 from collections.abc import Mapping
 
+from msgspec import Struct
+
 from beehive.api.kinds import kind_of
 from beehive.api.node import CONTROL_PLANE_LABEL, Node, is_etcd
 from beehive.api.nodeupgradejob import PENDING, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
@@ -22,6 +24,15 @@ from modules.taskmanager.cloud.rules.model import ALLOW, Decision, PlanContext, 
 
 _SMALLEST_WITH_A_SPARE = 3
 _OVERRIDE = "a job with allowQuorumLoss"
+
+
+class EtcdFacts(Struct, frozen=True):
+    """What this leader knows about etcd."""
+
+    quorum: QuorumEvaluated = QuorumEvaluated(critical_nodes=())
+    """The latest verdict."""
+    etcd_idle_since: float = 0.0
+    """Since when this leader has seen no etcd Node InProgress, in seconds since the epoch."""
 
 
 def runs_etcd(node: Node, verdict: QuorumEvaluated) -> bool:
@@ -66,17 +77,17 @@ def _unknown(why: str) -> Wait:
 
 def one_etcd_node_at_a_time(_job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Make an etcd node wait while another is InProgress. Two members that can each be spared may not be together."""
-    name, nodes, verdict = entry.node_name, context.nodes, context.updates.quorum
+    name, nodes, verdict = entry.node_name, context.nodes, context.facts(EtcdFacts).quorum
     if not runs_etcd(nodes[name], verdict):
         return ALLOW
-    down = (one for one, holder in context.taken.items() if holder.disrupts)
-    other = next((one for one in down if one != name and is_member(one, nodes, verdict)), "")
+    down = (node for node, holder in context.taken.items() if holder.disrupts)
+    other = next((node for node in down if node != name and is_member(node, nodes, verdict)), "")
     return Wait(f"etcd nodes are upgraded one at a time, and {other} is in progress") if other else ALLOW
 
 
 def keeps_etcd_quorum(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Make an etcd node wait until a recent enough verdict says that the quorum survives without it."""
-    verdict = context.updates.quorum
+    verdict = context.facts(EtcdFacts).quorum
     node = context.nodes[entry.node_name]
     if not runs_etcd(node, verdict):
         return ALLOW
@@ -92,10 +103,10 @@ def keeps_etcd_quorum(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContex
 
 def _due_at(entry: NodeEntry, context: PlanContext) -> float:
     """Return the time before which a probe says nothing about this node's start."""
-    pending_since = since(entry)
+    pending_since, idle_since = since(entry), context.facts(EtcdFacts).etcd_idle_since
     if pending_since > context.now:  # the clock has gone back
-        return context.updates.etcd_idle_since
-    return max(context.updates.etcd_idle_since, pending_since + 1)  # the entry's time is rounded down to seconds
+        return idle_since
+    return max(idle_since, pending_since + 1)  # the entry's time is rounded down to seconds
 
 
 def endangers_quorum(job: NodeUpgradeJob, name: str, verdict: QuorumEvaluated) -> bool:
@@ -108,5 +119,5 @@ def clear_quorum_risk(job: NodeUpgradeJob, entries: list[NodeEntry], context: Pl
     for index, entry in enumerate(entries):
         if entry.reason_code != codes.QUORUM_AT_RISK:
             continue
-        if objection(entry.node_name, job.spec, context.updates.quorum, context.now) is None:
+        if objection(entry.node_name, job.spec, context.facts(EtcdFacts).quorum, context.now) is None:
             entries[index] = moved(entry, context.now, PENDING)

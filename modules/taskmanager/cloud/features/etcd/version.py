@@ -24,8 +24,8 @@ def version_objection(spec: NodeUpgradeJobSpec, node: Node, verdict: QuorumEvalu
         return None
     if not (is_distribution(version_of(node)) or runs_kubeadm(spec, node)):
         return None
-    versions = [numbers(f"v{one}") for one in verdict.versions]
-    known = sorted(one[:3] for one in versions if one)
+    versions = [numbers(f"v{version}") for version in verdict.versions]
+    known = sorted(version[:3] for version in versions if version)
     if known and known[-1] >= (3, 6):  # Stopping half way would help nobody.
         return None
     if known and known[0] < _NEEDED:

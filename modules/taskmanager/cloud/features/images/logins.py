@@ -1,5 +1,7 @@
 """Keeps the registry logins of the unfinished ImagePrePullJobs in memory, and reads their Secrets again regularly."""
 
+from functools import partial
+
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import NodeUpgradeJob
@@ -7,59 +9,53 @@ from beehive.api.work import Pull, work_of
 from beehive.messages.kubernetes import Unreachable
 from beehive.messages.logins import Logins, ReadLogins
 from beehive.messages.tasks import StartTask
-from modules.taskmanager.cloud.cache import ClusterCache
-from modules.taskmanager.cloud.requests import AsyncRequests, LoginsRead
-from modules.taskmanager.cloud.requeue import RequeueTimer
+from modules.taskmanager.cloud.features.base import Feature
+from modules.taskmanager.cloud.features.images.rules import LoginFacts
+from modules.taskmanager.cloud.lookup import Lookup
+from modules.taskmanager.cloud.rules.result import Failed, Ok, Pending, Result
 
 REFRESH_SECONDS = 30.0
 """How long a Secret is still used after it was changed, deleted or unlabelled."""
 _RETRY_SECONDS = 2.0
-_UNREAD = Logins(problem="reading the pull Secrets", is_transient=True)
 
 
-class PullLogins:
-    """The logins of one leader term, by job UID and retry. A retry never sees what an earlier one has read."""
+class PullLogins(Feature):
+    """The logins by job UID and retry. A retry never sees what an earlier one has read."""
 
-    def __init__(self, cache: ClusterCache, requests: AsyncRequests, timer: RequeueTimer) -> None:
-        self._cache, self._requests, self._timer = cache, requests, timer
-        self._found: dict[tuple[str, int], Logins] = {}
-        self._due: dict[tuple[str, int], float | None] = {}
-        """When to read again, on the event loop's clock, or None while a request is running."""
+    asks = (ReadLogins,)
 
-    def reconcile(self) -> dict[str, Logins]:
-        """Start the reads that are due. Return, by job UID, why a job's logins are not available."""
-        jobs = (state.job for state in self._cache.unsettled.values() if state.active and not state.stopped)
-        wanted = {_key(job): request for job in jobs if (request := _request(job))}
-        self._found = {key: self._found.get(key, _UNREAD) for key in wanted}
-        self._due = {key: self._due.get(key, self._timer.now) for key in wanted}
-        for key, due in self._due.items():
-            if due is not None and due > self._timer.now:
-                self._timer.soon(due)
-            elif due is not None:
-                self._read(key, wanted[key])
-        return {uid: found for (uid, _), found in self._found.items() if found.problem}
+    def set_up(self) -> None:
+        self._logins = Lookup[tuple[str, int], Logins](
+            self._term, self._is_needed, _RETRY_SECONDS, ok_for=REFRESH_SECONDS, failed_for=_RETRY_SECONDS
+        )
 
-    def _read(self, key: tuple[str, int], request: ReadLogins) -> None:
-        self._due[key], term = None, self._requests.term
+    def observe(self) -> LoginFacts:
+        results = {}
+        for uid, state in self._cache.unsettled.items():
+            if (request := _request(state.job)) and self._is_needed(key := _key(state.job)):
+                results[uid] = self._logins.get(key, partial(self._read, request))
+        return LoginFacts({uid: result for uid, result in results.items() if not isinstance(result, Ok)})
 
-        def then(answer: Logins | Unreachable, _: float) -> LoginsRead:
-            found = Logins(problem=answer.reason, is_transient=True) if isinstance(answer, Unreachable) else answer
-            return LoginsRead(term=term, uid=key[0], retry=key[1], answer=found)
-
-        self._requests.ask(request, then)
-
-    def handle_response(self, result: LoginsRead) -> None:
-        """Store what was read."""
-        if (key := (result.uid, result.retry)) in self._found:
-            self._found[key] = result.answer
-            self._due[key] = self._timer.now + (_RETRY_SECONDS if result.answer.problem else REFRESH_SECONDS)
-
-    def added_to(self, command: StartTask, job: NodeUpgradeJob) -> StartTask | None:
+    def amend_start(self, command: StartTask, job: NodeUpgradeJob) -> StartTask | None:
         """Return the command with the job's logins, or None while it is not known whether there are any."""
-        found = self._found.get(_key(job), _UNREAD) if _request(job) else None
-        if found is None:
-            return command
-        return None if found.is_transient else replace(command, logins=found.items)
+        result = self._logins.peek(_key(job)) if _request(job) else None
+        if isinstance(result, Ok):
+            return replace(command, logins=result.value.items)
+        if isinstance(result, Failed):
+            return replace(command, logins=())
+        return command if result is None else None
+
+    def _is_needed(self, key: tuple[str, int]) -> bool:
+        state = self._cache.unsettled.get(key[0])
+        return state is not None and state.active and not state.stopped and _key(state.job) == key
+
+    async def _read(self, request: ReadLogins) -> Result[Logins]:
+        answer = await self._term.requests.response(request)
+        if isinstance(answer, Unreachable):
+            return Pending(answer.reason)
+        if answer.is_transient:
+            return Pending(answer.problem)
+        return Failed(answer.problem) if answer.problem else Ok(answer)
 
 
 def _key(job: NodeUpgradeJob) -> tuple[str, int]:

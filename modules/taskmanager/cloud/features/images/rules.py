@@ -1,20 +1,37 @@
-"""The gate that starts a node of an ImagePrePullJob only with the logins that the job names."""
+"""A job that names a registry begins only with its digests, and a node pulls images only with the job's logins."""
+
+from collections.abc import Mapping
+
+from msgspec import Struct
 
 from beehive.api.nodeupgradejob import FAILURE, NodeEntry, NodeUpgradeJob, RegistryAPI
 from beehive.api.validate import problems
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.jobs import begins
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, PlanContext, Wait
+from modules.taskmanager.cloud.rules.result import Failed, Ok, Pending, Result
+
+
+class DigestFacts(Struct, frozen=True):
+    """By UID of a new job, the digests by architecture from its registry."""
+
+    digests: Mapping[str, Result[Mapping[str, str]]] = {}
+
+
+class LoginFacts(Struct, frozen=True):
+    """By job UID, why the logins in its pull Secrets are not available."""
+
+    missing_logins: Mapping[str, Pending | Failed] = {}
 
 
 def has_logins(job: NodeUpgradeJob, _entry: NodeEntry, context: PlanContext) -> Decision:
     """Wait while the pull Secrets are being read, and fail the node if one of them cannot be used."""
-    missing = context.updates.missing_logins.get(job.metadata.uid)
+    missing = context.facts(LoginFacts).missing_logins.get(job.metadata.uid)
     if missing is None:
         return ALLOW
-    if missing.is_transient:
-        return Wait(missing.problem)
-    return End(FAILURE, codes.PULL_SECRET_UNUSABLE, codes.one_line(missing.problem))
+    if isinstance(missing, Pending):
+        return Wait(missing.reason or "reading the pull Secrets")
+    return End(FAILURE, codes.PULL_SECRET_UNUSABLE, codes.one_line(missing.reason))
 
 
 def registry_to_query(job: NodeUpgradeJob) -> RegistryAPI | None:
@@ -23,3 +40,9 @@ def registry_to_query(job: NodeUpgradeJob) -> RegistryAPI | None:
     if not begins(job) or pins is None or pins.by_architecture():
         return None
     return None if job.metadata.deletion_timestamp or problems(job.spec) else pins.registry_api
+
+
+def digests_for(job: NodeUpgradeJob, context: PlanContext) -> Result[Mapping[str, str]]:
+    """Return the digests to store in a new job's status. There are none unless it names a registry."""
+    found = context.facts(DigestFacts).digests.get(job.metadata.uid, Pending() if registry_to_query(job) else Ok({}))
+    return Failed(f"spec.imageDigestGatter.registryAPI: {found.reason}") if isinstance(found, Failed) else found

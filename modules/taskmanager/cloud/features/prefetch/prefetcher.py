@@ -10,22 +10,21 @@ result. Its check verifies the staged files again and downloads what is missing,
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import PENDING, PREFETCH_DONE, NodeEntry
-from beehive.environment import Environment
 from beehive.messages.tasks import PREFETCH_FEATURE, PrefetchReport, PrefetchTask
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.cache import ClusterCache
-from modules.taskmanager.cloud.dispatcher import Dispatcher
-from modules.taskmanager.cloud.features.prefetch.rules import prefetches
+from modules.taskmanager.cloud.features.base import Feature
+from modules.taskmanager.cloud.features.prefetch.rules import PrefetchFacts, prefetches
 from modules.taskmanager.cloud.job_state import JobState
-from modules.taskmanager.cloud.requeue import RequeueTimer
 from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended, needs_auto_suspension
 from modules.taskmanager.cloud.rules.eligibility import eligible, one_host, still_selected
 from modules.taskmanager.cloud.rules.jobs import age, rollout_of
-from modules.taskmanager.cloud.rules.model import ALLOW, PendingUpdates, PlanContext
+from modules.taskmanager.cloud.rules.model import ALLOW, PendingUpdates, Plan, PlanContext
+from modules.taskmanager.cloud.rules.result import OK, Failed, Ok
 from modules.taskmanager.cloud.rules.targets import outdated_agent
 from modules.taskmanager.cloud.rules.task_spec import task_spec
 
@@ -49,64 +48,72 @@ class _Download:
     unanswered: int = 0
 
 
-class Prefetcher:
-    """The scheduler of prefetches for one leader term. Its times are on the event loop's clock."""
+class _Backoff(NamedTuple):
+    """The time of a node's next try after a failure, and the delay that led to it."""
 
-    def __init__(
-        self, cache: ClusterCache, dispatcher: Dispatcher, timer: RequeueTimer, environment: Environment
-    ) -> None:
-        self._cache, self._dispatcher, self._timer, self._environment = cache, dispatcher, timer, environment
+    retry_at: float
+    delay: float
+
+
+class Prefetcher(Feature):
+    """The scheduler of prefetches. Its times are on the event loop's clock."""
+
+    def set_up(self) -> None:
         self._downloads: dict[str, _Download] = {}
         """By node. A host runs one prefetch at a time."""
-        self._results: dict[str, dict[str, str]] = {}
-        """By job UID and Pending node, why its last prefetch failed, or an empty string if it succeeded."""
-        self._backoffs: dict[str, dict[str, tuple[float, float]]] = {}
-        """By job UID and node, the time of the next try after a failure, and the delay that led to it."""
+        self._results: dict[str, dict[str, Ok[None] | Failed]] = {}
+        """By job UID and Pending node, the result of its last prefetch."""
+        self._backoffs: dict[str, dict[str, _Backoff]] = {}
 
-    def results(self) -> Mapping[str, Mapping[str, str]]:
+    def observe(self) -> PrefetchFacts:
         """Return the results for the planner. Forget those of nodes that have started, which a retry asks again."""
         states = {state.uid: state for state in self._jobs()}
         self._backoffs = {uid: backoffs for uid, backoffs in self._backoffs.items() if uid in states}
         self._results = {
-            uid: {node: problem for node, problem in results.items() if _awaits_image(states[uid].entry(node))}
+            uid: {node: result for node, result in results.items() if _awaits_image(states[uid].entry(node))}
             for uid, results in self._results.items()
             if uid in states
         }
-        return self._results
+        return PrefetchFacts(self._results)
 
-    async def handle(self, node: str, report: PrefetchReport) -> bool:
-        """Handle a node's report. Return whether it is a result, which a reconcile must record."""
+    async def on_prefetch_report(self, node: str, report: PrefetchReport) -> bool:
+        """Record a node's progress or result, and stop a download that this leader has not asked for."""
         download = self._downloads.get(node)
         if download is None or download.uid != report.uid:
             if not report.result:
-                await self._dispatcher.prefetch(node, PrefetchTask(job=report.job, uid=report.uid, spec=None))
+                await self._term.dispatcher.prefetch(node, PrefetchTask(job=report.job, uid=report.uid, spec=None))
         elif report.result:
-            self._finish(node, "" if report.result == PREFETCH_DONE else report.reason or "no reason was reported")
-            return True
+            self._finish(
+                node,
+                OK
+                if report.result == PREFETCH_DONE
+                else Failed(codes.one_line(report.reason or "no reason was reported")),
+            )
+            self._timer.batch()
         else:
             download.resend_at, download.unanswered = self._timer.now + RESEND_SECONDS, 0
-        return False
+        return True
 
-    def _finish(self, node: str, problem: str) -> None:
+    def _finish(self, node: str, result: Ok[None] | Failed) -> None:
         uid = self._downloads.pop(node).uid
-        self._results.setdefault(uid, {})[node] = codes.one_line(problem)
-        if problem:
+        self._results.setdefault(uid, {})[node] = result
+        if isinstance(result, Failed):
             backoffs = self._backoffs.setdefault(uid, {})
-            delay = min(_MAX_BACKOFF, backoffs[node][1] * _BACKOFF_FACTOR) if node in backoffs else _FIRST_BACKOFF
-            backoffs[node] = self._timer.now + delay, delay
+            delay = min(_MAX_BACKOFF, backoffs[node].delay * _BACKOFF_FACTOR) if node in backoffs else _FIRST_BACKOFF
+            backoffs[node] = _Backoff(self._timer.now + delay, delay)
 
-    async def reconcile(self) -> None:
+    async def act(self, plan: Plan) -> None:
         """Stop the prefetches that are no longer wanted, fill the free slots, and send the tasks that are due."""
         states = {state.uid: state for state in self._jobs()}
         if not (states or self._downloads):
             return
-        context = PlanContext(self._cache.nodes, self._cache.fleet(), PendingUpdates(), self._environment.now())
+        context = PlanContext(self._cache.nodes, self._cache.fleet(), PendingUpdates(), self._term.environment.now())
         busy = {entry.node_name for _, entry in self._cache.in_flight()}
         for node, download in list(self._downloads.items()):
             state = states.get(download.uid)
             if state is None or node in busy or not self._may_prefetch(state, state.entry(node), context):
                 del self._downloads[node]
-                await self._dispatcher.prefetch(node, PrefetchTask(job=download.job, uid=download.uid, spec=None))
+                await self._term.dispatcher.prefetch(node, PrefetchTask(job=download.job, uid=download.uid, spec=None))
         self._assign(states, busy, context)
         for node, download in list(self._downloads.items()):
             await self._send_if_due(node, download, states[download.uid])
@@ -114,9 +121,13 @@ class Prefetcher:
     def _jobs(self) -> list[JobState]:
         """Return the jobs whose nodes prefetch now, oldest first."""
         found = (state for state in self._cache.states.values() if prefetches(state.job) and state.open)
-        now = self._environment.now()
-        running = (one for one in found if not (one.stopped or one.is_quarantined or is_auto_suspended(one.job)))
-        return sorted((one for one in running if not needs_auto_suspension(one.job, now)), key=lambda one: age(one.job))
+        now = self._term.environment.now()
+        running = (
+            state for state in found if not (state.stopped or state.is_quarantined or is_auto_suspended(state.job))
+        )
+        return sorted(
+            (state for state in running if not needs_auto_suspension(state.job, now)), key=lambda state: age(state.job)
+        )
 
     def _may_prefetch(self, state: JobState, entry: NodeEntry | None, context: PlanContext) -> bool:
         return (
@@ -132,8 +143,8 @@ class Prefetcher:
         groups = {uid: rollout_of(state.job) or uid for uid, state in states.items()}
         used = Counter(groups[download.uid] for download in self._downloads.values())
         for uid, state in states.items():
-            due = (one for one in self._due(state) if one.node_name not in busy)
-            candidates = (one.node_name for one in due if self._may_prefetch(state, one, context))
+            due = (entry for entry in self._due(state) if entry.node_name not in busy)
+            candidates = (entry.node_name for entry in due if self._may_prefetch(state, entry, context))
             limit = state.job.spec.prefetch.concurrency if state.job.spec.prefetch else 0
             while used[groups[uid]] < limit and (node := next(candidates, None)):
                 self._downloads[node] = _Download(uid, state.job.metadata.name, self._cache.sessions[node].epoch)
@@ -144,11 +155,9 @@ class Prefetcher:
         results, backoffs = self._results.get(state.uid, {}), self._backoffs.get(state.uid, {})
         for entry in state.job.status.node_status or ():
             node = entry.node_name
-            if not _awaits_image(entry) or node in self._downloads or results.get(node) == "":
+            if not _awaits_image(entry) or node in self._downloads or results.get(node) == OK:
                 continue
-            if node in results and backoffs[node][0] > self._timer.now:
-                self._timer.soon(backoffs[node][0])
-            else:
+            if node not in results or not self._timer.postpone_until(backoffs[node].retry_at):
                 yield entry
 
     async def _send_if_due(self, node: str, download: _Download, state: JobState) -> None:
@@ -156,14 +165,14 @@ class Prefetcher:
         if download.epoch != epoch:
             download.epoch, download.resend_at, download.unanswered = epoch, now, 0
         if download.resend_at <= now and download.unanswered >= _MAX_UNANSWERED:
-            self._finish(node, f"the node did not respond to {_MAX_UNANSWERED} requests")
+            self._finish(node, Failed(f"the node did not respond to {_MAX_UNANSWERED} requests"))
             self._timer.soon()
             return
         if download.resend_at <= now:
             download.resend_at, download.unanswered = now + RESEND_SECONDS, download.unanswered + 1
             status = state.job.status
             spec = replace(task_spec(state.job.spec, status.digests, node), builds=status.builds or ())
-            await self._dispatcher.prefetch(node, PrefetchTask(job=download.job, uid=download.uid, spec=spec))
+            await self._term.dispatcher.prefetch(node, PrefetchTask(job=download.job, uid=download.uid, spec=spec))
         self._timer.soon(download.resend_at)
 
 

@@ -1,16 +1,22 @@
 """The planner's rules for `spec.prefetch`: record the nodes' results, and start no node that is still downloading."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 
-import msgspec
+from msgspec import Struct
+from msgspec.structs import replace
 
 from beehive.api.noderollout import PREFETCH_LABEL
 from beehive.api.nodeupgradejob import PENDING, PREFETCH_DONE, PREFETCH_FAILED, NodeEntry, NodeUpgradeJob
 from beehive.messages.tasks import PREFETCH_FEATURE
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, PlanContext, Wait
+from modules.taskmanager.cloud.rules.result import Failed, Ok
 
-_FAILED = "prefetch failed: "
+
+class PrefetchFacts(Struct, frozen=True):
+    """By job UID and Pending node, the result of its last prefetch."""
+
+    prefetches: Mapping[str, Mapping[str, Ok[None] | Failed]] = {}
 
 
 def prefetches(job: NodeUpgradeJob) -> bool:
@@ -32,15 +38,22 @@ def prefetched(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> D
 
 def record_prefetches(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) -> None:
     """Write the nodes' results into their entries. Another message of an entry takes precedence."""
-    results = context.updates.prefetches.get(job.metadata.uid, {})
+    results = context.facts(PrefetchFacts).prefetches.get(job.metadata.uid, {})
     for index, entry in enumerate(entries if results else ()):
-        problem = results.get(entry.node_name)
-        if problem is None or entry.phase != PENDING:
+        result = results.get(entry.node_name)
+        if result is None or entry.phase != PENDING:
             continue
-        reason = entry.reason if entry.reason_code else codes.one_line(_FAILED + problem) if problem else ""
-        updated = msgspec.structs.replace(entry, prefetch=PREFETCH_FAILED if problem else PREFETCH_DONE, reason=reason)
+        updated = replace(
+            entry,
+            prefetch=PREFETCH_FAILED if isinstance(result, Failed) else PREFETCH_DONE,
+            reason=entry.reason if entry.reason_code else _describe(result),
+        )
         if updated != entry:
             entries[index] = updated
+
+
+def _describe(result: Ok[None] | Failed) -> str:
+    return codes.one_line(f"prefetch failed: {result.reason}") if isinstance(result, Failed) else ""
 
 
 def count_prefetched(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> int | None:

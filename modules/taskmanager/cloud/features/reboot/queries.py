@@ -10,9 +10,9 @@ from dataclasses import dataclass
 from beehive.api.work import Reboot, work_of
 from beehive.messages.tasks import REBOOT_QUERY_FEATURE, PrefetchReport, PrefetchTask
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.cache import ClusterCache
-from modules.taskmanager.cloud.dispatcher import Dispatcher
-from modules.taskmanager.cloud.requeue import RequeueTimer
+from modules.taskmanager.cloud.features.base import Obstacle, PreparationStep
+from modules.taskmanager.cloud.features.reboot.rules import NOT_REQUIRED
+from modules.taskmanager.cloud.rules.model import Plan
 from modules.taskmanager.cloud.rules.ownership import Owner
 from modules.taskmanager.cloud.rules.task_spec import task_spec
 
@@ -28,16 +28,16 @@ class _Query:
     expires_at: float
     send_at: float = 0.0
     may_need_reboot: bool | None = None
+    """None until the host has answered or the question has expired."""
 
 
-class RebootQueries:
-    """The `NodePreparation` that asks the host. It must run before the others."""
+class RebootQueries(PreparationStep):
+    """The step that asks the host."""
 
-    def __init__(self, cache: ClusterCache, dispatcher: Dispatcher, timer: RequeueTimer) -> None:
-        self._cache, self._dispatcher, self._timer = cache, dispatcher, timer
+    def set_up(self) -> None:
         self._queries: dict[str, _Query] = {}
 
-    def ensure(self, owners: Mapping[str, Owner]) -> None:
+    def prepare(self, owners: Mapping[str, Owner]) -> None:
         """Begin a query for each new assignment that needs one, and give up those that have timed out."""
         for node, owner in owners.items():
             if self.is_ready(node, owner):
@@ -48,7 +48,7 @@ class RebootQueries:
             elif query.may_need_reboot is None and query.expires_at <= self._timer.now:
                 query.may_need_reboot = True
 
-    async def send(self) -> None:
+    async def act(self, plan: Plan) -> None:
         """Send the questions that are due."""
         for node, query in list(self._queries.items()):
             if query.may_need_reboot is not None or self.is_ready(node, query.owner):
@@ -56,22 +56,26 @@ class RebootQueries:
             if query.send_at <= self._timer.now:
                 query.send_at, job = self._timer.now + _RESEND_SECONDS, self._cache.states[query.owner.uid].job
                 task = PrefetchTask(job=job.metadata.name, uid=query.owner.uid, spec=task_spec(job.spec, None, node))
-                await self._dispatcher.prefetch(node, task)
+                await self._term.dispatcher.prefetch(node, task)
             self._timer.soon(query.send_at)
 
-    def handle(self, node: str, report: PrefetchReport) -> bool:
+    async def on_prefetch_report(self, node: str, report: PrefetchReport) -> bool:
         """Record a host's answer. Return whether the report belongs to a query."""
         query = self._queries.get(node)
         if query is None or query.owner.uid != report.uid:
             return False
         if report.result and query.may_need_reboot is None:
             query.may_need_reboot = report.code != codes.REBOOT_NOT_REQUIRED
+        self._timer.soon()
         return True
 
-    def unneeded(self) -> frozenset[tuple[str, str, int]]:
-        """Return the job UID, node and attempt of each host that has answered that it needs no reboot."""
-        owners = ((node, one.owner) for node, one in self._queries.items() if one.may_need_reboot is False)
-        return frozenset((owner.uid, node, owner.attempt) for node, owner in owners)
+    def obstacles(self) -> list[tuple[str, Obstacle]]:
+        """Skip each host that has answered that it needs no reboot."""
+        return [
+            (node, NOT_REQUIRED)
+            for node, query in self._queries.items()
+            if query.may_need_reboot is False and query.owner == self._cache.owners.get(node)
+        ]
 
     def is_ready(self, node: str, owner: Owner) -> bool:
         """Return whether the host may need the reboot, cannot be asked, or has been started."""
@@ -87,11 +91,3 @@ class RebootQueries:
     def release(self, assigned: Container[str]) -> None:
         """Forget the answers of the nodes that are not assigned."""
         self._queries = {node: query for node, query in self._queries.items() if node in assigned}
-
-    def delays(self) -> dict[str, str]:
-        """Return nothing, because a query cannot fail."""
-        return {}
-
-    def take_rejections(self) -> dict[str, str]:
-        """Return nothing, because a query cannot fail."""
-        return {}

@@ -5,8 +5,9 @@ from beehive.api.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob
 from beehive.api.work import Reboot, work_of
 from beehive.messages.tasks import REBOOT_QUERY_FEATURE
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.rules.entries import moved
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, PlanContext, Wait
+
+NOT_REQUIRED = End(SKIPPED, codes.REBOOT_NOT_REQUIRED, codes.explain(SKIPPED, codes.REBOOT_NOT_REQUIRED, ""))
 
 
 def may_reboot(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
@@ -25,13 +26,5 @@ def may_reboot(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> D
         return End(SKIPPED, codes.REBOOT_NOT_ALLOWED, codes.explain(SKIPPED, codes.REBOOT_NOT_ALLOWED, ""))
     host_decides = job.spec.drain is None or REBOOT_QUERY_FEATURE in inventory.capabilities
     if work.if_required and not (host_decides or inventory.reboot_pending):
-        return End(SKIPPED, codes.REBOOT_NOT_REQUIRED, codes.explain(SKIPPED, codes.REBOOT_NOT_REQUIRED, ""))
+        return NOT_REQUIRED
     return ALLOW
-
-
-def skip_if_unneeded(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> NodeEntry | None:
-    """Return the skipped entry of an assigned node whose host has answered that it needs no reboot."""
-    if entry.action_flow or (job.metadata.uid, entry.node_name, entry.attempt) not in context.updates.unneeded_reboots:
-        return None
-    code = codes.REBOOT_NOT_REQUIRED
-    return moved(entry, context.now, SKIPPED, code, codes.explain(SKIPPED, code, ""))

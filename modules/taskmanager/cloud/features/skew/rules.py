@@ -11,6 +11,8 @@ their API servers, stand for the others.
 from collections.abc import Mapping
 from typing import NamedTuple
 
+from msgspec import Struct
+
 from beehive.api.inventory import TargetInfo, target_of
 from beehive.api.kubeadm import runs_kubeadm
 from beehive.api.node import ETCD_LABEL, Node, is_ready, version_of
@@ -21,9 +23,16 @@ from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.entries import OPEN
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, PlanContext, Wait
 from modules.taskmanager.cloud.rules.node_index import API_SERVER_LABELS
+from modules.taskmanager.cloud.rules.result import OK, Failed, Ok, Pending, Result
 
 _CONTROL_PLANE_LABELS = (*API_SERVER_LABELS, ETCD_LABEL)
 Minor = tuple[int, int]
+
+
+class SkewFacts(Struct, frozen=True):
+    """The API server's version, or None if it has not been read recently."""
+
+    api_server_version: str | None = None
 
 
 class Step(NamedTuple):
@@ -39,7 +48,9 @@ def is_control_plane(node: Node) -> bool:
 
 def server_versions(nodes: Mapping[str, Node]) -> dict[str, str]:
     """Return the version of each Node that runs an API server."""
-    servers = (node for node in nodes.values() if any(one in (node.metadata.labels or {}) for one in API_SERVER_LABELS))
+    servers = (
+        node for node in nodes.values() if any(label in (node.metadata.labels or {}) for label in API_SERVER_LABELS)
+    )
     return {node.metadata.name: version_of(node) for node in servers if _minor(version_of(node))}
 
 
@@ -52,37 +63,39 @@ def step_of(spec: NodeUpgradeJobSpec, node: Node) -> Step | None:
     return Step(old, new) if old and new else None
 
 
-def violation(spec: NodeUpgradeJobSpec, node: Node, servers: Mapping[str, str], api_server: str | None) -> str | None:
-    """Return how the upgrade would break the skew policy, or "" if it would not.
+def check_skew(
+    spec: NodeUpgradeJobSpec, node: Node, servers: Mapping[str, str], api_server: str | None
+) -> Result[None]:
+    """Check that the upgrade keeps the skew policy.
 
-    `servers` are the `server_versions`, and `api_server` is the version of the API server that responds. Return None
-    if that version is needed but not known. A rollback returns a node to where it was, and is always allowed.
+    `servers` are the `server_versions`, and `api_server` is the version of the API server that responds. The result is
+    pending if that is needed but not known. A rollback returns a node to where it was, and is always allowed.
     """
     step = step_of(spec, node)
     if step is None or step.old == step.new or spec.rollback is not None:
-        return ""
+        return OK
     if step.new[0] != step.old[0] or abs(step.new[1] - step.old[1]) > 1:
         between = (step.old[0], step.old[1] + (1 if step.new > step.old else -1))
-        return f"it runs {_text(step.old)}, and a minor version cannot be skipped; go to {_text(between)} first"
+        return Failed(f"it runs {_text(step.old)}, and a minor version cannot be skipped; go to {_text(between)} first")
     leads = is_control_plane(node) and (is_distribution(version_of(node)) or runs_kubeadm(spec, node))
-    return _beyond_servers(step.new, node, leads, servers, api_server) if step.new > step.old else ""
+    return _beyond_servers(step.new, node, leads, servers, api_server) if step.new > step.old else OK
 
 
 def _beyond_servers(
     new: Minor, node: Node, leads: bool, servers: Mapping[str, str], api_server: str | None
-) -> str | None:
+) -> Result[None]:
     """Compare the new version with the oldest API server. A node that upgrades its own `leads` by a minor version."""
     versions = {f"control-plane node {name}": version for name, version in servers.items()}
     if is_control_plane(node) and not leads:
         versions = {}
     if not leads and not any(map(is_distribution, versions.values())):
         if api_server is None or not _minor(api_server):
-            return None
+            return Pending()
         versions["the API server"] = api_server
     oldest, name = min(((_minor(version) or new, name) for name, version in versions.items()), default=(new, ""))
     if new <= (oldest[0], oldest[1] + leads):
-        return ""
-    return f"{_text(new)} is ahead of {name}, which runs {_text(oldest)}; upgrade the control plane first"
+        return OK
+    return Failed(f"{_text(new)} is ahead of {name}, which runs {_text(oldest)}; upgrade the control plane first")
 
 
 def keeps_version_skew(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
@@ -99,17 +112,17 @@ def keeps_version_skew(job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
     if step.new == step.old:
         return ALLOW
     servers = context.once(server_versions, lambda: server_versions(context.index.servers))
-    if violation(job.spec, node, servers, None) is None:
+    if isinstance(check_skew(job.spec, node, servers, None), Pending):
         context.needs_api_server_version = True
-    problem = violation(job.spec, node, servers, context.updates.api_server_version)
-    if problem is None:
+    result = check_skew(job.spec, node, servers, context.facts(SkewFacts).api_server_version)
+    if isinstance(result, Pending):
         return Wait("the API server's version is not known yet")
-    if not problem:
+    if isinstance(result, Ok):
         return ALLOW
-    others = (one for one in servers if context.taken_by_other(one, job) or context.wanted_by_older(one, job))
+    others = (name for name in servers if context.taken_by_other(name, job) or context.wanted_by_older(name, job))
     if not is_control_plane(node) and (busy := sorted(others)):
         return Wait(f"another job is upgrading the control plane: {some(busy)}")
-    return End(SKIPPED, codes.VERSION_SKEW, codes.one_line(problem))
+    return End(SKIPPED, codes.VERSION_SKEW, codes.one_line(result.reason))
 
 
 def _without_step(spec: NodeUpgradeJobSpec, node: Node) -> Decision:
@@ -123,7 +136,9 @@ def _without_step(spec: NodeUpgradeJobSpec, node: Node) -> Decision:
 def _going_first(job: NodeUpgradeJob, goes_down: bool, context: PlanContext) -> list[str]:
     """Return the job's unfinished nodes that lead in this direction: the control plane up, and the others down."""
     entries = context.merged[job.metadata.uid]
-    nodes = [context.nodes[one.node_name] for one in entries if one.phase in OPEN and one.node_name in context.nodes]
+    nodes = [
+        context.nodes[entry.node_name] for entry in entries if entry.phase in OPEN and entry.node_name in context.nodes
+    ]
     steps = ((node, step_of(job.spec, node)) for node in nodes if is_control_plane(node) != goes_down)
     return [node.metadata.name for node, step in steps if step and (step.new < step.old) == goes_down]
 

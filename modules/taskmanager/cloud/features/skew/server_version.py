@@ -1,37 +1,35 @@
 """Keep the API server's version while the skew policy needs it. It changes without any event, so it is polled."""
 
-import math
-
 from beehive.messages.apiserver import GetServerVersion
-from modules.taskmanager.cloud.requests import AsyncRequests, ServerVersionRead
-from modules.taskmanager.cloud.requeue import RequeueTimer
+from modules.taskmanager.cloud.features.base import Feature
+from modules.taskmanager.cloud.features.skew.rules import SkewFacts
+from modules.taskmanager.cloud.lookup import Lookup
+from modules.taskmanager.cloud.rules.model import Plan
+from modules.taskmanager.cloud.rules.result import Ok, Result
 
 _REFRESH_SECONDS = 5.0
 _VALID_SECONDS = 15.0
 
 
-class ServerVersion:
-    """The API server's version, for one leader term."""
+class ServerVersion(Feature):
+    """The API server's version. It stays valid for a while, even if reading it again fails."""
 
-    def __init__(self, requests: AsyncRequests, timer: RequeueTimer) -> None:
-        self._requests = requests
-        self._timer = timer
-        self._version: str | None = None
-        self._valid_until = self._refresh_at = 0.0
+    asks = (GetServerVersion,)
 
-    def current(self) -> str | None:
-        """Return the version, or None if it has not been read recently."""
-        return self._version if self._timer.now < self._valid_until else None
+    def set_up(self) -> None:
+        self._lookup = Lookup[None, str](
+            self._term, lambda _: True, _REFRESH_SECONDS, ok_for=_REFRESH_SECONDS, on_result=self._record
+        )
+        self._facts, self._valid_until = SkewFacts(), 0.0
 
-    def refresh(self) -> None:
-        """Read the version if that is due. The response causes a reconcile."""
-        if self._refresh_at <= self._timer.now:
-            self._refresh_at, term = math.inf, self._requests.term
-            self._requests.ask(GetServerVersion(), lambda one, _: ServerVersionRead(term=term, answer=one))
-        elif self._refresh_at < math.inf and self.current() is None:
-            self._timer.soon(self._refresh_at)
+    def observe(self) -> SkewFacts:
+        return self._facts if self._timer.now < self._valid_until else SkewFacts()
 
-    def handle_response(self, result: ServerVersionRead) -> None:
-        self._refresh_at = self._timer.now + _REFRESH_SECONDS
-        if isinstance(result.answer, str):
-            self._version, self._valid_until = result.answer, self._timer.now + _VALID_SECONDS
+    async def act(self, plan: Plan) -> None:
+        if plan.needs_api_server_version:
+            self._lookup.ask(None, GetServerVersion(), wakes=self._timer.now >= self._valid_until)
+
+    def _record(self, _: None, result: Result[str]) -> None:
+        if isinstance(result, Ok):
+            self._facts, self._valid_until = SkewFacts(result.value), self._timer.now + _VALID_SECONDS
+        self._timer.soon()

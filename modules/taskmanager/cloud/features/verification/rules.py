@@ -11,9 +11,10 @@ never rolled back, because another job may own the node by then.
 """
 
 import math
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
+from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.api.inventory import target_of
@@ -27,8 +28,36 @@ from beehive.text import some
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.verification import target_health
 from modules.taskmanager.cloud.rules.entries import moved, since
-from modules.taskmanager.cloud.rules.model import Observation, PlanContext
+from modules.taskmanager.cloud.rules.model import PlanContext
 from modules.taskmanager.cloud.rules.summary import Note
+
+
+class Observation(Struct, frozen=True):
+    """What this leader has learned about a node under verification, beyond its cached Node."""
+
+    stable_since: float = 0.0
+    """When this leader first saw the Node's current readiness and version, and the current state of its Pods."""
+    has_lease: bool | None = None
+    """Whether the Node has a Lease, or None if that has not been looked up."""
+    unready_pods: tuple[str, ...] | None = None
+    """The Pods that were Ready before the upgrade and are not now, or None if the Pods have not been listed."""
+    pods_listed_at: float = 0.0
+    error: str = ""
+    """Why the last lookup failed."""
+    forbidden: bool = False
+    """Whether the API server rejected that lookup, as opposed to not responding."""
+    is_renewed: bool = False
+    """Whether this leader has seen the Node's Lease renewed. It is looked up only if the job changes no version."""
+
+
+class VerificationFacts(Struct, frozen=True):
+    """What the verifier has observed."""
+
+    observations: Mapping[str, Mapping[str, Observation]] = {}
+    """By job UID and node, the observations of the nodes under verification."""
+    outages: Sequence[tuple[float, float]] = ()
+    """The periods in which no leader could see the API server, oldest first. A current outage ends at infinity."""
+
 
 _NOT_OBSERVED = Observation()
 
@@ -43,10 +72,15 @@ class Problem(NamedTuple):
     """Whether only another lookup can show that the problem has ended."""
 
 
+def has_verifications(job: NodeUpgradeJob, context: PlanContext) -> bool:
+    """Return whether a node of the job is being verified, which is possible even after the job has ended."""
+    return job.metadata.uid in context.facts(VerificationFacts).observations
+
+
 def verify(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) -> list[Note]:
     """Advance the entries whose hosts have reported success. Return a note for each that is still being verified."""
     notes = []
-    observations = context.updates.observations.get(job.metadata.uid, {})
+    observations = context.facts(VerificationFacts).observations.get(job.metadata.uid, {})
     for index, entry in enumerate(entries):
         if entry.reason_code not in codes.AFTER_SUCCESS:
             continue
@@ -59,11 +93,13 @@ def verify(job: NodeUpgradeJob, entries: list[NodeEntry], context: PlanContext) 
     return notes
 
 
-def _verified(job: NodeUpgradeJob, entry: NodeEntry, seen: Observation, context: PlanContext) -> tuple[NodeEntry, str]:
+def _verified(
+    job: NodeUpgradeJob, entry: NodeEntry, seen: Observation, context: PlanContext
+) -> tuple[NodeEntry, str | None]:
     """Return the updated entry and, if the verification continues, what it is waiting for."""
     settings, node = job.spec.verification(), context.nodes.get(entry.node_name)
     if failure := target_health.find_failure(job, entry, context):
-        return _failed(job, entry, f"verification failed: {failure}", context), ""
+        return _failed(job, entry, f"verification failed: {failure}", context), None
     problem = node_problem(job, entry, node, seen.has_lease, seen.is_renewed)
     if problem is None and checked_pods(job, node):
         problem = _pod_problem(seen)
@@ -72,29 +108,31 @@ def _verified(job: NodeUpgradeJob, entry: NodeEntry, seen: Observation, context:
     if not problem.certain and not seen.forbidden:
         return entry, f"{problem.message}: {seen.error}" if seen.error else problem.message
     message = problem.message if problem.certain else seen.error
-    if not _has_passed(after(since(entry), settings.timeout_seconds, context.updates.outages), context):
+    if not _has_passed(_after(since(entry), settings.timeout_seconds, context), context):
         return entry, message
     if not problem.certain:
-        return _unhealthy(entry, f"the Node could not be verified, and was not rolled back: {message}", context), ""
-    return _failed(job, entry, f"verification failed after {settings.timeout_seconds} s: {message}", context), ""
+        return _unhealthy(entry, f"the Node could not be verified, and was not rolled back: {message}", context), None
+    return _failed(job, entry, f"verification failed after {settings.timeout_seconds} s: {message}", context), None
 
 
-def _healthy(job: NodeUpgradeJob, entry: NodeEntry, seen: Observation, context: PlanContext) -> tuple[NodeEntry, str]:
+def _healthy(
+    job: NodeUpgradeJob, entry: NodeEntry, seen: Observation, context: PlanContext
+) -> tuple[NodeEntry, str | None]:
     """End the verification once the Node has been healthy for `minReadySeconds`, even if that is after the timeout."""
     settings, until = job.spec.verification(), 0.0
     if seconds := settings.min_ready_seconds:
-        until = after(max(since(entry), seen.stable_since), seconds, context.updates.outages)
+        until = _after(max(since(entry), seen.stable_since), seconds, context)
         pods_outdated = seen.unready_pods is not None and seen.pods_listed_at < until
         if not _has_passed(until, context) or pods_outdated:
             target_health.watch(job, entry, context, seconds)
             return entry, f"the Node must stay healthy for {seconds} s"
     if doubt := target_health.find_doubt(job, entry, context, until):
         message = f"the target's health is unknown: {doubt}"
-        deadline = after(max(since(entry), until), settings.timeout_seconds, context.updates.outages)
+        deadline = _after(max(since(entry), until), settings.timeout_seconds, context)
         if not _has_passed(max(deadline, context.fleet.excused_until(entry.node_name)), context):
             return entry, message
-        return _unhealthy(entry, codes.one_line(f"{message}; it was not rolled back"), context), ""
-    return moved(entry, context.now, SUCCESSFUL, "", entry.reason), ""
+        return _unhealthy(entry, codes.one_line(f"{message}; it was not rolled back"), context), None
+    return moved(entry, context.now, SUCCESSFUL, "", entry.reason), None
 
 
 def node_problem(
@@ -190,7 +228,7 @@ def _await_rollback(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext)
     if not fleet.open_since:
         return entry
     seconds = (job.spec.timeout_seconds or DEFAULT_TIMEOUT) + entry.wait_seconds
-    until = max(after(since(entry), seconds, context.updates.outages), fleet.excused_until(entry.node_name))
+    until = max(_after(since(entry), seconds, context), fleet.excused_until(entry.node_name))
     if not _has_passed(until, context):
         return entry
     silence = "did not respond to the rollback request" if requested else "began to roll back, but sent no result"
@@ -201,10 +239,10 @@ def _unhealthy(entry: NodeEntry, reason: str, context: PlanContext) -> NodeEntry
     return moved(entry, context.now, FAILURE, codes.NODE_UNHEALTHY, codes.one_line(reason.removeprefix("; ")))
 
 
-def after(start: float, seconds: float, outages: Sequence[tuple[float, float]]) -> float:
+def _after(start: float, seconds: float, context: PlanContext) -> float:
     """Return the time at which `seconds` have passed since `start`, without counting the outages."""
     end = start + seconds
-    for began, ended in outages:
+    for began, ended in context.facts(VerificationFacts).outages:
         if ended > start and began < end:
             end += ended - max(began, start)
     return end

@@ -14,32 +14,32 @@ from modules.taskmanager.cloud.rules.entries import since
 from modules.taskmanager.cloud.rules.model import PlanContext
 
 
-def find_failure(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> str:
-    """Return how the target has failed since the change, or an empty string."""
+def find_failure(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> str | None:
+    """Return how the target has failed since the change, or None."""
     health = _health(job, entry, context)
     if health is None or not (health.is_broken or health.failure):
-        return ""
+        return None
     if health.asked_at < since(entry):
         watch(job, entry, context)
-        return ""
+        return None
     return codes.one_line(f"{job.spec.target or 'the service'} {health.failure or health.reason}")
 
 
-def find_doubt(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext, until: float) -> str:
-    """Return why the target is not known to have worked until that time, or an empty string.
+def find_doubt(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext, until: float) -> str | None:
+    """Return why the target is not known to have worked until that time, or None.
 
     With `until` 0, the host's own verification is enough, unless its agent knows better or is about to.
     """
     health, name = _health(job, entry, context), entry.node_name
     if health is None or job.spec.rollback is not None:
-        return ""
+        return None
     has_finding = health.is_broken or bool(health.failure)
     if name not in context.fleet.online:
-        return NOT_CONNECTED if until or has_finding else ""
+        return NOT_CONNECTED if until or has_finding else None
     if not context.fleet.reported(name) or has_finding or health.asked_at < until:
         watch(job, entry, context)
         return "its agent has not answered"
-    return "" if health.is_working else codes.one_line(health.reason or "its agent gives no reason")
+    return None if health.is_working else codes.one_line(health.reason or "its agent gives no reason")
 
 
 def watch(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext, seconds: float = 0.0) -> None:

@@ -1,4 +1,4 @@
-"""Gather what `plan/verification.py` needs beyond the cached Nodes: Leases, Pods, and the API server's outages.
+"""Gather the Leases, Pods and outages that `rules.py` needs, and send its requests for health and rollbacks.
 
 A Node that is Ready and shows its new version needs no request, unless the job verifies Pods.
 
@@ -9,28 +9,35 @@ the host's clock does not matter. Time in which the watch of Nodes or the leader
 """
 
 import math
-from collections import deque
-from typing import cast
+from dataclasses import dataclass, field
+from functools import partial
 
 from msgspec.structs import replace
 
-from beehive.api.kinds import verifies
+from beehive.api.kinds import can_understand, verifies
 from beehive.api.node import Node, is_ready, ready_changed_at, version_of
 from beehive.api.nodeupgradejob import NodeEntry
 from beehive.api.work import work_of
-from beehive.environment import Environment
-from beehive.message import Request
-from beehive.messages.kubernetes import GetLeaseRenewal, GetNodeLease, ListPods, Pods, Rejected, Unreachable
-from beehive.messages.tasks import TaskReport
+from beehive.messages.fleet import SendToNode
+from beehive.messages.health_requests import HealthRequests
+from beehive.messages.kubernetes import GetLeaseRenewal, GetNodeLease, ListPods, Pods
+from beehive.messages.tasks import ROLLBACK_FEATURE, TaskReport
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.cache import ClusterCache
-from modules.taskmanager.cloud.features.verification.rules import checked_pods, node_problem
-from modules.taskmanager.cloud.job_state import JobErrorBoundary, JobState
-from modules.taskmanager.cloud.requests import AsyncRequests, NodeInspected
-from modules.taskmanager.cloud.requeue import RequeueTimer
-from modules.taskmanager.cloud.rules.model import Observation
+from modules.taskmanager.cloud.features.base import Feature
+from modules.taskmanager.cloud.features.verification.rules import (
+    Observation,
+    VerificationFacts,
+    checked_pods,
+    node_problem,
+)
+from modules.taskmanager.cloud.job_state import JobState
+from modules.taskmanager.cloud.lookup import Lookup
+from modules.taskmanager.cloud.rules.commands import roll_back_task
+from modules.taskmanager.cloud.rules.model import Plan
+from modules.taskmanager.cloud.rules.result import Failed, Ok, Pending, Result
 
-Lookup = GetNodeLease | GetLeaseRenewal | ListPods
+ROLLBACK_RESEND_SECONDS = 15.0
+"""Seconds after which a rollback request is repeated if the host has not responded."""
 POLL_SECONDS = 5.0
 """Seconds between two lookups of a node's Pods or of its Lease's renewal, and before a failed lookup is repeated."""
 MAX_CONCURRENT_LOOKUPS = 16
@@ -38,80 +45,76 @@ _MAX_OUTAGES = 256
 """The number of outages that are remembered. Beyond that, the two oldest are merged into one."""
 
 
+@dataclass(eq=False, slots=True)
 class _Subject:
     """One attempt that is being verified."""
 
-    def __init__(self, entry: NodeEntry, since: float) -> None:
-        self.entry = entry
-        self.since = since
-        """When the observation began, on the event loop's clock."""
-        self.observation = Observation()
-        self.node_state: tuple[bool, str, str] | None = None
-        """The Node's readiness, the time of its last transition, and its version, when they were last compared."""
-        self.renewal = ""
-        """The state of the Node's Lease at the first lookup."""
-        self.busy = False
-        """Whether a lookup is queued or running."""
-        self.not_before = 0.0
-        """The earliest time of the next lookup, on the event loop's clock."""
+    uid: str
+    node: str
+    attempt: int
+    since: float
+    """When the observation began, on the event loop's clock."""
+    observation: Observation = field(default_factory=Observation)
+    node_state: tuple[bool, str, str] | None = None
+    """The Node's readiness, the time of its last transition, and its version, when they were last compared."""
+    renewal: str = ""
+    """The state of the Node's Lease at the first lookup."""
 
 
-class Verifier:
-    """The observer of the nodes under verification during one leader term."""
+class Verifier(Feature):
+    """The observer of the nodes under verification."""
 
-    def __init__(
-        self,
-        cache: ClusterCache,
-        requests: AsyncRequests,
-        timer: RequeueTimer,
-        boundary: JobErrorBoundary,
-        environment: Environment,
-    ) -> None:
-        self.outages: list[tuple[float, float]] = [(0.0, math.inf)]
+    asks = (GetNodeLease, GetLeaseRenewal, ListPods)
+
+    def set_up(self) -> None:
+        self._outages: list[tuple[float, float]] = [(0.0, math.inf)]
         """The periods that do not count against a node, by the wall clock. The first is all time before this term,
         because a leader does not know for how long its predecessor could see the API server.
         """
-        self.shows_versions: set[str] = set()
+        self._shows_versions: set[str] = set()
         """The UIDs of the jobs in which a Node has changed its version. A Node of theirs that has not is probably only
         behind its host's report, because the watch lags while the API server is busy, so its Lease is looked up later.
         """
-        self._cache = cache
-        self._requests = requests
-        self._timer = timer
-        self._boundary = boundary
-        self._environment = environment
         self._subjects: dict[tuple[str, str], _Subject] = {}
         """The attempts by job UID and node."""
-        self._queue: deque[tuple[str, Lookup]] = deque()
-        self._running = 0
+        self._lookups = Lookup[_Subject, bool | str | Pods](
+            self._term,
+            lambda subject: self._subjects.get((subject.uid, subject.node)) is subject,
+            POLL_SECONDS,
+            ok_for=POLL_SECONDS,
+            failed_for=POLL_SECONDS,
+            max_concurrent=MAX_CONCURRENT_LOOKUPS,
+            on_result=self._record,
+        )
+        self._health_requests = HealthRequests()
+        self._rollbacks: dict[tuple[str, int], float] = {}
+        """By node and session epoch, when to repeat its rollback request, on the event loop's clock."""
 
-    def set_reachable(self, reachable: bool) -> None:
-        """Record the start or the end of an outage."""
-        now, (began, ended) = self._environment.now(), self.outages[-1]
-        if reachable and ended == math.inf:
-            self.outages[-1] = began, now
-        elif not reachable and ended != math.inf:
-            self.outages.append((now, math.inf))
-        if len(self.outages) > _MAX_OUTAGES:
-            self.outages[:2] = [(0.0, self.outages[1][1])]
+    def on_version_changed(self, state: JobState) -> None:
+        self._shows_versions.add(state.uid)
 
-    def expect(self, state: JobState, node: str, report: TaskReport) -> None:
+    def on_session_changed(self, node: str) -> None:
+        self._health_requests.forget(node)
+
+    def on_final_report(self, state: JobState, node: str, report: TaskReport) -> None:
         """Start observing a node whose success is not stored yet, so that one status write can hold the result."""
         entry = state.entry(node)
-        if entry is not None and report.final and not report.code and verifies(state.job.spec):
-            with self._boundary.job(state):
-                self._observe(state, replace(entry, historic_version=report.from_version or entry.historic_version))
+        if entry is not None and not report.code and verifies(state.job.spec):
+            with self._term.guarding(state):
+                self._observe_node(
+                    state, replace(entry, historic_version=report.from_version or entry.historic_version)
+                )
 
-    def reconcile(self) -> dict[str, dict[str, Observation]]:
-        """Start the lookups that are due. Return the observations by job UID and node."""
+    def observe(self) -> VerificationFacts:
+        self._track_outages(self._term.lasting.is_api_reachable)
         current = set()
-        self.shows_versions &= self._cache.states.keys()
+        self._shows_versions &= self._cache.states.keys()
         for state in self._cache.unsettled.values():
             for entry in state.after_success():
                 if entry.reason_code == codes.VERIFYING and not state.deleting:
                     current.add((state.uid, entry.node_name))
-                    with self._boundary.job(state):
-                        self._observe(state, entry)
+                    with self._term.guarding(state):
+                        self._observe_node(state, entry)
         observations: dict[str, dict[str, Observation]] = {}
         for (uid, node), subject in list(self._subjects.items()):
             owner = self._cache.states.get(uid)
@@ -119,65 +122,81 @@ class Verifier:
                 observations.setdefault(uid, {})[node] = subject.observation
             else:
                 del self._subjects[uid, node]
-        return observations
+        return VerificationFacts(observations, self._outages)
 
-    def _observe(self, state: JobState, entry: NodeEntry) -> None:
+    async def act(self, plan: Plan) -> None:
+        await self._request_rollbacks()
+        async for command in self._term.yielder.between(self._health_requests.due(plan.health_requests)):
+            await self._term.dispatcher.send(command)
+
+    async def _request_rollbacks(self) -> None:
+        """Send the stored rollback requests that are new, or due again, or whose node has a new session."""
+        now, former, self._rollbacks = self._timer.now, self._rollbacks, {}
+        stored = [
+            (state, entry)
+            for state in self._cache.unsettled.values()
+            for entry in state.after_success()
+            if entry.reason_code == codes.ROLLBACK_REQUESTED
+        ]
+        async for state, entry in self._term.yielder.between(stored):
+            session = self._cache.sessions.get(entry.node_name)
+            if session and ROLLBACK_FEATURE in session.features and can_understand(state.job.spec, session.features):
+                key = entry.node_name, session.epoch
+                self._rollbacks[key] = former.get(key, now)
+                if self._rollbacks[key] <= now:
+                    await self._term.dispatcher.send(
+                        SendToNode(node=session.node, body=roll_back_task(state.job, entry))
+                    )
+                    self._rollbacks[key] = now + ROLLBACK_RESEND_SECONDS
+                self._timer.soon(self._rollbacks[key])
+
+    def _track_outages(self, reachable: bool) -> None:
+        now, (began, ended) = self._term.environment.now(), self._outages[-1]
+        if reachable and ended == math.inf:
+            self._outages[-1] = began, now
+        elif not reachable and ended != math.inf:
+            self._outages.append((now, math.inf))
+        if len(self._outages) > _MAX_OUTAGES:
+            self._outages[:2] = [(0.0, self._outages[1][1])]
+
+    def _observe_node(self, state: JobState, entry: NodeEntry) -> None:
         """Note any change of the Node, and queue the lookup that its verification needs next."""
         name, node = entry.node_name, self._cache.nodes.get(entry.node_name)
         subject = self._subjects.get((state.uid, name))
-        if subject is None or subject.entry.attempt != entry.attempt:
-            subject = self._subjects[state.uid, name] = _Subject(entry, self._timer.now)
+        if subject is None or subject.attempt != entry.attempt:
+            subject = self._subjects[state.uid, name] = _Subject(state.uid, name, entry.attempt, self._timer.now)
         if (node_state := _state_of(node)) != subject.node_state:
-            subject.node_state, subject.not_before = node_state, 0.0
-            seen = subject.observation
-            subject.observation = Observation(self._environment.now(), seen.has_lease, is_renewed=seen.is_renewed)
+            self._lookups.expire(subject)
+            subject.node_state, seen = node_state, subject.observation
+            subject.observation = Observation(self._term.environment.now(), seen.has_lease, is_renewed=seen.is_renewed)
         problem = node_problem(state.job, entry, node, subject.observation.has_lease, subject.observation.is_renewed)
-        if subject.busy or (problem.certain and not problem.polled if problem else not checked_pods(state.job, node)):
+        needs_lookup = problem.polled or not problem.certain if problem else bool(checked_pods(state.job, node))
+        is_delayed = problem is not None and state.uid in self._shows_versions and not work_of(state.job.spec)
+        if needs_lookup and not (is_delayed and self._timer.postpone_until(subject.since + POLL_SECONDS)):
+            lease = GetLeaseRenewal(node=name) if work_of(state.job.spec) else GetNodeLease(node=name)
+            self._lookups.get(subject, partial(self._term.requests.result, lease if problem else ListPods(node=name)))
+
+    def _record(self, subject: _Subject, result: Result[bool | str | Pods]) -> None:
+        state = self._cache.states.get(subject.uid)
+        if state is None:
             return
-        is_delayed = problem is not None and state.uid in self.shows_versions and not work_of(state.job.spec)
-        at = max(subject.not_before, subject.since + POLL_SECONDS if is_delayed else 0.0)
-        if at > self._timer.now:
-            self._timer.soon(at)
-            return
-        subject.busy = True
-        lease = GetLeaseRenewal(node=name) if work_of(state.job.spec) else GetNodeLease(node=name)
-        self._queue.append((state.uid, lease if problem else ListPods(node=name)))
-        self._start_lookups()
-
-    def _start_lookups(self) -> None:
-        while self._queue and self._running < MAX_CONCURRENT_LOOKUPS:
-            self._running += 1
-            self._start(*self._queue.popleft())
-
-    def _start(self, uid: str, request: Lookup) -> None:
-        def then(answer: bool | str | Pods | Rejected | Unreachable, _: float) -> NodeInspected:
-            return NodeInspected(term=self._requests.term, uid=uid, node=request.node, answer=answer)
-
-        self._requests.ask(cast(Request[bool | str | Pods | Rejected | Unreachable], request), then)
-
-    def handle_response(self, result: NodeInspected) -> None:
-        """Record the result of a lookup."""
-        self._running -= 1
-        self._start_lookups()
-        subject, state = self._subjects.get((result.uid, result.node)), self._cache.states.get(result.uid)
-        if subject is None or state is None:
-            return
-        subject.busy, subject.not_before = False, self._timer.now + POLL_SECONDS
-        seen, now = replace(subject.observation, error="", forbidden=False), self._environment.now()
-        match result.answer:
-            case Pods(not_ready=not_ready):
-                checked = set(checked_pods(state.job, self._cache.nodes.get(result.node)))
+        seen, now = replace(subject.observation, error="", forbidden=False), self._term.environment.now()
+        match result:
+            case Ok(Pods(not_ready=not_ready)):
+                checked = set(checked_pods(state.job, self._cache.nodes.get(subject.node)))
                 unready = tuple(name for name in not_ready if name in checked)
                 stable_since = seen.stable_since if unready == seen.unready_pods else now
                 seen = replace(seen, unready_pods=unready, pods_listed_at=now, stable_since=stable_since)
-            case Rejected(reason=why) | Unreachable(reason=why):
-                seen = replace(seen, unready_pods=None, error=why, forbidden=isinstance(result.answer, Rejected))
-            case str(renewal):
+            case Failed() | Pending():
+                seen = replace(seen, unready_pods=None, error=result.reason or "", forbidden=isinstance(result, Failed))
+            case Ok(str(renewal)):
                 subject.renewal = subject.renewal or renewal
                 seen = replace(seen, has_lease=bool(renewal), is_renewed=renewal != subject.renewal)
-            case has_lease:
-                seen, subject.not_before = replace(seen, has_lease=has_lease), 0.0
+            case Ok(bool(has_lease)):
+                seen = replace(seen, has_lease=has_lease)
+                self._lookups.expire(subject)  # The Pods may be next.
         subject.observation = seen
+        self._term.reconcile_when_writable(state)
 
 
 def _state_of(node: Node | None) -> tuple[bool, str, str]:

@@ -154,7 +154,7 @@ async def test_node_patch_warning_lasts_only_while_it_applies(environment: Envir
 async def test_long_outage_does_not_accumulate_statuses(environment: Environment) -> None:
     def statuses() -> int:
         gc.collect()
-        return sum(len(one.unanswered) for one in gc.get_objects() if type(one) is JobState)
+        return sum(len(one.write.unanswered) for one in gc.get_objects() if type(one) is JobState)
 
     cluster = connected(environment, "a")
     async with cluster.planner(SHIPPED):

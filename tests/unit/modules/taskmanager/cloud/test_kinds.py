@@ -11,9 +11,10 @@ from beehive.api.size import MAX_OBJECT_SIZE, json_size
 from beehive.api.work import PULL, ConfigUpdate
 from beehive.messages.kubernetes import GetLeaseRenewal, OtherJobChanged
 from beehive.messages.tasks import FEATURES, RollBackTask, StartTask
-from modules.taskmanager.cloud.plan import PendingUpdates, plan
+from modules.taskmanager.cloud.plan import plan
 from tests.support.fakes.jobs import START, a_job, a_node, a_report, fleet, nodes, phases, result, success
 from tests.support.taskmanager.controller import Cluster
+from tests.support.taskmanager.planning import updates_of
 
 IMAGES = ["nginx:1.27", "registry.example/app@sha256:" + "a" * 64]
 FIELDS = {"modules.edgeHub.heartbeat": "30"}
@@ -128,7 +129,7 @@ def settled(jobs, known, **updates):
     """Plan until nothing changes, and return each job's phases."""
     by_uid = {job.metadata.uid: job for job in jobs}
     online = fleet(*known, features=dict.fromkeys(known, FEATURES))
-    while statuses := plan(by_uid, known, online, PendingUpdates(**updates), START).statuses:
+    while statuses := plan(by_uid, known, online, updates_of(**updates), START).statuses:
         by_uid |= {uid: replace(by_uid[uid], status=status) for uid, status in statuses.items()}
     return [job.status for job in by_uid.values()]
 

@@ -226,7 +226,7 @@ async def test_disruption_budget_follows_nodes_without_a_scan_of_the_fleet(envir
         cluster.report_node("b", OLD)
         cluster.peers.publish(NodeGone(name="c", uid=cluster.store.nodes.pop("c").metadata.uid))
         await cluster.until(cluster.started, "the budget is free")
-        assert cluster.manager._reconciler.cache.index.unavailable == {}
+        assert cluster.manager._term.cache.index.unavailable == {}
 
 
 async def test_finished_job_is_not_planned_with_the_next_one(environment, monkeypatch):

@@ -162,7 +162,7 @@ async def test_error_in_report_handling_spares_other_jobs(
         await cluster.until(lambda: "b#1" in cluster.started(), "the other goes on", limit=10)
 
 
-@pytest.mark.parametrize("rule", ["cloud.reconciler.start_task", "cloud.features.cordon.patcher.patch_of"])
+@pytest.mark.parametrize("rule", ["cloud.assignments.start_task", "cloud.features.cordon.patcher.patch_of"])
 async def test_error_in_cordon_or_start_spares_other_jobs(
     environment: Environment, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, rule: str
 ) -> None:
@@ -227,7 +227,7 @@ async def test_report_that_fails_to_merge_is_not_acked(
 async def test_error_before_digest_lookup_spares_other_jobs(
     environment: Environment, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    trip_on(monkeypatch, "cloud.plan.phases.problems", "r.io")
+    trip_on(monkeypatch, "cloud.features.images.rules.problems", "r.io")
     cluster = Cluster(environment, "a")
     cluster.connect("a")
     async with cluster.planner():

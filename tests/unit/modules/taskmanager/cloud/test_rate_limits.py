@@ -25,12 +25,12 @@ def looks(monkeypatch: pytest.MonkeyPatch) -> list[float]:
     """Make each plan take `COST` seconds, and return the list of their start times."""
     plain, began = Reconciler._plan, []
 
-    async def plan(self: Reconciler) -> Plan:
+    async def plan(self: Reconciler, updates) -> Plan:
         loop = asyncio.get_running_loop()
         assert isinstance(loop, VirtualLoop)
         began.append(loop.time())
         loop._leaping.now += COST
-        return await plain(self)
+        return await plain(self, updates)
 
     monkeypatch.setattr(Reconciler, "_plan", plan)
     return began

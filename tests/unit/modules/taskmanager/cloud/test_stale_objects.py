@@ -17,7 +17,7 @@ from beehive.messages.kubernetes import (
     PatchNode,
     Rejected,
 )
-from modules.taskmanager.cloud.requests import JobsListed, NodeWritten, StatusWritten
+from modules.taskmanager.cloud.requests import LookedUp, NodeWritten, StatusWritten
 from tests.support.fakes.jobs import success
 from tests.support.taskmanager.controller import Cluster
 
@@ -38,7 +38,7 @@ async def test_responses_from_an_earlier_term_are_ignored(environment: Environme
         for answer in (Rejected("no"), NotFound(), Patched(None)):
             await cluster.peers.module.send(StatusWritten(term=1, uid="uid-of-north", answer=answer, took=9.0))
         await cluster.peers.module.send(NodeWritten(term=1, node="a", answer=NotFound()))
-        await cluster.peers.module.send(JobsListed(term=1, jobs=None))
+        await cluster.peers.module.send(LookedUp(term=1, ticket=1))
         await cluster.rest(1)
         assert cluster.events().count("StatusRefused") == 0
         assert cluster.cancelled() == [], "the job was not deleted"

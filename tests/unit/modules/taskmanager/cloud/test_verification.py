@@ -16,7 +16,7 @@ from beehive.messages.kubernetes import (
     Rejected,
 )
 from beehive.messages.tasks import FEATURES, RollBackTask, StartTask
-from modules.taskmanager.cloud.dispatcher import ROLLBACK_RESEND_SECONDS
+from modules.taskmanager.cloud.features.verification.verifier import ROLLBACK_RESEND_SECONDS
 from tests.support.fakes.jobs import NEW, OLD, a_report, phases, result, rolled_back, success
 from tests.support.taskmanager.controller import Cluster, unreachable
 

@@ -95,8 +95,8 @@ async def test_lease_loss_discards_the_planned_write(environment: Environment, m
     turns: list[asyncio.Task[None]] = []
     plain = Reconciler._plan
 
-    async def plan(self: Reconciler) -> Plan:
-        found = await plain(self)
+    async def plan(self: Reconciler, updates) -> Plan:
+        found = await plain(self, updates)
         if found.statuses and not turns:
             turns.append(asyncio.create_task(stopped_until_granted_anew(cluster, lambda: True)))
         return found
@@ -125,7 +125,7 @@ async def test_lease_loss_during_a_blocked_send_stops_the_next(environment: Envi
             leads.clear()
 
     dispatcher = Dispatcher(
-        cast(Endpoint, Hub()), ClusterCache(CONFIG), environment, ModuleMetrics(), Yielder(lambda: bool(leads))
+        cast(Endpoint, Hub()), ClusterCache(CONFIG), environment, ModuleMetrics(), Yielder(lambda: bool(leads)), set()
     )
     order = cancel_task("north", "uid-of-north", 1, "")
     assert await dispatcher.respond(NodeMessage(node="a", epoch=1, body=success()), order)

@@ -11,8 +11,11 @@ from beehive.api.warnings import host_warnings
 from beehive.messages.tasks import FEATURES
 from modules.console.job import rollback
 from modules.console.job.plan import lines, preview
-from modules.taskmanager.cloud.plan import PendingUpdates, plan
+from modules.taskmanager.cloud.features.drain.rules import check_access
+from modules.taskmanager.cloud.plan import plan
+from modules.taskmanager.cloud.rules.result import OK, Failed
 from tests.support.fakes.jobs import START, a_job, a_node, a_report, fleet, phases, success, with_spec
+from tests.support.taskmanager.planning import updates_of
 
 OLD, PATCH, MINOR = "v1.33.4", "v1.33.5", "v1.34.3"
 
@@ -38,13 +41,13 @@ class Run:
         self.nodes = {name: host(name) for name in ("worker", "cp-1", "cp-2")}
         defaults = {"version": MINOR, "concurrency": 5, "failure_tolerate": "1", "allow_quorum_loss": True}
         self.job = a_job(*(names or self.nodes), target="kubernetes", **defaults | spec)
-        self.api_server, self.now, self.drain_access = OLD, START, ""
+        self.api_server, self.now, self.drain_access = OLD, START, OK
 
     def plan(self, **reports):
-        updates = PendingUpdates(
+        updates = updates_of(
             reports={"uid-north": {name.replace("_", "-"): (one,) for name, one in reports.items()}},
             api_server_version=self.api_server,
-            drain_access={"uid-north": self.drain_access},
+            prechecks={"uid-north": [check_access(self.job, self.nodes, lambda: self.drain_access)]},
         )
         online = fleet(*self.nodes, features=dict.fromkeys(self.nodes, FEATURES))
         while status := plan({"uid-north": self.job}, self.nodes, online, updates, self.now).statuses.get("uid-north"):
@@ -121,7 +124,7 @@ def test_minor_upgrade_drains_by_default_and_needs_the_permission():
     specs = ({}, {"version": PATCH}, {"skip_drain": True})
     assert [drain_of(Run(**spec).job.spec, host("worker")) for spec in specs] == [Drain(), None, None]
     run = Run()
-    run.drain_access = "set the chart value allowDrain"
+    run.drain_access = Failed("set the chart value allowDrain")
     run.plan()
     assert "set the chart value allowDrain, or set skipDrain" in run.job.status.conditions[0].message
 

@@ -1,12 +1,11 @@
 """The gates that protect etcd's quorum: which Nodes they cover, and which verdicts let a Node start."""
 
-import math
-
 import msgspec
 import pytest
 
 from beehive.api.node import EDGE_LABEL, ETCD_LABEL
 from beehive.messages.etcd import QuorumEvaluated
+from modules.taskmanager.cloud.rules.model import PreparationProgress
 from tests.support.fakes.jobs import START, a_job, nodes, phases, success
 from tests.support.taskmanager.planning import begun, planned, settled
 
@@ -107,7 +106,9 @@ def test_allow_quorum_loss_overrides_the_verdict_but_not_one_at_a_time(quorum):
 
 def test_node_that_is_still_being_drained_is_requeued_when_etcd_comes_to_need_it():
     job = begun(a_job("a"), MEMBERS)
-    after = settled(job, nodes=MEMBERS, quorum=verdict("a", "b"), at=10, cordoned_at={"a": math.inf})
+    after = settled(
+        job, nodes=MEMBERS, quorum=verdict("a", "b"), at=10, preparation=PreparationProgress(unfinished={"a"})
+    )
     assert phases(after.status) == {"a": "Pending/QuorumAtRisk"}
 
 

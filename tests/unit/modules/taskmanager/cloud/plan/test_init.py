@@ -10,6 +10,7 @@ from beehive.api.selection import matches
 from beehive.environment import rfc3339
 from modules.taskmanager.cloud.features.images.rules import registry_to_query
 from modules.taskmanager.cloud.rules.commands import start_task
+from modules.taskmanager.cloud.rules.result import Failed, Ok
 from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, nodes, phases, with_spec
 from tests.support.taskmanager.planning import planned, settled, written
 
@@ -119,19 +120,19 @@ def test_job_waits_for_its_digest_lookup() -> None:
     assert registry_to_query(job) == REGISTRY
     assert planned(job, nodes=ENVIRONMENT).statuses == {}, "a pin must not become no pin"
     found = {"amd64": f"sha256:{'a' * 64}", "arm/v7": f"sha256:{'a' * 64}"}
-    job = settled(job, nodes=ENVIRONMENT, digests={"uid-north": found})
+    job = settled(job, nodes=ENVIRONMENT, digests={"uid-north": Ok(found)})
     assert (job.status.phase, job.status.digests) == ("InProgress", found)
     assert registry_to_query(job) is None
     order = start_task(job, (job.status.node_status or ())[0], START)
     assert order.spec.digests == found
     assert REGISTRY.host not in repr(order)
-    again = settled(job, nodes=ENVIRONMENT, digests={"uid-north": {"amd64": f"sha256:{'b' * 64}"}})
+    again = settled(job, nodes=ENVIRONMENT, digests={"uid-north": Ok({"amd64": f"sha256:{'b' * 64}"})})
     assert again.status.digests == found, "what was found at the start holds for every node"
 
 
 def test_failed_digest_lookup_fails_the_job() -> None:
     job = a_job("old", image_digest_gatter=ImageDigests(registry_api=REGISTRY))
-    job = settled(job, nodes=ENVIRONMENT, digests={"uid-north": "registry r.io has no a/b:v1.0.0"})
+    job = settled(job, nodes=ENVIRONMENT, digests={"uid-north": Failed("registry r.io has no a/b:v1.0.0")})
     assert (job.status.phase, job.status.reason, job.status.node_status) == ("Failure", "Invalid", None)
     accepted = condition(job.status.conditions or (), "Accepted")
     assert accepted is not None

@@ -5,6 +5,8 @@ import pytest
 from beehive.api.meta import condition
 from beehive.api.nodeupgradejob import JobStatus, NodeUpgradeJob
 from beehive.environment import rfc3339
+from beehive.messages.fleet import Session
+from modules.taskmanager.cloud.rules.model import PreparationProgress
 from tests.support.fakes.jobs import (
     NEW,
     OLD,
@@ -111,16 +113,15 @@ def test_overdue_nodes_get_time_to_report_to_a_new_leader() -> None:
 def test_cordon_rejected_until_the_deadline_fails_the_node() -> None:
     job = begun(a_job("a", timeout_seconds=60), AB)
     refused = {"a": "admission webhook denied the request"}
-    assert settled(job, nodes=AB, cordons=refused, at=59) == job
-    after = settled(job, nodes=AB, cordons=refused, at=60)
+    assert settled(job, nodes=AB, preparation=PreparationProgress(rejections=refused), at=59) == job
+    after = settled(job, nodes=AB, preparation=PreparationProgress(rejections=refused), at=60)
     assert phases(after.status) == {"a": "Failure/CordonFailed"}
     assert "admission webhook denied" in (after.status.node_status or ())[0].reason
 
 
 def test_silent_edgecore_at_the_target_version_succeeds() -> None:
     job = begun(a_job("a", timeout_seconds=60), AB)
-    legacy = fleet()
-    legacy = type(legacy)(online={"a": True}, open_since=legacy.open_since)
+    legacy = fleet("a", sessions={"a": Session("a", 1, 0.0, legacy=True)})
     upgraded = {"a": a_node("a", f"v1.30.7-kubeedge-{NEW}")}
     assert phases(settled(job, nodes=upgraded, online=legacy, at=60).status) == {"a": "Successful"}
     assert phases(settled(job, nodes=upgraded, online=fleet("a"), at=60).status) == {"a": "Unknown/TimedOut"}

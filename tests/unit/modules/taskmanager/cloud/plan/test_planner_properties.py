@@ -22,9 +22,9 @@ from beehive.environment import from_rfc3339, rfc3339
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager import codes
+from modules.taskmanager.cloud.features.verification.rules import Observation
 from modules.taskmanager.cloud.job_state import JobState
-from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, Plan, plan
-from modules.taskmanager.cloud.rules.model import Observation
+from modules.taskmanager.cloud.plan import Fleet, Plan, plan
 from modules.taskmanager.config import CloudConfig
 from tests.support.fakes.jobs import (
     NEW,
@@ -38,6 +38,7 @@ from tests.support.fakes.jobs import (
     with_spec,
     with_status,
 )
+from tests.support.taskmanager.planning import updates_of
 
 NAMES = ("a", "b", "c", "d")
 MEMBER = "d"
@@ -296,8 +297,10 @@ class Laws(RuleBasedStateMachine):
     def watch_shows_a_write_that_was_not_answered(self, uid: str, which: int) -> None:
         """Deliver one of the unanswered writes by the watch. The resourceVersion lets at most one be stored."""
         job_state = self.job_states[uid]
-        if job_state.unanswered:
-            job_state.adopt(with_status(job_state.job, job_state.unanswered[which % len(job_state.unanswered)]))
+        if job_state.write.unanswered:
+            job_state.adopt(
+                with_status(job_state.job, job_state.write.unanswered[which % len(job_state.write.unanswered)])
+            )
 
     @rule(uid=st.sampled_from(UIDS))
     def resumes_while_the_other_jobs_write_is_unanswered(self, uid: str) -> None:
@@ -336,28 +339,31 @@ class Laws(RuleBasedStateMachine):
         """Perform a planned write with this outcome, as the controller's I/O layer would."""
         job_state = self.job_states[uid]
         obeys(job_state.job, status)
-        job_state.begin_write(status)
+        job_state.write.begin(job_state.job, status)
         if fate in ("stands", "answer lost"):
             job_state.adopt(with_status(job_state.job, status))
         if fate == "stands":
-            job_state.written()
+            job_state.write.stored(job_state.job)
             self.words.pop(uid, None)
         elif fate == "refused":
-            job_state.rejected(0.0, "", permanent=False)
+            job_state.write.rejected(0.0, "", permanent=False)
         else:
-            job_state.unknown(0.0)
+            job_state.write.lost(0.0)
         self.one_job_has_a_node()
 
     def _plan(self) -> Plan:
         for job_state in self.job_states.values():
-            job_state.found()
-        online = Fleet(dict.fromkeys(self.online, False), dict(self.lost), self.open_since)
+            if job_state.shows_unanswered_write:
+                job_state.write.stored(job_state.job)
+        online = Fleet(frozenset(self.online), dict(self.lost), self.open_since)
         unanswered = {
-            uid: tuple(job_state.unanswered) for uid, job_state in self.job_states.items() if job_state.unanswered
+            uid: tuple(job_state.write.unanswered)
+            for uid, job_state in self.job_states.items()
+            if job_state.write.unanswered
         }
         leases = {name: Observation(has_lease=name == MEMBER) for name in self.nodes}  # only its Node is maintained
         quorum = QuorumEvaluated(critical_nodes=tuple(self.critical or ()), known=self.critical is not None)
-        news = PendingUpdates(
+        news = updates_of(
             reports=self.words, free=self.free, quorum=quorum, unanswered=unanswered,
             observations=dict.fromkeys(self.jobs, leases),
         )  # fmt: skip
@@ -410,7 +416,7 @@ class Laws(RuleBasedStateMachine):
     def one_job_has_a_node(self) -> None:
         holders: dict[str, set[str]] = {}
         for uid, job_state in self.job_states.items():
-            for status in (job_state.job.status, *job_state.unanswered):
+            for status in (job_state.job.status, *job_state.write.unanswered):
                 for entry in status.node_status or ():
                     if entry.phase == IN_PROGRESS:
                         holders.setdefault(entry.node_name, set()).add(uid)

@@ -11,6 +11,7 @@ from beehive.api.nodeupgradejob import ImageDigests, JobStatus, NodeUpgradeJob, 
 from modules.taskmanager.cloud.plan.events import events, log_lines
 from modules.taskmanager.cloud.rules.commands import lease, start_task
 from modules.taskmanager.cloud.rules.rate_limit import Bucket
+from modules.taskmanager.cloud.rules.result import Failed, Ok
 from modules.taskmanager.cloud.rules.task_spec import task_spec
 from tests.support.fakes.jobs import (
     START,
@@ -175,11 +176,11 @@ def test_late_report_with_another_failure_emits_an_event() -> None:
 
 @pytest.mark.parametrize(
     ("answer", "event", "lines"),
-    [("down again", "north Invalid!", ["job began", "job ended"]), ({}, "north Started", ["job began"])],
+    [(Failed("down again"), "north Invalid!", ["job began", "job ended"]), (Ok({}), "north Started", ["job began"])],
 )
 def test_retried_invalid_job_emits_events_like_a_new_one(answer: object, event: str, lines: list[str]) -> None:
     job, environment = a_run(1, image_digest_gatter=ImageDigests(registry_api=RegistryAPI(host="r.io", token="t")))
-    refused = with_spec(settled(job, nodes=environment, digests={job.metadata.uid: "down"}), retry=1)
+    refused = with_spec(settled(job, nodes=environment, digests={job.metadata.uid: Failed("down")}), retry=1)
     again = written(refused, planned(refused, nodes=environment, at=100, digests={job.metadata.uid: answer}))
     assert told(refused, again) == [event]
     assert [line.text for line in log_lines(refused.status, again)] == lines

@@ -10,8 +10,8 @@ from beehive.api.meta import ObjectMeta
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
 from beehive.api.size import MAX_OBJECT_SIZE, base_size
 from beehive.messages.tasks import FEATURES, TaskReport
+from modules.taskmanager.cloud.features.verification.rules import Observation
 from modules.taskmanager.cloud.plan.size import fitted, share_of, size
-from modules.taskmanager.cloud.rules.model import Observation
 from tests.support.admission.reviews import request, review_response
 from tests.support.fakes.jobs import (
     NEW,
