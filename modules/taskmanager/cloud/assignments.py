@@ -22,6 +22,8 @@ class Assignments:
     def __init__(self, term: Term, features: Sequence[Feature]) -> None:
         self._term, self._cache, self._features = term, term.cache, features
         self._steps = [feature for feature in features if isinstance(feature, PreparationStep)]
+        self._needed_steps = self._steps
+        """Those that apply to any job with work left. Without such a job, all learn that they have no node."""
         self._unprepared: set[str] = set()
         self._prepared_at: dict[str, float] = {}
         """The wall-clock time at which this leader finished preparing each node."""
@@ -39,6 +41,8 @@ class Assignments:
             for uid, state in cache.unsettled.items()
             if is_auto_suspended(state.job) or needs_auto_suspension(state.job, now)
         }
+        jobs = [state.job for state in cache.unsettled.values()]
+        self._needed_steps = [step for step in self._steps if not jobs or any(map(step.applies_to, jobs))]
         cache.owners = {
             entry.node_name: Owner(
                 state.job.metadata.name,
@@ -74,7 +78,7 @@ class Assignments:
     def prepare(self) -> None:
         """Advance every assigned node through the steps, and undo the steps, last first, on all other nodes."""
         owners = self._cache.owners
-        for step in self._steps:
+        for step in self._needed_steps:
             step.prepare(owners)
             owners = {node: owner for node, owner in owners.items() if step.is_ready(node, owner)}
         for node in self._unprepared & owners.keys():
@@ -109,7 +113,7 @@ class Assignments:
 
     def _is_prepared(self, node: str) -> bool:
         owner = self._cache.owners.get(node)
-        return owner is not None and all(step.is_ready(node, owner) for step in self._steps)
+        return owner is not None and all(step.is_ready(node, owner) for step in self._needed_steps)
 
     def _record_prepared(self, node: str) -> None:
         if node in self._unprepared:

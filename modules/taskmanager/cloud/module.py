@@ -5,9 +5,8 @@ acts only within the leader lease from the last `LeadershipChanged`. Each new le
 nodes and sessions again.
 """
 
-import contextlib
 from itertools import chain
-from typing import get_args
+from typing import cast, get_args
 
 import anyio
 
@@ -49,12 +48,13 @@ from beehive.router import Kinds
 from modules.taskmanager.cloud.features.table import FEATURES
 from modules.taskmanager.cloud.metrics import ALL, INITIAL_SERIES
 from modules.taskmanager.cloud.reconciler import Reconciler
-from modules.taskmanager.cloud.requests import JobWritten, LookedUp, NodeWritten, Response, StatusWritten
+from modules.taskmanager.cloud.requests import NodeWritten, Response
 from modules.taskmanager.cloud.term import LastingState, Term
 from modules.taskmanager.cloud.yielder import LeadershipLostError
 from modules.taskmanager.config import CloudConfig
 
 _RESPONSES = get_args(Response)
+_FREQUENT = (NodeMessage, NodeChanged, NodeWritten)
 
 
 class CloudTaskManager:
@@ -99,17 +99,25 @@ class CloudTaskManager:
         return self._reconciler.describe_errors() if self._terms else ""
 
     async def run(self, endpoint: Endpoint) -> None:
-        self._endpoint, leads = endpoint, self._leadership.is_held
+        self._endpoint = endpoint
         async with anyio.create_task_group() as self._group:
             self._begin_term()
             endpoint.ready()
-            async for envelope in endpoint.messages(until=lambda: self._term.timer.next() if leads() else None):
-                with contextlib.suppress(LeadershipLostError):
-                    if envelope is not None:
-                        await self._handle(envelope.body)
-                    if leads() and self._term.timer.is_due() and await self._reconciler.sync() and leads():
-                        await self._reconciler.reconcile()
-            self._term.requests.end()
+            try:
+                await self._receive()
+            finally:
+                self._term.requests.end()
+
+    async def _receive(self) -> None:
+        leads = self._leadership.is_held
+        async for envelope in self._endpoint.messages(until=lambda: self._term.timer.next() if leads() else None):
+            try:
+                if envelope is not None:
+                    await self._handle(envelope.body)
+                if self._term.timer.is_due() and leads() and await self._reconciler.sync() and leads():
+                    await self._reconciler.reconcile()
+            except LeadershipLostError:
+                continue
 
     def _begin_term(self) -> None:
         """End the current term, and start another with an empty cache."""
@@ -129,12 +137,22 @@ class CloudTaskManager:
         self._terms += 1
 
     async def _handle(self, body: Message) -> None:
-        """Note what lasts beyond a term, and pass the message on if this process leads."""
+        """Pass the message on if this process leads, unless it is a response from an earlier term."""
+        kind = type(body)  # Comparing it costs less than `isinstance`, and there are ten messages for each node.
+        if kind in _RESPONSES and cast("Response", body).term != self._term.number:
+            return
+        if kind is QuorumEvaluated and body == self._lasting.quorum:
+            return
+        if kind not in _FREQUENT:
+            self._track(body)
+        if self._leadership.is_held():
+            await self._reconciler.handle(body)
+        elif isinstance(body, NodeMessage):
+            await self._term.dispatcher.defer(body)
+
+    def _track(self, body: Message) -> None:
+        """Begin the terms, and note what lasts beyond them."""
         match body:
-            case NodeMessage() if not self._leadership.is_held():
-                await self._term.dispatcher.defer(body)
-            case StatusWritten() | JobWritten() | NodeWritten() | LookedUp() if body.term != self._term.number:
-                return
             case LeadershipChanged(until=until):
                 if self._leadership.update(until) is not Transition.RENEWED:
                     self._begin_term()
@@ -144,9 +162,5 @@ class CloudTaskManager:
                 self._lasting.is_api_reachable = isinstance(body, Lagged) or body.reachable
             case CloudCoreDetected(present=present):
                 self._lasting.has_cloudcore = present
-            case QuorumEvaluated() if body == self._lasting.quorum:
-                return
             case QuorumEvaluated():
                 self._lasting.quorum = body
-        if self._leadership.is_held():
-            await self._reconciler.handle(body)

@@ -3,6 +3,7 @@
 Each such message carries the leader term in which the request began, so that outdated responses are ignored.
 """
 
+import asyncio
 import contextlib
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
@@ -30,17 +31,29 @@ class AsyncRequests:
     def __init__(self, term: int, endpoint: Endpoint, group: TaskGroup, timeout: float) -> None:
         self._term, self._endpoint, self._group, self._timeout = term, endpoint, group, timeout
         self._scopes: set[anyio.CancelScope] = set()
+        self._writes: set[asyncio.Future[WriteResult]] = set()
         self._tickets = count(1)
         self._finished: dict[int, Callable[[], Awaitable[None]]] = {}
         """By ticket, what to do with a result whose `LookedUp` is in the inbox."""
 
     def write(self, request: Request[WriteResult], then: Callable[[WriteResult], Command]) -> None:
-        """Start a write. `then` turns its response into the message for the controller."""
+        """Start a write. `then` turns its response into the message for the controller.
 
-        async def run() -> None:
-            await self._send(then(await self.response(request)))
+        Each node needs two writes, and an anyio task for each is a measurable cost in `make bench NAME=wave`.
+        """
+        self._writes.add(future := asyncio.ensure_future(self._endpoint.ask(request, self._timeout)))
+        future.add_done_callback(partial(self._deliver, then))
 
-        self.start(run)
+    def _deliver(self, then: Callable[[WriteResult], Command], future: asyncio.Future[WriteResult]) -> None:
+        error = None if future.cancelled() else future.exception()
+        if future in self._writes:
+            self._writes.remove(future)
+            with contextlib.suppress(UndeliverableError):  # The module is stopping.
+                sent = self._endpoint.send(
+                    then(Unreachable(str(error)) if error else future.result()), _DELIVERY_TIMEOUT
+                )
+                if not sent.done():  # It waits for space in the inbox, and fails only if the module stops.
+                    sent.add_done_callback(lambda _: sent.cancelled() or sent.exception())
 
     def look_up(self, fetch: Callable[[], Awaitable[R]], then: Callable[[R], Awaitable[None]]) -> None:
         """Run `fetch` in the background. `then` gets its result in the message loop, in order with all messages."""
@@ -70,6 +83,8 @@ class AsyncRequests:
         """Cancel all background work at the end of the term."""
         for scope in self._scopes:
             scope.cancel()
+        while self._writes:
+            self._writes.pop().cancel()
 
     async def _run(self, work: Callable[[], Awaitable[None]], scope: anyio.CancelScope) -> None:
         with scope:

@@ -12,6 +12,7 @@ from beehive.messages.fleet import InventoryReported, ListOnline, NodeOffline, N
 from beehive.messages.kubernetes import (
     JobChanged,
     JobGone,
+    LeadershipChanged,
     ListJobs,
     ListNodes,
     NodeChanged,
@@ -26,6 +27,9 @@ from modules.taskmanager.cloud.metrics import ERRORS
 from modules.taskmanager.cloud.orphans import OrphanRecorder
 from modules.taskmanager.cloud.plan.gates import eligibility_changed, only_version_changed
 from modules.taskmanager.cloud.term import Term
+
+_RESYNC_DELAY = 3.0
+"""Seconds within which a reconcile follows each renewal of the lease. While a job is busy, one does so anyway."""
 
 
 class CacheSync:
@@ -111,6 +115,8 @@ class CacheSync:
                 self._session_changed(event.node)
             case InventoryReported():
                 self._inventory_reported(event)
+            case LeadershipChanged() if self._list_at is None:
+                self._timer.soon(self._timer.now + _RESYNC_DELAY)
             case QuorumEvaluated() if not any(state.active for state in self._cache.states.values()):
                 pass
             case _:

@@ -80,6 +80,10 @@ class Feature:
 class PreparationStep(Feature, ABC):
     """A feature that an assigned node must pass before it is started."""
 
+    def applies_to(self, job: NodeUpgradeJob) -> bool:
+        """Return False if no node of the job needs the step. It is then left out unless another job needs it."""
+        return True
+
     @abstractmethod
     def prepare(self, owners: Mapping[str, Owner]) -> None:
         """Start or continue preparing these nodes, which are all that have passed the earlier steps."""

@@ -3,8 +3,10 @@
 import logging
 from collections import OrderedDict
 from collections.abc import Container, Iterator, Mapping
+from functools import partial
 from itertools import takewhile
 
+import anyio
 import msgspec
 
 from beehive.api.inventory import history_key, running_version
@@ -77,6 +79,7 @@ class CordonPatcher(PreparationStep):
         self._pending: dict[str, PendingPatch] = {}
         self._failures: dict[str, PatchFailure] = {}
         self._window = _FIRST_WINDOW
+        self._awaits_hang = False
         self._assigned = False
         """Whether `prepare` has been called. Until then, every cordon would appear to be orphaned."""
 
@@ -144,8 +147,14 @@ class CordonPatcher(PreparationStep):
                 self._try(name)
         if not self._pending:
             self._window = _FIRST_WINDOW
-        elif self._queue and len(self._pending) < self._term.config.max_concurrent_cordons:
-            self._timer.soon(next(reversed(self._pending.values())).hangs_at)
+        elif self._queue and len(self._pending) < self._term.config.max_concurrent_cordons and not self._awaits_hang:
+            self._awaits_hang, hangs_at = True, next(reversed(self._pending.values())).hangs_at
+            self._term.requests.look_up(partial(anyio.sleep, hangs_at - now), self._continue_after_hang)
+
+    async def _continue_after_hang(self, _: None) -> None:
+        """Use the room that hanging patches have left in the window. That needs no reconcile."""
+        self._awaits_hang = False
+        self._start_patches()
 
     def _limit(self, now: float) -> int:
         """Return the limit on concurrent patches, or 0 until half the window is free, because batches cost less CPU."""

@@ -21,7 +21,8 @@ class QuorumTracker(Feature):
 
     def observe(self) -> EtcdFacts:
         self._verdict, now = self._term.lasting.quorum or self._verdict, self._term.environment.now()
-        names = (entry.node_name for state, entry in self._cache.in_flight() if kind_of(state.job).disrupts)
+        states = (state for state in self._cache.unsettled.values() if kind_of(state.job).disrupts)
+        names = (entry.node_name for state in states for entry in state.in_flight())
         if any(is_member(name, self._cache.nodes, self._verdict) for name in names):
             self._idle_since = None
             return EtcdFacts(self._verdict, now)

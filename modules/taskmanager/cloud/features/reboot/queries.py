@@ -7,6 +7,7 @@ does not answer "no" is prepared and started, and its own check then decides.
 from collections.abc import Container, Mapping
 from dataclasses import dataclass
 
+from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.work import Reboot, work_of
 from beehive.messages.tasks import REBOOT_QUERY_FEATURE, PrefetchReport, PrefetchTask
 from modules.taskmanager import codes
@@ -36,6 +37,9 @@ class RebootQueries(PreparationStep):
 
     def set_up(self) -> None:
         self._queries: dict[str, _Query] = {}
+
+    def applies_to(self, job: NodeUpgradeJob) -> bool:
+        return isinstance(work := work_of(job.spec), Reboot) and work.if_required
 
     def prepare(self, owners: Mapping[str, Owner]) -> None:
         """Begin a query for each new assignment that needs one, and give up those that have timed out."""
@@ -80,8 +84,7 @@ class RebootQueries(PreparationStep):
     def is_ready(self, node: str, owner: Owner) -> bool:
         """Return whether the host may need the reboot, cannot be asked, or has been started."""
         state = self._cache.states.get(owner.uid)
-        work = work_of(state.job.spec) if state else None
-        if state is None or state.stopped or not (isinstance(work, Reboot) and work.if_required):
+        if state is None or state.stopped or not self.applies_to(state.job):
             return True
         entry, session, query = state.entry(node), self._cache.sessions.get(node), self._queries.get(node)
         if entry is None or entry.action_flow or (session and REBOOT_QUERY_FEATURE not in session.features):

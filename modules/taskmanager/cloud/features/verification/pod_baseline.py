@@ -36,9 +36,12 @@ class PodBaseline(PreparationStep):
             max_concurrent=MAX_CONCURRENT_LOOKUPS,
         )
 
+    def applies_to(self, job: NodeUpgradeJob) -> bool:
+        return job.spec.verification().pods
+
     def precheck(self, job: NodeUpgradeJob) -> Result[object]:
         """Check the permission to list Pods, if the job verifies them."""
-        access = self._access.ask(job.metadata.uid, ListPods(node="")) if job.spec.verification().pods else OK
+        access = self._access.ask(job.metadata.uid, ListPods(node="")) if self.applies_to(job) else OK
         return Failed(f"spec.verify.pods: {access.reason}") if isinstance(access, Failed) else access
 
     def prepare(self, owners: Mapping[str, Owner]) -> None:
@@ -49,7 +52,7 @@ class PodBaseline(PreparationStep):
     def is_ready(self, node: str, owner: Owner) -> bool:
         """Return whether the job needs no list, or the list is known or already stored on the Node."""
         state = self._cache.states.get(owner.uid)
-        if state is None or not state.job.spec.verification().pods:
+        if state is None or not self.applies_to(state.job):
             return True
         return isinstance(self._lists.peek(_Key(owner.uid, node)), Ok) or is_applied(self._cache.nodes.get(node), owner)
 

@@ -131,3 +131,28 @@ async def test_an_eighth_of_a_large_batch_starts_first(
         cluster.apply(*nodes, concurrency=concurrency)
         await cluster.rest(0.2)
         assert (found, len(cluster.started())) == (writes, concurrency)
+
+
+async def test_queued_cordons_and_lease_renewals_cause_few_reconciles(environment, looks):
+    nodes = names(400)
+    cluster = Cluster(environment, *nodes)
+    cluster.connect(*nodes)
+    cluster.tampers = lambda write: asyncio.sleep(0.9) if write.name in nodes else None
+    async with cluster.planner():
+        cluster.apply(*nodes, concurrency=len(nodes))
+        await cluster.rest(2)
+        looks.clear()
+        for _ in range(10):
+            cluster.lead()
+            await cluster.rest(1)
+        assert 100 < len(cluster.started()) < len(nodes)
+        assert 1 <= len(looks) <= 3
+
+
+async def test_responses_wait_for_space_in_the_inbox(environment):
+    nodes = names(100)
+    cluster = Cluster(environment, *nodes)
+    cluster.connect(*nodes)
+    async with cluster.planner(inbox=4):
+        cluster.apply(*nodes, concurrency=len(nodes))
+        await cluster.until(lambda: len(cluster.started()) == len(nodes), "all are started", limit=20)
