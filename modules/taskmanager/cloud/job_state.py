@@ -20,7 +20,7 @@ from beehive.messages.fleet import NodeMessage
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager.cloud.rules.jobs import begins, is_retried
 from modules.taskmanager.cloud.write_state import WritePhase, WriteState
-from modules.taskmanager.codes import AFTER_SUCCESS
+from modules.taskmanager.codes import AFTER_SUCCESS, VERIFYING
 from modules.taskmanager.config import CloudConfig
 
 MAX_PENDING_REPORTS = 64
@@ -61,6 +61,8 @@ class JobState:
         """The incident ID under which that exception was logged."""
         self._indexes: dict[str, int] | None = None
         self._in_flight: list[NodeEntry] | None = None
+        self._reported = 0
+        """How many of the first InProgress entries are known to have a final report."""
         self._after_success: list[NodeEntry] | None = None
 
     @property
@@ -139,6 +141,18 @@ class JobState:
             self._in_flight = [entry for entry in self.job.status.node_status or () if entry.phase == IN_PROGRESS]
         return self._in_flight if self.open else []
 
+    def may_end(self) -> bool:
+        """Return whether the next plan may end the job, because every host has finished and no Node has to soak."""
+        entries = self.in_flight()
+        while self._reported < len(entries) and self._has_final_report(entries[self._reported]):
+            self._reported += 1
+        has_finished = 0 < self._reported == len(entries) and not self.job.status.pending
+        return has_finished and not self.job.spec.verification().min_ready_seconds
+
+    def _has_final_report(self, entry: NodeEntry) -> bool:
+        queue = self.pending.get(entry.node_name, ())
+        return entry.reason_code == VERIFYING or any(queued.report.final for queued in queue)
+
     def after_success(self) -> list[NodeEntry]:
         """Return the stored entries that are being verified or rolled back. An ended job can have some too."""
         if self._after_success is None:
@@ -152,6 +166,7 @@ class JobState:
             return
         if job.status.node_status is not self.job.status.node_status:
             self._indexes = self._in_flight = self._after_success = None
+            self._reported = 0
         self.job = job
 
     def add_report(self, pending: PendingReport) -> bool:

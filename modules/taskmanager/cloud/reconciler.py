@@ -90,7 +90,8 @@ class Reconciler:
         """Return whether the job must be left out of this plan. A reconcile follows when that changes."""
         if state.deleting or state.is_quarantined or (state.active and not state.has_finalizer):
             return True
-        return not self._writer.may_write(state) or needs_auto_suspension(state.job, self._term.environment.now())
+        is_writable = self._writer.may_write(state) or self._writer.may_write_end(state)
+        return not is_writable or needs_auto_suspension(state.job, self._term.environment.now())
 
     async def _plan(self, updates: PendingUpdates) -> Plan:
         """Run the pure planner, with an error boundary around each job."""

@@ -63,7 +63,7 @@ class Term:
     def reconcile_when_writable(self, state: JobState | None) -> None:
         """Schedule a reconcile for the job's next write. The response to a running write causes one anyway."""
         if state is not None and not state.write.is_in_flight:
-            self.timer.batch(state.write.next_at(self.timer.now))
+            self.timer.batch(state.write.next_at(self.timer.now, ends_job=state.may_end()))
 
     @contextmanager
     def guarding(self, state: JobState) -> Iterator[None]:

@@ -53,9 +53,9 @@ class WriteState:
     def is_in_flight(self) -> bool:
         return self.phase is WritePhase.IN_FLIGHT
 
-    def next_at(self, now: float) -> float:
+    def next_at(self, now: float, *, ends_job: bool = False) -> float:
         """Return the earliest time of the next status write."""
-        return max(self.not_before, self.bucket.next_at(now))
+        return max(self.not_before, self.bucket.next_at(now, in_advance=ends_job))
 
     def is_unanswered(self, status: JobStatus) -> bool:
         """Return whether this stored status is the result of one of the unanswered writes."""

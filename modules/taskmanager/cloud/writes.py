@@ -9,7 +9,17 @@ from collections.abc import Container, Mapping
 import msgspec
 
 from beehive.api.meta import Condition, set_condition
-from beehive.api.nodeupgradejob import IN_PROGRESS, KIND, PENDING, SUCCESSFUL, JobStatus, NodeEntry, NodeUpgradeJob
+from beehive.api.nodeupgradejob import (
+    COMPLETED,
+    FAILURE,
+    IN_PROGRESS,
+    KIND,
+    PENDING,
+    SUCCESSFUL,
+    JobStatus,
+    NodeEntry,
+    NodeUpgradeJob,
+)
 from beehive.environment import rfc3339
 from beehive.messages.kubernetes import (
     Conflict,
@@ -67,6 +77,11 @@ class JobWriter:
             self._timer.soon(at)
         return not is_early
 
+    def may_write_end(self, state: JobState) -> bool:
+        """Return whether the job may be about to end, and a status that says so could be written now."""
+        now = self._timer.now
+        return not state.write.is_in_flight and state.may_end() and state.write.next_at(now, ends_job=True) <= now
+
     def auto_suspend(self) -> None:
         """Suspend old and restored jobs. That is the first write to such a job, and precedes any planning."""
         now = self._term.environment.now()
@@ -94,7 +109,9 @@ class JobWriter:
     def _write_status(self, state: JobState, status: JobStatus, reports: Mapping[str, int]) -> None:
         """Start writing the status, unless it was rejected permanently before or the rate limit is reached."""
         write, began = state.write, self._timer.now
-        if (write.invalid_status and is_alike(write.invalid_status, status)) or not write.bucket.take(began):
+        if write.invalid_status and is_alike(write.invalid_status, status):
+            return
+        if not write.bucket.take(began, in_advance=state.open and status.phase in (COMPLETED, FAILURE)):
             return
         with self._term.guarding(state):
             request = PatchJobStatus(operations=status_patch(state.job.status, status), **_identify(state.job))

@@ -3,6 +3,8 @@
 The period is ten times the duration of the last write, but at most 10 s or that duration itself. Without the cap, one
 write of 20 s would stop a job for three minutes. `maxBackoff` is 10 s for the same reason, which triples the retries
 during an outage. Time lost to 429 responses and timeouts does not count as the server's work.
+
+The write that ends a job takes its token in advance, because no further report could share it.
 """
 
 _LATENCY_FACTOR = 10
@@ -23,18 +25,18 @@ class Bucket:
         self._tokens = self._burst
         self._at = now
 
-    def take(self, now: float) -> bool:
-        """Take a token, and return whether one was available."""
+    def take(self, now: float, *, in_advance: bool = False) -> bool:
+        """Take a token, and return whether one was available. With `in_advance`, the next token counts as well."""
         self._refill(now)
-        if self._tokens < 1.0 - 1e-6:
+        if self._tokens + in_advance < 1.0 - 1e-6:
             return False
-        self._tokens = max(0.0, self._tokens - 1.0)
+        self._tokens = max(-float(in_advance), self._tokens - 1.0)
         return True
 
-    def next_at(self, now: float) -> float:
+    def next_at(self, now: float, *, in_advance: bool = False) -> float:
         """Return the time at which a token is next available."""
         self._refill(now)
-        return now + max(0.0, 1.0 - self._tokens) * self._period
+        return now + max(0.0, 1.0 - in_advance - self._tokens) * self._period
 
     def wrote(self, took: float) -> None:
         """Adapt the period to the latency of the last write, so that a slow API server gets fewer writes."""

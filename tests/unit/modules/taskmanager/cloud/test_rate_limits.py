@@ -4,6 +4,7 @@ import asyncio
 
 import pytest
 
+from beehive.config import Duration
 from beehive.environment import Environment
 from beehive.messages.kubernetes import PatchJobStatus
 from modules.taskmanager.cloud.plan import Plan
@@ -11,7 +12,7 @@ from modules.taskmanager.cloud.reconciler import Reconciler
 from modules.taskmanager.cloud.requeue import RequeueTimer
 from modules.taskmanager.config import CloudConfig
 from tests.support.fakes.edges import names
-from tests.support.fakes.jobs import a_report, success
+from tests.support.fakes.jobs import NEW, OLD, a_report, success
 from tests.support.fakes.virtual_time import VirtualLoop
 from tests.support.taskmanager.controller import Cluster, Write
 
@@ -156,3 +157,25 @@ async def test_responses_wait_for_space_in_the_inbox(environment):
     async with cluster.planner(inbox=4):
         cluster.apply(*nodes, concurrency=len(nodes))
         await cluster.until(lambda: len(cluster.started()) == len(nodes), "all are started", limit=20)
+
+
+@pytest.mark.parametrize("conflicts", [False, True])
+async def test_only_the_write_that_ends_a_job_is_ahead_of_the_rate_limit(environment, conflicts):
+    cluster = Cluster(environment, "a", "b")
+    cluster.connect("a", "b")
+    async with cluster.planner(CloudConfig(flush=Duration(60), burst=2)):
+        cluster.report_node("b", OLD)
+        uid = cluster.apply("a", "b", concurrency=2).metadata.uid
+        await cluster.rest()
+        for node in "ab":
+            await cluster.say(node, success(uid=uid))
+            await cluster.rest()
+        assert (cluster.writes(), cluster.seen()) == (2, []), "b does not show the new version yet"
+        if conflicts:
+            cluster.tampers = lambda write: cluster.edit("north") if isinstance(write, PatchJobStatus) else None
+        cluster.report_node("b", NEW)
+        await cluster.rest()
+        assert len(cluster.peers.all_of(PatchJobStatus)) == 3
+        assert cluster.status().phase == ("InProgress" if conflicts else "Completed")
+        cluster.tampers = None
+        await cluster.until(lambda: len(cluster.seen()) == 2, "both reports are stored", limit=120)
