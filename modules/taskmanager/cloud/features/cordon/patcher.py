@@ -130,8 +130,8 @@ class CordonPatcher(PreparationStep):
         self._start_patches()
 
     def touch(self, name: str) -> None:
-        """Reconcile one node after it has changed."""
-        if self._assigned:
+        """Reconcile one node after it has changed. The response to a running patch does so anyway."""
+        if self._assigned and name not in self._pending:
             self._queue[name] = None
             self._start_patches()
 

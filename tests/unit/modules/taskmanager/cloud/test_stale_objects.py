@@ -99,6 +99,7 @@ async def test_one_patch_at_a_time_per_node(environment: Environment) -> None:
         await cluster.until(lambda: cluster.peers.all_of(PatchNode), "it is under way")
         for node in [cluster.store.nodes["a"]] * 3:
             cluster.peers.publish(NodeChanged(node=node))
+        cluster.connect("a")  # It causes a reconcile.
         await cluster.rest(3)
         assert len(cluster.peers.all_of(PatchNode)) == 1
         await cluster.until(lambda: cluster.started() == ["a#1"], "it is told when that one stands")
