@@ -6,7 +6,7 @@ import pytest
 
 from beehive.config import Duration
 from beehive.environment import Environment
-from beehive.messages.kubernetes import PatchJobStatus
+from beehive.messages.kubernetes import PatchJobStatus, Unreachable
 from modules.taskmanager.cloud.plan import Plan
 from modules.taskmanager.cloud.reconciler import Reconciler
 from modules.taskmanager.cloud.requeue import RequeueTimer
@@ -179,3 +179,16 @@ async def test_only_the_write_that_ends_a_job_is_ahead_of_the_rate_limit(environ
         assert cluster.status().phase == ("InProgress" if conflicts else "Completed")
         cluster.tampers = None
         await cluster.until(lambda: len(cluster.seen()) == 2, "both reports are stored", limit=120)
+
+
+async def test_slow_failure_does_not_lower_the_rate_limit(environment):
+    cluster = Cluster(environment, "a")
+    cluster.connect("a")
+    async with cluster.planner(CloudConfig(burst=1)):
+        uid = cluster.apply("a").metadata.uid
+        await cluster.rest()
+        cluster.tampers = lambda _: asyncio.sleep(0.9, Unreachable("no response"))
+        await cluster.say("a", a_report(action="Check", uid=uid))
+        await cluster.rest(0.5)
+        cluster.tampers = None
+        await cluster.until(cluster.seen, "the write is repeated after its backoff", limit=2)
