@@ -2,11 +2,14 @@
 
 import contextlib
 from functools import partial
+from unittest.mock import AsyncMock
 
+import anyio
 import pytest
 
 from beehive.messages.kubernetes import ListPods
 from modules.taskmanager.cloud.lookup import Lookup
+from modules.taskmanager.cloud.requests import AsyncRequests
 from modules.taskmanager.cloud.rules.result import OK, Failed, Pending
 from tests.support.taskmanager.controller import Cluster
 
@@ -63,9 +66,12 @@ async def test_forgotten_keys_get_no_result_and_leave_the_queue(environment):
         assert (fetched, results, list(lookup.results())) == (["a", "c"], ["c"], [("c", OK)])
 
 
-async def test_request_is_not_sent_after_its_term(environment):
-    async with leading(environment) as (cluster, term):
-        Lookup(term, lambda _: True, 5).ask("a", ListPods(node="a"))
-        term.requests.end()
-        await cluster.rest()
-        assert not cluster.peers.all_of(ListPods)
+@pytest.mark.parametrize("ends", [False, True])
+async def test_request_is_not_sent_after_its_term(ends):
+    endpoint = AsyncMock()
+    async with anyio.create_task_group() as group:
+        requests = AsyncRequests(1, endpoint, group, timeout=30)
+        requests.look_up(partial(requests.result, ListPods(node="a")), AsyncMock())
+        if ends:
+            requests.end()
+    assert endpoint.ask.called == endpoint.send.called == (not ends)
