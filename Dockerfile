@@ -3,30 +3,40 @@
 #   buildah build --format docker -t beehive:0.5.0 .                                                      the cloud side
 #   buildah build --format docker --target installation-package -t beehive-installation-package:v0.5.0 .   an upgrade source
 #   buildah build --format docker --target agent -t beehive-agent:v0.5.0 .                                 the agent alone
-# The Makefile shows how to choose the architecture. No program of another one runs, so the build needs no emulator.
+# No program of another architecture runs, so the build needs no emulator.
 # BUILDER is a Debian with Python 3.11, or a bare one if dist/ is complete. BASE needs only glibc 2.17 and zlib; neither
 # Python nor a shell is used at run time.
 ARG BUILDER=docker.io/library/python:3.11-bookworm
 ARG BASE=docker.io/library/debian:bookworm-slim
+# PLATFORM, such as linux/arm64, outranks the builder's own TARGETPLATFORM. buildah 1.33 passes it to --platform only if
+# it is declared without a default.
+ARG PLATFORM
+# Docker without buildx defines no platform, refuses an empty one, and reads "linux" as this machine's. buildah 1.28
+# refuses "linux" and accepts an empty one, which it gets because it ignores this default in --platform.
+ARG NATIVE=linux
 
-FROM --platform=$BUILDPLATFORM ${BUILDER} AS build
+FROM --platform=${BUILDPLATFORM:-$NATIVE} ${BUILDER} AS build
 ARG VERSION=0.5.0
+ARG PLATFORM
 ARG TARGETARCH
 WORKDIR /src
 COPY . .
 RUN set -e; mkdir -p dist /tree /empty; \
-    arch=${TARGETARCH:-$(dpkg --print-architecture)}; packed=dist/beehive-$VERSION-linux-$arch.tar.gz; \
+    arch=$(basename "${PLATFORM:-${TARGETARCH:-$(dpkg --print-architecture)}}"); \
+    packed=dist/beehive-$VERSION-linux-$arch.tar.gz; \
     [ -e "$packed" ] || python3 shipping/build.py --only tarball --arch "$arch" --out dist; \
     tar xzf "$packed" -C /tree --strip-components=1
 
 # The single file is the launcher, a .tar.gz, and that archive's size in 16 digits.
-FROM --platform=$BUILDPLATFORM ${BUILDER} AS build-tool
+FROM --platform=${BUILDPLATFORM:-$NATIVE} ${BUILDER} AS build-tool
 ARG VERSION=0.5.0
+ARG PLATFORM
 ARG TARGETARCH
 WORKDIR /src
 COPY . .
 RUN set -e; mkdir -p /tree; \
-    arch=${TARGETARCH:-$(dpkg --print-architecture)}; file=dist/beehive-edge-$VERSION-linux-$arch; \
+    arch=$(basename "${PLATFORM:-${TARGETARCH:-$(dpkg --print-architecture)}}"); \
+    file=dist/beehive-edge-$VERSION-linux-$arch; \
     [ -e "$file" ] || python3 shipping/build.py --only edge --arch "$arch" --out dist; \
     install -m 755 "$file" /keadm; \
     head -c -16 /keadm | tail -c "$(tail -c 16 /keadm)" | tar xz -C /tree --strip-components=1; \
@@ -34,7 +44,7 @@ RUN set -e; mkdir -p /tree; \
 
 # The image from which the chart's DaemonSet installs the agent, and from which the agent upgrades itself: the two parts
 # of the single file, and nothing else.
-FROM --platform=$TARGETPLATFORM scratch AS agent
+FROM --platform=${PLATFORM:-${TARGETPLATFORM:-$NATIVE}} scratch AS agent
 ARG VERSION=0.5.0
 LABEL org.opencontainers.image.title="Beehive agent" \
       org.opencontainers.image.description="Installs and upgrades the agent on edge hosts" \
@@ -45,7 +55,7 @@ COPY --from=build-tool /tree /usr/local/lib/beehive/package
 
 # The image that a NodeUpgradeJob installs from. It holds Beehive's tree, and the single file as keadm, which KubeEdge's
 # EdgeCore copies with the image's own sh, sleep and cp. To upgrade EdgeCore, add the new one as /usr/local/bin/edgecore.
-FROM --platform=$TARGETPLATFORM ${BASE} AS installation-package
+FROM --platform=${PLATFORM:-${TARGETPLATFORM:-$NATIVE}} ${BASE} AS installation-package
 ARG VERSION=0.5.0
 LABEL org.opencontainers.image.title="Beehive installation package" \
       org.opencontainers.image.description="Upgrade source for edge hosts: Beehive's tree, and its host tool as one file" \
@@ -54,7 +64,7 @@ LABEL org.opencontainers.image.title="Beehive installation package" \
 COPY --from=build /tree /usr/local/lib/beehive/package
 COPY --from=build-tool /keadm /usr/local/bin/keadm
 
-FROM --platform=$TARGETPLATFORM ${BASE} AS cloud
+FROM --platform=${PLATFORM:-${TARGETPLATFORM:-$NATIVE}} ${BASE} AS cloud
 ARG VERSION=0.5.0
 LABEL org.opencontainers.image.title="Beehive" \
       org.opencontainers.image.description="Upgrades the agents of edge nodes from one Kubernetes object" \

@@ -154,7 +154,7 @@ IMAGE = beehive:$(VERSION)
 LABELS =
 BUILDAH = buildah build --format docker --build-arg VERSION=$(VERSION) $(LABELS:%=--label %)
 # With --platform, Debian 12's buildah would run the build stages on that platform too.
-PLATFORM = --build-arg TARGETPLATFORM=linux/$(1) --build-arg TARGETARCH=$(1)
+PLATFORM = --build-arg PLATFORM=linux/$(1) --build-arg TARGETARCH=$(1)
 image: dist/beehive-$(VERSION)-linux-$(ARCH).tar.gz
 	@$(BUILDAH) $(call PLATFORM,$(ARCH)) -t $(IMAGE) .
 
@@ -167,16 +167,17 @@ images: dist
 	@$(call LIST,installation-package,$(REGISTRY)/beehive-installation-package:v$(VERSION))
 	@$(call LIST,agent,$(REGISTRY)/beehive-agent:v$(VERSION))
 
-# buildah, oras and cosign all read Docker's file.
 login:
 	@printenv REGISTRY_PASSWORD | buildah login --authfile ~/.docker/config.json --username "$$REGISTRY_USER" \
 		--password-stdin '$(firstword $(subst /, ,$(REGISTRY)))'
 
 KEY =
 TAG =
+CHART =
 # A new __pycache__ would change a directory of SHIPPED, and so cause a new build.
 release: .venv/.runtime
-	@$(BIN)/python -B -m shipping.release --registry '$(REGISTRY)' $(ARCHES:%=--arch %) --key '$(KEY)' --tag '$(TAG)'
+	@$(BIN)/python -B -m shipping.release --registry '$(REGISTRY)' $(ARCHES:%=--arch %) --key '$(KEY)' --tag '$(TAG)' \
+		--chart '$(CHART)'
 
 HELM = helm
 manifests: .venv/.runtime

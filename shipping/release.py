@@ -1,4 +1,4 @@
-"""Builds a clean commit and publishes it to an OCI registry: `make release REGISTRY=… [KEY=…]`.
+"""Builds a clean commit and publishes it to an OCI registry: `make release REGISTRY=… [CHART=…] [KEY=…]`.
 
 A version is published once its chart has a tag, which is the last step. Until then the command can be repeated. It asks
 the registry what is there, keeps what the same commit has pushed, and never moves a tag.
@@ -8,39 +8,41 @@ import argparse
 import json
 import re
 import shutil
-import subprocess
 import sys
 from collections.abc import Sequence
 from pathlib import Path
 
 from shipping import release_files, version
 from shipping.commands import locked, run
+from shipping.image_platforms import require_platforms
+from shipping.release_registry import digest_of, run_logged_in
 from shipping.toolchain import ARCHITECTURES, Toolchain
 from shipping.version import SOURCE
 
 _REVISION = "org.opencontainers.image.revision"
 _REGISTRY = re.compile(r"[a-z0-9.-]++(?::[0-9]++)?(?:/[a-z0-9._-]++)*+")
+_OTHER_PARTS = ("beehive", "beehive-agent", "beehive-installation-package", "beehive-files")
 _WITHOUT_PUBLIC_LOG = ("--yes", "--use-signing-config=false", "--tlog-upload=false")
 
 
 class Release:
     """One version in one registry."""
 
-    def __init__(self, registry: str, architectures: Sequence[str], key: str) -> None:
+    def __init__(self, registry: str, chart: str, architectures: Sequence[str], key: str) -> None:
         self._registry, self._architectures, self._key = registry, sorted(set(architectures)), key
         self._version, self._commit = version.current(), _clean_commit()
         self._tools, self._work = Toolchain(SOURCE / "build").publishing(), SOURCE / "build" / "release"
         self._configs = self._work / "configs"
-        self._chart, self._files = f"{registry}/charts/beehive", f"{registry}/beehive-files:{self._version}"
+        self._chart, self._files = chart, f"{registry}/beehive-files:{self._version}"
         self._cloud, self._agent = f"{registry}/beehive:{self._version}", f"{registry}/beehive-agent:v{self._version}"
         self._images = (self._cloud, self._agent, f"{registry}/beehive-installation-package:v{self._version}")
 
     def publish(self) -> str:
         """Publish all that is missing, and return the command that installs it. Raises SystemExit."""
-        if self._digest(f"{self._chart}:{self._version}"):
-            sys.exit(f"{self._version} is already published in {self._registry}. Raise the version in pyproject.toml.")
-        if self._key:  # A wrong password must not be noticed only after the build.
+        if self._key:  # A wrong password must be noticed before anything is built or pushed.
             run([self._tools / "cosign", "public-key", "--key", self._key])
+        if self._digest(f"{self._chart}:{self._version}"):
+            sys.exit(f"{self._version} is already published in {self._chart}. Raise the version in pyproject.toml.")
         missing = [name for name in self._images if not self._is_pushed(name)]
         has_files = self._is_pushed(self._files)
         if has_files and missing:
@@ -57,7 +59,7 @@ class Release:
             _say("signing")
             sign = ("sign", "--recursive", "--key", self._key, *_WITHOUT_PUBLIC_LOG)
             for name in (*pinned.values(), chart):
-                run([self._tools / "cosign", *sign, name])
+                run_logged_in(name, [self._tools / "cosign", *sign, name])
         self._oras("tag", chart, self._version)
         _say("\n  ".join(("published and signed:" if self._key else "published, unsigned:", *pinned.values(), chart)))
         source = f"oci://{self._chart} --version {self._version}"
@@ -67,11 +69,11 @@ class Release:
         """Return whether an interrupted run has pushed this part. Raises SystemExit if something else has its tag."""
         if not self._digest(name):
             return False
-        manifest = json.loads(self._oras("manifest", "fetch", name))
+        manifest = json.loads(self._oras("manifest fetch", name))
         labels = manifest.get("annotations", {})
         platforms = sorted(one["platform"]["architecture"] for one in manifest.get("manifests", ()))
         if platforms == self._architectures:
-            config = self._oras("manifest", "fetch-config", f"--platform=linux/{platforms[0]}", name)
+            config = self._oras("manifest fetch-config", name, f"--platform=linux/{platforms[0]}")
             labels = json.loads(config)["config"].get("Labels") or {}
         if labels.get(_REVISION) != self._commit:
             sys.exit(f"{name} exists, from another commit or for other architectures. Delete it, or raise the version.")
@@ -82,8 +84,10 @@ class Release:
         if names:
             self._make("images", f"REGISTRY={self._registry}", f"LABELS={_REVISION}={self._commit}")
         for name in names:
+            require_platforms(name, self._architectures)
+        for name in names:
             _say(f"pushing {name}")
-            run(["buildah", "manifest", "push", "--quiet", "--all", name, f"docker://{name}"])
+            run_logged_in(name, ["buildah", "manifest", "push", "--quiet", "--all", name, f"docker://{name}"])
 
     def _push_files(self) -> None:
         self._make("dist")
@@ -91,7 +95,7 @@ class Release:
         self._require_same_source()
         _say(f"pushing {self._files}")
         options = ("--artifact-type=application/vnd.beehive.files.v1", f"--annotation={_REVISION}={self._commit}")
-        self._oras("push", *options, self._files, *names, directory=self._work / "files")
+        self._oras("push", self._files, *options, *names, directory=self._work / "files")
 
     def _push_chart(self) -> str:
         """Push the chart by digest, so that it can be signed before anyone finds it. Helm itself would tag it."""
@@ -101,7 +105,7 @@ class Release:
             f"--config={config}:application/vnd.cncf.helm.config.v1+json",
             f"{archive}:application/vnd.cncf.helm.chart.content.v1.tar+gzip",
         )
-        pushed = json.loads(self._oras("push", "--format=json", self._chart, *content, directory=self._work))
+        pushed = json.loads(self._oras("push", self._chart, "--format=json", *content, directory=self._work))
         return f"{self._chart}@{pushed['digest']}"
 
     def _make(self, target: str, *variables: str) -> None:
@@ -117,14 +121,10 @@ class Release:
         return f"{name}@{self._oras('resolve', name).strip()}"
 
     def _digest(self, name: str) -> str:
-        """Return the digest of a tag, or an empty string if the registry says that it has no such tag."""
-        done = subprocess.run([self._tools / "oras", "resolve", name], capture_output=True, text=True, check=False)
-        if done.returncode and not done.stderr.rstrip().endswith(": not found"):
-            sys.exit(f"{name} cannot be looked up. Check REGISTRY and your login.\n{done.stderr}")
-        return done.stdout.strip()
+        return digest_of(self._tools / "oras", name)
 
-    def _oras(self, *arguments: str, directory: Path | None = None) -> str:
-        return run([self._tools / "oras", *arguments], directory=directory)
+    def _oras(self, command: str, name: str, *arguments: str, directory: Path | None = None) -> str:
+        return run_logged_in(name, [self._tools / "oras", *command.split(), name, *arguments], directory)
 
 
 def _clean_commit() -> str:
@@ -137,15 +137,35 @@ def _say(text: str) -> None:
     sys.stderr.write(f"{text}\n")
 
 
+def _is_address(text: str) -> bool:
+    return bool(_REGISTRY.fullmatch(text) and re.search("[.:]", text.partition("/")[0]))
+
+
+def _chart_problem(chart: str, registry: str) -> str | None:
+    host, _, path = chart.partition("/")
+    if not (_is_address(chart) and path):
+        return "CHART must be a repository with its host, and without oci:// or a tag"
+    if chart in (f"{registry}/{name}" for name in _OTHER_PARTS):
+        return f"{chart} is the repository of another part of the release"
+    if f".{host}".endswith(".docker.io") and path.count("/") > 1:
+        return f"Docker Hub has no nested repositories such as {chart}"
+    return None
+
+
 def main(arguments: Sequence[str]) -> int:
-    parser = argparse.ArgumentParser(prog="make release", usage="%(prog)s REGISTRY=HOST[/PATH] [KEY=FILE] [TAG=vX.Y.Z]")
+    usage = "%(prog)s REGISTRY=HOST[/PATH] [CHART=HOST/PATH] [KEY=FILE] [TAG=vX.Y.Z]"
+    parser = argparse.ArgumentParser(prog="make release", usage=usage)
     parser.add_argument("--registry", default="")
+    parser.add_argument("--chart", default="")
     parser.add_argument("--arch", action="append", choices=ARCHITECTURES)
     parser.add_argument("--key", default="")
     parser.add_argument("--tag", default="")
     options, current = parser.parse_args(arguments), version.current()
-    if not (_REGISTRY.fullmatch(options.registry) and re.search("[.:]", options.registry.partition("/")[0])):
+    if not _is_address(options.registry):
         parser.error("set REGISTRY to a host and an optional path in lower case, such as registry.example/team")
+    chart = options.chart or f"{options.registry}/charts/beehive"
+    if problem := _chart_problem(chart, options.registry):
+        parser.error(f"{problem}; set, for example, CHART={options.registry}/beehive-chart")
     if options.tag not in ("", f"v{current}"):
         parser.error(f"the tag is {options.tag}, but this commit has version {current}; tag it as v{current}")
     if outdated := version.outdated(current):
@@ -153,7 +173,7 @@ def main(arguments: Sequence[str]) -> int:
     if not shutil.which("buildah"):
         parser.error("buildah is not installed; on Debian, run apt-get install buildah")
     with locked(SOURCE / "build", "release"):
-        command = Release(options.registry, options.arch or list(ARCHITECTURES), options.key).publish()
+        command = Release(options.registry, chart, options.arch or list(ARCHITECTURES), options.key).publish()
     sys.stdout.write(f"{command}\n")
     return 0
 

@@ -19,8 +19,9 @@ jobs:
           REGISTRY: ${{ vars.REGISTRY }}
           REGISTRY_USER: ${{ secrets.REGISTRY_USER }}
           REGISTRY_PASSWORD: ${{ secrets.REGISTRY_PASSWORD }}
-      - run: make release REGISTRY="$REGISTRY" TAG="$GITHUB_REF_NAME" KEY=env://SIGNING_KEY
+      - run: make release REGISTRY="$REGISTRY" CHART="$CHART" TAG="$GITHUB_REF_NAME" KEY=env://SIGNING_KEY
         env:
           REGISTRY: ${{ vars.REGISTRY }}
+          CHART: ${{ vars.CHART }}
           SIGNING_KEY: ${{ secrets.SIGNING_KEY }}
           COSIGN_PASSWORD: ${{ secrets.COSIGN_PASSWORD }}

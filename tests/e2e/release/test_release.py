@@ -69,7 +69,8 @@ def test_one_login_serves_all_tools_and_a_missing_one_is_not_taken_for_an_empty_
 def test_interrupted_release_is_finished_once_and_only_by_the_same_commit(workstation, maintainer):
     wrapper = workstation.clone.parent / "bin/buildah"
     wrapper.write_text(
-        f'#!/bin/sh\ncase "$*" in *push*installation*) exec kill -9 $PPID;; esac\nexec {shutil.which("buildah")} "$@"\n'
+        '#!/bin/sh\ncase "$*" in *push*docker://*installation*) exec kill -9 $PPID;; esac\n'
+        f'exec {shutil.which("buildah")} "$@"\n'
     )
     wrapper.chmod(0o755)
     assert "Killed" in refusal(maintainer, RELEASE)

@@ -45,6 +45,8 @@ class Program:
     """Variables that the linker sets."""
     trimpath: bool = True
     """Build with ``-trimpath``, which also omits ``values`` from the build information."""
+    environment: Mapping[str, str] = field(default_factory=dict)
+    """Further variables for the Go command."""
 
     def key(self) -> str:
         """Return a key that identifies this exact build."""
@@ -211,8 +213,8 @@ def _require(program: Published, directory: Path) -> None:
 
 
 def _go(program: Program, where: Path, *words: str) -> str:
-    command = [find_go(), *words]
-    done = subprocess.run(command, cwd=where, env=go_environment(), capture_output=True, text=True, check=False)
+    command, settings = [find_go(), *words], {**go_environment(), **program.environment}
+    done = subprocess.run(command, cwd=where, env=settings, capture_output=True, text=True, check=False)
     if done.returncode:
         raise BuildError(f"{program.name} {program.version} does not build:\n{done.stderr.strip()[-2000:]}")
     return done.stdout

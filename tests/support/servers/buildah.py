@@ -7,7 +7,16 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
+from tests.support.servers.build import Published
 from tests.support.servers.shipped import NATIVE, TOP, bare_root, edge_file, tarball
+
+
+def other_buildah(version: str) -> Published:
+    """Describe a version of buildah that is compiled without the C libraries that these tests do not need."""
+    module = "github.com/containers/buildah"
+    tags = "containers_image_openpgp,exclude_graphdriver_btrfs,exclude_graphdriver_devicemapper"
+    settings = {"CGO_ENABLED": "1", "CGO_CFLAGS": "-O0", "GOFLAGS": f"-tags={tags}"}
+    return Published("buildah", version, module, f"{module}/cmd/buildah", environment=settings)
 
 
 class Buildah:
@@ -46,7 +55,7 @@ class Buildah:
         self("manifest", "create", "list", *(f"containers-storage:localhost/{name}" for name in names))
         self("manifest", "push", "--quiet", "--all", "--rm", "--tls-verify=false", "list", f"docker://{place}")
 
-    def type(self, script: str, directory: Path, library: str) -> None:
+    def type(self, script: str, directory: Path, library: str) -> str:
         """Run shell commands that use this store. The plain HTTP registry `library` stands in for Docker Hub's."""
         files = {
             "CONTAINERS_STORAGE_CONF": f'[storage]\ndriver = "overlay"\ngraphroot = "{self._directory}/store"\n'
@@ -65,6 +74,7 @@ class Buildah:
             ["sh", "-euc", script], cwd=directory, env=settings, capture_output=True, text=True, check=False
         )
         assert done.returncode == 0, done.stderr[-3000:]
+        return done.stdout
 
     def context(self) -> Path:
         """Prepare the build context: the Dockerfile and the built artifacts, including those of an earlier version."""
