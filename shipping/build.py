@@ -66,7 +66,7 @@ def _build(
         if program == contents.FULL:
             yield f"{name}.tar.gz", tarball(assemble(tools, frozen, version), name)
         else:
-            archive = tarball(assemble(tools, frozen, version, [single_file.LAUNCHER]), name)
+            archive = tarball(assemble(tools, frozen, version, [single_file.launcher_component(tools)]), name)
             yield name, single_file.joined(single_file.launcher(tools, frozen.architecture, work), archive)
 
 

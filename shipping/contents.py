@@ -9,6 +9,8 @@ _UNUSED = (
     "tkinter", "pip", "setuptools", "pkg_resources", "lib2to3", "idlelib", "curses", "readline",
     # The CEL package's command line and its dependencies, which other libraries import if they are installed.
     "cel.cli", "typer", "prompt_toolkit", "wcwidth", "pydantic", "pydantic_core",
+    # modules/kube/credentials.py loads only this library's reader of kubeconfigs.
+    "kubernetes_asyncio.client.api", "kubernetes_asyncio.client.models",
     # The variant of zstandard for PyPy.
     "zstandard._cffi", "zstandard.backend_cffi",
 )  # fmt: skip

@@ -1,4 +1,4 @@
-"""Builds the software bill of materials (CycloneDX 1.6) and checks that every licence permits shipping."""
+"""Builds the software bill of materials (CycloneDX 1.6) and the licence texts, and checks each licence."""
 
 import re
 import sys
@@ -38,6 +38,7 @@ _OF_CLASSIFIER = {
 _OF_TEXT = (("MIT License", "MIT"), ("Apache License Version 2.0", "Apache-2.0"))
 """Opening phrases that identify a licence text, for packages without licence metadata."""
 _BOOTLOADER = "GPL-2.0-or-later WITH Bootloader-exception"
+_RULE = "=" * 80 + "\n"
 _FORBIDDEN = ("AGPL", "GPL", "SSPL", "BUSL")
 _EXCEPTED = re.compile(r"\S+ WITH (GCC-exception-3\.1|Bootloader-exception)(?![\w.-])")
 """GPL exceptions that allow bundling with any program: those of GCC's runtime and PyInstaller's bootloader."""
@@ -45,7 +46,7 @@ _EXCEPTED = re.compile(r"\S+ WITH (GCC-exception-3\.1|Bootloader-exception)(?![\
 
 def inventory(version: str, packages: Sequence[dict[str, Any]]) -> dict[str, Any]:
     """Return the SBOM, which is deterministic. Raises SystemExit naming any packages that may not be shipped."""
-    shipped = sorted((one for one in packages if one["name"].lower() not in NOT_SHIPPED), key=lambda one: one["name"])
+    shipped = _shipped(packages)
     forbidden = [
         f"{one['name']} ({licence(one) or 'no licence declared'})"
         for one in shipped
@@ -53,9 +54,7 @@ def inventory(version: str, packages: Sequence[dict[str, Any]]) -> dict[str, Any
     ]
     if forbidden:
         sys.exit(f"The licences of these packages do not allow shipping: {', '.join(forbidden)}.")
-    tools = {one["name"].lower(): one["version"] for one in packages}
-    loader = component("pyinstaller-bootloader", tools.get("pyinstaller", ""), _BOOTLOADER)
-    parts = [_component(one) for one in [*shipped, loader]]
+    parts = [_component(one) for one in shipped]
     serial = uuid.uuid5(uuid.NAMESPACE_URL, repr((version, parts)))
     main = {
         "type": "application",
@@ -72,6 +71,29 @@ def inventory(version: str, packages: Sequence[dict[str, Any]]) -> dict[str, Any
         "metadata": {"component": main},
         "components": parts,
     }
+
+
+def licence_texts(packages: Sequence[dict[str, Any]]) -> str:
+    """Return the licences and notices of all components of the SBOM. Raises SystemExit naming those that lack one."""
+    shipped = _shipped(packages)
+    if missing := [one["name"] for one in shipped if not (one["texts"] and all(map(str.strip, one["texts"])))]:
+        sys.exit(
+            f"A licence text is missing for {', '.join(missing)}. Lock a version whose wheel has it, "
+            "or name a native library's file in shipping/native.py."
+        )
+    users: dict[str, list[str]] = {}
+    for package in shipped:
+        for text in dict.fromkeys(package["texts"]):
+            users.setdefault(text, []).append(f"Component: {package['name']} {package['version']}\n")
+    # Texts of about the same length are mostly variants of one licence, and compress far better side by side.
+    sections = (f"{_RULE}{''.join(users[text])}{_RULE}\n{text.rstrip()}\n" for text in sorted(users, key=len))
+    return "\n".join(("Beehive contains the components below. One component may have several texts.\n", *sections))
+
+
+def _shipped(packages: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
+    libraries = sorted((one for one in packages if one["name"].lower() not in NOT_SHIPPED), key=lambda one: one["name"])
+    freezer = next((one for one in packages if one["name"].lower() == "pyinstaller"), {"version": "", "texts": []})
+    return [*libraries, component("pyinstaller-bootloader", freezer["version"], _BOOTLOADER, freezer["texts"])]
 
 
 def licence(package: dict[str, Any]) -> str:

@@ -2,8 +2,11 @@
 
 import json
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
+
+from shipping.toolchain import LICENCES
 
 _KNOWN = {
     "libbz2": ("bzip2", "bzip2-1.0.6"),
@@ -21,6 +24,14 @@ _KNOWN = {
     "libz": ("zlib", "Zlib"),
 }
 """The project and licence of each library. GCC's runtime exception allows bundling its two with any program."""
+_TEXTS = {
+    # GCC's packages have only the exception. readline, which Python's package depends on, has the text of the GPL.
+    "gcc-runtime": ("share/licenses/gcc-libs/RUNTIME.LIBRARY.EXCEPTION", f"{LICENCES}/readline/COPYING"),
+    # The package's own file is the licence of util-linux's programs, which does not apply to this library.
+    "libuuid": ("include/uuid/uuid.h",),
+    "sqlite": ("include/sqlite3.h",),
+}
+"""The runtime's files with a project's licence, if its package does not provide it. A header has it in a comment."""
 
 
 def libraries(bundle: Path, runtime: Path) -> list[dict[str, Any]]:
@@ -33,16 +44,18 @@ def libraries(bundle: Path, runtime: Path) -> list[dict[str, Any]]:
     if unknown:
         sys.exit(f"{', '.join(unknown)}: unknown native library; add its project and licence to shipping/native.py.")
     projects: dict[str, dict[str, Any]] = {}
-    versions = _versions(runtime)
+    records = _records(runtime)
     for name in found:
         project, licence = _KNOWN[_stem(name)]
-        projects.setdefault(project, component(project, versions.get(name, ""), licence))
+        record = records.get(name, {})
+        texts = _texts(runtime, project, record.get("name", project))
+        projects.setdefault(project, component(project, record.get("version", ""), licence, texts))
     return list(projects.values())
 
 
-def component(name: str, version: str, licence: str) -> dict[str, Any]:
+def component(name: str, version: str, licence: str, texts: Sequence[str]) -> dict[str, Any]:
     """Describe a shipped component that is not a Python package."""
-    return {"name": name, "version": version, "license": licence, "classifiers": [], "texts": [], "kind": "generic"}
+    return {"name": name, "version": version, "license": licence, "classifiers": [], "texts": texts, "kind": "generic"}
 
 
 def _stem(name: str) -> str:
@@ -50,7 +63,17 @@ def _stem(name: str) -> str:
     return "libpython3" if stem.startswith("libpython3.") else stem
 
 
-def _versions(runtime: Path) -> dict[str, str]:
-    """Return the version of the conda package that provides each file, by the file's name."""
+def _texts(runtime: Path, project: str, package: str) -> list[str]:
+    """Return a project's licence texts, or none if one of them is missing."""
+    own = sorted(path for path in (runtime / LICENCES / package).rglob("*") if path.is_file())
+    files = [runtime / name for name in _TEXTS.get(project, ())] or own
+    if not all(file.is_file() for file in files):
+        return []
+    texts = {file: file.read_text("utf-8") for file in files}
+    return ["".join(text.partition("*/")[:2]) if file.suffix == ".h" else text for file, text in texts.items()]
+
+
+def _records(runtime: Path) -> dict[str, dict[str, Any]]:
+    """Return the record of the conda package that provides each file, by the file's name."""
     records = [json.loads(path.read_text()) for path in sorted(runtime.glob("conda-meta/*.json"))]
-    return {Path(file).name: record["version"] for record in records for file in record["files"]}
+    return {Path(file).name: record for record in records for file in record["files"]}

@@ -18,10 +18,13 @@ from pathlib import Path
 from typing import Any
 
 from shipping.freezing import EPOCH, Frozen
-from shipping.inventory import inventory
+from shipping.inventory import inventory, licence_texts
 from shipping.native import libraries
 from shipping.toolchain import ARCHITECTURES, GLIBC, SHIPPING, Toolchain
 
+THIRD_PARTY = "THIRD-PARTY-LICENSES.txt"
+"""It lies in the program's directory, so that every image and every installation has it too."""
+_LICENCE_FILE = re.compile(r"\.dist-info/(?:licenses/|LICEN[CS]E|COPYING|NOTICE)")
 TOOL = ("/usr/local/bin/beehive keadm", "/usr/local/lib/beehive/tool/beehive keadm")
 """A substitution in the units: keadm runs from the last verified version, so a new one never rolls itself back."""
 
@@ -44,8 +47,9 @@ def assemble(tools: Toolchain, frozen: Frozen, version: str, more: Sequence[dict
     for fact, value in {"VERSION": version, "ARCH": architecture.machine, "GLIBC": GLIBC}.items():
         (tree / fact).write_text(f"{value}\n")
     packages = _packages(tools.packages(architecture), frozen.origins)
-    parts = inventory(version, [*packages, *libraries(frozen.directory, tools.runtime(architecture)), *more])
-    (tree / "sbom.cdx.json").write_text(json.dumps(parts, indent=1) + "\n")
+    packages += [*libraries(frozen.directory, tools.runtime(architecture)), *more]
+    (tree / "sbom.cdx.json").write_text(json.dumps(inventory(version, packages), indent=1) + "\n")
+    (frozen.directory / THIRD_PARTY).write_text(licence_texts(packages), encoding="utf-8")
     (tree / "SHA256SUMS").write_text(checksums((path for path in tree.rglob("*") if path.is_file()), tree))
     return tree
 
@@ -73,13 +77,13 @@ def _packages(directory: Path, origins: frozenset[str]) -> list[dict[str, Any]]:
 
 def _describe(one: importlib.metadata.Distribution) -> dict[str, Any]:
     head = one.metadata
-    files = head.get_all("License-File") or []
+    files = sorted(file for file in one.files or () if _LICENCE_FILE.search(str(file)))
     return {
         "name": one.name,
         "version": one.version,
         "classifiers": head.get_all("Classifier") or [],
         "license": head.get("License-Expression") or head.get("License") or "",
-        "texts": [one.read_text(f"licenses/{name}") or one.read_text(name) or "" for name in files],
+        "texts": [file.read_text("utf-8") for file in files],
     }
 
 

@@ -2,14 +2,19 @@
 
 import sys
 from pathlib import Path
+from typing import Any
 
 from shipping.commands import run
 from shipping.native import component
 from shipping.toolchain import GLIBC, GO, SHIPPING, Architecture, Toolchain
 
 SIZE_LIMIT = 26_000_000
-LAUNCHER = component("go", GO, "BSD-3-Clause")
-"""What the launcher adds to the SBOM."""
+
+
+def launcher_component(tools: Toolchain) -> dict[str, Any]:
+    """Describe Go's runtime and standard library, which the launcher contains."""
+    texts = [(tools.go().parents[1] / name).read_text("utf-8") for name in ("LICENSE", "PATENTS")]
+    return component("go", GO, "BSD-3-Clause", texts)
 
 
 def launcher(tools: Toolchain, architecture: Architecture, work: Path) -> bytes:

@@ -6,6 +6,7 @@ name includes a digest of its pins.
 """
 
 import hashlib
+import json
 import os
 import platform
 import shutil
@@ -30,6 +31,8 @@ GO = "1.26.3"
 PUBLISHING = ("kubernetes-helm==3.19.0", "oras==1.2.3", "cosign==3.0.4")
 GLIBC = "2.17"
 """The oldest supported C library."""
+LICENCES = "package-licences"
+"""The directory of a runtime that has each package's licence files, which conda itself leaves in its cache."""
 RUN_PREFIX = "/etc/beehive"
 """The directory that the libraries take for their installation, so OpenSSL's settings are `ssl/openssl.cnf` in it.
 
@@ -73,7 +76,15 @@ class Toolchain:
     def runtime(self, architecture: Architecture) -> Path:
         """Return the prefix that holds Python and its libraries."""
         specs = [*RUNTIME, f"libsqlite[build={architecture.sqlite}]"]
-        return self._conda(f"runtime-{architecture.name}", architecture, specs, RUN_PREFIX)
+
+        def make(directory: Path) -> None:
+            self._install(directory, architecture, RUN_PREFIX, specs)
+            for file in directory.glob("conda-meta/*.json"):
+                record = json.loads(file.read_bytes())
+                if (texts := Path(record["extracted_package_dir"], "info/licenses")).is_dir():
+                    shutil.copytree(texts, directory / LICENCES / record["name"])
+
+        return self._provided(f"runtime-{architecture.name}", [*specs, RUN_PREFIX, LICENCES], make)
 
     def packages(self, architecture: Architecture) -> Path:
         """Return a directory with exactly the locked Python packages."""
@@ -93,7 +104,7 @@ class Toolchain:
     def binutils(self, architecture: Architecture) -> Path:
         """Return a directory with `strip`, `objcopy` and the like for programs of this architecture."""
         specs = [f"binutils_impl_{architecture.subdir}=={BINUTILS}", f"sysroot_{architecture.subdir}=={GLIBC}"]
-        prefix = self._conda(f"binutils-{architecture.name}", this_machine(), specs)
+        prefix = self._conda(f"binutils-{architecture.name}", specs)
         return prefix / f"{architecture.machine}-conda-linux-gnu" / "bin"
 
     def sysroot(self, architecture: Architecture) -> Path:
@@ -102,11 +113,11 @@ class Toolchain:
 
     def go(self) -> Path:
         """Return the Go command."""
-        return self._conda("go", this_machine(), [f"go-nocgo=={GO}"]) / "go" / "bin" / "go"
+        return self._conda("go", [f"go-nocgo=={GO}"]) / "go" / "bin" / "go"
 
     def publishing(self) -> Path:
         """Return a directory with helm, oras and cosign."""
-        return self._conda("publishing", this_machine(), PUBLISHING) / "bin"
+        return self._conda("publishing", PUBLISHING) / "bin"
 
     def go_cache(self) -> Path:
         """Return the directory in which Go keeps its compiled standard library."""
@@ -126,12 +137,13 @@ class Toolchain:
 
         return self._provided("installer", [sys.version, sys.base_prefix, lock.read_text()], make) / "bin" / "python"
 
-    def _conda(self, name: str, architecture: Architecture, specs: Sequence[str], run_prefix: str = "") -> Path:
-        def make(directory: Path) -> None:
-            where = (directory, architecture.subdir, run_prefix or directory)
-            run([self._installer(), "-I", SHIPPING / "conda.py", *where, *specs])
+    def _conda(self, name: str, specs: Sequence[str]) -> Path:
+        """Return a prefix with tools that run on this machine."""
+        pins = [*specs, ""]  # The empty run prefix keeps the directories that earlier releases' builds share.
+        return self._provided(name, pins, lambda directory: self._install(directory, this_machine(), directory, specs))
 
-        return self._provided(name, [*specs, run_prefix], make)
+    def _install(self, directory: Path, architecture: Architecture, prefix: Path | str, specs: Sequence[str]) -> None:
+        run([self._installer(), "-I", SHIPPING / "conda.py", directory, architecture.subdir, prefix, *specs])
 
     def _provided(self, name: str, pins: Sequence[str], make: Callable[[Path], None]) -> Path:
         directory = self._directory / f"{name}-{hashlib.sha256(repr(pins).encode()).hexdigest()[:12]}"

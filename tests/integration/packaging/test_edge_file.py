@@ -59,6 +59,10 @@ def test_file_is_small_and_has_only_what_a_host_needs(arch: str) -> None:
     assert f"OpenSSL {versions['openssl']} ".encode() in files["beehive/lib/libcrypto.so.3"]
     assert versions["python"].encode() in files[f"beehive/lib/libpython{PYTHON}.so.1.0"]
     assert b'OPENSSLDIR: "/etc/beehive/ssl"' in files["beehive/lib/libcrypto.so.3"]
+    licences = files["beehive/THIRD-PARTY-LICENSES.txt"].decode()
+    assert {name.lower(): version for name, version in re.findall(r"(?m)^Component: (.*) (.*)", licences)} == versions
+    for phrase in ("PYTHON SOFTWARE FOUNDATION", "The Go Authors", "a blessing", "Version 3, 29 June", "Theodore Ts'o"):
+        assert phrase in licences
     for place in (TOP, toolchain_directory()):
         assert [name for name, content in files.items() if bytes(place) in content] == []
 

@@ -104,6 +104,8 @@ def test_sbom_is_cyclonedx_and_complete(unpacked: Path) -> None:
     system = {path.name.partition(".so")[0] for path in (tree / "beehive" / "lib").glob("lib*.so*")}
     assert {"libcrypto", "libssl", "libpython3.11"} <= system
     assert {"openssl", "python", "pyinstaller-bootloader", "zlib", "sqlite"} <= named
+    licences = (tree / "beehive/THIRD-PARTY-LICENSES.txt").read_text()
+    assert set(re.findall(r"(?m)^Component: (\S+)", licences)) == {part["name"] for part in parts}
 
 
 def version_of(tree: Path) -> str:

@@ -11,8 +11,8 @@ import yaml
 
 from beehive_cli.frozen import clean, requested_module
 from modules.upgrader.host import process_supervisor
-from shipping import version
-from shipping.inventory import inventory, licence, may_be_shipped
+from shipping import release, version
+from shipping.inventory import inventory, licence, licence_texts, may_be_shipped
 from shipping.native import libraries
 from shipping.packing import artefact, require_glibc
 from shipping.single_file import SIZE_LIMIT, joined
@@ -101,6 +101,39 @@ def test_sbom_is_deterministic_and_omits_build_tools() -> None:
     assert [part["name"] for part in made["components"]] == ["a", "b", "pyinstaller-bootloader"]
     assert made["components"][-1]["version"] == "1", "the bootloader is of PyInstaller's version"
     assert (made["bomFormat"], made["specVersion"]) == ("CycloneDX", "1.6")
+
+
+def test_each_licence_text_is_given_once_with_its_components() -> None:
+    texts = {"a": "common terms", "b": "common terms", "pyinstaller": "own terms", "pip": ""}
+    made = licence_texts([package(name, text=text) for name, text in texts.items()])
+    assert re.findall(r"(?m)^Component: .*|.* terms$", made) == [
+        "Component: pyinstaller-bootloader 1", "own terms", "Component: a 1", "Component: b 1", "common terms",
+    ]  # fmt: skip
+
+
+def test_missing_licence_text_fails_the_build(tmp_path: Path) -> None:
+    (tmp_path / "libz.so.1").touch()
+    (tmp_path / "libsqlite3.so.0").touch()
+    packages = [package("blank", "MIT", text="\n"), package("fine", "MIT", text="terms")]
+    with pytest.raises(SystemExit, match=r"missing for blank, sqlite, zlib, pyinstaller-bootloader\."):
+        licence_texts([*packages, *libraries(tmp_path, tmp_path)])
+
+
+@pytest.mark.parametrize(
+    ("chart", "problem"),
+    [
+        ("", "Docker Hub has no nested repositories"),
+        ("docker.io/team/beehive", "another part of the release"),
+        ("oci://docker.io/team/chart", "without oci://"),
+        ("docker.io/team/chart:1", "or a tag"),
+        ("beehive-chart", "with its host"),
+    ],
+)
+def test_unusable_chart_repository_is_refused_at_once(chart, problem, capsys, monkeypatch) -> None:
+    monkeypatch.delattr(release, "Release")  # No registry may be contacted.
+    with pytest.raises(SystemExit):
+        release.main(["--registry", "docker.io/team", "--chart", chart])
+    assert re.search(f"{problem}.*CHART=docker.io/team/beehive-chart", capsys.readouterr().err)
 
 
 def test_system_libraries_are_identified_or_fail_the_build(tmp_path: Path) -> None:
