@@ -6,6 +6,8 @@ from pathlib import Path
 
 from tests.support.servers.shipped import TOP
 
+_OUTPUT = re.compile(r"^```text\n(.*?)^```", re.MULTILINE | re.DOTALL)
+
 
 def _section(page: str, heading: str, top: Path) -> str:
     text = (top / "docs" / page).read_text(encoding="utf-8")
@@ -15,11 +17,11 @@ def _section(page: str, heading: str, top: Path) -> str:
 
 def blocks(page: str, heading: str, top: Path = TOP) -> list[str]:
     """Return the indented code blocks below a second-level heading of a page in docs/."""
-    section = _section(page, heading, top)
+    section = _OUTPUT.sub("", _section(page, heading, top))
     return [textwrap.dedent(block) for block in re.findall(r"(?:^    .*\n)+", section, re.MULTILINE)]
 
 
 def output(page: str, heading: str) -> list[str]:
     """Return the lines of output that a section shows in its `text` block."""
-    (block,) = re.findall(r"^```text\n(.*?)^```", _section(page, heading, TOP), re.MULTILINE | re.DOTALL)
+    (block,) = _OUTPUT.findall(_section(page, heading, TOP))
     return block.splitlines()

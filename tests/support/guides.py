@@ -10,8 +10,10 @@ from tests import TOP
 from tests.support.servers.build import KUBECTL
 
 _BLOCK = re.compile(r"^```console\n(.*?)^```", re.MULTILINE | re.DOTALL)
-_VARYING = re.compile(r"(?<![\w.-])(?:[0-9.]+[smh])+\b|(?<=-)[0-9a-f]{5}\b|(?<=sha256:)\w+")
-"""Durations, the hash in a job's name, and digests."""
+_VARYING = re.compile(
+    r"(?<![\w.-])(?:[0-9.]+ ?[smh])+\b|(?<=-)[0-9a-f]{5}\b|(?<=sha256:)\w+|\b[0-9-]{10}T\S+Z|(?<=revision: )\d+"
+)
+"""Durations, the hash in a job's name, digests, times, and the number of a host's last report."""
 
 
 def _comparable(text):

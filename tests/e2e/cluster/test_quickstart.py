@@ -42,7 +42,7 @@ def assert_back_at_old_version(cluster, containers):
 
 
 def test_quickstart_upgrades_a_real_kubelet(cluster, workstation, containers, record_property):
-    (upgrade,) = blocks(PAGE, "4. Upgrade")
+    upgrade = "".join(blocks(PAGE, "4. Upgrade"))
     record_property("transcript", workstation.type(upgrade))
     entry = cluster.entries("first")["edge-7"]
     assert (entry["phase"], entry["historicVersion"], entry["currentVersion"]) == ("Successful", f"v{OLD}", f"v{NEW}")

@@ -3,7 +3,9 @@
 `pytest tests/integration/guides --rewrite` puts the commands' present output into the guides.
 """
 
+import re
 import threading
+from contextlib import contextmanager
 
 import pytest
 
@@ -27,6 +29,30 @@ def report_versions(fleet, stop):
                 shown[name] = version
 
 
+@contextmanager
+def reporting_versions(fleet):
+    stop = threading.Event()
+    kubelets = threading.Thread(target=report_versions, args=(fleet, stop))
+    kubelets.start()
+    try:
+        yield
+    finally:
+        stop.set()
+        kubelets.join()
+
+
+@pytest.mark.exhaustive
+def test_first_job_of_the_concepts(fleet, tmp_path, pytestconfig):
+    fleet.push(NEW)
+    fleet.add_host("edge-1", schema=0)
+    fleet.add_host("edge-2", schema=0, online=False)
+    wait_until(lambda: INVENTORY in fleet.node("edge-1")["metadata"].get("annotations", {}), 60, "The inventory")
+    manifest = re.search(r"(?s)```yaml\n(.*?)```", (TOP / "docs/concepts.md").read_text())[1]
+    (tmp_path / "first.yaml").write_text(manifest.replace("registry.example", fleet.registry.address))
+    with reporting_versions(fleet):
+        type_guide("../concepts.md", tmp_path, fleet.server.kubeconfig, rewrite=pytestconfig.getoption("--rewrite"))
+
+
 def test_upgrade_undo_and_change_a_setting(fleet, tmp_path, pytestconfig):
     fleet.server.kubectl("apply", "--server-side", "--force-conflicts", "-f", str(TOP / "configs/crd"))
     fleet.push(NEW)
@@ -39,14 +65,8 @@ def test_upgrade_undo_and_change_a_setting(fleet, tmp_path, pytestconfig):
     manifest = (TOP / "configs/examples/rollouts/north.yaml").read_text()
     manifest = manifest.replace("registry.example", fleet.registry.address).replace("600", "2")
     (tmp_path / "north.yaml").write_text(manifest)
-    stop = threading.Event()
-    kubelets = threading.Thread(target=report_versions, args=(fleet, stop))
-    kubelets.start()
-    try:
+    with reporting_versions(fleet):
         for guide in ("kubeedge-fleet.md", "undo.md", "change-a-setting.md"):
             type_guide(guide, tmp_path, fleet.server.kubeconfig, rewrite=pytestconfig.getoption("--rewrite"))
-    finally:
-        stop.set()
-        kubelets.join()
     assert_runs(hosts[0], OLD, [OLD, NEW, OLD, OLD])
     assert ["heartbeat: 30" in (host.directory / CONFIG).read_text() for host in hosts] == [True, False]

@@ -41,7 +41,7 @@ def typed(text: str) -> Iterator[str]:
                 yield f"beehive job {nuj[1]}"
             elif other:
                 yield f"beehive {other[1]}"
-            elif words.startswith("beehive "):
+            elif re.match(r"beehive \S", words):  # With two spaces, it is a row in a table of targets.
                 yield words
 
 
@@ -83,6 +83,11 @@ def test_job_commands_are_documented() -> None:
     shown = " ".join(line for text in TEXTS.values() for line in typed(text))
     for verb in ("create", "list", "get", "watch", "describe", "plan", "suspend", "resume", "abort", "retry", "logs"):
         assert f"beehive job {verb}" in shown, verb
+
+
+def test_picture_of_the_bus_shows_the_modules_of_a_default_installation() -> None:
+    shown = re.findall(r">([a-z]+)</text>", (TOP / "docs/images/modules.svg").read_text(encoding="utf-8"))
+    assert set(shown) == {spec.name for spec in MODULES} - {"bridge"}
 
 
 def anchors(text: str) -> set[str]:

@@ -85,15 +85,28 @@ def test_wrong_file_is_explained(text, message):
         build.rollout_of(build.from_text(text, "north.yaml"))
 
 
-def test_example_in_the_manual_is_valid():
-    example = re.findall(r"```yaml\n(.*?)```", (TOP / "docs/rollouts.md").read_text(), re.DOTALL)[0]
+def test_example_in_the_manual_is_valid(pytestconfig):
+    """With `--rewrite`, this puts the present output into the page."""
+    page = TOP / "docs/rollouts.md"
+    example = re.findall(r"```yaml\n(.*?)```", page.read_text(), re.DOTALL)[0]
     rollout = build.rollout_of(build.from_text(example, "the manual"))
     assert [stage.name for stage in rollout.spec.stages] == ["canary", "early", "rest"]
     sim = Simulation()
     for number in range(1000):
-        sim.add_node(f"n{number}", region="north", canary=str(number < 2).lower())
+        sim.add_node(f"edge-{number}", region="north", canary=str(number < 2).lower())
     text = "\n".join(plan.lines(plan.preview(rollout, cluster(sim), sim.now)))
     assert re.search(r"canary +2 +0 .*\nearly +48 +0 .*\nrest +950 +19 ", text), "the numbers that the page explains"
+    sim.apply(**yaml.safe_load(example)["spec"])
+    sim.run()
+    sim.run(3600)
+    described = render.described(sim.rollout, list(sim.jobs.values()), sim.now, everything=False, screen=None)
+    outputs = {"plan -f north.yaml": f"{text}\nNothing was changed.", "describe north": "\n".join(described)}
+    for command, output in outputs.items():
+        before, prompt, after = page.read_text().partition(f"$ beehive rollout {command}\n")
+        current = f"{before}{prompt}{output}\n{after[after.index('```') :]}"
+        if pytestconfig.getoption("--rewrite"):
+            page.write_text(current)
+        assert page.read_text() == current
 
 
 # ---- plan -----------------------------------------------------------------------------------------------------------
