@@ -14,7 +14,7 @@ from tests.support.servers.shipped import NATIVE, TOP, bare_root, edge_file, tar
 def other_buildah(version: str) -> Published:
     """Describe a version of buildah that is compiled without the C libraries that these tests do not need."""
     module = "github.com/containers/buildah"
-    tags = "containers_image_openpgp,exclude_graphdriver_btrfs,exclude_graphdriver_devicemapper"
+    tags = "cni,containers_image_openpgp,exclude_graphdriver_btrfs,exclude_graphdriver_devicemapper"
     settings = {"CGO_ENABLED": "1", "CGO_CFLAGS": "-O0", "GOFLAGS": f"-tags={tags}"}
     return Published("buildah", version, module, f"{module}/cmd/buildah", environment=settings)
 
