@@ -58,6 +58,8 @@ class Buildah:
     def type(self, script: str, directory: Path, library: str) -> str:
         """Run shell commands that use this store. The plain HTTP registry `library` stands in for Docker Hub's."""
         files = {
+            # By default, a new buildah asks for higher limits than a container may grant.
+            "CONTAINERS_CONF": '[containers]\ndefault_ulimits = ["nofile=1024:1024", "nproc=4096:4096"]\n',
             "CONTAINERS_STORAGE_CONF": f'[storage]\ndriver = "overlay"\ngraphroot = "{self._directory}/store"\n'
             f'runroot = "{self._directory}/run"\n',
             "CONTAINERS_REGISTRIES_CONF": f'[[registry]]\nlocation = "{library}"\ninsecure = true\n'
