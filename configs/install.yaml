@@ -186,9 +186,10 @@ spec:
                 maxLength: 63
                 x-kubernetes-validations:
                 - rule: self.matches(r'^([a-z0-9]([-a-z0-9]*[a-z0-9])?)$')
-                  message: not the name of a target; write one like kubelet
+                  message: not the name of a target; write one like kubelet, with
+                    lower-case letters, digits and hyphens
                   messageExpression: '''"'' + self + ''" is not the name of a target;
-                    write one like kubelet'''
+                    write one like kubelet, with lower-case letters, digits and hyphens'''
               rollback:
                 description: If set, each host undoes what the job of this name changed
                   there. It implies allowNotReady. `beehive job rollback` creates
@@ -3211,7 +3212,7 @@ spec:
                     type: string
                     maxLength: 63
                     x-kubernetes-validations:
-                    - rule: self.matches(r'^(v?[0-9]+\.[0-9]+\.[0-9]+(-[a-zA-Z0-9_.]+(-[a-zA-Z0-9_.]+)*)?(\+[a-zA-Z0-9_.]+([.-][a-zA-Z0-9_]+)*)?)$')
+                    - rule: self.matches(r'^(v?[0-9]+(\.[0-9]+){1,3}(-[a-zA-Z0-9_.]+)*(\+[a-zA-Z0-9_.]+(-[a-zA-Z0-9_]+(\.[a-zA-Z0-9_]+)*)*)?)$')
                       message: not a version; write one like v1.23.0
                       messageExpression: '''"'' + self + ''" is not a version; write
                         one like v1.23.0'''
@@ -3433,9 +3434,11 @@ spec:
                     maxLength: 63
                     x-kubernetes-validations:
                     - rule: self.matches(r'^([a-z0-9]([-a-z0-9]*[a-z0-9])?)$')
-                      message: not the name of a target; write one like kubelet
+                      message: not the name of a target; write one like kubelet, with
+                        lower-case letters, digits and hyphens
                       messageExpression: '''"'' + self + ''" is not the name of a
-                        target; write one like kubelet'''
+                        target; write one like kubelet, with lower-case letters, digits
+                        and hyphens'''
                   allowVersionSkew:
                     description: Whether a node may be taken beyond the oldest API
                       server's minor version or across a skipped minor version, and
@@ -3599,6 +3602,12 @@ spec:
                     type: boolean
                 required:
                 - version
+                x-kubernetes-validations:
+                - rule: (has(self.target) && !(self.target in ['edgecore', 'kubelet',
+                    'kubernetes', 'k3s', 'k3s-agent', 'rke2-server', 'rke2-agent',
+                    'beehive'])) || !self.version.matches(r'^v?[0-9]+\.[0-9]+(\.[0-9]+\.[0-9]+)?([-+].*)?$')
+                  message: 'version: not a version; write one like v1.23.0, or name
+                    a target that is not a preset'
               stages:
                 description: The stages, in order. By default there is one, named
                   all.
@@ -4227,7 +4236,7 @@ spec:
                 type: string
                 maxLength: 63
                 x-kubernetes-validations:
-                - rule: self.matches(r'^(v?[0-9]+\.[0-9]+\.[0-9]+(-[a-zA-Z0-9_.]+(-[a-zA-Z0-9_.]+)*)?(\+[a-zA-Z0-9_.]+([.-][a-zA-Z0-9_]+)*)?)$')
+                - rule: self.matches(r'^(v?[0-9]+(\.[0-9]+){1,3}(-[a-zA-Z0-9_.]+)*(\+[a-zA-Z0-9_.]+(-[a-zA-Z0-9_]+(\.[a-zA-Z0-9_]+)*)*)?)$')
                   message: not a version; write one like v1.23.0
                   messageExpression: '''"'' + self + ''" is not a version; write one
                     like v1.23.0'''
@@ -4545,7 +4554,7 @@ spec:
                     additionalProperties:
                       type: string
                       maxLength: 63
-                      pattern: ^(v?[0-9]+\.[0-9]+\.[0-9]+(-[a-zA-Z0-9_.]+(-[a-zA-Z0-9_.]+)*)?(\+[a-zA-Z0-9_.]+([.-][a-zA-Z0-9_]+)*)?)$
+                      pattern: ^(v?[0-9]+(\.[0-9]+){1,3}(-[a-zA-Z0-9_.]+)*(\+[a-zA-Z0-9_.]+(-[a-zA-Z0-9_]+(\.[a-zA-Z0-9_]+)*)*)?)$
                     maxProperties: 5000
                     x-kubernetes-map-type: atomic
               ttlSecondsAfterFinished:
@@ -4565,9 +4574,10 @@ spec:
                 maxLength: 63
                 x-kubernetes-validations:
                 - rule: self.matches(r'^([a-z0-9]([-a-z0-9]*[a-z0-9])?)$')
-                  message: not the name of a target; write one like kubelet
+                  message: not the name of a target; write one like kubelet, with
+                    lower-case letters, digits and hyphens
                   messageExpression: '''"'' + self + ''" is not the name of a target;
-                    write one like kubelet'''
+                    write one like kubelet, with lower-case letters, digits and hyphens'''
               allowVersionSkew:
                 description: Whether a node may be taken beyond the oldest API server's
                   minor version or across a skipped minor version, and may start before
@@ -4835,6 +4845,11 @@ spec:
                 suspend and the TTL can); create a new job
             - rule: '!self.abort || self.retry == oldSelf.retry'
               message: retry cannot change in an aborted job; create a new job
+            - rule: (has(self.target) && !(self.target in ['edgecore', 'kubelet',
+                'kubernetes', 'k3s', 'k3s-agent', 'rke2-server', 'rke2-agent', 'beehive']))
+                || !self.version.matches(r'^v?[0-9]+\.[0-9]+(\.[0-9]+\.[0-9]+)?([-+].*)?$')
+              message: 'version: not a version; write one like v1.23.0, or name a
+                target that is not a preset'
           status:
             description: The progress of the job. Only the controller writes it.
             type: object

@@ -35,6 +35,11 @@ MAX_UPDATE_FIELDS, MAX_FIELD_PATH_LENGTH, MAX_FIELD_VALUE_LENGTH = 64, 512, 8192
 _SUFFIX = r"(-[a-zA-Z0-9_.]+(-[a-zA-Z0-9_.]+)*)?(\+[a-zA-Z0-9_.]+([.-][a-zA-Z0-9_]+)*)?"
 VERSION = rf"v?[0-9]+\.[0-9]+\.[0-9]+{_SUFFIX}"
 """KubeEdge's version pattern, extended to allow `+build` and to make the leading `v` optional."""
+_BUILD = r"\+[a-zA-Z0-9_.]+(-[a-zA-Z0-9_]+(\.[a-zA-Z0-9_]+)*)*"
+ANY_VERSION = rf"v?[0-9]+(\.[0-9]+){{1,3}}(-[a-zA-Z0-9_.]+)*({_BUILD})?"
+"""The version of a user's own service, which has two to four numbers and the suffixes of `VERSION`."""
+PRESET_NAMES = ("edgecore", "kubelet", "kubernetes", "k3s", "k3s-agent", "rke2-server", "rke2-agent", "beehive")
+"""The built-in targets. Their versions must match `VERSION`, and so must that of a job without a target."""
 
 _PART = r"[a-z0-9]+([._-]+[a-z0-9]+)*"
 _FIRST = r"([A-Za-z0-9][A-Za-z0-9._-]*|\[[0-9a-fA-F:]+\])(:[0-9]{1,5})?"

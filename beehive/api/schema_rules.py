@@ -104,6 +104,13 @@ ONE_SELECTOR = (
 ABORT_IS_FINAL = _rule(
     "!self.abort || self.retry == oldSelf.retry", "retry cannot change in an aborted job; create a new job"
 )
+_NOT_A_VERSION = "not a version; write one like v1.23.0"
+KUBEEDGE_VERSION = _matches(limits.VERSION, _NOT_A_VERSION, limits.MAX_VERSION_LENGTH)
+_THREE_NUMBERS = _rule(
+    f"(has(self.target) && !(self.target in {list(limits.PRESET_NAMES)}))"
+    r" || !self.version.matches(r'^v?[0-9]+\.[0-9]+(\.[0-9]+\.[0-9]+)?([-+].*)?$')",
+    f"version: {_NOT_A_VERSION}, or name a target that is not a preset",
+)
 MUTABLE = ("suspend", "abort", "retry", "ttlSecondsAfterFinished")
 
 OF_OBJECTS: Mapping[type[Struct], Schema] = {
@@ -112,6 +119,7 @@ OF_OBJECTS: Mapping[type[Struct], Schema] = {
             *ONE_SELECTOR,
             *(immutable(field) for field in _FIELDS),
             ABORT_IS_FINAL,
+            _THREE_NUMBERS,
         ]
     },
     NodeEntry: {"properties": {"imageStatus": None, "changes": None}},  # only other kinds have these
@@ -137,7 +145,7 @@ OF_OBJECTS: Mapping[type[Struct], Schema] = {
 
 OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
     NodeUpgradeJobSpec: {
-        "version": _matches(limits.VERSION, "not a version; write one like v1.23.0", limits.MAX_VERSION_LENGTH),
+        "version": _matches(limits.ANY_VERSION, _NOT_A_VERSION, limits.MAX_VERSION_LENGTH),
         "nodeNames": {
             "maxItems": limits.MAX_NODES,
             "items": {"maxLength": limits.MAX_NAME_LENGTH, "pattern": f"^({limits.SUBDOMAIN})$"},
@@ -172,7 +180,11 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
         },
         "retry": _INT32 | {"x-kubernetes-validations": [_rule("self >= oldSelf", "it can only increase"), _RETRY_FITS]},
         "ttlSecondsAfterFinished": _INT32 | {"maximum": limits.MAX_TTL_SECONDS},
-        "target": _matches(limits.TARGET, "not the name of a target; write one like kubelet", limits.MAX_LABEL_LENGTH),
+        "target": _matches(
+            limits.TARGET,
+            "not the name of a target; write one like kubelet, with lower-case letters, digits and hyphens",
+            limits.MAX_LABEL_LENGTH,
+        ),
         "windows": {"maxItems": limits.MAX_WINDOWS, "x-kubernetes-list-type": "atomic"},
     },
     Window: {
@@ -210,7 +222,7 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
         "job": {"maxLength": limits.MAX_NAME_LENGTH},
         "nodeVersions": {
             "maxProperties": limits.MAX_NODES,
-            "additionalProperties": {"maxLength": limits.MAX_VERSION_LENGTH, "pattern": f"^({limits.VERSION})$"},
+            "additionalProperties": {"maxLength": limits.MAX_VERSION_LENGTH, "pattern": f"^({limits.ANY_VERSION})$"},
             "x-kubernetes-map-type": "atomic",  # otherwise managedFields would repeat every node name
         },
     },

@@ -26,7 +26,8 @@ OF_OBJECTS: Mapping[type[Struct], Schema] = {
 }
 
 OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
-    v1alpha1.JobSpec: {name: rule for name, rule in v1alpha2.OF_FIELDS[NodeUpgradeJobSpec].items() if name in _FIELDS},
+    v1alpha1.JobSpec: {name: rule for name, rule in v1alpha2.OF_FIELDS[NodeUpgradeJobSpec].items() if name in _FIELDS}
+    | {"version": v1alpha2.KUBEEDGE_VERSION},
     **{kind: v1alpha2.OF_FIELDS[kind] for kind in (LabelSelector, SelectorRequirement, RegistryAPI)},
     v1alpha1.ImageDigest: {"value": v1alpha2.DIGEST},
     v1alpha1.JobStatus: {

@@ -21,9 +21,10 @@ from beehive.api.nodeupgradejob import (
     Window,
 )
 from beehive.api.size import base_size, fits
+from beehive.api.target_names import name_advice
 from beehive.api.text_rules import is_text, printable, quoted, range_problem
 from beehive.api.tolerance import tolerance
-from beehive.api.version import is_version
+from beehive.api.version import is_version_for
 from beehive.api.window_spelling import zone_names
 from beehive.api.work import TaskJobSpec
 from beehive.api.work_validate import work_problems
@@ -45,7 +46,7 @@ def problems(spec: NodeUpgradeJobSpec) -> list[str]:
 def kubeedge_problems(spec: NodeUpgradeJobSpec) -> dict[str, str]:
     """Return the errors that are worded as in KubeEdge, each with its field, because they do not name one."""
     found: dict[str, str] = {}
-    if not is_version(spec.version):
+    if not is_version_for(spec.version, spec.target):
         found[f"invalid version {printable(spec.version)}"] = "version"
     if spec.image and not is_text(spec.image, limits.IMAGE, limits.MAX_IMAGE_LENGTH):
         found[f"invalid image repo {printable(spec.image)}"] = "image"
@@ -82,7 +83,7 @@ def _beehive_rules(spec: NodeUpgradeJobSpec) -> Iterator[str]:
     if spec.rollback is not None:
         yield from _rollback(spec, spec.rollback)
     if spec.target is not None and not is_text(spec.target, limits.TARGET, limits.MAX_LABEL_LENGTH):
-        yield f"spec.target: {quoted(spec.target)} is not the name of a target; write one like kubelet"
+        yield f"spec.target: {quoted(spec.target)} is not the name of a target; {name_advice(spec.target)}"
     yield from _disruption(spec)
     if spec.prefetch is not None and not 1 <= spec.prefetch.concurrency <= limits.MAX_CONCURRENCY:
         yield range_problem("prefetch.concurrency", spec.prefetch.concurrency, 1, limits.MAX_CONCURRENCY)
@@ -168,7 +169,7 @@ def _rollback(spec: NodeUpgradeJobSpec, rollback: Rollback) -> Iterator[str]:
     names, versions = set(spec.node_names or ()), rollback.node_versions or {}
     if unlisted := [name for name in versions if name not in names]:
         yield f"spec.rollback.nodeVersions: {quoted(unlisted[0])} is not listed in spec.nodeNames"
-    if invalid := [version for version in versions.values() if not is_version(version)]:
+    if invalid := [version for version in versions.values() if not is_version_for(version, spec.target)]:
         yield f"spec.rollback.nodeVersions: {quoted(invalid[0])} is not a version; write one like v1.23.0"
 
 

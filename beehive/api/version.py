@@ -1,11 +1,13 @@
-"""Parse and compare agent versions such as `v1.23.1`, `v1.30.4+k3s1` and `v1.23.1-acme.5`."""
+"""Parse and compare versions such as `v1.23.1`, `v1.30.4+k3s1`, `v1.23.1-acme.5` and `v2.90`."""
 
 import re
 
-from beehive.api.limits import MAX_VERSION_LENGTH, VERSION
+from beehive.api.limits import ANY_VERSION, MAX_VERSION_LENGTH, PRESET_NAMES, VERSION
 
 _VERSION = re.compile(VERSION)
 _NUMBERS = re.compile(r"v?([0-9]{1,18})\.([0-9]{1,18})\.([0-9]{1,18})(?![0-9])")
+_ANY_VERSION = re.compile(ANY_VERSION)
+_ALL_NUMBERS = re.compile(r"v?([0-9]{1,18}(?:\.[0-9]{1,18}){1,3})(?!\.?[0-9])")
 _DISTRIBUTION = re.compile(r"[-+](k3s[0-9]+|rke2r[0-9]+)\Z")
 _STANDARD_SUFFIX = re.compile(r"(?:-((?:alpha|beta|rc)[0-9]*(?:\.[0-9A-Za-z]{1,18})*))?(?:\+.*)?")
 
@@ -18,6 +20,16 @@ def normalised(version: str) -> str:
 def is_version(version: str) -> bool:
     """Return whether this is a version, with or without `v`, that fits the 63 characters of a tag or directory."""
     return len(version) <= MAX_VERSION_LENGTH and _VERSION.fullmatch(version) is not None
+
+
+def is_any_version(version: str) -> bool:
+    """Like `is_version`, but also accept two or four numbers."""
+    return len(version) <= MAX_VERSION_LENGTH and _ANY_VERSION.fullmatch(version) is not None
+
+
+def is_version_for(version: str, target: str | None) -> bool:
+    """Return whether a job with this `spec.target` may have this version."""
+    return is_any_version(version) if target and target not in PRESET_NAMES else is_version(version)
 
 
 def image_tag(version: str) -> str:
@@ -55,7 +67,7 @@ def is_newer(one: str, other: str) -> bool:
 
     Alpha, beta and rc releases are ordered as in semantic versioning. Other suffixes and build metadata have no order.
     """
-    own, others = numbers(one), numbers(other)
+    own, others = all_numbers(one), all_numbers(other)
     if own is None or others is None or own != others:
         return own is not None and others is not None and own > others
     own_rank, other_rank = _rank(one), _rank(other)
@@ -64,11 +76,17 @@ def is_newer(one: str, other: str) -> bool:
 
 def _rank(version: str) -> tuple[bool, list[tuple[bool, int, str]]] | None:
     """Return the key that orders the pre-releases and the release of one patch version, or None for a vendor's."""
-    found = _STANDARD_SUFFIX.fullmatch(_NUMBERS.sub("", canonical(version), count=1))
+    found = _STANDARD_SUFFIX.fullmatch(_ALL_NUMBERS.sub("", canonical(version), count=1))
     if not found:
         return None
     parts = found[1].split(".") if found[1] else []
     return not parts, [(False, int(part), "") if part.isdigit() else (True, 0, part) for part in parts]
+
+
+def all_numbers(version: str) -> tuple[int, ...] | None:
+    """Return four numbers, with zeros for those that the version lacks, or None if it does not start like a version."""
+    found = _ALL_NUMBERS.match(version)
+    return (*map(int, found[1].split(".")), 0, 0)[:4] if found else None
 
 
 def numbers(version: str) -> tuple[int, int, int] | None:

@@ -10,6 +10,7 @@ from msgspec import UNSET, Struct, UnsetType
 from beehive.api.installation import Installation
 from beehive.api.kinds import OPTIONAL_KINDS, kind_of_work
 from beehive.api.nodeupgradejob import ActionResult, Build, ImageResult
+from beehive.api.version import is_any_version, is_version
 from beehive.api.work import Work
 from beehive.message import Command
 from beehive.messages.logins import RegistryLogin
@@ -22,12 +23,15 @@ PREFETCH_FEATURE = "prefetch"
 """The feature of an agent that understands `PrefetchTask`."""
 REBOOT_QUERY_FEATURE = "reboot-query"
 """The feature of an agent that answers the `PrefetchTask` of a reboot with whether it needs one."""
+VERSIONS_FEATURE = "two-or-four-number-versions"
+"""The feature of an agent that can install a version such as `v2.90` or `v1.9.789.46`."""
 FEATURES = (
     ROLLBACK_FEATURE,
     TARGETS_FEATURE,
     PREFETCH_FEATURE,
     *(one.feature for one in OPTIONAL_KINDS),
     REBOOT_QUERY_FEATURE,
+    VERSIONS_FEATURE,
 )
 """The features that this release's agent and hub announce to each other when they connect."""
 MIRROR_FEATURE = "mirror"
@@ -71,6 +75,7 @@ def required_features(spec: TaskSpec) -> tuple[str, ...]:
     needs = (
         (ROLLBACK_FEATURE, spec.rollback),
         (TARGETS_FEATURE, spec.target),
+        (VERSIONS_FEATURE, is_any_version(spec.version) and not is_version(spec.version)),
         (kind_of_work(spec.work).feature, spec.work),
     )
     return tuple(feature for feature, used in needs if used)

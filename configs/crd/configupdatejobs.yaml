@@ -178,9 +178,10 @@ spec:
                 maxLength: 63
                 x-kubernetes-validations:
                 - rule: self.matches(r'^([a-z0-9]([-a-z0-9]*[a-z0-9])?)$')
-                  message: not the name of a target; write one like kubelet
+                  message: not the name of a target; write one like kubelet, with
+                    lower-case letters, digits and hyphens
                   messageExpression: '''"'' + self + ''" is not the name of a target;
-                    write one like kubelet'''
+                    write one like kubelet, with lower-case letters, digits and hyphens'''
               rollback:
                 description: If set, each host undoes what the job of this name changed
                   there. It implies allowNotReady. `beehive job rollback` creates

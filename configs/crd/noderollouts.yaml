@@ -133,7 +133,7 @@ spec:
                     type: string
                     maxLength: 63
                     x-kubernetes-validations:
-                    - rule: self.matches(r'^(v?[0-9]+\.[0-9]+\.[0-9]+(-[a-zA-Z0-9_.]+(-[a-zA-Z0-9_.]+)*)?(\+[a-zA-Z0-9_.]+([.-][a-zA-Z0-9_]+)*)?)$')
+                    - rule: self.matches(r'^(v?[0-9]+(\.[0-9]+){1,3}(-[a-zA-Z0-9_.]+)*(\+[a-zA-Z0-9_.]+(-[a-zA-Z0-9_]+(\.[a-zA-Z0-9_]+)*)*)?)$')
                       message: not a version; write one like v1.23.0
                       messageExpression: '''"'' + self + ''" is not a version; write
                         one like v1.23.0'''
@@ -355,9 +355,11 @@ spec:
                     maxLength: 63
                     x-kubernetes-validations:
                     - rule: self.matches(r'^([a-z0-9]([-a-z0-9]*[a-z0-9])?)$')
-                      message: not the name of a target; write one like kubelet
+                      message: not the name of a target; write one like kubelet, with
+                        lower-case letters, digits and hyphens
                       messageExpression: '''"'' + self + ''" is not the name of a
-                        target; write one like kubelet'''
+                        target; write one like kubelet, with lower-case letters, digits
+                        and hyphens'''
                   allowVersionSkew:
                     description: Whether a node may be taken beyond the oldest API
                       server's minor version or across a skipped minor version, and
@@ -521,6 +523,12 @@ spec:
                     type: boolean
                 required:
                 - version
+                x-kubernetes-validations:
+                - rule: (has(self.target) && !(self.target in ['edgecore', 'kubelet',
+                    'kubernetes', 'k3s', 'k3s-agent', 'rke2-server', 'rke2-agent',
+                    'beehive'])) || !self.version.matches(r'^v?[0-9]+\.[0-9]+(\.[0-9]+\.[0-9]+)?([-+].*)?$')
+                  message: 'version: not a version; write one like v1.23.0, or name
+                    a target that is not a preset'
               stages:
                 description: The stages, in order. By default there is one, named
                   all.

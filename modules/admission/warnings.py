@@ -7,7 +7,7 @@ from beehive.api.inventory import running_version
 from beehive.api.node import Node, is_ready
 from beehive.api.nodeupgradejob import GROUP, NodeUpgradeJobSpec
 from beehive.api.selection import selected
-from beehive.api.version import is_newer, normalised, numbers
+from beehive.api.version import all_numbers, is_newer, normalised
 from beehive.api.warnings import host_warnings, listed, selector_warnings, spec_warnings
 from beehive.api.work import work_of
 from modules.admission.cluster_view import ClusterView
@@ -51,7 +51,7 @@ def _versions(spec: NodeUpgradeJobSpec, running: Sequence[tuple[str, str]]) -> I
     there = [name for name, version in running if normalised(version) == wanted]
     if there:
         yield f"spec.version: {listed(there)} already at {wanted}; will be skipped"
-    newer = [name for name, version in running if numbers(version) and is_newer(version, wanted)]
+    newer = [name for name, version in running if all_numbers(version) and is_newer(version, wanted)]
     if newer and spec.allow_downgrade:
         yield f"spec.allowDowngrade: {listed(newer)} newer than {wanted}; will be downgraded"
     elif newer:

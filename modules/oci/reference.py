@@ -25,7 +25,7 @@ _TAG = re.compile(r"[A-Za-z0-9_][A-Za-z0-9._-]{0,127}")
 _DIGEST = re.compile(r"sha256:[0-9a-f]{64}")
 _WRITTEN = re.compile(r"(?::[A-Za-z0-9_][A-Za-z0-9._-]{0,127})?(?:@sha256:[0-9a-fA-F]{64})?")
 """The optional tag and digest that may follow a repository name."""
-_VERSION = re.compile(r"v?[0-9]+\.[0-9]+\.[0-9]+(?:[-+.][0-9A-Za-z.+-]+)?")
+_VERSION = re.compile(r"v?[0-9]+\.[0-9]+(?:[-+][0-9A-Za-z.+-]+|\.[0-9]+(?:[-+.][0-9A-Za-z.+-]+)?)?")
 _MAX_LENGTH = 255
 
 

@@ -14,7 +14,7 @@ from beehive.api.node import Node
 from beehive.api.noderollout import owner_of
 from beehive.api.nodeupgradejob import SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
 from beehive.api.validate import printable
-from beehive.api.version import is_version, same
+from beehive.api.version import is_version_for, same
 from beehive.api.work import ConfigUpdate, work_of
 from beehive.errors import RejectedError
 from beehive.text import some
@@ -94,7 +94,7 @@ def _previous_version(job: NodeUpgradeJob, entry: NodeEntry | None, node: Node |
     if replaced and entry.phase == SUCCESSFUL and not same(history[-1][1], installed):
         return "", f"it has changed to {codes.clean_version(history[-1][1])} since"
     version = entry.historic_version or (replaced[-1] if replaced else "")  # a very large job may lack the field
-    return (version, "") if is_version(version) else ("", "its previous version is not known")
+    return (version, "") if is_version_for(version, job.spec.target) else ("", "its previous version is not known")
 
 
 def manifest(job: NodeUpgradeJob, selection: Selection, name: str, overrides: Mapping[str, Any]) -> Manifest:

@@ -19,7 +19,7 @@ from beehive.api.noderollout import ROLLBACK_STAGE
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec, Rollback
 from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_records import reason_of
-from beehive.api.version import is_version, same
+from beehive.api.version import is_version_for, same
 from beehive.api.warnings import listed
 from modules.rollout.plan import model
 from modules.rollout.plan.classify import UPDATED, Snapshot
@@ -86,7 +86,7 @@ def find_lasting_obstacle(snapshot: Snapshot, name: str, version: str) -> str:
         return "held"
     if seen.is_control_plane:
         return NO_WAY_BACK
-    if not is_version(version):
+    if not is_version_for(version, snapshot.rollout.spec.template.target):
         return "the previous version is not known"
     if seen.backups is not None and not any(same(version, one) for one in seen.backups):
         return f"no backup of {version} is left on the host; set that version in the template instead"

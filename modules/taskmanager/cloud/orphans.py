@@ -5,7 +5,7 @@ import logging
 from beehive.api import limits
 from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, SUCCESSFUL
 from beehive.api.validate import is_text
-from beehive.api.version import agent_version, is_newer, is_version
+from beehive.api.version import agent_version, is_any_version, is_newer
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.cordon.patcher import CordonPatcher
@@ -98,6 +98,6 @@ class OrphanRecorder:
         log.log(logging.WARNING if phase == FAILURE else logging.INFO, "node of a deleted job ended", extra=fields)
         if node := self._cache.nodes.get(name):
             self._term.requests.record_events((result_event(node, phase, f"job {job} (deleted): {message}"),))
-            if phase == SUCCESSFUL and is_version(change.old) and is_version(change.new):
+            if phase == SUCCESSFUL and is_any_version(change.old) and is_any_version(change.new):
                 self._cordons.late[name] = change
                 self._cordons.touch(name)

@@ -10,7 +10,7 @@ from beehive.api.inventory import DEGRADED, DOWN, UNHEALTHY
 from beehive.api.node import Node, version_of
 from beehive.api.nodeupgradejob import LabelSelector
 from beehive.api.selection import matches
-from beehive.api.version import numbers
+from beehive.api.version import all_numbers
 from beehive.environment import rfc3339
 from modules.console.job import build
 from modules.console.node.summary import NodeSummary, entries_by_node, summary
@@ -90,7 +90,9 @@ def _states(nodes: list[NodeSummary], failures: Mapping[str, str], now: float) -
 _SORT_KEYS: Mapping[str, Callable[[NodeSummary], Any]] = {
     "Agent": lambda one: (one.connected is not False, one.connected is not None, one.connected_changed or ""),
     "Node status": lambda one: (one.ready, not one.cordoned),
-    "Targets": lambda one: numbers(one.targets.get(one.default_target) or min(one.targets.values(), default="")) or (),
+    "Targets": lambda one: (
+        all_numbers(one.targets.get(one.default_target) or min(one.targets.values(), default="")) or ()
+    ),
     "Current job": lambda one: (one.current_job is None, one.current_job.phase if one.current_job else ""),
     "Last result": lambda one: (one.last_result is None, one.last_result.phase if one.last_result else ""),
 }
@@ -117,7 +119,7 @@ def _versions(selected: list[tuple[Node, NodeSummary]]) -> list[dict[str, object
     result: list[dict[str, object]] = []
     for target, counter in sorted(counts.items(), key=lambda item: (-item[1].total(), item[0]))[: 2 * _MAX_VERSIONS]:
         common = sorted(
-            counter.most_common(_MAX_VERSIONS), key=lambda one: (numbers(one[0]) or (), one[0]), reverse=True
+            counter.most_common(_MAX_VERSIONS), key=lambda one: (all_numbers(one[0]) or (), one[0]), reverse=True
         )
         rest = counter.total() - sum(count for _, count in common)
         result.append({"target": target, "versions": [*common, *([("others", rest)] if rest else [])]})

@@ -156,7 +156,9 @@ BAD: list[tuple[dict[str, Any], str, str]] = [
     ({"nodeNames": ["n"] * 5001}, "spec.nodeNames", "must have at most 5000 items"),
     *(({"nodeNames": [name]}, "spec.nodeNames[0]", "should match") for name in ("a/b", "..", "a\nb", "A", "")),
     ({"nodeNames": ["x" * 254]}, "spec.nodeNames[0]", "than 253"),
-    *(({"version": v}, "spec.version", _VERSION) for v in ("v1.2", "latest", "v1.2.3\n", "v١.٢.٣", "", "v1.2.3;id")),
+    *(({"version": v}, "spec.version", _VERSION) for v in ("v1", "latest", "v1.2.3\n", "v١.٢.٣", "", "v1.2.3;id")),
+    ({"version": "v1.9.789.46", "target": "edgecore"}, "spec", f"version: {_VERSION}"),
+    ({"version": "v1.2"}, "spec", f"version: {_VERSION}"),
     ({"version": "v1.2." + "3" * 300}, "spec.version", "than 63"),
     *(({"image": i}, "spec.image", _IMAGE) for i in ("me:pw@r.io/a/b", "https://r.io/a/b", "a/b c", "package", "a/B")),
     *(({"imageDigestGatter": {"amd64": d}}, "spec.imageDigestGatter.amd64", _DIGEST)
@@ -189,6 +191,11 @@ def test_invalid_job_is_rejected_with_its_message(
     assert refusal.status == 422, refusal.body
     causes = {cause["field"]: cause["message"] for cause in refusal.json()["details"]["causes"]}
     assert said in causes[where], causes
+
+
+@pytest.mark.parametrize("version", ["2.90", "v1.9.789.46"])
+def test_own_target_may_have_two_or_four_numbers(jobs: ApiServer, version: str) -> None:
+    assert jobs.request("POST", f"{JOBS}?dryRun=All", job(version=version, target="broker")).status == 201
 
 
 def test_name_length_leaves_room_for_event_names(jobs: ApiServer) -> None:

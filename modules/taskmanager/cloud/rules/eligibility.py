@@ -15,7 +15,7 @@ from beehive.messages.tasks import TARGETS_FEATURE
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.entries import parse_time
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, PlanContext, Wait
-from modules.taskmanager.cloud.rules.targets import lacks_target
+from modules.taskmanager.cloud.rules.targets import lacks_target, misreads_version
 
 _MAX_COMPARED_LENGTH = 2 * MAX_VERSION_LENGTH
 """The length to which a node's version is cut. A longer string is not a valid version, whether cut or not."""
@@ -46,7 +46,7 @@ def eligible(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Dec
     if node is None or not (job.spec.target or is_candidate(job.spec, node)):
         code = codes.NOT_FOUND if node is None else codes.NOT_AN_EDGE_NODE
         return End(FAILURE, code, codes.explain(FAILURE, code, ""))
-    if skip := lacks_target(job, node):
+    if skip := lacks_target(job, node) or misreads_version(job, node, context):
         return skip
     if work_of(job.spec):
         return ALLOW

@@ -3,6 +3,7 @@
 from beehive.api.inventory import TargetInfo, inventory_of, parsed, target_of
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob
+from beehive.api.version import is_version
 from beehive.api.work import work_of
 from beehive.messages.tasks import TARGETS_FEATURE, required_features
 from modules.taskmanager import codes
@@ -25,6 +26,12 @@ def outdated_agent(job: NodeUpgradeJob, name: str, context: PlanContext) -> End 
     if name not in context.fleet.online:
         return None
     return context.once((outdated_agent, job.metadata.uid, features), lambda: _lacks_features(job, name, features))
+
+
+def misreads_version(job: NodeUpgradeJob, node: Node, context: PlanContext) -> End | None:
+    """Skip an agent that needs three numbers before its version is compared, because that may be a library's."""
+    is_usual = not job.spec.target or work_of(job.spec) or is_version(job.spec.version)
+    return None if is_usual or job.spec.rollback is not None else outdated_agent(job, node.metadata.name, context)
 
 
 def _lacks_features(job: NodeUpgradeJob, name: str, features: tuple[str, ...]) -> End | None:

@@ -70,7 +70,7 @@ def test_version_maps_to_a_tag(version: str, tag: str) -> None:
 
 @pytest.mark.parametrize(
     "version",
-    ["", "latest", "v1", "v1.2", "v1.2.3/../x", "v1.2.3\n", "v1.2.3 ", "v١.2.3", "v1.2.3-" + "a" * 130, "vv1.2.3"],
+    ["", "latest", "v1", "v1.2.x", "v1.2.3/../x", "v1.2.3\n", "v1.2.3 ", "v١.2.3", "v1.2.3-" + "a" * 130, "vv1.2.3"],
 )
 def test_invalid_version_has_no_tag(version: str) -> None:
     with pytest.raises(RejectedError):

@@ -8,7 +8,7 @@ from beehive.api.node import EDGE_LABEL, ETCD_LABEL, NodeCondition
 from beehive.api.nodeupgradejob import Drain, LabelSelector
 from beehive.messages.drain import CheckDrainAccess
 from beehive.messages.etcd import QuorumEvaluated
-from beehive.messages.tasks import FEATURES
+from beehive.messages.tasks import FEATURES, VERSIONS_FEATURE
 from modules.console.job.plan import lines, preview
 from modules.console.job.plan_etcd import with_verdict
 from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, fleet, phases, success
@@ -56,6 +56,19 @@ def test_selector_covers_edge_nodes_and_those_that_report_the_target():
     }
     assert status.node_status[-1].historic_version == "v0.1.0"
     assert "unlabelled" not in phases(begun(a_job(label_selector=LabelSelector()), MIXED).status)
+
+
+def test_agent_that_needs_three_numbers_is_skipped_whatever_it_reports():
+    versions = {"behind": "v2.9", "ahead": "v2.100", "old": "", "misreading": "v3.0.2"}
+    nodes = by_name(*(host(name, TargetInfo(name="broker", version=one)) for name, one in versions.items()))
+    former = tuple(one for one in FEATURES if one != VERSIONS_FEATURE)
+    features = {"behind": FEATURES, "ahead": FEATURES, "old": former, "misreading": former}
+    job = a_job(*nodes, target="broker", version="2.90", concurrency=9)
+    assert phases(begun(job, nodes, online=fleet(*nodes, features=features)).status) == {
+        "behind": "InProgress",
+        "ahead": "Skipped/Newer",
+        **dict.fromkeys(("old", "misreading"), "Skipped/AgentTooOld"),
+    }
 
 
 def test_preview_uses_the_inventory():
