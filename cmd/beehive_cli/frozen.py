@@ -5,7 +5,13 @@ import runpy
 from collections.abc import MutableMapping, Sequence
 from pathlib import PurePath
 
-_OWN = ("beehive_cli", "modules.upgrader.tool", "modules.upgrader.host.patch_child", "modules.demo.apiserver")
+_OWN = (
+    "beehive_cli",
+    "modules.upgrader.tool",
+    "modules.upgrader.host.patch_child",
+    "modules.upgrader.host.program.in_place",
+    "modules.demo.apiserver",
+)
 _SUPERVISOR = "modules.upgrader.host.process_supervisor"
 
 

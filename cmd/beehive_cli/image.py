@@ -9,11 +9,13 @@ from typing import Any
 import click
 
 from beehive.api import limits
+from beehive.api.target_names import name_advice
 from beehive.api.validate import is_text
-from beehive.api.version import canonical, is_version
+from beehive.api.version import canonical, is_version_for
 from beehive.errors import RejectedError
 from modules.console.image.build import publish
 from modules.console.image.delta import DeltaMaker, StoredPatch
+from modules.console.image.own_release import Release
 from modules.console.image.release import place
 from modules.console.image.repository import Location, create_layout, opened
 from modules.console.output import serialized, table
@@ -41,7 +43,7 @@ def image() -> None:
 
 
 @image.command()
-@click.argument("files", nargs=-1, required=True, type=_FILE, metavar="FILE…")
+@click.argument("files", nargs=-1, required=True, type=click.Path(exists=True, path_type=Path), metavar="FILE…")
 @click.option("--image", "name", required=True, metavar="REPOSITORY", help="Where to publish it, without a tag.")
 @click.option("--target", required=True, metavar="NAME", help="The target, such as kubelet, kubernetes or edgecore.")
 @click.option("--version", required=True, metavar="V", help="The release's version, which becomes the tag.")
@@ -53,6 +55,7 @@ def image() -> None:
     help="Write to this OCI layout instead of the registry.",
 )
 @click.option("--replace", is_flag=True, help="Replace other content that the tag has for this architecture.")
+@click.option("--unversioned", is_flag=True, help="Do not look for the version, because the program shows none.")
 @_registry_options
 def build(
     files: tuple[Path, ...],
@@ -62,11 +65,14 @@ def build(
     architecture: str,
     layout: Path | None,
     replace: bool,
+    unversioned: bool,
     auth_file: Path | None,
     ca_file: Path | None,
     plain_http: bool,
 ) -> None:
-    """Publish programs, or .deb or .rpm packages, as the image of a release, and print its digest.
+    """Publish a release as an image, and print its digest.
+
+    Give its programs, its .deb or .rpm packages, or one .tar.gz, .tar.xz, .tar.bz2, .tar, .zip or directory.
 
     It refuses a file of another version or architecture, and runs each program in a sandbox to learn its version.
     Run it once for each architecture; the tag collects them all.
@@ -75,10 +81,12 @@ def build(
     beehive image build --image registry.example/kubelet --target kubelet --version v1.34.3 --arch amd64 kubelet
     """
     architecture = {"x86_64": "amd64", "aarch64": "arm64", "arm64/v8": "arm64"}.get(architecture, architecture)
-    if not is_version(version):
+    if not is_version_for(version, target):
         raise click.UsageError(f"{version!r} is not a version; write one like v1.34.3")
     if not is_text(target, limits.TARGET, limits.MAX_LABEL_LENGTH):
-        raise click.UsageError(f"{target!r} is not the name of a target; write one like kubelet")
+        raise click.UsageError(f"{target!r} is not the name of a target; {name_advice(target)}")
+    if unversioned and target in limits.PRESET_NAMES:
+        raise click.UsageError(f"--unversioned is for your own services; {target} shows its version")
     if not is_text(architecture, limits.ARCHITECTURE, limits.MAX_LABEL_LENGTH):
         raise click.UsageError(f"{architecture!r} is not an architecture; write one like amd64")
     if without_tag(name) != name:
@@ -92,7 +100,15 @@ def build(
         names_in_full=True,
     )
     tag = tag_of(canonical(version))
-    placed = place(files, target, canonical(version), architecture, lambda text: click.echo(text, err=True))
+    release = Release(
+        target=target,
+        version=canonical(version),
+        architecture=architecture,
+        say=lambda text: click.echo(text, err=True),
+        work=Path(click.get_current_context().with_resource(tempfile.TemporaryDirectory(prefix="beehive-build-"))),
+        is_unversioned=unversioned,
+    )
+    placed = place(files, release)
     if layout:
         create_layout(layout)
 

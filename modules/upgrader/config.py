@@ -3,17 +3,20 @@
 import contextlib
 import re
 from collections.abc import Iterator, Mapping
+from pathlib import PurePosixPath
 from typing import Any, ClassVar, Literal
 from urllib.parse import urlsplit
 
 import msgspec
 from msgspec import Struct
 
+from beehive.api import limits
+from beehive.api.target_names import name_advice
 from beehive.config import Duration, Settings, Source, text_of
 from beehive.errors import RejectedError
 from modules.oci.reference import parse_tagged
 
-PRESET_NAMES = ("edgecore", "kubelet", "kubernetes", "k3s", "k3s-agent", "rke2-server", "rke2-agent", "beehive")
+PRESET_NAMES = limits.PRESET_NAMES
 _TARGET_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 _REPOSITORIES = re.compile(r"(?:(?:[a-z0-9.*-]+|\[[0-9a-f:]+\])(?::[0-9*]+)?|[a-z0-9_-]+)(?:/[a-z0-9._*-]+)+")
 _ADDED_TO_TARGETS = {
@@ -22,12 +25,13 @@ _ADDED_TO_TARGETS = {
         *("install", "packages", "requireRollbackPackages"),
     ),
     "targetAdditions0.4": ("ignorePreflightErrors",),
+    "targetAdditions0.5": ("versionArgs", "companions", "alsoRestart"),
 }
 """An earlier release's keadm refuses these keys in `targets`, so a request has them in sections that it ignores."""
 _CHECK_NAME = re.compile(r"[A-Za-z][\w.-]*")
 _PACKAGE_NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._+-]*(?<!-)")
 _MIN_RATE = 1000
-_NAME_RULE = "use at most 63 lower-case letters, digits and '-'"
+_SERVICE_NAME = re.compile(r"[A-Za-z0-9][\w.+-]{0,99}(?:@[A-Za-z0-9][\w.+-]{0,99})?", re.ASCII)
 
 
 class Probe(Struct, frozen=True, kw_only=True, rename="camel"):
@@ -123,6 +127,12 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     runs_from: tuple[str, ...] = ()
     """Path patterns from which the process may run instead, for programs that unpack themselves, such as
     `/var/lib/rancher/k3s/data/*/bin/k3s`. The running copy is then identified by its `--version`."""
+    companions: tuple[str, ...] = ()
+    """Further files and directories of a release, such as a second program. Each is replaced as a whole by the one
+    with its name in the image, and is rolled back with the program."""
+    version_args: tuple[str, ...] | None = None
+    """The arguments with which the program prints its version. If unset, they are `[--version]`. With `[]` the program
+    is not run, and its version is the one with which Beehive installed its files."""
     install: Literal["file", "package"] = "file"
     """`file` replaces the program with the one in the job's image. `package` installs `packages` with apt or dnf."""
     packages: tuple[str, ...] = ()
@@ -139,7 +149,8 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     """A second symlink next to `link`, which is updated only after a successful upgrade. keadm's units start through
     it, so a new version that cannot start never has to roll itself back."""
     image_path: str = "/usr/local/bin/edgecore"
-    """The path of the program in the image, or of its directory if `link` is set."""
+    """The path of the program in the image, or of its directory if `link` is set. An entry of `upgrader.targets`
+    needs none if `beehive image build` made the image, or if the image has the program at `executable`."""
     config: str = "/etc/kubeedge/config/edgecore.yaml"
     """The program's configuration file or directory. A rollback restores it, and a ConfigUpdateJob edits a file.
     Empty if there is none. EdgeCore's `--config` in its unit replaces the default."""
@@ -173,6 +184,8 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     """The checks of kubeadm whose failures the preset `kubernetes` ignores, such as `[SystemVerification]`."""
     service: str = "edgecore"
     """The name of the service, without `.service`."""
+    also_restart: tuple[str, ...] = ()
+    """The other systemd services that run this program. Those that are running are restarted and verified with it."""
     start: tuple[str, ...] = ("{executable}", "--config", "{config}")
     """The command line that the `process` service manager runs. `{executable}`, `{config}`, `{database}` and `{root}`
     are substituted. With systemd, the unit defines the command."""
@@ -181,7 +194,7 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     respond there with its version at the start and the end of the soak, and must reconnect to the cloud. If empty, the
     version is read from the running executable."""
     format: Literal["elf", "any"] = "elf"
-    """`elf` requires an executable for this machine's architecture; `any` also accepts scripts."""
+    """`elf` requires an executable for this machine's architecture; `any` also accepts scripts and Java archives."""
     probes: tuple[Probe, ...] | None = None
     """Health checks, each with one of `http`, `tcp` and `command`. If unset, EdgeCore's `/healthz` and its connection
     to CloudCore are checked, or a kubelet's `/healthz`. `[]` turns probes off."""
@@ -194,7 +207,7 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     def problems(self) -> Iterator[tuple[str, str]]:
         """Yield the invalid settings."""
         if self.name and not _TARGET_NAME.fullmatch(self.name):
-            yield "name", f"is not a valid name; {_NAME_RULE}"
+            yield "name", f"is not a valid name; {name_advice(self.name)}"
         yield from _common_problems(self)
 
 
@@ -212,6 +225,8 @@ class NamedTarget(Struct, frozen=True, kw_only=True, rename="camel", forbid_unkn
     stop_timeout: Duration | None = None
     executable: str | None = None
     runs_from: tuple[str, ...] | None = None
+    companions: tuple[str, ...] | None = None
+    version_args: tuple[str, ...] | None = None
     install: Literal["file", "package"] | None = None
     packages: tuple[str, ...] | None = None
     require_rollback_packages: bool | None = None
@@ -230,6 +245,7 @@ class NamedTarget(Struct, frozen=True, kw_only=True, rename="camel", forbid_unkn
     patches: str | None = None
     ignore_preflight_errors: tuple[str, ...] | None = None
     service: str | None = None
+    also_restart: tuple[str, ...] | None = None
     start: tuple[str, ...] | None = None
     control: str | None = None
     format: Literal["elf", "any"] | None = None
@@ -244,6 +260,18 @@ def _package_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]
             yield "packages", f"{name[:100]!r} is not a package's name; write one like kubelet, without a version"
     if target.install == "package" and target.link:
         yield "install", "package cannot be combined with `link`, because the package manager places the files"
+
+
+def _companion_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
+    """The program and its companions are staged in one directory, together with some files of Beehive."""
+    program = PurePosixPath(target.link).parent if target.link else PurePosixPath(target.executable or "")
+    taken = {program.name, "manifest.json", "keadm", ".images"}
+    for path in map(PurePosixPath, target.companions or ()):
+        if not (path.is_absolute() and path.name) or ".." in path.parts or set(str(path)) & set("*?["):
+            yield "companions", f"{str(path)!r} is not one absolute path; write one like /usr/local/bin/brokerctl"
+        elif path.name in taken:
+            yield "companions", f"the name of {path} is taken; list its directory instead, or use `link`"
+        taken.add(path.name)
 
 
 def _image_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
@@ -275,6 +303,10 @@ def _hook_problems(configured: Hooks) -> Iterator[tuple[str, str]]:
 
 def _common_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
     yield from _package_problems(target)
+    yield from _companion_problems(target)
+    for name in target.also_restart or ():
+        if not _SERVICE_NAME.fullmatch(name):
+            yield "alsoRestart", f"{name[:100]!r} is not a service's name; write one like broker@south"
     if target.preset and target.preset not in PRESET_NAMES:
         yield "preset", f"{target.preset!r} is not one of {', '.join(PRESET_NAMES)}"
     for path in target.files or ():
@@ -294,7 +326,8 @@ def target_problems(targets: Mapping[str, NamedTarget], known: tuple[str, ...] =
     """Yield the problems of the entries. Those that `known` names need neither a preset nor a program."""
     for name, entry in targets.items():
         if not _TARGET_NAME.fullmatch(name):
-            yield "targets", f"{name!r} is not a valid name; {_NAME_RULE}"
+            keeps = f"The program keeps its name, and so does the unit with `service: {entry.service or name}`"
+            yield "targets", f"{name!r} is not a valid name; {name_advice(name)}. {keeps}"
         elif not (name in (*PRESET_NAMES, *known) or entry.preset or entry.executable or entry.enabled is False):
             yield "targets", f"{name} is not a preset ({', '.join(PRESET_NAMES)}), so it needs `preset` or `executable`"
         for key, timeout in (("startTimeout", entry.start_timeout), ("stopTimeout", entry.stop_timeout)):

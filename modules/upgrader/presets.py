@@ -18,6 +18,8 @@ RKE2_RUNTIME = "docker.io/rancher/rke2-runtime:{tag}"
 """The image from which RKE2 extracts containerd and the kubelet when it starts."""
 PACKAGES_IN_IMAGE = "/packages"
 """The directory of an image in which a host looks for package files."""
+PROGRAMS_IN_IMAGE, RELEASE_IN_IMAGE = "/usr/local/bin", "/release"
+"""Where `image build` puts the single files of a user's own service, and the content of its archive or directory."""
 SNAPSHOT = ("{executable}", "etcd-snapshot", "save", "--name", "pre-upgrade", "--data-dir", "{dataDir}")
 """The command with which a server of K3s or RKE2 saves etcd's data."""
 _LIB = "/usr/local/lib/beehive"

@@ -5,7 +5,6 @@ result is a `Config` whose `target` is that program, so that the rest of the pac
 """
 
 import logging
-import re
 from pathlib import Path
 
 import msgspec
@@ -13,6 +12,7 @@ from msgspec import Struct
 from msgspec.structs import asdict, replace
 
 from beehive import config as configuration
+from beehive.api.target_names import valid_name
 from beehive.config import Duration
 from beehive.errors import ConfigError, RejectedError
 from modules.upgrader import presets
@@ -67,8 +67,7 @@ def _with_executable(entries: dict[str, NamedTarget], old: str | None, new: str 
 
 def name_of(target: Target) -> str:
     """Return the name by which jobs refer to a target."""
-    derived = re.sub(r"[^a-z0-9]+", "-", target.service.lower())[:63].strip("-")
-    return target.name or presets.guess_preset(target) or derived
+    return target.name or presets.guess_preset(target) or valid_name(target.service)
 
 
 class Targets:

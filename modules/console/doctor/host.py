@@ -25,6 +25,7 @@ from modules.net import trust
 from modules.net.proxy import choose, for_hub
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.host.backups import restorable
+from modules.upgrader.host.health import preflight
 from modules.upgrader.host.health.agent_probe import agent_link
 from modules.upgrader.host.health.resources import disk_free, disk_percent
 from modules.upgrader.kinds.configuration.location import allowed_fields_that_run_programs
@@ -184,9 +185,10 @@ class HostDoctor:
         for name, host in installed.items():
             unit = f"{host.service.name}.service"
             try:
-                current = host.current()
+                current = preflight.check_target(host)
             except RejectedError as error:
-                yield check.error(f"{name}: {error}", f"systemctl status {unit}")
+                problem, _, remedy = error.reason.rpartition("; ")
+                yield check.error(f"{name}: {problem or remedy}", remedy if problem else f"systemctl status {unit}")
                 continue
             if not current.running:
                 yield check.warning(

@@ -11,6 +11,7 @@ import msgspec
 
 from beehive.errors import RejectedError
 from modules import oci
+from modules.console.image.archives import files_in
 from modules.console.image.repository import Writer, describe
 from modules.oci.manifest import read_document
 from modules.oci.model import Descriptor, Index
@@ -31,7 +32,7 @@ async def publish(
     """
     name, _, variant = architecture.partition("/")
     platform = {"architecture": name, "os": "linux", **({"variant": variant} if variant else {})}
-    layers = [await anyio.to_thread.run_sync(_layer, path, file) for path, file in sorted(files.items())]
+    layers = [await anyio.to_thread.run_sync(_layer, path, files) for path in sorted(files)]
     config = msgspec.json.encode({**platform, "rootfs": {"type": "layers", "diff_ids": [one for _, one in layers]}})
     blobs = [(describe(oci.CONFIG, config), config), *((describe(oci.GZIP_LAYER, data), data) for data, _ in layers)]
     parts = [_reference(blob) for blob, _ in blobs]
@@ -71,16 +72,26 @@ async def _read_entries(images: Images, tag: str, *, replace: bool) -> dict[str,
     return entries
 
 
-def _layer(path: str, file: Path) -> tuple[bytes, str]:
-    """Return a compressed layer with this one file, and the digest of its uncompressed form.
+def _layer(path: str, placed: Mapping[str, Path]) -> tuple[bytes, str]:
+    """Return a compressed layer with the file or directory at this path, and the digest of its uncompressed form.
 
     A layer for each file lets a host download only what its target needs, and gives each program its own delta.
     """
-    member = tarfile.TarInfo(path.lstrip("/"))
-    member.size, member.mode = file.stat().st_size, 0o644 if file.suffix in (".deb", ".rpm") else 0o755
-    plain = io.BytesIO()
-    with tarfile.open(fileobj=plain, mode="w") as archive, file.open("rb") as content:
-        archive.addfile(member, content)
+    source, plain = placed[path], io.BytesIO()
+    directories = {name: one.resolve() for name, one in placed.items() if one.is_dir()}
+    with tarfile.open(fileobj=plain, mode="w") as archive:
+        for file in files_in(source) if path in directories else (source,):
+            name, real = Path(path, file.relative_to(source)), file.resolve()
+            member = tarfile.TarInfo(str(name).lstrip("/"))
+            is_plain = not real.stat().st_mode & 0o111 if directories else file.suffix in (".deb", ".rpm")
+            member.mode = 0o644 if is_plain else 0o755
+            within = (Path(at, real.relative_to(top)) for at, top in directories.items() if real.is_relative_to(top))
+            if (original := next(within, name)) != name:
+                member.type, member.linkname = tarfile.SYMTYPE, str(original)
+            else:
+                member.size = real.stat().st_size
+            with real.open("rb") as content:
+                archive.addfile(member, content)
     return gzip.compress(plain.getvalue(), compresslevel=6, mtime=0), content_digest(plain.getvalue())
 
 

@@ -15,6 +15,7 @@ from beehive.messages.host import HostDescribed
 from modules.upgrader import presets
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.attempt.record import all_records
+from modules.upgrader.host import view
 from modules.upgrader.host.health import preflight
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kubernetes import kubeadm
@@ -114,7 +115,8 @@ def verified_version(host: Host) -> str:
 
 def _signature(host: Host, pid: int) -> object:
     """Return a value that changes when the program's file, its process or keadm's records do."""
-    return changed_at(host.layout.executable), changed_at(host.layout.records), pid and start_ticks(pid)
+    files = [changed_at(view.seen(path)) for path in (host.layout.executable, *host.layout.companions)]
+    return files, changed_at(host.layout.records), pid and start_ticks(pid)
 
 
 def changed_at(path: Path) -> tuple[int, int] | None:

@@ -85,6 +85,8 @@ def _of_target(path: str, written: Target | NamedTarget, host: Host) -> Unused:
         "patches": (host.layout.runs_kubeadm, "the preset kubernetes"),
         "ignorePreflightErrors": (host.layout.runs_kubeadm, "the preset kubernetes"),
         "serverUrl": (preset and preset.server_port, "the preset k3s or rke2-server"),
+        "companions": (target.install == "file", "install: file; list further packages in `packages`"),
+        "alsoRestart": (host.config.service_manager == "systemd", "serviceManager: systemd"),
         "toolLink": (target.link, "`link`"),
         "imagesDir": (target.images, "`images`"),
         "start": (host.config.service_manager == "process", "serviceManager: process; under systemd, edit the unit"),

@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from beehive.api.limits import MAX_LOG_LINES
 from beehive.api.reasons import ReasonCode
-from beehive.errors import BeehiveError, RejectedError, UnavailableError
+from beehive.errors import BeehiveError, RejectedError
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.change import MANUAL_LIMIT, Change, Point, Restorer, Verifier
 from modules.upgrader.attempt.deferral import DeferredError
@@ -38,6 +38,7 @@ from modules.upgrader.attempt.phases import (
     phase_to_resume,
 )
 from modules.upgrader.attempt.record import Record, delete_record
+from modules.upgrader.attempt.related_units import RelatedUnits
 from modules.upgrader.attempt.result import restart_command, result_of, rollback_reason
 from modules.upgrader.attempt.verify import baseline
 from modules.upgrader.host.backups.units import order_recovery
@@ -72,6 +73,7 @@ class ServiceWorkflow(Part):
         self.change, self.verifier, self._restorer = change, verifier, restorer
         self._fall_back, self._amend_result = fall_back, amend_result
         self.hooks = HookRunner(attempt)
+        self._related = RelatedUnits(attempt)
         self._is_refused = False  # True if a beforeStop hook has ended the attempt.
         self._is_applied = False  # True if an earlier run made the change, but its afterInstall hooks did not finish.
         self.phases: dict[Phase, Callable[[], None]] = {
@@ -221,8 +223,8 @@ class ServiceWorkflow(Part):
 
     def conclude(self) -> AttemptResult:
         repair = ""
+        self._related.finish(has_failed=self.record.phase is Phase.ROLLBACK_FAILED)
         if self.record.phase is Phase.ROLLBACK_FAILED:
-            self._start_dependents()
             repair = restart_command(self.host) if self.attempt.is_restored else self.verifier.repair_command()
         elif self.record.phase is Phase.ROLLED_BACK and (failure := self._after_rollback()):
             repair = failure.command
@@ -286,7 +288,7 @@ class ServiceWorkflow(Part):
             raise reboots.BlockedError(found)
 
     def _stop(self) -> None:
-        self._note_dependents()
+        self._related.note()
         if not self.record.stopped_at:
             self.record = replace(self.record, stopped_at=uptime(), stopped_boot=boot_id())
         before = self.record.last_run
@@ -297,27 +299,6 @@ class ServiceWorkflow(Part):
         if self.record.last_run not in ("", before):  # The service was started since, possibly as the new version.
             self.record = replace(self.record, data_untouched=False)
 
-    def _note_dependents(self) -> None:
-        """Persist the units that the stop will take down, because afterwards nothing shows that they were running."""
-        try:
-            found = self.host.services.dependents(self.host.service)
-        except UnavailableError as error:
-            if self.record.phase not in UNDO:
-                raise
-            keadm_log.warning("the dependent units cannot be listed: %s", error)
-            return
-        if not set(found) <= set(self.record.dependents):
-            self.record = replace(self.record, dependents=tuple(sorted({*found, *self.record.dependents})))
-            self.attempt.save_if_possible()
-
-    def _start_dependents(self) -> None:
-        """Start the units that the stop took down. The service's own result does not depend on them."""
-        if self.record.dependents:
-            try:
-                self.host.services.launch_units(self.record.dependents)
-            except UnavailableError as error:
-                keadm_log.warning("the dependent units cannot be started: %s", error)
-
     def _service(self) -> Service:
         """Return the target's service with the bound on its unit's timeouts."""
         timeout = self.plan.timeout
@@ -326,7 +307,7 @@ class ServiceWorkflow(Part):
 
     def _stop_service(self) -> None:
         """Stop the service and record its last run, so that any later start can be detected."""
-        self.record = replace(self.record, last_run=self.host.services.stop(self._service()).run)
+        self.record = replace(self.record, last_run=self._related.stop(self._service()).run)
 
     def _swap(self) -> None:
         if not self._is_applied:
@@ -366,10 +347,10 @@ class ServiceWorkflow(Part):
             self.record = replace(self.record, stopped_at=uptime(), stopped_boot=boot_id())
             services.restart(service)
             return
-        if status.active and not self.host.runs_installed(status):
+        if status.active and (not self.host.runs_installed(status) or self._related.closed_sockets()):
             self._stop_service()
             self.attempt.save()
-        services.start(service)
+        self._related.start(service)
 
     def _reboot_if_needed(self) -> None:
         """Reboot at most once on the way forward, and at most once on the way back."""
@@ -394,7 +375,7 @@ class ServiceWorkflow(Part):
     def _verify_new(self) -> None:
         if not self.record.down:
             self._note_downtime()
-        self.verifier.verify_new(self._start_dependents)
+        self.verifier.verify_new(self._related.start_rest)
         self._run_steps(Point.VERIFIED)
         if self.hooks.has(AFTER_START):
             self.record = replace(self.record, prepared_by_hooks=False)
@@ -424,4 +405,4 @@ class ServiceWorkflow(Part):
 
     def _verify_old(self) -> None:
         self._note_downtime()
-        self.verifier.verify_old(self._start_dependents)
+        self.verifier.verify_old(self._related.start_rest)

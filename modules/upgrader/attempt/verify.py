@@ -8,7 +8,7 @@ from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.host.health.probes import CONNECTED, CannotRunError, NotApplicableError, ProbeSpec
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log
-from modules.upgrader.host.services.service import Status, describe_exit
+from modules.upgrader.host.services.service import Service, Status, describe_exit
 from modules.upgrader.redaction import with_last_log_line
 
 _EXEC_POLL = 0.05
@@ -64,12 +64,16 @@ def verify(
     version: str,
     probes: Sequence[ProbeSpec] | Callable[[Status], Sequence[ProbeSpec]] = (),
     on_active: Callable[[], None] = lambda: None,
+    sharing: Sequence[Service] = (),
 ) -> None:
     """Wait until the probes pass, and then for the soak time without a restart. Raises RejectedError otherwise.
 
-    `on_active` is called once the service's process runs, and so is `probes` if it is a function.
+    `on_active` is called once the service's process runs, and so is `probes` if it is a function. The services in
+    `sharing` have been started after the change as well, and must stay up just as long.
     """
     first = _until_active(host, version)
+    others = [(host.with_service(one), f"{version} in {one.name}") for one in sharing]
+    firsts = [_until_active(other, subject, runs_target=False) for other, subject in others]
     on_active()
     health = _Health(host, version, probes(first) if callable(probes) else probes, first)
     health.wait_until_passing()
@@ -81,6 +85,10 @@ def verify(
     if not same(running, version):
         raise RejectedError(f"{host.service.name} runs {running}, not {version}")
     health.soak()
+    for (other, subject), status in zip(others, firsts, strict=True):
+        _check(other, subject, status)
+        if other.replaced_executable(status):
+            raise RejectedError(f"{other.service.name} still runs the program that was replaced")
     last = host.services.status(host.service)
     if not host.runs_installed(last):
         raise RejectedError(f"{host.service.name} does not run the program at {host.layout.executable}")
@@ -149,13 +157,18 @@ def _failure(run: Callable[[ProbeSpec], None], probe: ProbeSpec) -> UnavailableE
     return None
 
 
-def _until_active(host: Host, version: str) -> Status:
+def _until_active(host: Host, version: str, *, runs_target: bool = True) -> Status:
     deadline = time.monotonic() + host.config.start_timeout
     while True:
         status = host.services.status(host.service)
         late = time.monotonic() > deadline
         # With Type=simple, systemd reports a service as active between its fork and its exec.
-        if status.active and status.pid and not status.restarts and (late or host.runs_program(status)):
+        if (
+            status.active
+            and status.pid
+            and not status.restarts
+            and (late or not runs_target or host.runs_program(status))
+        ):
             return status
         ended_by_itself = not status.pid and (status.exit_code is not None or status.signal)
         if not status.active or status.restarts or ended_by_itself:

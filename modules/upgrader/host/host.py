@@ -1,6 +1,7 @@
 """Assembles the paths, file access and service manager of a host from its settings."""
 
 import contextlib
+import copy
 import os
 import sys
 from collections.abc import Callable, Sequence
@@ -12,7 +13,7 @@ import modules
 from beehive.api.version import same
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
 from modules.upgrader.config import Config
-from modules.upgrader.host import discovery
+from modules.upgrader.host import discovery, view
 from modules.upgrader.host.backups.backup import Backup
 from modules.upgrader.host.backups.backup_writer import make_backup
 from modules.upgrader.host.execution.external import fill_placeholders
@@ -23,9 +24,18 @@ from modules.upgrader.host.kubernetes.kubeadm import lagging_version
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.names import unit_key
 from modules.upgrader.host.process_supervisor import start_ticks
+from modules.upgrader.host.program.own_version import ask_version
+from modules.upgrader.host.program.recorded import recorded_version
 from modules.upgrader.host.program.target import program_of
-from modules.upgrader.host.program.version_probe import runs_from, version_of, version_of_running
-from modules.upgrader.host.services import script
+from modules.upgrader.host.program.version_probe import (
+    NoVersionError,
+    Question,
+    runs_from,
+    version_of,
+    version_of_running,
+)
+from modules.upgrader.host.services import activation, script, systemd
+from modules.upgrader.host.services.command_line import directory_of
 from modules.upgrader.host.services.process import ProcessServices, boot_id, uptime
 from modules.upgrader.host.services.service import Service, ServiceManager, Status
 from modules.upgrader.host.services.systemd import SystemdServices
@@ -65,9 +75,51 @@ class Host:
             return Path("/proc/1/root/proc/sys/kernel/random/boot_id").read_text(encoding="ascii").strip()
         return boot_id()
 
+    @property
+    def has_systemd(self) -> bool:
+        """Whether this machine's systemd runs the service now. It does not early in the boot."""
+        return isinstance(self.services, SystemdServices) and not self.layout.is_simulated
+
+    def with_service(self, service: Service) -> "Host":
+        """Return this host with another service that runs the same program."""
+        other = copy.copy(self)
+        other.service = service
+        return other
+
     def is_installed(self) -> bool:
-        """Return whether the target's program exists, or has a backup from which a rollback could restore it."""
-        return self.layout.executable.exists() or self.layout.backups.is_dir()
+        """Return False only if the target is known to be absent: it has no program, no backup and no process."""
+        try:
+            view.seen(self.layout.executable).stat()
+        except (FileNotFoundError, NotADirectoryError):
+            is_running = self.layout.is_own and self.has_systemd and systemd.is_invoked(self.service)
+            return is_running or self.layout.backups.is_dir()
+        except OSError:
+            pass  # The check says why it cannot be read.
+        return True
+
+    def stopped_with(self, others: Sequence[Service]) -> tuple[str, ...]:
+        """Return the running units that a change stops with the service and these others. Raises UnavailableError."""
+        if not self.has_systemd:
+            return self.services.dependents(self.service)
+        held = [*activation.triggers_of((self.service, *others)), *map(systemd.unit_name, others)]
+        found = {*self.services.dependents(self.service), *systemd.stopped_with(held)}
+        return tuple(sorted(found - {systemd.unit_name(self.service)}))
+
+    def version_of(self, program: Path, staged: str = "") -> str:
+        """Return the version of the installed or running program, or of the one in the `staged` version's directory.
+
+        Raises RejectedError if it cannot be determined.
+        """
+        arguments = self.config.target.version_args
+        if arguments == ():
+            return staged or recorded_version(self.layout, program)
+        if not (self.layout.is_own or arguments):
+            return version_of(view.seen(program), self.config.version_timeout)
+        try:
+            return ask_version(self, program, Question(arguments) if arguments else Question(), staged)
+        except NoVersionError as error:
+            advice = f"set {self.layout.setting}.versionArgs, or make it [] if there are none"
+            raise RejectedError(f"In the image, {error}" if staged else f"{error}; {advice}") from error
 
     def tool_unit(self, uid: str, attempt: int) -> Service:
         """Return the service definition that runs keadm for one attempt."""
@@ -108,7 +160,7 @@ class Host:
         """Return the version that the service runs, or that of its file if it is down. Raises RejectedError."""
         status = self.status()
         if source := self.replaced_executable(status):
-            return Current(version_of(source, self.config.version_timeout), running=True)
+            return Current(self.version_of(source), running=True)
         installed = self.installed()
         if not (status.active and self.runs_program(status)):
             return Current(installed, running=False)
@@ -145,7 +197,7 @@ class Host:
             return script.replaced_file(status.pid, self.layout.executable) if self.runs_program(status) else None
         if self.runs_program(status):
             return None
-        source, installed = Path(f"/proc/{status.pid}/exe"), self.layout.executable.resolve()
+        source, installed = Path(f"/proc/{status.pid}/exe"), view.real(self.layout.executable)
         with contextlib.suppress(OSError):
             running = source.readlink()  # The kernel appends " (deleted)" to the name of a replaced file.
             if running.parent == installed.parent and running.name.startswith(installed.name):
@@ -181,7 +233,7 @@ class Host:
 
     def installed(self) -> str:
         """Return the version of the installed binary. Raises RejectedError if it cannot be determined."""
-        return version_of(self.layout.executable, self.config.version_timeout)
+        return self.version_of(self.layout.executable)
 
     def installed_or_none(self) -> str:
         """Return the version of the installed binary, or an empty string if it cannot be determined."""
@@ -197,7 +249,11 @@ class Host:
         if self.layout.control:
             return agent_version(self.layout.control, status.pid, self.config.start_timeout)
         program = self.replaced_executable(status) or self.layout.executable
-        return version_of_running(status.pid, self.config.target, program, self.config.version_timeout)
+        target = self.config.target
+        if self.layout.is_own or target.version_args is not None:
+            is_copy = self.layout.runs_from and target.format == "elf" and target.version_args != ()
+            return self.version_of(Path(f"/proc/{status.pid}/exe") if is_copy else program)
+        return version_of_running(status.pid, target, view.seen(program), self.config.version_timeout)
 
     def running_or_none(self) -> str:
         """Briefly describe what the service runs. Return an empty string if it is stopped or its state is unknown."""
@@ -222,7 +278,14 @@ class Host:
 
     def runs_program(self, status: Status) -> bool:
         """Return whether the service's process runs the installed file, or one that matches `runsFrom`."""
-        return runs_from(status.pid, self.config.target, self.layout.executable, self.layout.runs_from)
+        layout = self.layout
+        if runs_from(status.pid, self.config.target, layout.executable, layout.runs_from):
+            return True
+        with contextlib.suppress(UnavailableError):
+            if status.pid and self.config.target.format != "elf":  # It may have left the directory that it began in.
+                directory = layout.below(directory_of(self.services.unit(self.service)))
+                return view.real(layout.executable) in script.named_files(status.pid, directory)
+        return False
 
     def log_tail(self, service: Service, lines: int) -> list[str]:
         """Return the last lines of a service's log to explain a failure, or none if they cannot be read."""

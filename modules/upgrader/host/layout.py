@@ -4,6 +4,7 @@ from pathlib import Path
 
 from modules.upgrader.config import Config
 from modules.upgrader.host.names import checked_name, checked_version
+from modules.upgrader.presets import preset_of
 
 KEADM = "keadm"
 EXECUTABLE = "/usr/local/bin/edgecore"
@@ -41,24 +42,30 @@ class Layout:
         self.draft = self.backups / ".draft.new"
         self.upgrades = self.home / "upgrade"
         self.executable = self.below(config.target.executable or EXECUTABLE)
-        self.data_dir = self.below(config.target.data_dir) if config.target.data_dir else None
+        self.data_dir = self._optional(config.target.data_dir)
         patterns = (pattern.replace("{dataDir}", config.target.data_dir) for pattern in config.target.runs_from)
         self.runs_from = tuple(str(self.below(pattern)) for pattern in patterns)
         images_dir = config.target.images_dir.replace("{dataDir}", config.target.data_dir)
-        self.images_dir = self.below(images_dir) if images_dir else None
+        self.images_dir = self._optional(images_dir)
         # The packages that install the program, or none if it is replaced as a file.
         named = config.target.packages or (self.executable.name,)
         self.packages = named if config.target.install == "package" else ()
         self.service = config.target.service
-        self.file_patterns = config.target.files
+        # Whether the target is a user's own service, which no preset describes.
+        self.is_own = not preset_of(config.target)
+        others = dict.fromkeys(name.removesuffix(".service") for name in config.target.also_restart)
+        self.also_restart = tuple(name for name in others if name != self.service)
+        self.companions = () if self.packages else tuple(map(self.below, config.target.companions))
+        self.file_patterns = (*config.target.files, *map(self.origin, self.companions))
+        self.recorded_versions = self.home / "versions.json"
         self.keadm = self.below("/usr/local/bin/keadm")
-        self.link = self.below(config.target.link) if config.target.link else None
-        self.tool_link = self.below(config.target.tool_link) if config.target.tool_link else None
+        self.link = self._optional(config.target.link)
+        self.tool_link = self._optional(config.target.tool_link)
         # The name of the binary or its directory within backup and staging directories.
         self.program = (self.link.parent.name or self.link.name) if self.link else self.executable.name
-        self.config = self.below(config.target.config) if config.target.config else None
-        self.database = self.below(config.target.database) if config.target.database else None
-        self.control = self.below(config.target.control) if config.target.control else None
+        self.config = self._optional(config.target.config)
+        self.database = self._optional(config.target.database)
+        self.control = self._optional(config.target.control)
         self.state = self.below(config.state)
         self.records = self.state / "records"
         self.requests = self.state / "requests"
@@ -71,6 +78,9 @@ class Layout:
         self.identity = self.below(config.cloud.identity)
         self.running = self.state / "running"
         self.logs = self.below(config.logs)
+
+    def _optional(self, path: str) -> Path | None:
+        return self.below(path) if path else None
 
     def below(self, path: str) -> Path:
         """Resolve an absolute host path under the configured root."""

@@ -5,7 +5,7 @@ import re
 import sys
 from pathlib import Path
 
-from beehive.api.version import is_version, normalised
+from beehive.api.version import is_any_version, is_version, normalised
 from beehive.errors import RejectedError
 
 _NAME = re.compile(r"[A-Za-z0-9](?:[A-Za-z0-9_+-]|\.(?!\.)){0,99}")
@@ -30,9 +30,12 @@ def checked_name(text: str) -> str:
     return text
 
 
-def checked_version(text: str) -> str:
-    """Return the version as used in directory names (`1.12.1` → `v1.12.1`). Raises RejectedError if it is invalid."""
-    if not is_version(text):
+def checked_version(text: str, *, is_own: bool = True) -> str:
+    """Return the version as used in directory names (`1.12.1` → `v1.12.1`). Raises RejectedError if it is invalid.
+
+    Only a user's own service may have two or four numbers.
+    """
+    if not (is_any_version if is_own else is_version)(text):
         raise RejectedError(f"{text[:_MAX_SHOWN]!r} is not a version; write one like v1.23.0")
     return checked_name(normalised(text))
 

@@ -74,6 +74,8 @@ def run(
         arguments = parser.parse_args(argv)
         if getattr(arguments, "request", None) and arguments.dry_run:
             parser.error("--dry-run cannot be used with --request; give --toVersion instead")
+        if arguments.command is _targets and (problem := enabling.usage_problem(arguments)):
+            parser.error(problem)
     except _UsageError as error:
         if pass_on and error.parser.lacks_command(argv):
             pass_on()
@@ -161,7 +163,7 @@ def _parser() -> argparse.ArgumentParser:
     control.add_argument("--reason", default="", help="the reason for a rejection")
     _add_common_flags(control)
     control.set_defaults(command=commands.control)
-    _add_targets_flags(actions.add_parser("targets", help="list the programs that can be upgraded", allow_abbrev=False))
+    _add_targets_flags(actions.add_parser("targets", help="list or add the programs to upgrade", allow_abbrev=False))
     parser.subjects = actions.choices
     return parser
 
@@ -199,12 +201,28 @@ def _add_targets_flags(targets: argparse.ArgumentParser) -> None:
         action="append",
         default=[],
         type=enabling.parse_allow,
-        metavar="TARGET=REPOSITORY",
-        help="enable a preset and set the repositories from which it may be installed; can be repeated",
+        metavar="[TARGET=]REPOSITORY",
+        help="set the repositories of the target that is added, or enable a preset and set its own; can be repeated",
     )
+    adding = targets.add_argument_group("making your own service a target")
+    adding.add_argument("--add", metavar="UNIT", help="propose a target for this running service, check it and save it")
+    adding.add_argument("--name", help="the target's name, if it is not to be named after the unit")
+    adding.add_argument(
+        "--data", action=argparse.BooleanOptionalAction, help="whether a rollback rewinds the data; by default it asks"
+    )
+    adding.add_argument("--yes", action="store_true", help="ask nothing; data is then included only with --data")
+    adding.add_argument("--dry-run", action="store_true", help="print the target, and save nothing")
     targets.add_argument("--quiet", action="store_true", help=argparse.SUPPRESS)  # The installer restarts the agent.
     _add_common_flags(targets)
-    targets.set_defaults(command=enabling.command)
+    targets.set_defaults(command=_targets)
+
+
+def _targets(arguments: argparse.Namespace, config: Config) -> int:
+    if arguments.add is None:
+        return enabling.command(arguments, config)
+    from modules.upgrader.keadm.adding.command import add  # noqa: PLC0415 - an upgrade does not need it
+
+    return add(arguments, config, arguments.settings or _SETTINGS)
 
 
 def _add_action(actions: "argparse._SubParsersAction[_Parser]", name: str, text: str) -> argparse.ArgumentParser:

@@ -49,8 +49,8 @@ def upgrade(arguments: argparse.Namespace, config: Config) -> int:
     if not arguments.to_version:
         print(f"Specify the version: {KEADM_COMMAND} upgrade edge --toVersion v1.23.0", file=sys.stderr)
         return EXIT_USAGE
-    version = checked_version(arguments.to_version)
     host = Host(config)
+    version = checked_version(arguments.to_version, is_own=host.layout.is_own)
     arguments.image = arguments.image or _default_image(host)
     if arguments.dry_run:
         return _print_dry_run(dry_run.upgrade(host, version, arguments.image, arguments.image_digest))

@@ -4,7 +4,6 @@ import asyncio
 import shlex
 import time
 from functools import partial
-from pathlib import Path
 
 from beehive.api.version import same
 from modules.upgrader.attempt.hooks import AFTER_INSTALL, AFTER_ROLLBACK, AFTER_START, BEFORE_STOP, command_of, hooks_of
@@ -14,10 +13,10 @@ from modules.upgrader.host.backups.backup import Backup, load_backup
 from modules.upgrader.host.backups.older_backups import listing_of
 from modules.upgrader.host.health import checks, preflight
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.kubernetes.new_kubelet import check_kubelet
 from modules.upgrader.host.lock import Busy, current_holder
 from modules.upgrader.host.pathset.model import shown
 from modules.upgrader.host.pathset.restore import Differences
+from modules.upgrader.host.services.service import Service
 from modules.upgrader.host.system import reboots
 from modules.upgrader.host.system.ownership import ownership_note
 from modules.upgrader.kinds.table import installer_of
@@ -90,7 +89,7 @@ def _describe_staging(host: Host, version: str, image: str, pin: str) -> tuple[l
     found = asyncio.run(stager.find(host, request))
     if isinstance(found, stager.Extracted):
         if not host.layout.packages:
-            check_kubelet(host, host.layout.started(version))
+            stager.check_program(host, version)
         return [f"use the program already staged from {found.image}"], 0
     return [f"fetch {found.reference} from {found.source}: {found.size / _MB:.1f} MB"], found.size
 
@@ -156,7 +155,7 @@ def config_update(host: Host, fields: dict[str, str]) -> list[str]:
     lines = [f"  {line}" for line in found.lines]
     if not found.restarts:
         return ["nothing, because the configuration already has these values", *lines]
-    stop, change, start = _describe_restart(host, f"back up and edit {config.location.path}")
+    stop, change, start = _describe_restart(host, f"back up and edit {config.location.path}", of_program=False)
     return [
         *_describe_interrupted(host),
         *_describe_hooks(host, BEFORE_STOP, version),
@@ -203,17 +202,17 @@ def _origin(job: str, attempt: int) -> str:
     return f"job {job}, attempt {attempt}" if job else "started manually"
 
 
-def _describe_restart(host: Host, change: str) -> list[str]:
+def _describe_restart(host: Host, change: str, *, of_program: bool = True) -> list[str]:
     name, soak = host.service.name, host.config.soak
-    dependents = ", ".join(host.services.dependents(host.service))
+    dependents = ", ".join(host.stopped_with([Service(one) for one in host.layout.also_restart if of_program]))
     probes = ", ".join(probe.name for probe in host.probes(host.services.status(host.service)))
     stop = f"stop {name}" + (f", and with it {dependents}, which will be started again" if dependents else "")
     start = f"start {name}, which must stay up for {soak:g} s without a restart"
     return [stop, change, start + (f" and pass those of these probes that pass now: {probes}" if probes else "")]
 
 
-def _place(host: Host) -> Path:
-    return host.layout.link or host.layout.executable
+def _place(host: Host) -> str:
+    return ", ".join(map(str, (host.layout.link or host.layout.executable, *host.layout.companions)))
 
 
 def _size(host: Host) -> str:

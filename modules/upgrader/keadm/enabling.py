@@ -20,6 +20,7 @@ from modules.upgrader.host.names import KEADM_COMMAND
 from modules.upgrader.host.services.service import Service
 from modules.upgrader.targets import Targets, as_stored, enabled_file, load_enabled
 
+_NOT_A_PAIR = "is not TARGET=REPOSITORY; write one like kubelet=registry.example/kubelet, without a tag"
 _HEAD = f"""\
 # The targets that were found on this host. `{KEADM_COMMAND} targets --detect` and the installer write this file.
 # upgrader.targets in the agent's settings outranks it.
@@ -49,13 +50,22 @@ def command(arguments: argparse.Namespace, config: Config) -> int:
 
 
 def parse_allow(text: str) -> tuple[str, str]:
-    """Parse the value of `--allow`."""
-    name, _, repository = text.partition("=")
-    if not (name and repository) or ":" in repository.rpartition("/")[2] or "@" in repository:
-        raise argparse.ArgumentTypeError(
-            f"{text!r} is not TARGET=REPOSITORY; write one like kubelet=registry.example/kubelet, without a tag"
-        )
+    """Parse the value of `--allow`. The target's name is empty if there is none."""
+    name, _, repository = text.rpartition("=")
+    if not repository or ":" in repository.rpartition("/")[2] or "@" in repository or "://" in repository:
+        alone = f"{text!r} is not a repository; write one like registry.example/broker, without a scheme or a tag"
+        raise argparse.ArgumentTypeError(f"{text!r} {_NOT_A_PAIR}" if name else alone)
     return name, repository
+
+
+def usage_problem(arguments: argparse.Namespace) -> str:
+    """Return why the flags do not go together, or an empty string."""
+    if arguments.add is not None:
+        is_mixed = arguments.detect or any(name for name, _ in arguments.allow)
+        return "--add takes --allow REPOSITORY without TARGET=, and no --detect" if is_mixed else ""
+    if arguments.name or arguments.data is not None or arguments.yes or arguments.dry_run:
+        return "--name, --data, --yes and --dry-run need --add UNIT"
+    return next((f"--allow: {repository!r} {_NOT_A_PAIR}" for name, repository in arguments.allow if not name), "")
 
 
 def detect_presets(config: Config) -> list[str]:

@@ -3,7 +3,7 @@
 import contextlib
 import logging
 from collections.abc import Callable, Sequence
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 
 import anyio.to_thread
 import msgspec
@@ -14,6 +14,7 @@ from beehive.api.nodeupgradejob import DEFAULT_IMAGE, Build
 from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.config import Config, Images
+from modules.upgrader.host import view
 from modules.upgrader.host.backups.covered import size_of_data, size_of_installed
 from modules.upgrader.host.backups.sequence import next_number
 from modules.upgrader.host.files import Files, digest_of, read_json
@@ -25,9 +26,8 @@ from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.kubernetes.new_kubelet import check_kubelet
 from modules.upgrader.host.layout import KEADM, MANIFEST, Layout
 from modules.upgrader.host.program.keadm import is_upstream_keadm
-from modules.upgrader.host.program.tree import digest_of_tree, walk
+from modules.upgrader.host.program.tree import combined, digest_of_tree, size_of_tree, walk
 from modules.upgrader.host.program.version_probe import version_of
-from modules.upgrader.presets import PACKAGES_IN_IMAGE
 from modules.upgrader.staging import hub_mirror, signing
 from modules.upgrader.staging.images import (
     Access,
@@ -53,6 +53,7 @@ from modules.upgrader.staging.images.fetch import HubRefusedError
 from modules.upgrader.staging.images.pace import shared
 from modules.upgrader.staging.images.request import Evidence
 from modules.upgrader.staging.images.signatures import SignatureError, check_signed
+from modules.upgrader.staging.wanted import kubeadm_programs, wanted_files
 
 KEADM_IN_IMAGE = "/usr/local/bin/keadm"
 _log = logging.getLogger(__name__)
@@ -158,7 +159,7 @@ async def stage(host: Host, request: ImageRequest, access: Access | None = None)
     tool = WantedFile(path=KEADM_IN_IMAGE, to=keadm, mode=0o755, policy="any", optional=True)
     fetched = await fetch(
         request,
-        (*_wanted_files(host, program), tool),
+        (*wanted_files(host, program), tool),
         await anyio.to_thread.run_sync(sources_of, host.config, request),
         layout.download(request.version),
         access=access or access_of(host.config),
@@ -169,7 +170,7 @@ async def stage(host: Host, request: ImageRequest, access: Access | None = None)
     if delta := fetched.delta:
         level = logging.INFO if delta.result == "applied" else logging.WARNING
         _log.log(level, "%s: %s", fetched.image.reference, delta.text)
-    if layout.link:
+    if layout.link or layout.companions:
         await anyio.to_thread.run_sync(_make_readable, layout, program)
     extracted = Extracted(
         version=request.version,
@@ -182,7 +183,7 @@ async def stage(host: Host, request: ImageRequest, access: Access | None = None)
         index_digest=fetched.image.index_digest,
         evidence=fetched.image.evidence,
         fallback=fetched.delta.text if fetched.delta and fetched.delta.result != "applied" else "",
-        companions={file.to.name: file.sha256 for file in fetched.files if file.to.name in _companions(layout)},
+        companions=await anyio.to_thread.run_sync(_companion_digests, layout, temporary),
     )
     await anyio.to_thread.run_sync(_save, host.files, temporary, extracted)
     await anyio.to_thread.run_sync(host.files.replace_tree, temporary, directory)
@@ -196,7 +197,7 @@ async def unstaged_packages(host: Host, request: ImageRequest, scratch: Path) ->
         directory = scratch / "packages"
         await fetch(
             request,
-            _wanted_files(host, directory),
+            wanted_files(host, directory),
             await anyio.to_thread.run_sync(sources_of, host.config, request),
             scratch / "layers",
             access=access_of(host.config),
@@ -206,12 +207,13 @@ async def unstaged_packages(host: Host, request: ImageRequest, scratch: Path) ->
     return [path for path in walk(directory) if path.is_file()]
 
 
-def _companions(layout: Layout) -> tuple[str, ...]:
-    return kubeadm.COMPANIONS if layout.runs_kubeadm and not layout.packages else ()
-
-
 def _installed_companions(layout: Layout) -> list[Path]:
-    return list(kubeadm.companions(layout).values()) if layout.runs_kubeadm else []
+    return [*(kubeadm.companions(layout).values() if layout.runs_kubeadm else ()), *map(view.seen, layout.companions)]
+
+
+def _companion_digests(layout: Layout, directory: Path) -> dict[str, str]:
+    names = (*kubeadm_programs(layout), *(path.name for path in layout.companions))
+    return {name: digest_of(directory / name) or digest_of_tree(directory / name) for name in names}
 
 
 def _digest(layout: Layout, artefact: Path) -> str:
@@ -221,24 +223,12 @@ def _digest(layout: Layout, artefact: Path) -> str:
 def _delta_bases(layout: Layout) -> list[Path]:
     """Return the files that may have come from an older image: the program, and each copy of the image's keadm."""
     keadms = [layout.keadm] if layout.is_kubeedge else []
-    return [layout.executable, *_installed_companions(layout), *keadms, *layout.upgrades.glob(f"[!.]*/{KEADM}")]
+    companions = filter(Path.is_file, _installed_companions(layout))
+    return [view.seen(layout.executable), *companions, *keadms, *layout.upgrades.glob(f"[!.]*/{KEADM}")]
 
 
 def _save(files: Files, directory: Path, extracted: Extracted) -> None:
     files.replace(directory / MANIFEST, msgspec.json.format(msgspec.json.encode(extracted), indent=1) + b"\n")
-
-
-def _wanted_files(host: Host, program: Path) -> tuple[WantedFile, ...]:
-    target, layout = host.config.target, host.layout
-    if layout.packages:
-        return (WantedFile(path=PACKAGES_IN_IMAGE, to=program, policy="any", directory=True),)
-    if layout.link is None:
-        beside = {PurePosixPath(target.image_path).with_name(name): name for name in _companions(layout)}
-        places = {target.image_path: program, **{str(path): program.with_name(name) for path, name in beside.items()}}
-        return tuple(WantedFile(path=path, to=to, mode=0o755, policy=target.format) for path, to in places.items())
-    inside = layout.executable.relative_to(layout.link)
-    started = WantedFile(path=f"{target.image_path}/{inside}", to=program / inside, mode=0o755, policy=target.format)
-    return started, WantedFile(path=target.image_path, to=program, policy="any", directory=True)
 
 
 def _make_readable(layout: Layout, program: Path) -> None:
@@ -246,16 +236,17 @@ def _make_readable(layout: Layout, program: Path) -> None:
     above = (layout.home.parent, layout.home) if layout.target else ()
     for directory in (*above, layout.upgrades, program.parent):
         directory.chmod(0o711)
-    for directory in (program, *(path for path in walk(program) if path.is_dir())):
+    top = program.parent if layout.companions else program  # Python lists the directory to find a module.
+    for directory in (top, *(path for path in walk(top) if path.is_dir())):
         directory.chmod(0o755)
 
 
 def check_program(host: Host, version: str) -> None:
     """Check the extracted binary before the host is changed. Raises RejectedError unless it reports this version."""
-    output = version_of(host.layout.started(version), host.config.version_timeout)
+    output = host.version_of(host.layout.started(version), version)
     if not same(output, version):
         raise RejectedError(f"The program in the image reports version {output}, not {version}")
-    for name in _companions(host.layout):
+    for name in kubeadm_programs(host.layout):
         if not same(output := version_of(host.layout.upgrade(version) / name, host.config.version_timeout), version):
             raise RejectedError(f"The {name} in the image reports version {output}, not {version}")
     check_kubelet(host, host.layout.started(version))
@@ -280,7 +271,7 @@ def load_extracted(layout: Layout, version: str) -> Extracted | None:
     if extracted is None:
         return None
     intact = same(extracted.version, version) and _digest(layout, layout.artefact(version)) == extracted.program
-    beside = {name: digest_of(layout.upgrade(version) / name) for name in _companions(layout)}
+    beside = _companion_digests(layout, layout.upgrade(version))
     return extracted if intact and beside == extracted.companions else None
 
 
@@ -336,7 +327,9 @@ def disk_space(host: Host, version: str, image: int) -> list[DiskSpace]:
     image = max(0, image - downloaded_bytes(host.layout.download(version)))
     layout, reserve = host.layout, host.config.limits.reserve_bytes
     keadm = layout.keadm.stat().st_size if layout.is_kubeedge and is_upstream_keadm(layout.keadm) else 0
-    beside = sum(path.stat().st_size for path in _installed_companions(layout))
+    beside = sum(
+        path.stat().st_size if path.is_file() else size_of_tree(path) for path in _installed_companions(layout)
+    )
     needs = {
         "backup": size_of_installed(layout, viewer(host)),
         "program": times * (host.program.size() + keadm + beside),
@@ -344,7 +337,7 @@ def disk_space(host: Host, version: str, image: int) -> list[DiskSpace]:
     # One copy is taken after the old version stops, and a temporary one is needed to restore it.
     database = 2 * size_of_data(layout)
     spaces = []
-    if _device(target := (layout.link or layout.executable.resolve()).parent) != _device(layout.home):
+    if _device(target := (layout.link or view.real(layout.executable)).parent) != _device(layout.home):
         spaces.append(_space_on(target, {"program": host.program.size()}))
     if _device(layout.home) == _device(layout.state):
         return [_space_on(layout.home, {"image": image, **needs, "database": database, "reserve": reserve}), *spaces]
@@ -361,13 +354,13 @@ def downloaded_bytes(directory: Path) -> int:
 
 
 def _space_on(path: Path, needs: dict[str, int]) -> DiskSpace:
-    return DiskSpace(str(path), resources.disk_free(path), needs)
+    return DiskSpace(str(path), resources.disk_free(view.seen(path)), needs)
 
 
 def _device(path: Path) -> int:
-    while not path.exists():
+    while not view.seen(path).exists():
         path = path.parent
-    return path.stat().st_dev
+    return view.seen(path).stat().st_dev
 
 
 async def ensure_staged(
@@ -405,7 +398,7 @@ async def _find_bound(
     found = await find(host, request, access)
     own = next((one for one in builds if one.architecture == request.architecture), None)
     pins = [pin for pin in ((own.index, own.manifest) if own else (one.index for one in builds)) if pin]
-    is_staged = own is not None and isinstance(found, Extracted) and found.program == own.program
+    is_staged = own is not None and isinstance(found, Extracted) and _content(found) == own.program
     if not is_staged and {found.manifest_digest, found.index_digest}.isdisjoint(pins):
         for pinned in (replace(request, pin=pin) for pin in pins):
             with contextlib.suppress(RejectedError, UnavailableError):
@@ -431,4 +424,10 @@ def read_build(layout: Layout, version: str) -> Build | None:
 
 def _build_of(staged: Extracted, architecture: str) -> Build:
     manifest, index = staged.manifest_digest or "", staged.index_digest or ""
-    return Build(architecture=architecture, program=staged.program, manifest=manifest, index=index)
+    return Build(architecture=architecture, program=_content(staged), manifest=manifest, index=index)
+
+
+def _content(staged: Extracted) -> str:
+    """Return the digest to which a job is bound. Released agents leave kubeadm's programs out of it."""
+    more = [digest for name, digest in sorted(staged.companions.items()) if name not in kubeadm.COMPANIONS]
+    return combined((staged.program, *more)) if more else staged.program

@@ -5,13 +5,14 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
-from beehive.api.version import is_version, same
+from beehive.api.version import is_any_version, same
 from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.attempt.change import MANUAL_LIMIT, ExtraSteps, Point
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.manual_rollback import replaced_backup
 from modules.upgrader.attempt.phases import Observed, Phase
 from modules.upgrader.attempt.record import Record
+from modules.upgrader.attempt.related_units import RelatedUnits
 from modules.upgrader.attempt.verify import verify
 from modules.upgrader.host.backups import covered, restorable
 from modules.upgrader.host.backups.backup import Backup, load_backup, read_manifest
@@ -25,6 +26,7 @@ from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.pathset.aside import KEPT_ROLLBACKS, Aside, directories_in, next_directory
 from modules.upgrader.host.pathset.save import remove_unused
 from modules.upgrader.host.program.keadm import is_upstream_keadm, update_keadm
+from modules.upgrader.host.program.recorded import record_version
 from modules.upgrader.staging import further_images
 from modules.upgrader.staging.stager import load_extracted
 from modules.upgrader.versions.planning import repair_command
@@ -43,7 +45,7 @@ class Backups(Part):
 
     def __init__(self, attempt: Attempt) -> None:
         super().__init__(attempt)
-        if is_version(self.plan.to_version):
+        if is_any_version(self.plan.to_version):
             attempt.expendable = self.layout.upgrade(self.plan.to_version)
         self._writer: BackupWriter | None = None
         self.extra_steps: ExtraSteps = [
@@ -228,8 +230,13 @@ class VersionVerifier(Part):
     """Requires that the service runs the plan's version and passes its probes."""
 
     def verify_new(self, on_active: Callable[[], None]) -> None:
-        verify(self.host, self.plan.to_version, self.record.probes, on_active)
+        self._record_version(self.plan.to_version)
+        verify(self.host, self.plan.to_version, self.record.probes, on_active, RelatedUnits(self.attempt).sharing())
         self._update_keadm()
+
+    def _record_version(self, version: str) -> None:
+        if self.host.config.target.version_args == ():
+            record_version(self.files, self.layout, version)
 
     def _update_keadm(self) -> None:
         """Update KubeEdge's keadm at the end of the VERIFY phase, where it adds no downtime.
@@ -249,7 +256,9 @@ class VersionVerifier(Part):
         plan, probes = self.plan, self.record.probes
         if plan.event == "Upgrade" or plan.reverting:  # The agent that ran before is right even if the cloud is down.
             probes = tuple(probe for probe in probes if probe.kind != CONNECTED)
-        verify(self.host, plan.backup, probes, on_active)
+        if self.record.section(VersionSection).restored and not self.record.rollback_error:
+            self._record_version(plan.backup)
+        verify(self.host, plan.backup, probes, on_active, RelatedUnits(self.attempt).sharing())
         self._note_restored()
 
     def _note_restored(self) -> None:

@@ -12,6 +12,8 @@ class VersionSection(Struct, frozen=True):
     """The digest of the database copy that a release up to 0.4.0 took after the stop, or empty if there is none."""
     saved: str = ""
     """`RUNNING` or `STOPPED`: the state of the service when an upgrade last updated its backup."""
+    companions: tuple[str, ...] = ()
+    """The digests of the target's `companions` before and after the upgrade."""
     unsaved: str = ""
     """A note on the paths that the backup lacks."""
     aside: str = ""

@@ -11,12 +11,12 @@ import subprocess
 import pytest
 
 from modules.demo.children import COMMAND
+from tests import TOP
 from tests.support.guides import fenced, type_guide
-from tests.support.hosts.cloud import cloud_at
+from tests.support.hosts.cloud import await_target, cloud_at, register
 from tests.support.hosts.database import make_database
 from tests.support.hosts.machine import wait_until
 from tests.support.hosts.shipped import AGENT, Bare
-from tests.support.servers.build import KUBECTL
 from tests.support.servers.registry import Registry
 from tests.support.servers.shipped import edge_file
 from tests.support.servers.standins import Variant, standin
@@ -54,23 +54,15 @@ def add_host(forge, cluster, registry):
         for port in (10000, 10002):
             host.network.forward(f"{ADDRESS}:{port}")
         host.machine.boot()
-        register(cluster, name)
+        register(cluster, name, OLD)
         join = f"--cloud https://{ADDRESS}:10002 --token-file join.token --node {name}"
-        type_on(host, f"./beehive-edge-* edge install {join}")
+        host.type(f"./beehive-edge-* edge install {join}")
         images = {"mirrors": [{"host": registry.address}], "insecureHosts": [registry.address], "registry": False}
         host.owner_allows({"images": images, **settings})
         return host
 
     with contextlib.ExitStack() as hosts:
         yield add
-
-
-def register(cluster, name):
-    """Create a Ready Node that has no edge label."""
-    status = {"conditions": [{"type": "Ready", "status": "True"}], "nodeInfo": {"kubeletVersion": OLD}}
-    node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}, "status": status}
-    command = (KUBECTL.path(), "--kubeconfig", cluster.directory / "kubeconfig", "create", "-f", "-")
-    subprocess.run(command, input=json.dumps(node), text=True, check=True)
 
 
 def put(path, content):
@@ -81,35 +73,22 @@ def put(path, content):
         shutil.copy(content, path)
 
 
-def type_on(host, script):
-    code, said = host.say_to_shell(f"set -e; {script}")
-    assert code == 0, f"{script}\n{said}"
-    return said
-
-
 def running_version(host, unit):
-    return type_on(host, f"/proc/$(systemctl show --value -p MainPID {unit})/exe --version").split()[-1]
-
-
-def await_target(cluster, name, target):
-    def is_reported():
-        node = cluster.node(name)
-        inventory = node["metadata"].get("annotations", {}).get("beehive/inventory", "")
-        return f'"{target}"' in inventory and "BeehiveAgentConnected" in str(node["status"])
-
-    wait_until(is_reported, f"{name} reports {target}", 120, lambda: str(cluster.node(name)))
+    return host.type(f"/proc/$(systemctl show --value -p MainPID {unit})/exe --version").split()[-1]
 
 
 def test_own_service(add_host, cluster, registry, tmp_path, pytestconfig):
     files = {
-        "/opt/broker/broker": standin("v1.0.0", Variant.LISTENING),
+        "/usr/local/bin/broker": standin("v1.0.0", Variant.LISTENING),
         "/etc/broker.conf": "",
         "/var/lib/broker/listen": "127.0.0.1:1883",
     }
-    host = add_host("edge-7", "broker", "/opt/broker/broker --state=/var/lib/broker", files)
+    host = add_host("edge-7", "broker", "/usr/local/bin/broker --state=/var/lib/broker", files)
     put(tmp_path / "release/broker", standin("v1.1.0", Variant.LISTENING))
     put(tmp_path / "broken/broker", standin("v1.2.0", Variant.CRASHING))
-    type_on(host, fenced("own-service.md", "sh"))
+    command, _, shown = fenced("own-service.md", "shell-session").removeprefix("# ").partition("\n")
+    assert host.type(f"yes | {command} 2>&1") == shown
+    assert shown in (TOP / "docs/targets.md").read_text()
     await_target(cluster, "edge-7", "broker")
     kubeconfig, rewrite = cluster.directory / "kubeconfig", pytestconfig.getoption("--rewrite")
     type_guide("own-service.md", tmp_path, kubeconfig, rewrite=rewrite, push_to=registry.address)
@@ -128,7 +107,7 @@ def test_own_service_that_fails_in_a_soak(add_host, cluster, registry):
     registry.push("broker", "v1.1.0", [{"/opt/broker": standin("v1.1.0")}])
     broker = {"executable": "/opt/broker", "allow": ["registry.example/broker"], "probes": [{"command": ["/root/ok"]}]}
     put(host.machine.path("/etc/beehive/edge.yaml.d/a.yml"), json.dumps({"upgrader": {"targets": {"broker": broker}}}))
-    type_on(host, f"systemctl restart {AGENT}")
+    host.type(f"systemctl restart {AGENT}")
     await_target(cluster, "edge-7", "broker")
 
     def beehive(words, *more):
@@ -143,16 +122,16 @@ def test_own_service_that_fails_in_a_soak(add_host, cluster, registry):
     release = "--target broker --version v1.1.0 --image registry.example/broker"
     beehive(f"rollout create north {release} --selector !other --yes --stage", "all soak=1h")
     shows("CheckFailed: probe ok cannot be run")
-    type_on(host, "(echo '#!/bin/sh'; cat /root/probe) > /root/ok; chmod +x /root/ok")
+    host.type("(echo '#!/bin/sh'; cat /root/probe) > /root/ok; chmod +x /root/ok")
     for fault, named in (
         ("touch /root/broken", "broker fails probe ok: exited with code 1"),
         ("systemctl kill --signal=SIGKILL broker", "broker was killed by SIGKILL"),
     ):
         beehive("rollout retry north --yes")
         shows("soaking")
-        type_on(host, fault)
+        host.type(fault)
         shows(named)
-        type_on(host, "rm -f /root/broken")
+        host.type("rm -f /root/broken")
         shows("broker=v1.1.0(Recovered)", "node list")
 
 
@@ -162,7 +141,7 @@ def test_k3s(add_host, cluster, registry, tmp_path, pytestconfig):
     for role, unit in (("server", "k3s"), ("agent", "k3s-agent")):
         command = f"/usr/local/bin/k3s {role} --state={DATA}"
         hosts[unit] = add_host(f"{role}-1", unit, command, files, targets={unit: {"probes": []}})
-        type_on(hosts[unit], f"systemctl restart {AGENT}")
+        hosts[unit].type(f"systemctl restart {AGENT}")
         wait_until(hosts[unit].is_connected, "the agent has its session", 60, hosts[unit].explain)
         await_target(cluster, f"{role}-1", unit)
     cluster.label("server-1", {"node-role.kubernetes.io/control-plane": "true"})

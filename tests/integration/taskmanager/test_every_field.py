@@ -286,7 +286,7 @@ def test_every_field_and_every_example_is_covered():
     wanted = {
         str(path.relative_to(EXAMPLES))
         for path in EXAMPLES.rglob("*")
-        if path.is_file() and path.parent.name != "rollouts"
+        if path.is_file() and path.parent.name not in ("rollouts", "targets")
     }
     for version in crd()["spec"]["versions"]:
         spec = version["schema"]["openAPIV3Schema"]["properties"]["spec"]

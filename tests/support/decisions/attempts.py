@@ -187,6 +187,12 @@ ROWS = [
         stale={"files": {"srv/app/data": Path("gone")}}, refused={"files": {"srv/app/data": Path("data")}},
     ),
     row(
+        "restorable.check_companion restorable.check_owners", "a companion", check_paths,
+        {"target": replace(FILE, service="app", executable="/srv/app/program", companions=("/srv/app/data",))}, LOCAL,
+        missing={"files": {}}, refused={"files": {"srv/app/data": Path("data")}},
+        stale={"files": {"srv/app/data": Path()}},
+    ),
+    row(
         "restorable.check_link_in_database", "a symlink", check_database, {"leads_to": "rows"},
         "a symlink that leads nowhere has no data to lose", refused={"leads_to": "../../../../srv/other"},
     ),

@@ -2,8 +2,11 @@
 
 import contextlib
 import json
+import subprocess
 
 from modules.demo.cluster import Cluster
+from tests.support.hosts.machine import wait_until
+from tests.support.servers.build import KUBECTL
 
 
 @contextlib.contextmanager
@@ -20,3 +23,20 @@ def cloud_at(directory, address, advertised):
         yield cluster
     finally:
         cluster.end()
+
+
+def register(cluster, name, version="v1.30.3"):
+    """Create a Ready Node that has no edge label."""
+    status = {"conditions": [{"type": "Ready", "status": "True"}], "nodeInfo": {"kubeletVersion": version}}
+    node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}, "status": status}
+    command = (KUBECTL.path(), "--kubeconfig", cluster.directory / "kubeconfig", "create", "-f", "-")
+    subprocess.run(command, input=json.dumps(node), text=True, check=True)
+
+
+def await_target(cluster, name, target):
+    def is_reported():
+        node = cluster.node(name)
+        inventory = node["metadata"].get("annotations", {}).get("beehive/inventory", "")
+        return f'"{target}"' in inventory and "BeehiveAgentConnected" in str(node["status"])
+
+    wait_until(is_reported, f"{name} reports {target}", 120, lambda: str(cluster.node(name)))

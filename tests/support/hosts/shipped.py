@@ -63,6 +63,12 @@ class Bare(Edge):
         done = self.machine.say("/bin/sh", "-c", f"cd /root; {script}", timeout=seconds)
         return done.returncode, done.stdout + done.stderr
 
+    def type(self, script: str) -> str:
+        """Run a script whose commands must all succeed, and return its output."""
+        code, said = self.say_to_shell(f"set -e; {script}")
+        assert code == 0, f"{script}\n{said}"
+        return said
+
     def owner_allows(self, more: Mapping[str, object]) -> None:
         """Merge settings into the agent's `upgrader` section, and make the registries they list reachable."""
         place = self.machine.path("/etc/beehive/edge.yaml")

@@ -18,6 +18,8 @@ from modules.upgrader.host.services.service import Unit
 
 PROGRAM, TOOL, DATABASE, CONFIG, FILES = "executable", "tool", "database", "config", "files"
 UNIT, RUNTIME_UNIT, SHARED_UNIT = "unit", "runtime-unit", "shared-unit"
+COMPANIONS = "companions"
+"""A setting whose paths are saved with the role `FILES`."""
 NAMED = frozenset({DATABASE, CONFIG, FILES})
 UNITS = frozenset({UNIT, RUNTIME_UNIT, SHARED_UNIT})
 ROLES = NAMED | UNITS | {PROGRAM, TOOL}
@@ -32,10 +34,11 @@ _BLOCK = 4096
 
 def disk_of(layout: Layout, process: Path = Path("/proc/self")) -> Disk:
     """Return the host's disk without Beehive's own files and the data that is never rewound."""
-    program = Path(Disk(layout.root, (), process).real(layout.origin(layout.executable)))
+    whole = Disk(layout.root, (), process)
+    replaced = [Path(whole.real(layout.origin(path))) for path in (layout.executable, *layout.companions)]
     own = (layout.state, layout.logs, layout.identity, layout.lock, layout.report)
     own_in_etc = (layout.etc / name for name in ("backup", "upgrade", "targets"))
-    beside = (f"{program.parent}/.{program.name}.{suffix}" for suffix in ("new", "previous"))
+    beside = (f"{one.parent}/.{one.name}.{suffix}" for one in replaced for suffix in ("new", "previous"))
     return Disk(layout.root, (*map(layout.origin, (*own, *own_in_etc)), *beside, *_cluster_data(layout)), process)
 
 
@@ -81,9 +84,9 @@ def _has_tool(layout: Layout) -> bool:
 
 
 def named_paths(target: Target) -> list[tuple[str, str]]:
-    """Return the setting and the path or pattern of the target's `database`, `config` and `files`."""
+    """Return the setting and the path or pattern of the target's `database`, `config`, `files` and `companions`."""
     named = ((DATABASE, target.database), (CONFIG, target.config), *((FILES, one) for one in target.files))
-    return [(setting, path) for setting, path in named if path]
+    return [(setting, path) for setting, path in (*named, *((COMPANIONS, one) for one in target.companions)) if path]
 
 
 def chosen_paths(target: Target) -> list[tuple[str, str]]:

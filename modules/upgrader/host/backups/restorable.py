@@ -21,11 +21,11 @@ from modules.upgrader.host.backups.backup_writer import MAX_NAMED_FILES
 from modules.upgrader.host.health.preflight import viewer
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.pathset.disk import Disk, is_within
-from modules.upgrader.host.pathset.model import shown
+from modules.upgrader.host.pathset.model import Scope, shown
 from modules.upgrader.host.pathset.restore import check_places
 from modules.upgrader.host.services.service import Unit
 
-_SHARED = frozenset(
+SHARED = frozenset(
     "/ /boot /etc /etc/systemd /etc/systemd/system /home /opt /run /usr /usr/bin /usr/lib /usr/local /usr/local/bin "  # noqa: SIM905
     "/usr/local/lib /usr/sbin /usr/share /var /var/lib /var/log".split()
 )
@@ -46,6 +46,10 @@ def check_paths(host: Host) -> None:
         for setting, named in covered.named_paths(host.config.target):
             if problem := _problem_of_named(host, disk, named):
                 raise RejectedError(f"{named} in {host.layout.setting}.{setting} {problem}")
+        for replaced in (host.layout.executable, *host.layout.companions) if host.layout.is_own else ():
+            _check_owners(disk, host.layout.origin(replaced))
+        for companion in host.layout.companions:
+            _check_companion(host, disk, host.layout.origin(companion))
         _check_contents(host, disk)
     except OSError as error:
         path = shown(str(error.filename).removeprefix(f"{viewer(host)}/root"))
@@ -71,6 +75,34 @@ def _check_link(host: Host, disk: Disk, link: str) -> None:
         raise RejectedError(f"{shown(mount)} is mounted below {link}, which an upgrade replaces; mount it elsewhere")
 
 
+def _check_owners(disk: Disk, named: str) -> None:
+    """A service's user, who may own the program's directory, must not redirect an upgrade to another user's files."""
+    passed: set[str] = set()
+    *links, real = disk.chain(named, passed)
+    replaced = disk.stat(real) or disk.stat(str(Path(real).parent))
+    for link in (*links, *sorted(passed)):
+        if replaced and (found := disk.stat(link)) and found.st_uid not in (0, os.geteuid(), replaced.st_uid):
+            raise RejectedError(
+                f"{shown(link)} is a symlink of user {found.st_uid}, who does not own {shown(real)}; if that is the "
+                f"file to replace, run: chown -h root {shown(link)}"
+            )
+
+
+def _check_companion(host: Host, disk: Disk, named: str) -> None:
+    """An upgrade replaces a companion as a whole, so it must hold nothing else of the service."""
+    layout, real = host.layout, disk.real(named)
+    others = [(covered.PROGRAM, layout.origin(layout.executable)), *covered.named_paths(host.config.target)]
+    kept = [disk.real(path) for role, path in others if role != covered.COMPANIONS or Path(path) != Path(named)]
+    written = set(_open_for_writing(host.services.status(host.service).pid))
+    contents = disk.walk([Scope(covered.FILES, (real,))])
+    kept += [path for path, _, found in contents if (found.st_dev, found.st_ino) in written]
+    if inner := next((path for path in (*kept, *sorted(disk.mounts)) if is_within(path, (real,))), ""):
+        raise RejectedError(
+            f"{named} in {layout.setting}.companions is replaced as a whole, but holds {shown(inner)}; list only the "
+            "other files of a release"
+        )
+
+
 def _problem_of_named(host: Host, disk: Disk, named: str) -> str:
     passed: set[str] = set()
     real, layout = disk.chain(named, passed)[-1], host.layout
@@ -80,7 +112,7 @@ def _problem_of_named(host: Host, disk: Disk, named: str) -> str:
         problem = f"is below {link[0]}, which an upgrade replaces; move it out, or do not name it if releases bring it"
     elif link and is_within(link[0], {whole, *disk.matches(real)}):
         problem = f"holds {link[0]} and the installed versions; name only the data"
-    elif whole in _SHARED:
+    elif whole in SHARED:
         problem = "also holds other programs' files; name only those of this service"
     elif real in disk.excluded or (kind == stat.S_IFDIR and is_within(real, disk.excluded)):
         problem = "belongs to Beehive or to a cluster's data, which are never rewound; do not name it"
@@ -99,7 +131,7 @@ def _check_contents(host: Host, disk: Disk) -> None:
     roots |= {path for scope in scopes for pattern in scope.patterns for path in disk.matches(pattern)}
     flags_of = functools.lru_cache(maxsize=256)(lambda path: _flags(disk.at(path)))
     for path, role, found in disk.walk(scopes, covered.NAMED):
-        if path in _SHARED or path.startswith(("/proc/", "/sys/")):
+        if path in SHARED or path.startswith(("/proc/", "/sys/")):
             raise RejectedError(f"{host.layout.setting}.{role} leads to {shown(path)}; name only this service's files")
         if stat.S_ISLNK(found.st_mode) and role == covered.DATABASE:
             _check_link_in_database(host, disk, path, roots)

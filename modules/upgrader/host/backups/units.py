@@ -46,7 +46,12 @@ def order_recovery(host: Host) -> None:
     The service then never starts from a half-replaced program, and its volumes are mounted before they are restored.
     A failure is only logged: recovery also copes with a service that is already running.
     """
-    unit = f"{host.service.name}.service"
+    for name in (host.service.name, *host.layout.also_restart):
+        _order_before(host, name)
+
+
+def _order_before(host: Host, name: str) -> None:
+    unit = f"{name}.service"
     try:
         files = host.services.unit(_RECOVER).files
         mounts = _mount_units(host) if files else set()
@@ -56,7 +61,7 @@ def order_recovery(host: Host) -> None:
         host.files.directory(directory)
         directory.chmod(0o755)
         text = f"[Unit]\nBefore={unit}\n" + "".join(f"After={mount}\n" for mount in sorted(mounts))
-        host.files.replace(directory / f"before-{host.service.name}.conf", text.encode(), 0o644)
+        host.files.replace(directory / f"before-{name}.conf", text.encode(), 0o644)
         host.services.reload()
     except (UnavailableError, OSError) as error:
         keadm_log.warning("beehive-recover.service cannot be ordered before %s: %s", unit, error)

@@ -18,14 +18,15 @@ import time
 import uuid
 from collections.abc import Callable, Container, Mapping, Sequence
 from pathlib import Path
+from typing import Protocol
 
 from beehive.errors import UnavailableError
+from modules.upgrader.config import Config
 from modules.upgrader.host.execution import syscalls
 from modules.upgrader.host.execution.external import MAX_OUTPUT, Finished, run_child
-from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.services import systemd
-from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT, Service
+from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT, Service, ServiceManager
 
 _ENVIRONMENT_FILES = ("/etc/environment", "/etc/locale.conf", "/etc/default/locale")
 _POLL = 0.05
@@ -85,10 +86,18 @@ def is_variable(name: str) -> bool:
     return name.isascii() and name.isidentifier()
 
 
+class HostParts(Protocol):
+    """The parts of a `Host`, for the code that `Host` itself calls."""
+
+    config: Config
+    layout: Layout
+    services: ServiceManager
+
+
 class RootShell:
     """The runner of the commands that have one purpose, such as `hook`, after which their units are named."""
 
-    def __init__(self, host: Host, purpose: str, marker: Path | None = None) -> None:
+    def __init__(self, host: HostParts, purpose: str, marker: Path | None = None) -> None:
         """`marker` is a directory that exists while a command runs in its unit, even if the caller has died."""
         self._host, self._purpose, self._marker = host, purpose, marker
         is_real = host.layout.root == Path("/")

@@ -14,7 +14,7 @@ from msgspec import Struct
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.uplink import Link
 from beehive.unix_socket import Peer, ask
-from modules.upgrader.host.program.version_probe import version_in
+from modules.upgrader.host.program.version_text import version_in
 
 _POLL = 0.05
 _REQUEST_TIMEOUT = 2.0

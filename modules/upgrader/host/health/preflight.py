@@ -11,10 +11,13 @@ from pathlib import Path, PurePosixPath
 
 from beehive.errors import RejectedError
 from modules.upgrader import presets
-from modules.upgrader.host.host import Host
+from modules.upgrader.host import view
+from modules.upgrader.host.host import Current, Host
 from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.pathset.disk import Disk
-from modules.upgrader.host.services.service import Unit
+from modules.upgrader.host.services.command_line import directory_of
+from modules.upgrader.host.services.service import Service, Unit
+from modules.upgrader.host.services.sharing import sharing_services
 
 _EXEC_TIMEOUT = 2.0
 """How long a process that has just started may take to execute the program, from a fork or a wrapper."""
@@ -22,9 +25,20 @@ _POLL = 0.05
 _MAX_SCRIPT = 64 * 1024
 
 
+def check_target(host: Host) -> Current:
+    """Run the checks that need no release in a job's order, and return the current version."""
+    check_service(host)
+    current = host.current()
+    check_replaceable(host)
+    return current
+
+
 def check_service(host: Host) -> None:
     """Require a service that can be restarted, and that runs the file which an upgrade would replace."""
     unit = _check_unit(host)
+    if host.layout.is_own and host.has_systemd:
+        _check_program_file(host)
+        _check_main_process(host, unit)
     name, executable, setting = host.service.name, host.layout.executable, host.layout.setting
     other = _other_program(host)
     if unit.starts and not _starts_target(host, unit, runs_target=other == ""):
@@ -36,6 +50,44 @@ def check_service(host: Host) -> None:
             f"{name} runs {other}, not {executable}; restart the service, make a wrapper use exec, or set "
             f"{setting}.executable or runsFrom"
         )
+    _check_sharing(host)
+
+
+def _check_program_file(host: Host) -> None:
+    executable, setting = host.layout.executable, host.layout.setting
+    try:
+        with view.seen(executable).open("rb") as file:
+            head = file.read(4)
+    except OSError as error:
+        if host.replaced_executable(host.status()):
+            return
+        raise RejectedError(f"{executable} cannot be read: {error.strerror}; correct {setting}.executable") from error
+    if host.config.target.format == "elf" and head != b"\x7fELF" and not host.replaced_executable(host.status()):
+        raise RejectedError(f"{executable} is not a binary; for a script or an archive, set {setting}.format to any")
+
+
+def _check_main_process(host: Host, unit: Unit) -> None:
+    """Without one, nothing would show that the new version runs."""
+    status = host.services.status(host.service)
+    is_settled = status.active and not (status.starting or status.signal) and status.exit_code is None
+    if unit.kind == "oneshot" or (unit.kind == "forking" and is_settled and not status.pid):
+        raise RejectedError(
+            f"{host.service.name}.service has no main process that could be verified; give it Type=simple, or "
+            "Type=forking with PIDFile="
+        )
+
+
+def _check_sharing(host: Host) -> None:
+    """Require that `alsoRestart` lists all other services that run the program."""
+    layout = host.layout
+    if unlisted := [name for name in sharing_services(host) if name not in layout.also_restart]:
+        raise RejectedError(
+            f"{', '.join(unlisted)} would go on running the old version; add `alsoRestart: "
+            f"[{', '.join((*layout.also_restart, *unlisted))}]` to {layout.setting}"
+        )
+    for other in (host.with_service(Service(name)) for name in layout.also_restart if host.has_systemd):
+        if other.status().active:
+            _check_main_process(other, _check_unit(other))
 
 
 def kubeadm_advice(host: Host) -> str:
@@ -67,7 +119,9 @@ def _check_unit(host: Host) -> Unit:
 def check_replaceable(host: Host) -> None:
     """Require that the program can be replaced by renaming a new file or symlink over it."""
     link = host.layout.link
-    check_file(host, link.parent.resolve() / link.name if link else host.layout.executable.resolve())
+    check_file(host, view.real(link.parent) / link.name if link else view.real(host.layout.executable))
+    for path in host.layout.companions:
+        check_file(host, view.real(path))
 
 
 def check_file(host: Host, path: Path) -> None:
@@ -117,14 +171,16 @@ def _other_program(host: Host) -> str | None:
 
 def _starts_target(host: Host, unit: Unit, *, runs_target: bool) -> bool:
     """Return whether the unit starts the target, directly or through a wrapper that names it or has executed it."""
-    layout, target = host.layout, host.layout.executable.resolve()
+    layout, target = host.layout, view.real(host.layout.executable)
     words = [unit.starts, *unit.argv]
-    with contextlib.suppress(OSError), layout.below(unit.starts).open("rb") as file:
+    with contextlib.suppress(OSError), view.seen(layout.below(unit.starts)).open("rb") as file:
         if (head := file.read(_MAX_SCRIPT)).startswith(b"#!"):
             words += re.findall(r"/[\w./+@-]+", head.decode("utf-8", "replace"))
             if runs_target:
                 return True
-    if any(word.startswith("/") and layout.below(word).resolve() == target for word in words):
+    if any(view.real(layout.below(str(Path(directory_of(unit), word)))) == target for word in words):
         return True
+    if "/" not in unit.starts:  # systemd has looked for it in its own list of directories.
+        return runs_target or unit.starts == layout.executable.name
     # Another file with the program's name is another copy, which the next start would run.
     return runs_target and PurePosixPath(unit.starts).name != layout.executable.name

@@ -9,6 +9,7 @@ from typing import Protocol
 
 from beehive.api.version import is_version
 from beehive.errors import RejectedError
+from modules.upgrader.host import view
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.program import selinux
@@ -79,13 +80,14 @@ class FileProgram:
         self._prepared: dict[Path, str] = {}
 
     def digest(self) -> str:
-        return digest_of(self._place)
+        return digest_of(view.seen(self._place))
 
     def digest_of(self, source: Path) -> str:
         return digest_of(source)
 
     def size(self) -> int:
-        return self._place.stat().st_size if self._place.is_file() else 0
+        place = view.seen(self._place)
+        return place.stat().st_size if place.is_file() else 0
 
     def prepare(self, source: Path, version: str, *, like_installed: bool) -> None:
         self.release()
@@ -202,7 +204,8 @@ class TreeProgram:
         return self._target_of(self._link)
 
     def _target_of(self, link: Path) -> Path | None:
-        return link.resolve() if link.is_symlink() and link.is_dir() else None
+        tree = view.seen(view.real(link))
+        return tree if view.seen(link, follow=False).is_symlink() and tree.is_dir() else None
 
     def _tree_with(self, source: Path, version: str) -> Path:
         """Return a version directory with the same content as `source`, creating it if there is none."""

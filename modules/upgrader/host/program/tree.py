@@ -3,7 +3,7 @@
 import hashlib
 import os
 import stat
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 
 from modules.upgrader.host.files import Files, digest_of
@@ -21,6 +21,16 @@ def digest_of_tree(directory: Path, without: str = "") -> str:
         if without not in (name := path.relative_to(directory)).parts:
             found.update(_line(path, os.fsencode(name)))
     return f"sha256:{found.hexdigest()}"
+
+
+def digest_of_all(paths: Iterable[Path]) -> str:
+    """Return one digest for these files and directories, without Python's caches. A path may be missing."""
+    return combined(digest_of(path) or digest_of_tree(path, "__pycache__") for path in paths)
+
+
+def combined(digests: Iterable[str]) -> str:
+    """Return the digest of several digests."""
+    return f"sha256:{hashlib.sha256(' '.join(digests).encode()).hexdigest()}"
 
 
 def size_of_tree(directory: Path) -> int:

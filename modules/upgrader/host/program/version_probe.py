@@ -16,22 +16,69 @@ from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import NamedTuple
 
+from msgspec import Struct
+
 from beehive.errors import RejectedError
 from modules.upgrader.config import Target
+from modules.upgrader.host import view
 from modules.upgrader.host.execution import syscalls
 from modules.upgrader.host.execution.kill import kill_group
 from modules.upgrader.host.program import buildinfo
+from modules.upgrader.host.program.version_text import any_version_in, up_to_complaint, version_in
+from modules.upgrader.host.services import script
 from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
+from modules.upgrader.redaction import with_last_log_line
 
 _PROBE_UID = 65527
 """A UID that owns nothing: above systemd's dynamic users (up to 65519), below 65532 of distroless images."""
 _MAX_OUTPUT = 64 * 1024
 _BUSY_RETRY_DELAY = 0.05
 _ENVIRONMENT = COMMAND_ENVIRONMENT | {"HOME": "/"}
-_FOUND = re.compile(
-    r"(?<![\w.])(?![0-9]+(?:\.[0-9]+){3})"  # an IPv4 address in a warning is not a version
-    r"v?[0-9]+\.[0-9]+\.[0-9]+(?:-[0-9A-Za-z_.-]*[0-9A-Za-z_])?(?:\+[0-9A-Za-z_.-]*[0-9A-Za-z_])?"
-)
+USUAL_ARGUMENTS = (("--version",), ("version",), ("-v",), ("-V",), ("-version",))
+
+
+class Launch(Struct, frozen=True):
+    """How the sandbox starts a program. Only root can choose the user."""
+
+    command: tuple[str, ...] = ()
+    directory: str = "/"
+    environment: dict[str, str] = {}
+    user: int = _PROBE_UID
+    group: int = _PROBE_UID
+
+
+class Printed(NamedTuple):
+    """A program's output, and its exit code unless it has timed out."""
+
+    text: str
+    code: int | None
+
+
+class NoVersionError(RejectedError):
+    """A program has run, and has printed no version."""
+
+    def __init__(self, command: str, timeout: float, printed: Printed) -> None:
+        self.timed_out = printed.code is None
+        how = f"timed out after {timeout:g} s" if self.timed_out else f"exited with code {printed.code}"
+        what = f"{command} {how}" if self.timed_out else f"{command} {how} and printed no version"
+        super().__init__(with_last_log_line(what, up_to_complaint(printed.text)))
+
+
+class Question(NamedTuple):
+    """How the program of a user's own service is asked for its version."""
+
+    arguments: tuple[str, ...] = USUAL_ARGUMENTS[0]
+    is_guess: bool = False
+    """Whether the program may not know these arguments, so that a failed run counts only by its first line."""
+
+    def answer(self, name: str, timeout: float, printed: Printed) -> str:
+        """Return the version that the program has printed. Raises NoVersionError."""
+        text, failed = printed.text, printed.code != 0
+        if failed and self.is_guess:
+            text = text.partition("\n")[0] if printed.code and "version" in self.arguments[0] else ""
+        if found := any_version_in(text, failed=failed):
+            return found
+        raise NoVersionError(f"{name} {self.arguments[0]}", timeout, printed)
 
 
 class _Query(NamedTuple):
@@ -67,21 +114,28 @@ _QUERIES = {
 }
 
 
-def version_in(output: str) -> str:
-    """Return the first version in a program's output (`KubeEdge v1.23.0` → `v1.23.0`), or an empty string."""
-    found = _FOUND.search(output)
-    if found is None:
-        return ""
-    return found[0] if found[0].startswith("v") else f"v{found[0]}"
+def guess_arguments(ask: Callable[[Question], str]) -> tuple[tuple[str, ...], str]:
+    """Return the first usual arguments for which a program prints a version, and that. Raises the first error."""
+    errors: list[NoVersionError] = []
+    for arguments in USUAL_ARGUMENTS:
+        try:
+            version = ask(question := Question(arguments, is_guess=True))
+            if not errors or ask(question) == version:  # `-v` may give a verbose log, with times and sizes.
+                return arguments, version
+        except NoVersionError as error:
+            errors.append(error)
+            if error.timed_out:  # It ignores its arguments, and has begun to serve.
+                break
+    raise errors[0]
 
 
-def version_of(program: Path, timeout: float) -> str:
+def version_of(program: Path, timeout: float, question: Question | None = None) -> str:
     """Return the version of the program at this path. Raises RejectedError if it cannot be determined."""
     try:
         descriptor = os.open(program, os.O_RDONLY | os.O_CLOEXEC)
     except OSError as error:
         raise RejectedError(f"{program} cannot be opened: {error.strerror}") from error
-    return _version(descriptor, program.name, timeout)
+    return _version(descriptor, program.name, timeout, question)
 
 
 def version_of_running(pid: int, target: Target, executable: Path, timeout: float) -> str:
@@ -107,28 +161,32 @@ def sandboxed_output(program: Path, arguments: Sequence[str], timeout: float, de
 def runs_from(pid: int, target: Target, executable: Path, copies: Sequence[str] = ()) -> bool:
     """Return whether the process runs the installed file, or a file whose path matches a pattern in `copies`."""
     try:
-        if target.format != "elf":
-            words = os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")
-            return executable.resolve() in (Path(os.path.realpath(word)) for word in words if word.startswith("/"))
         running = Path(f"/proc/{pid}/exe")
-        return running.samefile(executable) or any(_matches(running, pattern) for pattern in copies)
+        is_elf = target.format == "elf"
+        is_same = (
+            running.samefile(view.seen(executable)) if is_elf else view.real(executable) in script.named_files(pid)
+        )
+        return is_same or any(_matches(running, pattern) for pattern in copies)
     except OSError:
         return False
 
 
 def _matches(running: Path, pattern: str) -> bool:
     """Return whether a process's file matches a pattern. The kernel names it without the links that lead to it."""
-    if fnmatchcase(str(running.readlink()), os.path.realpath(pattern)):
+    if fnmatchcase(str(running.readlink()), str(view.real(Path(pattern)))):
         return True
     return any(os.path.exists(one) and running.samefile(one) for one in glob.iglob(pattern))  # noqa: PTH110, PTH207
 
 
-def _version(descriptor: int, name: str, timeout: float) -> str:
+def _version(descriptor: int, name: str, timeout: float, question: Question | None = None) -> str:
     """Return the version of an open file and close it. The descriptor ensures that the inspected file is the one
     run.
     """
     try:
         info = buildinfo.read_build_info(descriptor)
+        if question and info.package not in _QUERIES:
+            query = _VERSION_FLAG._replace(arguments=question.arguments)
+            return question.answer(name, timeout, _output(descriptor, name, query, timeout))
         return version_in(info.kubeedge_version()) or _query(
             descriptor, name, _QUERIES.get(info.package, _VERSION_FLAG), timeout
         )
@@ -139,32 +197,34 @@ def _version(descriptor: int, name: str, timeout: float) -> str:
 
 
 def _query(descriptor: int, name: str, query: _Query, timeout: float) -> str:
-    output, code = _output(descriptor, name, query, timeout)
-    command, part = f"{name} {query.arguments[0]}", query.pattern.search(output)
-    found = version_in(part[0]) if part else ""
-    if not found and code is None:
-        raise RejectedError(f"{command} timed out after {timeout:g} s")
-    if not found:
-        raise RejectedError(f"{command} exited with code {code} and printed no version")
-    return found
+    printed = _output(descriptor, name, query, timeout)
+    part = query.pattern.search(printed.text)
+    if part and (found := version_in(part[0])):
+        return found
+    raise NoVersionError(f"{name} {query.arguments[0]}", timeout, printed)
 
 
-def _output(descriptor: int, name: str, query: _Query, timeout: float) -> tuple[str, int | None]:
-    """Run the program in the sandbox. Return its output, and its exit code unless it has timed out."""
-    from modules.upgrader.host.execution.sandbox import confinement  # noqa: PLC0415 - a release of EdgeCore needs no ctypes
-
-    user, command = _PROBE_UID if os.geteuid() == 0 else None, f"{name} {query.arguments[0]}"
+def _output(descriptor: int, name: str, query: _Query, timeout: float) -> Printed:
     argv, descriptors = [name, *query.arguments], [descriptor, *query.descriptors]
-    with confinement() as confine, contextlib.ExitStack() as opened:
+    with contextlib.ExitStack() as opened:
         if query.config:
             descriptors.append(opened.enter_context(sealed_file(query.config)))
             argv += ["--config", f"/proc/self/fd/{descriptors[-1]}"]
-        child = _start_child(descriptors, argv, timeout, user, confine)
+        return printed_by(Launch(tuple(argv)), timeout, descriptors)
+
+
+def printed_by(launch: Launch, timeout: float, descriptors: Sequence[int] = ()) -> Printed:
+    """Run a command in the sandbox. The first descriptor, if there is one, is its program. Raises RejectedError."""
+    from modules.upgrader.host.execution.sandbox import confinement  # noqa: PLC0415 - EdgeCore needs no ctypes
+
+    user = launch.user if os.geteuid() == 0 else None
+    with confinement() as confine:
+        child = _start_child(descriptors, launch, timeout, user, confine)
     try:
         output, in_time = _read(child, time.monotonic() + timeout)
     finally:
-        _end(child, command, user)
-    return output, child.returncode if in_time else None
+        _end(child, " ".join(launch.command[: 2 if descriptors else 1]), user)
+    return Printed(output, child.returncode if in_time else None)
 
 
 @contextlib.contextmanager
@@ -188,27 +248,27 @@ def _end(child: "subprocess.Popen[bytes]", command: str, user: int | None) -> No
 
 
 def _start_child(
-    descriptors: list[int], argv: list[str], timeout: float, user: int | None, confine: Callable[[], None]
+    descriptors: Sequence[int], launch: Launch, timeout: float, user: int | None, confine: Callable[[], None]
 ) -> "subprocess.Popen[bytes]":
     """Start the sandboxed child, retrying on ETXTBSY.
 
     Between fork and exec, another thread's child may still hold a write descriptor for the newly written file.
     """
-    deadline = time.monotonic() + timeout
+    argv, deadline = launch.command, time.monotonic() + timeout
     while True:
         try:
             return subprocess.Popen(
                 argv,
-                executable=f"/proc/self/fd/{descriptors[0]}",
+                executable=f"/proc/self/fd/{descriptors[0]}" if descriptors else None,
                 stdin=subprocess.DEVNULL,
                 stdout=subprocess.PIPE,
                 stderr=subprocess.STDOUT,
-                cwd="/",
-                env=_ENVIRONMENT,
+                cwd=launch.directory,
+                env=_ENVIRONMENT | launch.environment,
                 pass_fds=descriptors,
                 start_new_session=True,
                 user=user,
-                group=user,
+                group=None if user is None else launch.group,
                 extra_groups=None if user is None else [],
                 preexec_fn=confine,  # noqa: PLW1509 - it takes no lock
             )

@@ -1,23 +1,14 @@
 """Determines the arguments and the environment with which the target's program runs, and will run after a restart."""
 
-import glob
 import os
-import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path, PurePosixPath
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from modules.upgrader.host.health.preflight import host_view
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.services.service import Unit
-
-_QUOTED = r"""'([^']*+)'?|"((?:[^"\\]|\\.)*+)"?"""
-_WORD_PART = re.compile(rf"{_QUOTED}|\\(.)", re.DOTALL)
-_WORD = re.compile(rf"""(?:{_QUOTED}|\\.|[^\s'"\\])+""", re.DOTALL)
-_VALUE_PART = re.compile(rf"[ \t]*+(?:{_QUOTED}|((?:[^\r\n\\]|\\.)*+))", re.DOTALL)
-_LINE_START = re.compile(r"\s*+(?:[#;][^\r\n]*+|([^=\r\n]*+)(=?))")
+from modules.upgrader.host.services.command_line import environment_files, environment_of, expand
 
 
 class Invocation(Struct, frozen=True):
@@ -38,9 +29,9 @@ class Invocation(Struct, frozen=True):
 def next_invocation(host: Host) -> Invocation:
     """Return how a restart would start the program. Raises UnavailableError or OSError."""
     unit = host.services.unit(host.service)
-    files = _environment_files(host, unit)
-    environment = _environment(unit, files)
-    words = list(_expand(unit.argv, environment)) if unit.argv else host.service.argv
+    files = environment_files(unit, host.layout)
+    environment = environment_of(unit, files)
+    words = list(expand(unit.argv, environment)) if unit.argv else host.service.argv
     sources = (*map(host.layout.below, unit.files), *files)
     found = Invocation(tuple(words[1:]), environment, unit.directory or "/", sources)
     starts = unit.starts or next(iter(words), "")
@@ -76,49 +67,3 @@ def _is_program(host: Host, word: str) -> bool:
     if not word.startswith("/"):
         return word == program.name
     return os.path.realpath(path_of(host, word)) == os.path.realpath(program)
-
-
-def _environment_files(host: Host, unit: Unit) -> list[Path]:
-    """The agent's sandbox hides some directories, so the files are read as systemd sees them."""
-    patterns = (str(host_view(host, path_of(host, pattern))) for pattern in unit.environment_files)
-    return [Path(path) for pattern in patterns for path in sorted(glob.glob(pattern))]  # noqa: PTH207 - it is absolute
-
-
-def _environment(unit: Unit, files: Sequence[Path]) -> dict[str, str]:
-    """Return the unit's variables. Those of a file outrank `Environment=`, wherever the unit names the file."""
-    found = {name: value for name, _, value in (word.partition("=") for word in _split(unit.environment))}
-    for path in filter(Path.is_file, files):
-        found.update(_assignments(path.read_bytes().decode(errors="replace")))
-    unset = _split(unit.unset_environment)
-    return {name: value for name, value in found.items() if name not in unset and f"{name}={value}" not in unset}
-
-
-def _assignments(text: str) -> Iterator[tuple[str, str]]:
-    """Parse an environment file as systemd does. Quotes count only until the first unquoted character of a value."""
-    at = 0
-    while at < len(text) and (line := _LINE_START.match(text, at)):
-        at, value = line.end(), ""
-        while line[2] and (part := _VALUE_PART.match(text, at)):
-            at = part.end()
-            if part[3] is not None:
-                yield line[1].strip(), value + re.sub(r"\\(?:\n|(.))", r"\1", part[3].rstrip(" \t"))
-                break
-            value += part[1] or re.sub(r'\\(?:\n|(["\\`$]))', r"\1", part[2] or "")
-
-
-def _expand(words: Sequence[str], environment: Mapping[str, str]) -> Iterator[str]:
-    """Substitute variables as systemd does: `$NAME` as a whole word is split, and `${NAME}` is not."""
-    for word in words:
-        if re.fullmatch(r"\$\w+", word):
-            yield from _split(environment.get(word[1:], ""))
-        else:
-            yield re.sub(r"\$(?:(\$)|\{(\w+)\})", lambda found: found[1] or environment.get(found[2], ""), word)
-
-
-def _split(text: str) -> list[str]:
-    """Split at white space outside quotes, and remove the quotes and escapes."""
-
-    def unquoted(part: re.Match[str]) -> str:
-        return part[3] or re.sub(r"\\(.)", r"\1", part[1] or part[2] or "")
-
-    return [_WORD_PART.sub(unquoted, word[0]) for word in _WORD.finditer(text)]

@@ -3,14 +3,27 @@
 import contextlib
 import os
 import time
+from collections.abc import Iterator
 from pathlib import Path
 
+from modules.upgrader.host import view
 from modules.upgrader.host.layout import Layout
+
+
+def named_files(pid: int, directory: Path | None = None) -> Iterator[Path]:
+    """Yield the real path of each word of a process's command line, by default from its own directory."""
+    with contextlib.suppress(OSError):
+        for word in os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0"):
+            if word.startswith("/"):
+                yield view.real(Path(word))
+            elif word and not word.startswith("-"):
+                with contextlib.suppress(OSError):
+                    yield view.real((directory or Path(f"/proc/{pid}/cwd").readlink()) / word)
 
 
 def replaced_file(pid: int, executable: Path) -> Path | None:
     """Return the path of the script that the process keeps open, as a shell does, if another file has replaced it."""
-    installed, opened = executable.resolve(), _open_files(pid)
+    installed, opened = view.real(executable), _open_files(pid)
     if str(installed) in opened:
         return None
     return opened.get(f"{installed} (deleted)")
@@ -25,9 +38,11 @@ def is_changed(layout: Layout, pid: int, age: float) -> bool:
     now, path = time.time(), layout.executable
     started = now - age + 1 / os.sysconf("SC_CLK_TCK")  # The kernel rounds the start down to a tick.
     with contextlib.suppress(OSError):
-        if str(path.resolve()) in _open_files(pid):
-            return started < path.stat().st_mtime <= now
-        changes = (path.stat().st_ctime, path.lstat().st_ctime, (layout.link or path).lstat().st_ctime)
+        if str(view.real(path)) in _open_files(pid):
+            return started < view.seen(path).stat().st_mtime <= now
+        changes = (
+            view.seen(one, follow=False).lstat().st_ctime for one in (view.real(path), path, layout.link or path)
+        )
         return any(started < change <= now for change in changes)
     return False
 

@@ -76,6 +76,10 @@ class Unit(Struct, frozen=True):
     """The working directory, or empty for the root."""
     needs_reload: bool = False
     """Whether the unit's files have changed since the manager read them."""
+    user: str = ""
+    group: str = ""
+    kind: str = ""
+    """The unit's `Type=`."""
 
 
 class ServiceManager(Protocol):

@@ -5,7 +5,7 @@ import math
 import re
 import subprocess
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 from msgspec.structs import replace
@@ -31,7 +31,7 @@ _STATUS_PROPERTIES = (
 )
 _UNIT_PROPERTIES = (
     "FragmentPath,DropInPaths,UnitFileState,ExecStart,LoadState,RefuseManualStart,RefuseManualStop,Environment,"
-    "EnvironmentFiles,UnsetEnvironment,WorkingDirectory,NeedDaemonReload"
+    "EnvironmentFiles,UnsetEnvironment,WorkingDirectory,NeedDaemonReload,User,Group,Type"
 )
 _STOPPED_WITH = ("RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo")
 """The properties that list the units to which systemd propagates a stop."""
@@ -66,7 +66,7 @@ class SystemdServices:
         self.forget(service)
         before, began = self._last_run(service), time.monotonic()
         try:
-            _run(("systemctl", "restart", _unit(service)), min(self._stop_timeout, self._start_limit(service)[0]))
+            _run(("systemctl", "restart", unit_name(service)), min(self._stop_timeout, self._start_limit(service)[0]))
         except UnavailableError as error:
             status = self.status(service)
             if status.run in (before, ""):  # The old process is slow to stop, or systemd has lost the request.
@@ -79,7 +79,7 @@ class SystemdServices:
 
     def launch(self, service: Service) -> None:
         self.forget(service)
-        _run(("systemctl", "start", "--no-block", _unit(service)), _COMMAND_TIMEOUT)
+        _run(("systemctl", "start", "--no-block", unit_name(service)), _COMMAND_TIMEOUT)
 
     def stop(self, service: Service) -> Status:
         return self._stop(service, self._stop_timeout)
@@ -91,12 +91,12 @@ class SystemdServices:
             with contextlib.suppress(UnavailableError):
                 self._wait_for_slow_stop(service)
             with contextlib.suppress(UnavailableError):
-                _run(("systemctl", "kill", "--signal=SIGKILL", _unit(service)), _COMMAND_TIMEOUT)
+                _run(("systemctl", "kill", "--signal=SIGKILL", unit_name(service)), _COMMAND_TIMEOUT)
         deadline = time.monotonic() + _MARGIN
         while (status := self.status(service)).active:
             if time.monotonic() > deadline:
                 raise UnavailableError(
-                    f"{_unit(service)} is still running after SIGKILL; see systemctl status {service.name}"
+                    f"{unit_name(service)} is still running after SIGKILL; see systemctl status {service.name}"
                 )
             time.sleep(_POLL)
         return status
@@ -115,11 +115,11 @@ class SystemdServices:
         # journald may fail to attribute the output of a very short-lived process to its invocation.
         began = self._shown(service, "ExecMainStartTimestamp")
         since = (f"--since={began}",) if began else ()
-        return _journal(lines, (*since, f"_SYSTEMD_UNIT={_unit(service)}"))
+        return _journal(lines, (*since, f"_SYSTEMD_UNIT={unit_name(service)}"))
 
     def forget(self, service: Service) -> None:
         with contextlib.suppress(UnavailableError):
-            _run(("systemctl", "reset-failed", _unit(service)), _COMMAND_TIMEOUT)
+            _run(("systemctl", "reset-failed", unit_name(service)), _COMMAND_TIMEOUT)
 
     def unit(self, service: Service) -> Unit:
         unit = read_unit(_show(_UNIT_PROPERTIES, service))
@@ -129,16 +129,7 @@ class SystemdServices:
         return replace(unit, environment=f"{inherited} {unit.environment}")
 
     def dependents(self, service: Service) -> tuple[str, ...]:
-        running: list[str] = []
-        seen, names = {_unit(service)}, [_unit(service)]
-        while names:  # The stop also propagates through units that are not running.
-            command = ("systemctl", "show", f"--property=Id,ActiveState,{','.join(_STOPPED_WITH)}", "--", *names)
-            units = [_properties(text) for text in _query(command).split("\n\n")]
-            running += [unit["Id"] for unit in units if unit.get("ActiveState") in _ACTIVE and "Id" in unit]
-            found = {_unquoted(name) for unit in units for key in _STOPPED_WITH for name in unit.get(key, "").split()}
-            names = sorted(found - seen)
-            seen |= found
-        return tuple(name for name in running if name != _unit(service))
+        return tuple(name for name in stopped_with([unit_name(service)]) if name != unit_name(service))
 
     def launch_units(self, names: Sequence[str]) -> None:
         with contextlib.suppress(UnavailableError):  # A unit may have hit its start limit while the service was down.
@@ -150,21 +141,20 @@ class SystemdServices:
 
     def enable(self, service: Service, *, at_boot: bool) -> None:
         if at_boot:
-            _run(("systemctl", "unmask", "--quiet", _unit(service)), _RELOAD_TIMEOUT)
-        _run(("systemctl", "enable" if at_boot else "disable", "--quiet", _unit(service)), _RELOAD_TIMEOUT)
+            _run(("systemctl", "unmask", "--quiet", unit_name(service)), _RELOAD_TIMEOUT)
+        _run(("systemctl", "enable" if at_boot else "disable", "--quiet", unit_name(service)), _RELOAD_TIMEOUT)
 
     def starts_at_boot(self, service: Service) -> bool:
         default = _properties(_query(("systemctl", "show", "--property=Id", "default.target"))).get("Id")
-        seen, names = {_unit(service)}, [_unit(service)]
+        seen, names = {unit_name(service)}, [unit_name(service)]
         while names:
-            command = ("systemctl", "show", f"--property=Id,UnitFileState,{','.join(_STARTED_BY)}", "--", *names)
             found: set[str] = set()
-            for unit in map(_properties, _query(command).split("\n\n")):
+            for unit in show_units(names, "UnitFileState", *_STARTED_BY):
                 name, state = unit.get("Id", ""), unit.get("UnitFileState")
                 if state == "enabled" or name == default or name.endswith(".device"):
                     return True
                 if state not in _GONE_AT_BOOT:
-                    found |= {_unquoted(other) for key in _STARTED_BY for other in unit.get(key, "").split()}
+                    found |= names_in(unit, *_STARTED_BY)
             names = sorted(found - seen)
             seen |= found
         return False
@@ -207,13 +197,13 @@ class SystemdServices:
         """
         end = time.monotonic() + timeout
         try:
-            _run((*command, _unit(service)), timeout)
+            _run((*command, unit_name(service)), timeout)
         except UnavailableError:
             status = self.status(service)  # Waits until systemd responds again.
             left = end - time.monotonic()
             if status.exit_code is not None or status.signal or left <= 0:
                 raise
-            _run((*command, _unit(service)), left)
+            _run((*command, unit_name(service)), left)
 
     def _start_limit(self, service: Service) -> tuple[float, str]:
         """Return how long to wait for a start, and what sets that limit. systemd enforces the unit's own timeout."""
@@ -225,7 +215,9 @@ class SystemdServices:
             self._run_with_retry(service, self._start, max(_POLL, began + limit - time.monotonic()))
         except UnavailableError as error:
             if time.monotonic() >= began + limit:
-                raise UnavailableError(f"{_unit(service)} timed out: not ready after {limit:g} s ({name})") from error
+                raise UnavailableError(
+                    f"{unit_name(service)} timed out: not ready after {limit:g} s ({name})"
+                ) from error
             self._explain_failed_start(service, error)
 
     def _explain_failed_start(self, service: Service, error: UnavailableError) -> None:
@@ -240,7 +232,9 @@ class SystemdServices:
         with contextlib.suppress(UnavailableError):
             shown = _properties(_show("Result,TimeoutStartUSec", service))
             if shown.get("Result") == "timeout":
-                text = f"{_unit(service)} timed out: not ready after {shown.get('TimeoutStartUSec')} (TimeoutStartSec)"
+                text = (
+                    f"{unit_name(service)} timed out: not ready after {shown.get('TimeoutStartUSec')} (TimeoutStartSec)"
+                )
                 return with_last_log_line(text, self.log_tail(service, _LOG_LINES))
         return ""
 
@@ -249,7 +243,7 @@ class SystemdServices:
         allowed = _seconds(self._shown(service, "TimeoutStopUSec"))
         left = min(allowed + _MARGIN, service.limit) - self._stop_timeout
         if _DEFAULT_STOP_TIMEOUT < allowed < math.inf and left > 0:
-            _run(("systemctl", "stop", _unit(service)), left)
+            _run(("systemctl", "stop", unit_name(service)), left)
 
     def _ended_at_once(self, service: Service) -> bool:
         """Return whether the binary was executed and has already exited, which callers learn from the status."""
@@ -274,7 +268,7 @@ class SystemdServices:
                 return with_last_log_line(causes[-1].rstrip("."), self.log_tail(service, _LOG_LINES))
             if run:
                 return with_last_log_line(
-                    f"{_unit(service)} did not start", self.log_tail(service, _LOG_LINES) or [output]
+                    f"{unit_name(service)} did not start", self.log_tail(service, _LOG_LINES) or [output]
                 )
         return output
 
@@ -284,9 +278,57 @@ def is_booted() -> bool:
     return _BOOTED.is_dir()
 
 
+def show_units(names: Iterable[str], *properties: str) -> list[dict[str, str]]:
+    """Return `Id`, `ActiveState` and these properties of each unit. Raises UnavailableError."""
+    if not (wanted := list(names)):
+        return []
+    text = _query(("systemctl", "show", f"--property={','.join(('Id', 'ActiveState', *properties))}", "--", *wanted))
+    return [_properties(one) for one in text.split("\n\n")]
+
+
+def names_in(unit: dict[str, str], *properties: str) -> set[str]:
+    """Return the names that these properties of a unit list."""
+    return {_unquoted(name) for key in properties for name in unit.get(key, "").split()}
+
+
+def is_active(unit: dict[str, str]) -> bool:
+    """Return whether a unit of `show_units` is running, starting or stopping."""
+    return unit.get("ActiveState") in _ACTIVE
+
+
+def is_invoked(service: Service) -> bool:
+    """Return whether the service is running, without starting a program to find that out."""
+    return (_BOOTED.with_name("units") / f"invocation:{service.name}.service").is_symlink()
+
+
+def stopped_with(names: Sequence[str]) -> list[str]:
+    """Return the running units among these, and those that stop with them. Raises UnavailableError."""
+    running: list[str] = []
+    seen = set(names)
+    while units := show_units(names, *_STOPPED_WITH):  # The stop also propagates through units that are not running.
+        running += [unit["Id"] for unit in units if is_active(unit) and "Id" in unit]
+        found = {name for unit in units for name in names_in(unit, *_STOPPED_WITH)}
+        names = sorted(found - seen)
+        seen |= found
+    return running
+
+
+def stop_units(names: Sequence[str], *, wait: bool) -> None:
+    """Stop these units, if there are any. Raises UnavailableError."""
+    if names:
+        _run(("systemctl", "stop", *(() if wait else ("--no-block",)), "--", *names), _DEFAULT_STOP_TIMEOUT + _MARGIN)
+
+
+def start_units(names: Sequence[str]) -> None:
+    """Start these units, even if they have failed, and wait for them. Raises UnavailableError."""
+    with contextlib.suppress(UnavailableError):
+        _run(("systemctl", "reset-failed", "--", *names), _COMMAND_TIMEOUT)
+    _run(("systemctl", "start", "--", *names), _RELOAD_TIMEOUT)
+
+
 def launch_transient(service: Service, properties: Sequence[str], argv: Sequence[str]) -> None:
     """Queue the start of a new unit, which systemd forgets when it has ended. Raises UnavailableError."""
-    options = ("--quiet", "--no-block", "--collect", f"--unit={_unit(service)}")
+    options = ("--quiet", "--no-block", "--collect", f"--unit={unit_name(service)}")
     _show("Id", service)  # Waits until systemd responds.
     try:
         _run(("systemd-run", *options, *(f"--property={one}" for one in properties), "--", *argv), _COMMAND_TIMEOUT)
@@ -302,7 +344,7 @@ def status_of(service: Service) -> Status:
 def last_exit(service: Service) -> Status:
     """Return how the unit's process failed before its last automatic restart, which only the journal still knows."""
     with contextlib.suppress(UnavailableError):
-        text = "\n".join(_journal(_LOG_LINES, ("_PID=1", f"UNIT={_unit(service)}")))
+        text = "\n".join(_journal(_LOG_LINES, ("_PID=1", f"UNIT={unit_name(service)}")))
         last_run = text.rpartition("Scheduled restart job")[0].rpartition("\nStart")[2]
         if found := re.search(r"Main process exited, code=(exited|killed|dumped), status=([0-9]{1,3})", last_run):
             return Status(exit_code=int(found[2])) if found[1] == "exited" else Status(signal=int(found[2]))
@@ -319,7 +361,7 @@ def kill_unit(service: Service) -> None:
     """Kill all processes of a unit, if it still exists, and wait until they are gone."""
     for command in (("kill", "--signal=SIGKILL"), ("stop",)):
         with contextlib.suppress(UnavailableError):
-            _run(("systemctl", *command, _unit(service)), _COMMAND_TIMEOUT)
+            _run(("systemctl", *command, unit_name(service)), _COMMAND_TIMEOUT)
 
 
 def has_unit(name: str) -> bool:
@@ -372,6 +414,9 @@ def read_unit(text: str) -> Unit:
         unset_environment=shown.get("UnsetEnvironment", ""),
         directory=shown.get("WorkingDirectory", "").lstrip("!"),
         needs_reload=shown.get("NeedDaemonReload") == "yes",
+        user=shown.get("User", ""),
+        group=shown.get("Group", ""),
+        kind=shown.get("Type", ""),
     )
 
 
@@ -400,7 +445,7 @@ def _unquoted(name: str) -> str:
 
 def _show(names: str, service: Service) -> str:
     """Return the named properties of a unit."""
-    return _query(("systemctl", "show", f"--property={names}", _unit(service)))
+    return _query(("systemctl", "show", f"--property={names}", unit_name(service)))
 
 
 def _query(command: Sequence[str]) -> str:
@@ -433,7 +478,8 @@ def _number(shown: dict[str, str], name: str) -> int:
     return int(text) if text.isdigit() else 0
 
 
-def _unit(service: Service) -> str:
+def unit_name(service: Service) -> str:
+    """Return the name with its suffix. Raises RejectedError if it is not safe to use."""
     name, at, instance = service.name.partition("@")
     return f"{checked_name(name)}{at}{checked_name(instance) if at else ''}.service"
 

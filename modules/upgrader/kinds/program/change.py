@@ -5,11 +5,14 @@ from msgspec.structs import replace
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.change import ExtraSteps, Point
 from modules.upgrader.attempt.executor import Attempt, Part
-from modules.upgrader.attempt.phases import Observed
+from modules.upgrader.attempt.phases import Observed, Phase
 from modules.upgrader.host.backups.covered import FILES, chosen_paths
+from modules.upgrader.host.program.companions import Companions
 from modules.upgrader.presets import preset_of
+from modules.upgrader.staging.stager import load_extracted
 from modules.upgrader.versions.backups import Backups
 from modules.upgrader.versions.providers import check_provider, is_builtin, kill_provider, replace_program
+from modules.upgrader.versions.section import VersionSection
 
 
 class ProgramChange(Part):
@@ -18,22 +21,29 @@ class ProgramChange(Part):
     def __init__(self, attempt: Attempt) -> None:
         super().__init__(attempt)
         self.backups = Backups(attempt)
+        self._companions = Companions(self.files, self.layout, self.plan.to_version)
         # That needs a target without a database, whose process keeps its own file when another is renamed over it.
         target = self.host.config.target
         is_plain = target.format == "elf" and not (target.database or target.link or target.runs_from)
         # Its backup must also be complete before the stop. The presets' programs write no settings as they stop.
         written = [one for one, _ in chosen_paths(target) if one == FILES or not preset_of(target)]
-        self.applies_while_running = is_plain and not written and is_builtin(self.plan)
+        is_alone = not (target.companions or target.also_restart)
+        self.applies_while_running = is_plain and is_alone and not written and is_builtin(self.plan)
         self.applies_at_boot = is_builtin(self.plan)  # A provider may need other services, so the old binary boots.
         self.extra_steps: ExtraSteps = [
             *self.backups.extra_steps,
             (Point.INTERRUPTED, self._kill_provider),
             (Point.STOPPED, self._note_untouched_data),
             (Point.BEFORE_APPLY, self._check_staged),
+            (Point.BEFORE_END, self._companions.release),
         ]
 
     def observe(self) -> Observed:
-        return self.backups.observe()
+        found, digests = self.backups.observe(), self.record.section(VersionSection).companions
+        if not digests or self.record.phase is not Phase.SWAP:
+            return found
+        digest = self._companions.installed_digest()  # A mixture is neither version, and is rolled back.
+        return Observed(old=found.old and digest == digests[0], new=found.new and digest == digests[1])
 
     def prepare(self) -> None:
         plan, program = self.plan, self.host.program
@@ -50,9 +60,22 @@ class ProgramChange(Part):
             self.backups.prepare_upgrade()
             if is_builtin(plan):
                 program.prepare(self.layout.artefact(plan.to_version), plan.to_version, like_installed=True)
+                self._prepare_companions()
+
+    def _prepare_companions(self) -> None:
+        if self.layout.companions:
+            if load_extracted(self.layout, self.plan.to_version) is None:
+                raise RejectedError("the staged companions are not those that were checked; start the upgrade again")
+            digests = self._companions.installed_digest(), self._companions.staged_digest()
+            self.record = self.record.with_section(VersionSection, companions=digests)
+            self._companions.prepare()
 
     def apply(self) -> None:
         self.record = replace(self.record, plan=replace_program(self.host, self.plan))
+        if digests := self.record.section(VersionSection).companions:
+            self._companions.swap()
+            if self._companions.installed_digest() != digests[1]:
+                raise RejectedError("the installed companions are not those that were checked")
 
     def restore(self) -> None:
         self.backups.restore(with_program=True)

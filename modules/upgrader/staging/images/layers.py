@@ -97,9 +97,10 @@ class Tree:
             raise RejectedError(f"{way} has {node.size:,} bytes, more than the {self._limits.file:,} that are allowed.")
         return node
 
-    def has(self, path: str) -> bool:
-        """Return whether an entry of any type exists at `path`."""
-        return self._walk(self._root, _split(path), "") is not None
+    def has(self, path: str, *, directory: bool | None = None) -> bool:
+        """Return whether an entry exists at `path`. `directory` says whether it must be one, or must not."""
+        node = self._walk(self._root, _split(path), "")
+        return node is not None and directory in (None, node.kind == "directory")
 
     def below(self, path: str) -> list[str]:
         """Return the relative paths of all non-directory entries below a directory, to be resolved with `find`."""

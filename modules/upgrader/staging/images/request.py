@@ -20,6 +20,8 @@ class WantedFile(msgspec.Struct, frozen=True, kw_only=True):
 
     path: str
     """The path in the image, such as `/usr/local/bin/keadm`. Links are resolved within the image."""
+    alternatives: tuple[str, ...] = ()
+    """Further paths in the image. If it lacks `path`, the first of these that it has is taken."""
     to: Path
     """The absolute destination. Missing directories get mode 0700, and an existing file is replaced atomically."""
     mode: int = 0o700

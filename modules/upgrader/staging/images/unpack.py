@@ -51,7 +51,7 @@ def extract(
     """Install all requested files or none. Raises RejectedError for a bad image, missing path or wrong architecture."""
     tree = read_tree(layers, limits, checkpoint)
     directory = files[0].to.parent
-    files = _spread(tree, files)
+    files = _spread(tree, [_located(tree, file) for file in files])
     nodes = [tree.find(file.path) for file in files]
     places = [node.place for node in nodes]
     _check_space(directory, sum(node.size for node in nodes), limits)
@@ -97,6 +97,11 @@ def _check_space(directory: Path, size: int, limits: Limits) -> None:
             f"{directory} has {budget:,} bytes free for the image's files, and {size:,} are needed; free some space and"
             " try again."
         )
+
+
+def _located(tree: Tree, file: WantedFile) -> WantedFile:
+    paths = (path for path in (file.path, *file.alternatives) if tree.has(path, directory=file.directory))
+    return msgspec.structs.replace(file, path=next(paths, file.path)) if file.alternatives else file
 
 
 def _spread(tree: Tree, files: Sequence[WantedFile]) -> list[WantedFile]:

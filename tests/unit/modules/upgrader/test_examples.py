@@ -30,7 +30,7 @@ def test_example_loads(block: str) -> None:
 
 def test_own_target_example_has_the_paths_that_its_comment_names() -> None:
     (shown,) = [Targets(loaded(block)).settings("broker").target for block in BLOCKS if "broker" in block]
-    assert (shown.service, shown.image_path, shown.database) == ("broker", "/usr/local/bin/broker", "")
+    assert (shown.service, shown.image_path, shown.database) == ("broker", "/usr/local/bin/broker", "/var/lib/broker")
 
 
 @pytest.mark.parametrize("name", PRESETS)
@@ -42,3 +42,9 @@ def test_table_of_presets_is_current(name: str) -> None:
 def test_provider_example_uses_an_absolute_path() -> None:
     (shown,) = [loaded(block).providers for block in BLOCKS if "providers" in block]
     assert shown["k3s-installer"].run[0].startswith("/")
+
+
+def test_example_targets_load_with_at_most_two_lines_by_hand() -> None:
+    examples = {path.stem: path.read_text() for path in (TOP / "configs/examples/targets").iterdir()}
+    assert len(examples) == 10
+    assert all(name in loaded(text).targets and text.count("by hand") <= 2 for name, text in examples.items())

@@ -163,6 +163,7 @@ def test_damaged_installers_file_leaves_the_other_targets(tmp_path, caplog):
     ("text", "problem"),
     [
         ("targets: {kublet: {}}", "kublet is not a preset"),
+        ("targets: {node_exporter: {executable: /x}}", "write one like node-exporter"),
         ("targets: {../x: {executable: /x}}", "'../x' is not a valid name"),
         ("targets: {x: {preset: k4s}}", "x.preset: 'k4s' is not one of edgecore"),
         ("targets: {k3s: {files: [etc/x]}}", "k3s.files: 'etc/x' is not the absolute path"),

@@ -118,6 +118,7 @@ def test_backup_uses_kubeedges_layout_and_report(edge: Make) -> None:
     ("arguments", "code", "said"),
     [
         (("upgrade", "edge"), 2, "Specify the version"),
+        (("upgrade", "edge", "--toVersion", "1.23", "--force"), 1, "'1.23' is not a version"),
         (("upgrade", "edge", "--toVersion", "latest", "--force"), 1, "'latest' is not a version"),
         (("upgrade", "edge", "--toVersion", "../../v1.2.3", "--force"), 1, "is not a version"),
         (("upgrade", "edge", "--toVersion", "v1.24.0", "--force"), 1, "v1.24.0"),

@@ -1,0 +1,8 @@
+upgrader:
+  targets:
+    caddy:
+      executable: /usr/bin/caddy
+      database: /var/lib/caddy
+      allow: [registry.example/caddy]
+      probes:
+        - tcp: 127.0.0.1:80

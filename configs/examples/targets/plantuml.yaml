@@ -1,0 +1,8 @@
+upgrader:
+  targets:
+    plantuml:
+      executable: /opt/plantuml/plantuml.jar
+      format: any
+      allow: [registry.example/plantuml]
+      probes:
+        - tcp: 127.0.0.1:8080

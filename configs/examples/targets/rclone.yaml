@@ -1,0 +1,8 @@
+upgrader:
+  targets:
+    rclone:
+      executable: /home/rclone/bin/rclone
+      database: /home/rclone/shared
+      allow: [registry.example/rclone]
+      probes:
+        - tcp: 127.0.0.1:8080

@@ -1,0 +1,99 @@
+"""Stops and starts the units that go with the target's service.
+
+These are the units that depend on it, those that can start it, and the services of `alsoRestart`. The record lists all
+that were running as `dependents`, so that an earlier release's keadm starts them again too.
+"""
+
+from msgspec.structs import replace
+
+from beehive.errors import UnavailableError
+from modules.upgrader.attempt.executor import Part
+from modules.upgrader.attempt.phases import UNDO
+from modules.upgrader.host.health.checks import KEADM
+from modules.upgrader.host.names import keadm_log
+from modules.upgrader.host.services import activation, systemd
+from modules.upgrader.host.services.service import Service, Status
+
+
+class RelatedUnits(Part):
+    """The related units during one attempt. Most methods raise UnavailableError or OSError."""
+
+    def sharing(self) -> list[Service]:
+        """Return the services of `alsoRestart` that were running before the change."""
+        return [one for one in self._services()[1:] if systemd.unit_name(one) in self.record.dependents]
+
+    def _services(self) -> list[Service]:
+        names = self.layout.also_restart if self.plan.changes_program and self.host.has_systemd else ()
+        return [self.host.service, *(Service(name, records=self.layout.records) for name in names)]
+
+    @property
+    def _may_block(self) -> bool:
+        """A provider or a package's script may start the service itself, and wait for it."""
+        return self.host.has_systemd and self.layout.is_own and self.plan.tool == KEADM and not self.plan.packages
+
+    def note(self) -> None:
+        """Persist the units that the stop will take down, because afterwards nothing shows that they were running."""
+        try:
+            found = self.host.stopped_with(self._services()[1:])
+            if self._may_block:
+                activation.allow_blocking(self.host.services, self._services())
+        except (UnavailableError, OSError) as error:
+            if self.record.phase not in UNDO:
+                raise
+            keadm_log.warning("the dependent units cannot be listed: %s", error)
+            return
+        if not set(found) <= set(self.record.dependents):
+            self.record = replace(self.record, dependents=tuple(sorted({*found, *self.record.dependents})))
+            self.attempt.save_if_possible()
+
+    def stop(self, service: Service) -> Status:
+        """Stop the target's service so that it stays stopped, and return its status."""
+        if self._may_block:
+            activation.block()
+        triggers = activation.triggers_of(self._services()) if self.host.has_systemd and self.record.dependents else []
+        systemd.stop_units(triggers, wait=False)  # A unit whose stop is queued starts nothing.
+        for other in self._services()[1:]:
+            self.host.services.stop(replace(service, name=other.name))
+        status = self.host.services.stop(service)
+        systemd.stop_units(triggers, wait=True)
+        return status
+
+    def closed_sockets(self) -> list[str]:
+        """Return the sockets that must listen again. systemd refuses to start one while its service runs."""
+        return activation.closed_sockets(self._services(), self.record.dependents) if self.host.has_systemd else []
+
+    def start(self, service: Service) -> None:
+        """Start the sockets, the target's service, and the services that share its program."""
+        if self._may_block:
+            activation.unblock()
+        if sockets := self.closed_sockets():
+            for one in self._services():  # A service that has hit its start limit would make its socket fail again.
+                self.host.services.forget(one)
+            systemd.start_units(sockets)
+        for other in self.sharing():  # Members of one cluster may wait for each other.
+            self.host.services.launch(other)
+        self.host.services.start(service)
+        for other in self.sharing():
+            if self.host.services.status(other).starting:
+                self.host.services.start(replace(service, name=other.name))
+
+    def start_rest(self) -> None:
+        """Start the other units that the stop took down. The service's own result does not depend on them."""
+        self._launch({systemd.unit_name(one) for one in self.sharing()})
+
+    def finish(self, *, has_failed: bool) -> None:
+        """Leave nothing blocked, and after a failed rollback start what can be started. This raises no error."""
+        try:
+            if self._may_block:
+                activation.end_blocking(self.host.services)
+        except (UnavailableError, OSError) as error:
+            keadm_log.warning("the start condition cannot be removed: %s", error)
+        if has_failed:
+            self._launch(set())
+
+    def _launch(self, without: set[str]) -> None:
+        if names := tuple(name for name in self.record.dependents if name not in without):
+            try:
+                self.host.services.launch_units(names)
+            except UnavailableError as error:
+                keadm_log.warning("the dependent units cannot be started: %s", error)

@@ -1,0 +1,97 @@
+"""Runs a program in the sandbox at the path from which its service starts it, even if it is only staged.
+
+A program finds its modules and libraries by that path. The staged files are therefore mounted over the installed ones,
+in a mount namespace that no other process has. The agent may not do that, so it runs this module in a transient unit.
+"""
+
+import ctypes
+import os
+import shutil
+import stat
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct
+
+from beehive.errors import RejectedError
+from modules.upgrader.host.program.version_probe import Launch, Printed, printed_by
+from modules.upgrader.redaction import describe_error
+
+VARIABLE = "BEEHIVE_TRIAL"
+"""The variable in which this module gets its `Trial` as JSON."""
+_CLONE_NEWNS, _MS_BIND, _MS_REC, _MS_PRIVATE = 0x20000, 0x1000, 0x4000, 0x40000
+_SCRATCH = Path("/dev/shm")  # noqa: S108 - a private file system is mounted there
+
+
+class Trial(Struct, frozen=True):
+    """One run of a program."""
+
+    launch: Launch
+    timeout: float
+    sources: dict[str, str]
+    """By the real path of the program and of each companion, what is to appear there. The program comes first."""
+
+
+def run_in_place(trial: Trial) -> Printed | str:
+    """Return what the program prints, or why it cannot be run. This needs root."""
+    with ThreadPoolExecutor(1) as thread:  # A mount namespace belongs to one thread, and ends with it.
+        try:
+            return thread.submit(_run, trial).result()
+        except (RejectedError, OSError) as error:
+            return describe_error(error)
+
+
+def _run(trial: Trial) -> Printed:
+    if ctypes.CDLL(None, use_errno=True).unshare(_CLONE_NEWNS):
+        raise RejectedError(f"no mount namespace can be made: {os.strerror(ctypes.get_errno())}")
+    _mount("none", Path("/"), _MS_REC | _MS_PRIVATE)
+    _mount("tmpfs", _SCRATCH)
+    os.umask(0o022)  # The thread has its own by now.
+    is_stranger = trial.launch.user == Launch().user
+    for number, (place, source) in enumerate(trial.sources.items()):
+        if (usable := _usable(Path(source), _SCRATCH / str(number), is_stranger=is_stranger)) != Path(place):
+            _mount(str(usable), Path(place), _MS_BIND)
+    if is_stranger:
+        program = Path(next(iter(trial.sources)))
+        directory = Path(trial.launch.directory).resolve()
+        _open_way(directory if directory in program.parents[:-2] else program.parent)
+    return printed_by(trial.launch, trial.timeout)
+
+
+def _usable(source: Path, copy: Path, *, is_stranger: bool) -> Path:
+    """Return the file, or a copy if it has been deleted or the sandbox's own user may not run it.
+
+    The service's user gains no access by a copy, since that user may have chosen the file with a symlink.
+    """
+    is_closed = is_stranger and source.stat().st_mode & 0o005 != 0o005
+    if not source.is_file() or not (is_closed or source.is_relative_to("/proc")):
+        return source
+    with source.open("rb") as reader, copy.open("wb") as writer:
+        shutil.copyfileobj(reader, writer)
+        found = os.fstat(reader.fileno())
+    os.chown(copy, found.st_uid, found.st_gid)
+    copy.chmod(0o755 if is_stranger else found.st_mode & 0o777)
+    return copy
+
+
+def _open_way(directory: Path) -> None:
+    """Let every user reach a directory below a private one, such as /root. The rest of the private one is hidden."""
+    closed = next((one for one in reversed(directory.parents[:-1]) if not one.stat().st_mode & stat.S_IXOTH), None)
+    if closed:
+        (kept := _SCRATCH / "kept").mkdir()
+        _mount(str(directory), kept, _MS_BIND | _MS_REC)
+        _mount("tmpfs", closed)
+        directory.mkdir(parents=True)
+        _mount(str(kept), directory, _MS_BIND | _MS_REC)
+
+
+def _mount(source: str, place: Path, flags: int = 0) -> None:
+    mount = ctypes.CDLL(None, use_errno=True).mount
+    if mount(os.fsencode(source), os.fsencode(place), b"tmpfs", ctypes.c_ulong(flags), b"mode=755"):
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), str(place))
+
+
+if __name__ == "__main__":
+    sys.stdout.buffer.write(msgspec.json.encode(run_in_place(msgspec.json.decode(os.environ[VARIABLE], type=Trial))))

@@ -1,0 +1,148 @@
+"""Asks the program of a user's own service for its version, in the way in which its unit starts it."""
+
+import contextlib
+import grp
+import os
+import pwd
+import re
+import sys
+from collections.abc import Callable, Iterator, Sequence
+from functools import partial
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+import modules
+from beehive.errors import RejectedError, UnavailableError
+from modules.upgrader.host import view
+from modules.upgrader.host.execution.root_shell import HostParts, RootShell
+from modules.upgrader.host.program.version_probe import (
+    Launch,
+    NoVersionError,
+    Printed,
+    Question,
+    printed_by,
+    version_of,
+)
+from modules.upgrader.host.services.command_line import directory_of, environment_files, environment_of, expand
+from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT, Service, Unit
+from modules.upgrader.redaction import describe_error, with_last_log_line
+
+_LOCATES_CODE = re.compile(r"[A-Z0-9_]{0,64}(?:PATH|HOME|LIB|_ROOT)|VIRTUAL_ENV")
+"""The unit's variables that the program gets. The others may hold secrets."""
+_UNIT_START = 60.0
+
+
+def ask_version(host: HostParts, program: Path, question: Question, staged: str = "") -> str:
+    """Return the version of the installed or running `program`, or of that of the version `staged`.
+
+    Raises RejectedError with what the program printed.
+    """
+    errors: list[RejectedError] = []
+    for ask in _ways(host, program, question, staged):
+        try:
+            return ask()
+        except RejectedError as error:
+            errors.append(error)
+            if isinstance(error, NoVersionError) and error.timed_out:
+                break
+    # The last way is the best for a binary, and the first for anything else.
+    errors = errors[::-1] if _is_one_binary(host) else errors
+    raise next((one for one in errors if isinstance(one, NoVersionError)), errors[0])
+
+
+def _is_one_binary(host: HostParts) -> bool:
+    return host.config.target.format == "elf" and not (host.layout.link or host.layout.companions)
+
+
+def _ways(host: HostParts, program: Path, question: Question, staged: str) -> Iterator[Callable[[], str]]:
+    """A single binary mostly needs nothing else. Any other program could report the version of the wrong files."""
+    layout, timeout = host.layout, host.config.version_timeout
+    alone = partial(version_of, view.seen(program), timeout, question)
+    if _is_one_binary(host):
+        yield alone
+    unit = Unit()
+    with contextlib.suppress(UnavailableError):
+        unit = host.services.unit(Service(layout.service))
+    answer = partial(question.answer, layout.executable.name, timeout)
+    is_root = os.geteuid() == 0 and not layout.is_simulated
+    if is_root:
+        yield lambda: answer(_in_place(host, _launch(host, unit, layout.executable, question), program, staged))
+    # Only the staging directory has a companion that is new to this host.
+    beside = lambda: answer(printed_by(_launch(host, unit, program, question), timeout))  # noqa: E731
+    if not _is_one_binary(host):
+        yield from (beside, alone) if is_root else (alone, beside)
+
+
+def _launch(host: HostParts, unit: Unit, program: Path, question: Question) -> Launch:
+    layout, environment, directory = host.layout, {}, host.layout.below(directory_of(unit))
+    with contextlib.suppress(OSError):
+        environment = environment_of(unit, environment_files(unit, layout))
+    words = list(expand((unit.starts, *unit.argv[1:]), environment))
+    interpreter = _interpreter(words, directory, layout.executable) if host.config.target.format != "elf" else ()
+    launch = Launch(
+        command=(*interpreter, str(program), *question.arguments),
+        directory=str(directory) if view.seen(directory).is_dir() else "/",
+        environment={name: value for name, value in environment.items() if _LOCATES_CODE.fullmatch(name)},
+    )
+    return _as_user(launch, unit)
+
+
+def _interpreter(words: Sequence[str], directory: Path, program: Path) -> Sequence[str]:
+    """Return the words of the unit's command that precede the program, without a shell that only starts them."""
+    wanted = view.real(program)
+    before = words[: next((at for at, word in enumerate(words) if view.real(directory / word) == wanted), 0)]
+    return before[
+        max((at for at, word in enumerate(before, 1) if word in ("-c", "-ec", "-lc", "exec", "&&")), default=0) :
+    ]
+
+
+def _as_user(launch: Launch, unit: Unit) -> Launch:
+    """Take the service's user, who can read the program's files. Root and its group are never taken."""
+    with contextlib.suppress(KeyError):
+        account = pwd.getpwuid(int(unit.user)) if unit.user.isdecimal() else pwd.getpwnam(unit.user)
+        named = unit.group or str(account.pw_gid)
+        group = int(named) if named.isdecimal() else grp.getgrnam(named).gr_gid
+        if account.pw_uid:
+            environment = {"HOME": account.pw_dir, **launch.environment}
+            return replace(launch, user=account.pw_uid, group=group or launch.group, environment=environment)
+    return launch
+
+
+def _in_place(host: HostParts, launch: Launch, program: Path, staged: str) -> Printed:
+    from modules.upgrader.host.program import in_place  # noqa: PLC0415 - most programs never need it
+
+    trial = in_place.Trial(launch, float(host.config.version_timeout), _sources(host, program, staged))
+    if view.is_confined():
+        variables = {in_place.VARIABLE: msgspec.json.encode(trial).decode()}
+        result = _outside_sandbox(host, in_place.__name__, variables)
+    else:
+        result = in_place.run_in_place(trial)
+    if isinstance(result, str):
+        raise RejectedError(result)
+    return result
+
+
+def _sources(host: HostParts, program: Path, staged: str) -> dict[str, str]:
+    layout = host.layout
+    if not staged:
+        place = view.real(layout.executable)
+        return {str(place): str(place if program == layout.executable else program)}
+    sources = {layout.link or layout.executable: layout.artefact(staged)}
+    sources |= {one: layout.upgrade(staged) / one.name for one in layout.companions if view.seen(one).exists()}
+    return {str(view.real(place)): str(source) for place, source in sources.items()}
+
+
+def _outside_sandbox(host: HostParts, module: str, variables: dict[str, str]) -> Printed | str:
+    environment = COMMAND_ENVIRONMENT | variables | {"PYTHONPATH": str(Path(modules.__file__).parents[1])}
+    timeout = host.config.version_timeout + _UNIT_START
+    try:
+        output = RootShell(host, "version").run((sys.executable, "-m", module), environment, timeout).text
+    except OSError as error:
+        return f"no unit could be started to read the version: {describe_error(error)}"
+    try:
+        result: Printed | str = msgspec.json.decode(output.rpartition("\n")[2], type=Printed | str)
+    except msgspec.MsgspecError:
+        return with_last_log_line("the unit that reads the version gave no answer", output.splitlines())
+    return result

@@ -1,0 +1,44 @@
+"""Keeps the versions of a program that prints none, by the digest of its files."""
+
+from pathlib import Path
+
+import msgspec
+
+from beehive.errors import RejectedError
+from modules.upgrader.host import view
+from modules.upgrader.host.files import Files, read_json
+from modules.upgrader.host.layout import Layout
+from modules.upgrader.host.program.tree import digest_of_all
+from modules.upgrader.redaction import describe_error
+
+_KEPT = 100
+
+
+def recorded_version(layout: Layout, program: Path) -> str:
+    """Return the version with which Beehive last installed this content. Raises RejectedError if it cannot be read.
+
+    Other content is older than every release, and has a name of its own so that its backups replace no others.
+    """
+    try:
+        view.seen(program).stat()
+        digest = _digest(layout, program)
+        return _load(layout).get(digest) or f"v0.0.0+{digest.partition(':')[2][:12]}"
+    except OSError as error:
+        raise RejectedError(f"the program cannot be read: {describe_error(error)}") from error
+
+
+def record_version(files: Files, layout: Layout, version: str) -> None:
+    """Note that the installed content has this version. Raises RejectedError or OSError."""
+    if recorded_version(layout, layout.executable) != version:
+        digest = _digest(layout, layout.executable)
+        others = [one for one in _load(layout).items() if one[0] != digest]
+        files.replace(layout.recorded_versions, msgspec.json.encode(dict([*others[-_KEPT:], (digest, version)])))
+
+
+def _digest(layout: Layout, program: Path) -> str:
+    main = program if program.is_relative_to("/proc") else view.real(layout.link or program)
+    return digest_of_all(map(view.seen, (main, *map(view.real, sorted(layout.companions)))))
+
+
+def _load(layout: Layout) -> dict[str, str]:
+    return read_json(layout.recorded_versions, dict[str, str]) or {}

@@ -1,0 +1,72 @@
+"""Keeps a stopped service from being started by its sockets, timers and path units, by other units, or by D-Bus."""
+
+import contextlib
+import os
+from collections.abc import Sequence
+from pathlib import Path
+
+from modules.upgrader.host.services import systemd
+from modules.upgrader.host.services.service import Service, ServiceManager
+
+_MARKER = Path("/run/beehive-hold")
+"""A symlink to keadm's directory in /proc, so that no service stays blocked when keadm has died."""
+_DROP_INS = Path("/run/systemd/transient")
+"""Of systemd's unit directories, this one is in no backup and does not outlast the boot."""
+_PULLED_IN_BY = ("WantedBy", "RequiredBy", "BoundBy", "OnFailureOf", "OnSuccessOf")
+
+
+def triggers_of(services: Sequence[Service]) -> list[str]:
+    """Return the active sockets, timers and path units that start these services. Raises UnavailableError."""
+    units = systemd.show_units(map(systemd.unit_name, services), "TriggeredBy")
+    triggers = systemd.show_units({name for unit in units for name in systemd.names_in(unit, "TriggeredBy")})
+    return sorted(unit["Id"] for unit in triggers if systemd.is_active(unit))
+
+
+def closed_sockets(services: Sequence[Service], names: Sequence[str]) -> list[str]:
+    """Return those of the named units that are sockets of these services and do not listen."""
+    sockets = systemd.show_units((name for name in names if name.endswith(".socket")), "Triggers")
+    wanted = set(map(systemd.unit_name, services))
+    return [one["Id"] for one in sockets if wanted & systemd.names_in(one, "Triggers") and not systemd.is_active(one)]
+
+
+def allow_blocking(manager: ServiceManager, services: Sequence[Service]) -> None:
+    """Give a start condition to those services that another unit or D-Bus can start. Such units cannot be stopped."""
+    added = False
+    for unit in systemd.show_units(map(systemd.unit_name, services), "BusName", "UpheldBy", *_PULLED_IN_BY):
+        is_pulled_in = any(not name.endswith(".target") for name in systemd.names_in(unit, *_PULLED_IN_BY))
+        if (is_pulled_in or unit.get("BusName") or unit.get("UpheldBy")) and not (
+            path := _drop_in(unit["Id"])
+        ).exists():
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(f"[Unit]\nConditionPathExists=!{_MARKER}\n")
+            path.chmod(0o644)
+            added = True
+    if added:
+        manager.reload()
+
+
+def block() -> None:
+    """Make systemd skip every start of the services that were given to `allow_blocking`."""
+    unblock()
+    _MARKER.symlink_to(f"/proc/{os.getpid()}")
+
+
+def unblock() -> None:
+    """Reverse `block`."""
+    _MARKER.unlink(missing_ok=True)
+
+
+def end_blocking(manager: ServiceManager) -> None:
+    """Reverse `allow_blocking`. Only one attempt runs at a time, so this concerns all services."""
+    unblock()
+    drop_ins = list(_DROP_INS.glob(str(_drop_in("*").relative_to(_DROP_INS))))
+    for path in drop_ins:
+        path.unlink()
+        with contextlib.suppress(OSError):
+            path.parent.rmdir()
+    if drop_ins:
+        manager.reload()
+
+
+def _drop_in(unit: str) -> Path:
+    return _DROP_INS / f"{unit}.d" / "zz-beehive-hold.conf"

@@ -1,0 +1,1 @@
+"""Implements `keadm targets --add`, which makes a running service a target."""

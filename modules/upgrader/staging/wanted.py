@@ -1,0 +1,67 @@
+"""Says which files a host takes from an image, and where it looks for them. Only the host's settings decide that."""
+
+import contextlib
+from pathlib import Path, PurePosixPath
+
+from modules.upgrader.host import view
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.kubernetes import kubeadm
+from modules.upgrader.host.layout import Layout
+from modules.upgrader.presets import PACKAGES_IN_IMAGE, PROGRAMS_IN_IMAGE, RELEASE_IN_IMAGE
+from modules.upgrader.staging.images import WantedFile
+from modules.upgrader.staging.images.elf import HEADER_SIZE, machine
+from modules.upgrader.staging.images.request import Policy
+
+
+def kubeadm_programs(layout: Layout) -> tuple[str, ...]:
+    """Return the names of the programs that the preset `kubernetes` takes beside the kubelet."""
+    return kubeadm.COMPANIONS if layout.runs_kubeadm and not layout.packages else ()
+
+
+def wanted_files(host: Host, program: Path) -> tuple[WantedFile, ...]:
+    """Return the files to extract. The program goes to `program`, and the others next to it."""
+    target, layout = host.config.target, host.layout
+    if layout.packages:
+        return (WantedFile(path=PACKAGES_IN_IMAGE, to=program, policy="any", directory=True),)
+    beside = PurePosixPath(target.image_path).parent
+    of_kubeadm = (
+        WantedFile(path=str(beside / name), to=program.with_name(name), mode=0o755, policy=target.format)
+        for name in kubeadm_programs(layout)
+    )
+    companions = (
+        WantedFile(
+            path=str(beside / path.name),
+            alternatives=(*_built_places(layout.origin(path)), layout.origin(path)),
+            to=program.with_name(path.name),
+            mode=0o755,
+            policy=_policy_like(path),
+            directory=view.seen(path).is_dir(),
+        )
+        for path in layout.companions
+    )
+    return (*_program(host, program), *of_kubeadm, *companions)
+
+
+def _program(host: Host, to: Path) -> tuple[WantedFile, ...]:
+    target, layout = host.config.target, host.layout
+    path, is_default = target.image_path, target.image_path == target.executable and not target.preset
+    if layout.link is None:
+        others = (*_built_places(path), f"{PROGRAMS_IN_IMAGE}/{layout.target}") if is_default else ()
+        return (WantedFile(path=path, alternatives=others, to=to, mode=0o755, policy=target.format),)
+    path, inside = RELEASE_IN_IMAGE if is_default else path, layout.executable.relative_to(layout.link)
+    started = WantedFile(path=f"{path}/{inside}", to=to / inside, mode=0o755, policy=target.format)
+    return started, WantedFile(path=path, to=to, policy="any", directory=True)
+
+
+def _built_places(installed: str) -> tuple[str, ...]:
+    """Return where `image build` may have put a file. For `/opt/app/lib/x`, an archive can have `lib/x` or `x`."""
+    _, *parts = PurePosixPath("/", installed).parts
+    tails = (*("/".join(parts[at:]) for at in range(len(parts))), f"bin/{parts[-1]}", f"sbin/{parts[-1]}")
+    return (*(f"{RELEASE_IN_IMAGE}/{tail}" for tail in tails), f"{PROGRAMS_IN_IMAGE}/{parts[-1]}")
+
+
+def _policy_like(installed: Path) -> Policy:
+    with contextlib.suppress(OSError), view.seen(installed).open("rb") as file:
+        if machine(file.read(HEADER_SIZE)):
+            return "elf"
+    return "any"

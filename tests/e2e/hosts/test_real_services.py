@@ -1,0 +1,116 @@
+"""Real services become targets with one command, on booted hosts with the shipped agent and no route out.
+
+Each target must equal its file in configs/examples/targets, which `--rewrite` updates.
+"""
+
+import shutil
+import subprocess
+import tarfile
+
+import pytest
+
+from modules.demo.children import COMMAND
+from tests import TOP
+from tests.support.hosts.cloud import await_target, cloud_at, register
+from tests.support.hosts.machine import wait_until
+from tests.support.hosts.real_services import BROKEN_VERSION, HTTP, SERVICES
+from tests.support.hosts.shipped import AGENT, Bare
+from tests.support.servers.shipped import edge_file
+from tests.support.upgrader.broker import put
+from tests.support.upgrader.delivery import ARCHITECTURE
+
+pytestmark = pytest.mark.timeout(1500)
+ADDRESS, IMAGES = "127.77.0.24", "/srv/images"
+ALWAYS = ("nginx", "valkey")
+
+
+@pytest.fixture
+def cluster(tmp_path_factory):
+    with cloud_at(tmp_path_factory.mktemp("cluster"), ADDRESS, ADDRESS) as made:
+        yield made
+
+
+@pytest.fixture
+def host(forge, cluster, service):
+    machine = forge.machine()
+    try:
+        subprocess.run(["resize2fs", "-f", machine.disk, "4G"], check=True, capture_output=True)
+        made = Bare(machine, None, edge_file())
+        machine.binds |= service.binds()
+        unit = f"[Service]\n{service.unit}\nEnvironment=RUINED={service.data}\n[Install]\nWantedBy=multi-user.target\n"
+        own = {f"/etc/systemd/system/{service.name}.service": unit, "/root/join.token": cluster.cloud.join_token()}
+        for path, text in {**service.files, **own, "/etc/hosts": "127.0.0.1 localhost edge\n"}.items():
+            put(machine.path(path), text)
+        put(machine.path("/usr/bin/http"), HTTP).chmod(0o755)
+        service.lay(service.versions[0], machine.path("/root/release"))
+        for port in (10000, 10002):
+            made.network.forward(f"{ADDRESS}:{port}")
+        machine.boot()
+        register(cluster, "edge-7")
+        made.type(f"useradd --system --home /var/lib/{service.name} {service.name}; {service.install}")
+        made.type(f"systemctl enable --now {service.name}")
+        made.type(
+            f"./beehive-edge-* edge install --cloud https://{ADDRESS}:10002 --token-file join.token --node edge-7"
+        )
+        made.owner_allows({"images": {"layout": IMAGES, "registry": False}, "soak": "1s"})
+        yield made
+    finally:
+        machine.remove()
+
+
+def publish(host, service, version, directory):
+    top = directory / f"{service.name}-{version}"
+    file = service.lay(service.versions[1], top)
+    if version == BROKEN_VERSION:
+        service.spoil(file)
+    if service.archive == "gztar":
+        with tarfile.open(file := f"{top}.tar.gz", "w:gz", compresslevel=1) as archive:
+            archive.add(top, top.name)
+    elif service.archive:
+        file = shutil.make_archive(str(top), service.archive, directory, top.name)
+    release = f"--image registry.example/{service.name} --target {service.name} --version {version}"
+    command = (*COMMAND, "image", "build", *release.split(), "--arch", ARCHITECTURE, *service.build_flags, file)
+    host.network.call(subprocess.run, (*command, "--layout", host.machine.path(IMAGES)), check=True)
+    return release
+
+
+@pytest.mark.parametrize(
+    "service",
+    [pytest.param(one, id=one.name, marks=() if one.name in ALWAYS else pytest.mark.exhaustive) for one in SERVICES],
+)
+def test_service_is_added_upgraded_and_rolled_back(service, host, cluster, tmp_path, pytestconfig):
+    name, (old, new) = service.name, service.versions
+
+    def eventually(script, text=""):
+        def is_printed():
+            code, printed = host.say_to_shell(f"set -e; {script}")
+            return code == 0 and text in printed
+
+        wait_until(is_printed, script, 120, lambda: host.say_to_shell(script)[1] + host.machine.journal("-u", name))
+
+    def job(title, words, result, version):
+        command = (*COMMAND, "job", *words.split(), "--yes", "--kubeconfig", cluster.directory / "kubeconfig")
+        subprocess.run(command, check=True)
+        has_ended = lambda: (status := cluster.job(title).status) and status.phase in ("Completed", "Failure")  # noqa: E731
+        wait_until(has_ended, title, 400, host.explain)
+        (entry,) = cluster.job(title).status.node_status
+        assert result in (entry.phase, entry.reason_code), f"{entry}\n{host.explain()}"
+        eventually(service.version, version)
+        eventually(service.read, "hello")
+
+    eventually(service.store)
+    eventually(service.read, "hello")
+    host.type(f"yes | beehive keadm targets --add {name} --allow registry.example/{name}")
+    target = host.machine.path(f"/etc/beehive/edge.yaml.d/target-{name}.yml")
+    if service.by_hand:
+        target.write_text(f"{target.read_text()}      {service.by_hand} # added by hand\n")
+        host.type(f"systemctl restart {AGENT}")
+    example = TOP / f"configs/examples/targets/{name}.yaml"
+    if pytestconfig.getoption("--rewrite"):
+        example.write_text(target.read_text())
+    assert target.read_text() == example.read_text()
+    await_target(cluster, "edge-7", name)
+
+    job("good", f"create good --nodes edge-7 {publish(host, service, new, tmp_path)}", "Successful", new)
+    job("bad", f"create bad --nodes edge-7 {publish(host, service, BROKEN_VERSION, tmp_path)}", service.refusal, new)
+    job("back", "rollback good --name back", "Successful", old)

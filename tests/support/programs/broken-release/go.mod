@@ -1,0 +1,3 @@
+module broken-release
+
+go 1.24
