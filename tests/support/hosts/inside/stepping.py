@@ -10,6 +10,7 @@ and waits until /cut/go reaches that number. Meanwhile a test can copy the disk,
 import functools
 import os
 import sys
+import threading
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -37,6 +38,8 @@ class PausePoints:
 
     def pause(self, name: str) -> None:
         """Announce this pause point if it is selected, and wait until the test releases it."""
+        if threading.current_thread() is not threading.main_thread():  # Background syncs have no fixed order.
+            return
         if not any(wanted in name for wanted in self.only):
             return
         at, beside = CUT / "at", CUT / "at.new"
