@@ -5,6 +5,7 @@ changes may survive in any combination and order, and unsynced content may be ha
 ext4 does.
 """
 
+import contextlib
 import itertools
 import shutil
 from collections.abc import Callable, Iterator, Mapping
@@ -63,6 +64,10 @@ class RecordingFiles(Files):
     def copy(self, source: Path, target: Path, like: Path | None = None) -> None:
         super().copy(source, target, like)
         self._written(target)
+
+    def syncing_in_background(self):
+        """Sync each copy at once, as it is recorded. `test_files.py` shows that the real block waits for every sync."""
+        return contextlib.nullcontext()
 
     def make(self, path: Path, build: Callable[[Path], None]) -> None:
         super().make(path, build)
