@@ -53,7 +53,7 @@ _REQUESTS = re.compile(r"apiserver_request_total\{(.*)\} (\S+)")
 FIRST, LAST, ENDED = "first dispatch, s", "last dispatch, s", "Completed, minus one node's work, s"
 CPU, RSS, STALLS = "controller CPU per node, ms", "controller RSS at most, MB", "loop stalls over 90 ms"
 CPU_RATIO, TIME_RATIO = "controller CPU over the bare client's", "completion over the bare Node patches"
-GOALS: dict[int, dict[str, float]] = {1000: {CPU_RATIO: 1.8, TIME_RATIO: 1.3}, 5000: {STALLS: 0}}
+GOALS: dict[int, dict[str, float]] = {1000: {CPU_RATIO: 1.8, TIME_RATIO: 1.2}, 5000: {STALLS: 0}}
 """The maximum medians by fleet size. For stalls, the limit applies to the worst round."""
 _FLAT = 1.5
 
