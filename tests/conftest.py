@@ -16,6 +16,8 @@ from tests.support.servers.secret_leaks import leaked_secrets
 pytest_plugins = ["tests.support.durations", "tests.support.parsing", "tests.support.timeouts"]
 
 os.environ.pop("NOTIFY_SOCKET", None)  # The tests' services must not report to the manager of the test run.
+for _name in ("MAKEFLAGS", "MAKELEVEL", "MAKEOVERRIDES", "MFLAGS"):
+    os.environ.pop(_name, None)  # A test's `make` must behave as a user's does, also when make has started the tests.
 
 # Hypothesis' timings depend on the load of the machine, not on the product.
 # Examples are generated from a fixed seed, so that a change fails only for its own faults. `make test-all` explores.
