@@ -23,8 +23,8 @@ from modules.console.job.explain import ended
 from modules.taskmanager import codes
 
 DATA_WARNING = (
-    "Each host also restores the configuration and data of its backup. Whatever they gained since the upgrade is lost, "
-    "except for the fields of configuration updates that the old version works with."
+    "Each host also restores the configuration and data of its backup, so the service loses what it has stored since "
+    "the upgrade. Settings from configuration updates are kept if the old version works with them."
 )
 _INHERITED = (
     "image", "upgradeTool", "timeoutSeconds", "concurrency", "failureTolerate", "requireConfirmation", "verify",

@@ -96,7 +96,8 @@ class Saver:
                 self.entries[entry.path] = entry
                 self._amended.add(entry.path)
 
-        def changed() -> Iterator[tuple[str, str]]:
+        def scan() -> Iterator[tuple[str, str]]:
+            """Yield the changed paths. After the stop, save small files here, which is quicker than in a thread."""
             for path, role, found in disk.walk(scopes, roles):
                 if self._stamps.get(path) == stamp_of(found):
                     gone.discard(path)
@@ -109,7 +110,7 @@ class Saver:
             yield from ((path, scopes[0].role) for path in selection.sources)
 
         with self._files.syncing_in_background():
-            for entry in self._each(save, changed()):
+            for entry in self._each(save, scan()):
                 note(entry)
         for path in gone:
             del self.entries[path]
