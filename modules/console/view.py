@@ -8,6 +8,7 @@ from beehive.api.health import IGNORED_PROBES, UNVERIFIED_TARGETS, find_unverifi
 from beehive.api.kinds import UPGRADES, JobKind, kind_of
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.api.reasons import ReasonCode
+from beehive.api.remarks import DATA_WARNINGS, REPLACED_FILES, find_remarks
 from beehive.text import some
 from modules.console.output import aligned, cut, parse_time, relative
 from modules.taskmanager.cloud.rules.summary import step_of
@@ -41,6 +42,7 @@ class Row(NamedTuple):
     why: str
 
 
+_MAX_WARNINGS = 5
 HEADER = Row("NODE", "PHASE", "STEP", "FROM", "RUNNING", "WHY")
 
 
@@ -169,8 +171,7 @@ def outcome_of(job: api.NodeUpgradeJob) -> str:
 
 def _message(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
     if entry.phase == api.SUCCESSFUL:
-        came_from = f" from {entry.historic_version}" if entry.historic_version else ""
-        return entry.reason or f"{outcome_of(job) if job else 'upgraded'}{came_from}"
+        return _success_message(entry, job)
     default = _MESSAGES.get(entry.reason_code, entry.reason_code)
     if entry.reason_code in _PREFIXED and entry.reason and not entry.reason.startswith(default):
         return f"{default}: {entry.reason}"
@@ -179,6 +180,13 @@ def _message(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
     if entry.phase == api.PENDING and entry.prefetch == api.PREFETCH_DONE:
         return entry.reason or default or "has prefetched the image"
     return entry.reason or default
+
+
+def _success_message(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
+    came_from = f" from {entry.historic_version}" if entry.historic_version else ""
+    message = entry.reason or f"{outcome_of(job) if job else 'upgraded'}{came_from}"
+    kept = find_remarks(entry.action_flow[-1].reason, REPLACED_FILES) if entry.action_flow else []
+    return "; ".join((message, *kept))
 
 
 def _current_action(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
@@ -190,7 +198,23 @@ def _current_action(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
     return {api.BACK_UP: "backing up", kind.change: change}.get(step_of(entry, kind), "")
 
 
-def verification_warnings(entries: Sequence[NodeEntry]) -> list[str]:
+def host_warnings(entries: Sequence[NodeEntry]) -> list[str]:
+    """Return lines that say what the hosts did not verify, save or restore."""
+    return [*_verification_warnings(entries), *_data_warnings(entries)]
+
+
+def _data_warnings(entries: Sequence[NodeEntry]) -> Iterator[str]:
+    nodes: dict[str, list[str]] = {}
+    for entry in entries:
+        for remark in find_remarks(entry.reason, *DATA_WARNINGS):
+            nodes.setdefault(remark, []).append(entry.node_name)
+    for remark in list(nodes)[:_MAX_WARNINGS]:
+        yield f"Warning for {some(nodes[remark])}: {remark}."
+    if len(nodes) > _MAX_WARNINGS:
+        yield "The nodes' messages have further warnings."
+
+
+def _verification_warnings(entries: Sequence[NodeEntry]) -> list[str]:
     """Return lines that name the probes or targets that were not verified, and their nodes."""
     remarks, lines = {one.node_name: find_unverified(one.reason) for one in entries}, []
     for prefix, what in (

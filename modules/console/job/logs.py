@@ -125,6 +125,8 @@ def _of_entries(job: NodeUpgradeJob) -> Iterator[Line]:
             good = step.status == "True"
             what = f"{step.action} done" if good else f"{step.action} failed: {step.reason or 'no reason was given'}"
             yield Line(step.time, "INFO" if good else "WARN", entry.node_name, what)
+            if good and step.reason:
+                yield Line(step.time, "INFO", entry.node_name, f"{step.action}: {step.reason}")
         if entry.phase in _CLOSED:
             yield Line(entry.since, _level(entry), entry.node_name, f"{entry.phase}: {message_of(entry, job)}")
 

@@ -22,11 +22,11 @@ from modules.console.view import (
     HEADER,
     Row,
     details_of,
+    host_warnings,
     message_of,
     narrowed,
     outcome_of,
     row,
-    verification_warnings,
     whole,
 )
 
@@ -97,7 +97,7 @@ def described(job: NodeUpgradeJob, now: float, *, everything: bool = False, scre
         lines += ["", *table([HEADER, *rows] if versions else narrowed([HEADER, *rows]))]
     if len(entries) > len(shown):
         lines += wrapped([f"{others(entries, shown)}: beehive job describe {reference(job)} --all"], screen)
-    return [*lines, *wrapped([*verification_warnings(entries), *_details(entries)], screen)]
+    return [*lines, *wrapped([*host_warnings(entries), *_details(entries)], screen)]
 
 
 def _details(entries: Sequence[NodeEntry]) -> list[str]:

@@ -5,6 +5,7 @@ from collections.abc import Callable
 
 from msgspec.structs import replace
 
+from beehive.api.remarks import NO_BACKUP
 from beehive.api.version import is_any_version, same
 from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.attempt.change import MANUAL_LIMIT, ExtraSteps, Point
@@ -192,7 +193,7 @@ class Backups(Part):
             if not is_full(error):
                 raise
         self._drop_draft()
-        note = f"{self.plan.from_version} was not backed up: {problem}"
+        note = f"{NO_BACKUP}{self.plan.from_version}: {problem}"
         keadm_log.warning("%s", note)
         self.record = replace(self.record.with_section(VersionSection, unsaved=note), kept=False)
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from beehive.api.remarks import NOT_ALL_KEPT, NOT_RESTORED, REPLACED_FILES
 from beehive.api.version import numbers, same
 from beehive.errors import RejectedError
 from beehive.text import some
@@ -159,15 +160,15 @@ def unsaved_note(host: Host, listing: Listing) -> str:
     saved = {path for scope in listing.scopes for path in scope.paths}
     named = ((path, disk.real(path)) for _, path in covered.chosen_paths(host.config.target))
     unsaved = [path for path, real in named if disk.stat(real) and not is_within(real, saved)]
-    return f"not in the backup, so not restored: {some(unsaved)}" if unsaved else ""
+    return NOT_RESTORED + some(unsaved) if unsaved else ""
 
 
 def notes_on_paths(layout: Layout, record: Record) -> list[str]:
     """Say what an attempt's backup lacks, and where the files are that its rollback has replaced."""
     section = record.section(VersionSection)
     has_kept = section.aside and (layout.aside / section.aside).is_dir()
-    kept = f"replaced files are in {layout.origin(layout.aside / section.aside)}" if has_kept else ""
-    lost = "the disk was too full to keep all replaced files" if section.aside_incomplete else ""
+    kept = f"{REPLACED_FILES}{layout.origin(layout.aside / section.aside)}" if has_kept else ""
+    lost = NOT_ALL_KEPT if section.aside_incomplete else ""
     return [note for note in (section.unsaved, lost, kept) if note]
 
 

@@ -19,7 +19,6 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
-from beehive.api.health import find_unverified
 from beehive.api.kinds import UPGRADES, JobKind, kind_of, verifies
 from beehive.api.nodeupgradejob import (
     CHECK,
@@ -35,6 +34,7 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
+from beehive.api.remarks import find_warnings
 from beehive.api.version import agent_version, same_tag
 from beehive.api.work import work_of
 from beehive.environment import from_rfc3339, rfc3339
@@ -172,8 +172,9 @@ def _closed_by_node(entry: NodeEntry) -> bool:
 def _closed(entry: NodeEntry, report: TaskReport, flow: tuple[ActionResult, ...], job: NodeUpgradeJob) -> NodeEntry:
     code, reason = _validated(report, "" if work_of(job.spec) else job.spec.version_for(entry.node_name))
     phase = codes.phase_of(code)
-    if phase == SUCCESSFUL and flow and not find_unverified(reason):
-        reason = "; ".join(filter(None, (reason, find_unverified(flow[-1].reason))))
+    if phase == SUCCESSFUL and flow:
+        warnings = (warning for warning in find_warnings(flow[-1].reason) if warning not in reason)
+        reason = "; ".join(filter(None, (reason, *warnings)))
     if phase == SUCCESSFUL != entry.phase and verifies(job.spec):
         phase, code = entry.phase, codes.VERIFYING
     return replace(

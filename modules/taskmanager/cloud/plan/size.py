@@ -8,7 +8,6 @@ from itertools import zip_longest
 
 import msgspec
 
-from beehive.api.health import find_unverified
 from beehive.api.nodeupgradejob import (
     FAILURE,
     IN_PROGRESS,
@@ -19,6 +18,7 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
+from beehive.api.remarks import find_warnings
 from beehive.api.size import MAX_OBJECT_SIZE, RESERVE, base_size, json_size
 from beehive.api.version import same
 from beehive.text import shortened
@@ -46,7 +46,7 @@ def fitted(entry: NodeEntry, job: NodeUpgradeJob, total: int, share: int) -> Nod
     job's, and the message.
     """
     if total > _LARGE and entry.phase not in (FAILURE, UNKNOWN) and (entry.action_flow or entry.reason):
-        reason = find_unverified(entry.reason) if entry.phase == SUCCESSFUL else entry.reason
+        reason = "; ".join(find_warnings(entry.reason)) if entry.phase == SUCCESSFUL else entry.reason
         entry = _replace(entry, action_flow=None, reason=reason)
     if (entry.image_status or entry.changes) and (total > _LARGE or size(entry) > share):
         entry = _replace(entry, image_status=_failed_images(entry) or None, changes=None)

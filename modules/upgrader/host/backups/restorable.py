@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
+from beehive.api.remarks import LEFT_BEHIND, NOT_BACKED_UP
 from beehive.errors import RejectedError
 from beehive.text import some
 from modules.upgrader.host.backups import covered
@@ -179,7 +180,7 @@ def missing_note(host: Host) -> str:
         found = disk.matches(named) if setting == covered.FILES else [named]
         if not any(disk.stat(disk.real(path)) for path in found):
             missing.append(f"{named} ({setting})")
-    return f"not found, so not backed up: {some(missing)}" if missing else ""
+    return NOT_BACKED_UP + some(missing) if missing else ""
 
 
 def check_left_behind(host: Host, version: str) -> str:
@@ -210,7 +211,7 @@ def check_left_behind(host: Host, version: str) -> str:
             )
         if is_left and os.path.lexists((layout.artefact(version) / name).parent):
             left.append(shown(name))
-    return f"not part of {version}, so left in {shown(tree)}: {some(sorted(left))}" if left else ""
+    return f"{LEFT_BEHIND}{version}, so left in {shown(tree)}: {some(sorted(left))}" if left else ""
 
 
 def _open_for_writing(pid: int) -> Iterator[tuple[int, int]]:

@@ -11,6 +11,7 @@ from pathlib import Path
 from msgspec import Struct
 from msgspec.structs import replace
 
+from beehive.api.remarks import SETTINGS_NOT_SAVED, SETTINGS_UNDONE
 from beehive.api.version import is_newer, same
 from beehive.errors import RejectedError
 from beehive.text import some
@@ -110,7 +111,7 @@ class LaterSettings(Part, Restorer):
                     save_copy(self.host, self.attempt.key, f"{name}-{number}", content)
         except OSError:  # A full disk must not prevent the rollback.
             fields = some([field for file, _ in found for field in file.fields])
-            note = f"later settings could not be saved, and may be undone: {fields}"
+            note = f"{SETTINGS_NOT_SAVED}{fields}"
             self.record = self.record.with_section(VersionSection, later_settings=note)
         else:
             self.record = self.record.with_section(_Section, later_files=tuple(file for file, _ in found))
@@ -119,7 +120,7 @@ class LaterSettings(Part, Restorer):
     def _note(self, name: str, fields: list[str]) -> None:
         version, note = self.plan.backup, ""
         if name == _WITHOUT:
-            note = f"undid later settings, because the rollback failed with them: {some(fields)}"
+            note = SETTINGS_UNDONE + some(fields)
             keadm_log.warning("later settings are undone: %s", ", ".join(fields))
         elif name == _WITH:
             ignored = [field for field in fields if not is_known_to(self.host, version, field)]

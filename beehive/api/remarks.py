@@ -1,0 +1,26 @@
+"""The remarks that a host adds to the message of a step, and that an operator must see even if the step succeeds.
+
+A message separates its remarks with semicolons. Each is known by its first words, which are part of the wire protocol.
+"""
+
+from beehive.api.health import find_unverified
+
+NO_BACKUP = "no backup was made of "
+NOT_BACKED_UP = "not found, so not backed up: "
+NOT_RESTORED = "not in the backup, so not restored: "
+LEFT_BEHIND = "not part of "
+NOT_ALL_KEPT = "the disk was too full to keep all replaced files"
+SETTINGS_NOT_SAVED = "later settings could not be saved, and may be undone: "
+SETTINGS_UNDONE = "undid later settings, because the rollback failed with them: "
+DATA_WARNINGS = (NO_BACKUP, NOT_BACKED_UP, NOT_RESTORED, LEFT_BEHIND, NOT_ALL_KEPT, SETTINGS_NOT_SAVED, SETTINGS_UNDONE)
+REPLACED_FILES = "replaced files are in "
+
+
+def find_remarks(message: str, *prefixes: str) -> list[str]:
+    """Return the remarks of a message that begin with one of the prefixes."""
+    return [remark for remark in message.split("; ") if remark.startswith(prefixes)]
+
+
+def find_warnings(message: str) -> list[str]:
+    """Return the remarks on what was not verified, saved or restored."""
+    return [remark for remark in (find_unverified(message), *find_remarks(message, *DATA_WARNINGS)) if remark]
