@@ -276,7 +276,8 @@ spec:
                   maxUnavailable:
                     description: How many nodes of a group may be unavailable. Nodes
                       in progress for any job count, and so do Nodes that are not
-                      Ready or are cordoned for any reason. Default 1.
+                      Ready, are cordoned for any reason or lack a healthy target.
+                      Default 1.
                     type: integer
                     default: 1
                     format: int32
@@ -2569,7 +2570,8 @@ spec:
                   maxUnavailable:
                     description: How many nodes of a group may be unavailable. Nodes
                       in progress for any job count, and so do Nodes that are not
-                      Ready or are cordoned for any reason. Default 1.
+                      Ready, are cordoned for any reason or lack a healthy target.
+                      Default 1.
                     type: integer
                     default: 1
                     format: int32
@@ -3550,7 +3552,8 @@ spec:
                       maxUnavailable:
                         description: How many nodes of a group may be unavailable.
                           Nodes in progress for any job count, and so do Nodes that
-                          are not Ready or are cordoned for any reason. Default 1.
+                          are not Ready, are cordoned for any reason or lack a healthy
+                          target. Default 1.
                         type: integer
                         default: 1
                         format: int32
@@ -4689,7 +4692,8 @@ spec:
                   maxUnavailable:
                     description: How many nodes of a group may be unavailable. Nodes
                       in progress for any job count, and so do Nodes that are not
-                      Ready or are cordoned for any reason. Default 1.
+                      Ready, are cordoned for any reason or lack a healthy target.
+                      Default 1.
                     type: integer
                     default: 1
                     format: int32

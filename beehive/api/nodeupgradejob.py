@@ -149,7 +149,7 @@ class DisruptionBudget(Struct, frozen=True, kw_only=True, rename="camel", omit_d
     value of its own. By default all Nodes of the cluster form one group."""
     max_unavailable: int = 1
     """How many nodes of a group may be unavailable. Nodes in progress for any job count, and so do Nodes that are not
-    Ready or are cordoned for any reason. Default 1."""
+    Ready, are cordoned for any reason or lack a healthy target. Default 1."""
 
 
 class Drain(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):

@@ -268,7 +268,8 @@ spec:
                   maxUnavailable:
                     description: How many nodes of a group may be unavailable. Nodes
                       in progress for any job count, and so do Nodes that are not
-                      Ready or are cordoned for any reason. Default 1.
+                      Ready, are cordoned for any reason or lack a healthy target.
+                      Default 1.
                     type: integer
                     default: 1
                     format: int32
