@@ -13,6 +13,7 @@ from tests import TOP, VERSION
 from tests.compat.released import LATER
 from tests.support.cluster.fixtures import running_cluster, workstation_of
 from tests.support.cluster.quickstart import PAGE, build_and_publish, pods_of
+from tests.support.cluster.workstation import COMMIT
 from tests.support.docs import blocks
 from tests.support.servers.build import build, kubernetes
 from tests.support.servers.processes import wait_until
@@ -25,6 +26,8 @@ OLD, NEW = "1.33.4", "1.34.3"
 UPGRADING = "upgrading-beehive.md"
 BY_HAND = LATER[0]
 """The release whose quick start loads the image and installs the agents by hand. Later ones use the DaemonSet."""
+FROM_CLONE = LATER[:2]
+"""The releases whose quick start builds in a clone. Later ones download what `make release` has published."""
 ROLLOUT = f"""beehive rollout create north --target kubelet --version v{NEW} --image registry.example/kubelet --yes \\
   --selector node-role.kubernetes.io/edge --stage 'canary selector=kubernetes.io/hostname=edge-8 approval=Manual' \\
   --stage rest"""
@@ -53,7 +56,12 @@ def reported(cluster, workstation, release):
 
     kubelets = {"cloud-1": NEW, "edge-7": OLD, "edge-8": OLD}
     cloud, *edges = [cluster.add_node(*one) for one in kubelets.items()]
-    workstation.type(f"cd {clone}\n{step('1. Build')[0]}")
+    if release in FROM_CLONE:
+        workstation.type(f"cd {clone}\n{step('1. Build')[0]}")
+    else:
+        workstation.type(f"cp -a .venv build {clone}; cd {clone}; touch dist/*; git init -q; git add .; {COMMIT}")
+        publish = blocks("releases.md", "Publish a release", clone)
+        workstation.type("".join((f"cd {clone}\n", *publish, *step("1. Download a release"))))
     for name, version in kubelets.items():
         cluster.wait_for_node(name, version)
     cluster.api.kubectl("label", "node", "edge-8", "node-role.kubernetes.io/edge=")
@@ -69,7 +77,7 @@ def reported(cluster, workstation, release):
         workstation.type(step("5. Choose what to upgrade")[1])
     else:
         workstation.type(f"cd {clone}\n{''.join(step('2. Install'))}")
-        workstation.type(*step("3. Publish a release"))
+        workstation.type(*step("3. Publish a release" if release in FROM_CLONE else "3. Publish the new kubelet"))
     return packed.name.split("-")[1]
 
 
