@@ -430,3 +430,13 @@ class Laws(RuleBasedStateMachine):
 
 Laws.TestCase.settings = settings(max_examples=150, stateful_step_count=40, deadline=None)
 TestLaws = Laws.TestCase
+
+
+def test_budget_that_runs_out_between_two_assignments():
+    """Random sequences do not always reach this case."""
+    laws, (north, south) = Laws(), UIDS
+    laws.two_jobs(concurrency=1, tolerate="0.25", policies=("Fail", "Skip"))
+    laws.suspends(south, True)
+    laws.next_node_fails_its_check_when_a_slot_is_free(north)
+    found = {entry.node_name: entry.reason_code for entry in laws.jobs[north].status.node_status}
+    assert found == {"a": "", "b": "NotFound", "c": codes.BUDGET_EXCEEDED, "ghost": "NotFound"}
