@@ -18,6 +18,8 @@ from beehive.api.nodeupgradejob import (
     FAILURE,
     IN_PROGRESS,
     PENDING,
+    SUCCESSFUL,
+    UNKNOWN,
     NodeEntry,
     NodeUpgradeJob,
     NodeUpgradeJobSpec,
@@ -31,7 +33,7 @@ JOB_SIZE = 500
 SUSPEND, RESUME, CLOSE, ABORT = "Suspended", "Resumed", "Closed", "Aborted"
 """The changes to a job. `SUSPEND` and `CLOSE` are also the values of its `STOPPED_LABEL`."""
 _IDLE_SECONDS = 10.0
-"""Seconds that the newest job has to fill the free slots, before another job is opened for them."""
+"""Seconds that the open jobs have to fill a free slot, before another job is opened for it."""
 MAX_OPEN = 50
 _UNLIMITED = 10**6
 
@@ -194,9 +196,23 @@ def next_job_at(open_jobs: Sequence[OwnedJob], concurrency: int, now: float) -> 
         return None
     if sum(job.status.pending for job in active) < concurrency and active[-1].status.total == JOB_SIZE:
         return now
-    if sum(one.job.status.in_progress for one in open_jobs) < concurrency:
-        return seconds(active[-1].status.start_time) + _IDLE_SECONDS
-    return None
+    free = concurrency - sum(owned.job.status.in_progress for owned in open_jobs)
+    if free <= 0:
+        return None
+    return max(seconds(active[-1].status.start_time), _free_since(open_jobs, free)) + _IDLE_SECONDS
+
+
+def _free_since(open_jobs: Sequence[OwnedJob], free: int) -> float:
+    """Return since when one of the `free` slots has been free, or 0.0 if that was before the jobs' last results.
+
+    Another job can take a slot only after its result is stored, so a busy rollout nearly always has some free slots.
+    """
+    freed_at: list[str] = []
+    for owned in open_jobs:
+        ends = [entry.since for entry in list_entries(owned.job) if entry.phase in (SUCCESSFUL, FAILURE, UNKNOWN)]
+        last = max(ends, default="")
+        freed_at += [last] * ends.count(last)
+    return seconds(sorted(freed_at)[-free]) if len(freed_at) >= free else 0.0
 
 
 def change_of(owned: OwnedJob, *, close: bool, suspend: bool) -> JobChange | None:
