@@ -18,7 +18,9 @@ from modules.cloudhub.secret_store import SecretStore
 
 log = logging.getLogger(__name__)
 
-_PERIOD, _RETRY = 30.0, 5.0
+_PERIOD, _RETRY, _TIMEOUT = 30.0, 5.0, 30.0
+_PERIOD_PER_NODE = 0.003
+"""A comparison visits every Node, so the period grows with a fleet of more than 10,000."""
 
 
 class TrustMonitor:
@@ -29,6 +31,7 @@ class TrustMonitor:
         self._store = SecretStore(endpoint.ask, names)
         self._problems: list[trust.Problem] = []
         self._stored: dict[str, Mapping[str, bytes]] = {}
+        self._node_count = 0
         self.stale = asyncio.Event()
         """Set when the Secrets may have changed."""
         registry.derived(metrics.TRUST_PROBLEMS, self._series)
@@ -44,9 +47,9 @@ class TrustMonitor:
         self.stale.set()
         try:
             while True:
-                delay = _PERIOD
                 try:
                     await self._report(await self._compare())
+                    delay = max(_PERIOD, _PERIOD_PER_NODE * self._node_count)
                 except BeehiveError as error:
                     log.debug("the CA cannot be compared with the Nodes: %s", error)
                     delay = _RETRY
@@ -63,7 +66,8 @@ class TrustMonitor:
             with contextlib.suppress(RejectedError):  # What then remains wrong is a finding.
                 await self._store.restore_revocations(self._now())
             self._stored = {name: await self._store.read(name) for name in (names.server, names.ca, names.revoked)}
-        nodes = await self._endpoint.ask(ListNodes(), _PERIOD)
+        nodes = await self._endpoint.ask(ListNodes(), _TIMEOUT)
+        self._node_count = len(nodes.items)
         return list(trust.problems(names, self._stored, nodes.items, self._now()))
 
     async def _report(self, found: list[trust.Problem]) -> None:

@@ -96,7 +96,7 @@ class ReportHandler:
         """Return whether the node has reported that it is free and a job is waiting for that."""
         if node not in self.free:
             return False
-        entries = (state.entry(node) for state in self._cache.states.values() if state.job.status.pending)
+        entries = (state.entry(node) for state in self._cache.unsettled.values() if state.job.status.pending)
         return any(entry is not None and entry.reason_code == codes.BUSY for entry in entries)
 
     async def _route(

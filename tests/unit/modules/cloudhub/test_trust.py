@@ -1,8 +1,10 @@
 """Whatever happens to one of its Secrets, the hub admits no revoked host and silently loses no other."""
 
+import asyncio
 import base64
 import hashlib
 import json
+from unittest.mock import Mock
 
 import pytest
 from websockets.exceptions import InvalidStatus
@@ -11,7 +13,7 @@ from beehive.api.inventory import INVENTORY, Inventory, encoded
 from beehive.environment import Environment
 from beehive.errors import RejectedError
 from beehive.messages.kubernetes import GetSecret, ListNodes, Nodes, PutSecret, RecordEvent, SecretChanged, Unreachable
-from modules.cloudhub import pki, trust
+from modules.cloudhub import pki, trust, trust_monitor
 from modules.cloudhub.config import Secrets as Names
 from modules.cloudhub.secret_store import RESTORED, SecretStore
 from modules.console.tokens import PkiAdmin, read_backup
@@ -136,6 +138,21 @@ async def test_hosts_of_a_lost_ca_are_named_and_return_with_its_backup(tmp_path,
         await assert_admits_only(cloud, tmp_path, "good", "meanwhile")
     stored = {name: data for name, (_, data) in cloud.secrets.stored.items()}
     assert list(trust.problems(Names(), stored, nodes.items, NOW)) == []
+
+
+async def test_large_fleet_is_compared_less_often_but_at_once_when_a_secret_changes(tmp_path, monkeypatch):
+    monkeypatch.setattr(trust_monitor, "_PERIOD", 0.05)
+    listed = Mock(return_value=Nodes(()))
+    async with hub(tmp_path) as cloud:
+        cloud.peers.answer(ListNodes, listed)
+        await cloud.lead()
+        await until(lambda: listed.call_count >= 5, "a small fleet is compared repeatedly")
+        listed.return_value, before = Nodes((a_node("a"),) * 100_000), listed.call_count
+        await until(lambda: listed.call_count > before, "the large fleet is compared")
+        await asyncio.sleep(1)
+        assert listed.call_count == before + 1
+        cloud.peers.publish(SecretChanged(name=CA))
+        await until(lambda: listed.call_count > before + 1, "the change is compared")
 
 
 async def test_neither_a_command_nor_an_outdated_hub_replaces_a_lost_ca():
