@@ -19,10 +19,6 @@ from beehive.api.inventory import (
 )
 from beehive.api.node import Node
 
-IGNORED_PROBES = "ignored probes that already failed before: "
-"""The prefix of the remark in which the agents of all releases name the probes that did not verify a change."""
-UNVERIFIED_TARGETS = "did not verify targets that were not healthy before: "
-"""The prefix of the remark in which an agent names the targets that it did not wait for after a reboot."""
 NOT_CONNECTED = "its agent is not connected"
 
 
@@ -64,9 +60,3 @@ def without_answers(reported: str) -> str:
         return reported
     targets = (replace(one, health=one.health and replace(one.health, asked_at=0)) for one in inventory.targets)
     return encoded(replace(inventory, targets=tuple(targets)))
-
-
-def find_unverified(message: str) -> str:
-    """Return the remark on ignored probes or unverified targets in a host's message, or an empty string."""
-    _, prefix, rest = message.partition(UNVERIFIED_TARGETS if UNVERIFIED_TARGETS in message else IGNORED_PROBES)
-    return prefix + rest.partition(";")[0]

@@ -3,8 +3,10 @@
 A message separates its remarks with semicolons. Each is known by its first words, which are part of the wire protocol.
 """
 
-from beehive.api.health import find_unverified
-
+IGNORED_PROBES = "ignored probes that already failed before: "
+"""The prefix of the remark in which the agents of all releases name the probes that did not verify a change."""
+UNVERIFIED_TARGETS = "did not verify targets that were not healthy before: "
+"""The prefix of the remark in which an agent names the targets that it did not wait for after a reboot."""
 NO_BACKUP = "no backup was made of "
 NOT_BACKED_UP = "not found, so not backed up: "
 NOT_RESTORED = "not in the backup, so not restored: "
@@ -19,6 +21,12 @@ REPLACED_FILES = "replaced files are in "
 def find_remarks(message: str, *prefixes: str) -> list[str]:
     """Return the remarks of a message that begin with one of the prefixes."""
     return [remark for remark in message.split("; ") if remark.startswith(prefixes)]
+
+
+def find_unverified(message: str) -> str:
+    """Return the remark on ignored probes or unverified targets in a host's message, or an empty string."""
+    _, prefix, rest = message.partition(UNVERIFIED_TARGETS if UNVERIFIED_TARGETS in message else IGNORED_PROBES)
+    return prefix + rest.partition(";")[0]
 
 
 def find_warnings(message: str) -> list[str]:

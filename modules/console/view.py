@@ -1,14 +1,20 @@
 """Format a job's node table, each node's message, the progress bar and the final summary. No I/O is performed."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import NamedTuple
 
 from beehive.api import nodeupgradejob as api
-from beehive.api.health import IGNORED_PROBES, UNVERIFIED_TARGETS, find_unverified
 from beehive.api.kinds import UPGRADES, JobKind, kind_of
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.api.reasons import ReasonCode
-from beehive.api.remarks import DATA_WARNINGS, REPLACED_FILES, find_remarks
+from beehive.api.remarks import (
+    DATA_WARNINGS,
+    IGNORED_PROBES,
+    REPLACED_FILES,
+    UNVERIFIED_TARGETS,
+    find_remarks,
+    find_unverified,
+)
 from beehive.text import some
 from modules.console.output import aligned, cut, parse_time, relative
 from modules.taskmanager.cloud.rules.summary import step_of
@@ -42,7 +48,7 @@ class Row(NamedTuple):
     why: str
 
 
-_MAX_WARNINGS = 5
+_MAX_REMARKS = 5
 HEADER = Row("NODE", "PHASE", "STEP", "FROM", "RUNNING", "WHY")
 
 
@@ -185,8 +191,11 @@ def _message(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
 def _success_message(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
     came_from = f" from {entry.historic_version}" if entry.historic_version else ""
     message = entry.reason or f"{outcome_of(job) if job else 'upgraded'}{came_from}"
-    kept = find_remarks(entry.action_flow[-1].reason, REPLACED_FILES) if entry.action_flow else []
-    return "; ".join((message, *kept))
+    return "; ".join((message, *_find_replaced_files(entry)))
+
+
+def _find_replaced_files(entry: NodeEntry) -> list[str]:
+    return find_remarks(entry.action_flow[-1].reason, REPLACED_FILES) if entry.action_flow else []
 
 
 def _current_action(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
@@ -200,18 +209,27 @@ def _current_action(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
 
 def host_warnings(entries: Sequence[NodeEntry]) -> list[str]:
     """Return lines that say what the hosts did not verify, save or restore."""
-    return [*_verification_warnings(entries), *_data_warnings(entries)]
+    on_data = _group_remarks(entries, lambda entry: find_remarks(entry.reason, *DATA_WARNINGS))
+    lines = [f"Warning for {some(nodes)}: {remark}." for remark, nodes in on_data.items()]
+    return [*_verification_warnings(entries), *_limited(lines, "The nodes' messages have further warnings.")]
 
 
-def _data_warnings(entries: Sequence[NodeEntry]) -> Iterator[str]:
+def replaced_files(entries: Sequence[NodeEntry]) -> list[str]:
+    """Return lines that say where the hosts keep the files that a rollback has replaced."""
+    lines = [f"On {some(nodes)}, {remark}." for remark, nodes in _group_remarks(entries, _find_replaced_files).items()]
+    return _limited(lines, "The nodes' messages name further directories.")
+
+
+def _group_remarks(entries: Sequence[NodeEntry], find: Callable[[NodeEntry], list[str]]) -> dict[str, list[str]]:
     nodes: dict[str, list[str]] = {}
     for entry in entries:
-        for remark in find_remarks(entry.reason, *DATA_WARNINGS):
+        for remark in find(entry):
             nodes.setdefault(remark, []).append(entry.node_name)
-    for remark in list(nodes)[:_MAX_WARNINGS]:
-        yield f"Warning for {some(nodes[remark])}: {remark}."
-    if len(nodes) > _MAX_WARNINGS:
-        yield "The nodes' messages have further warnings."
+    return nodes
+
+
+def _limited(lines: list[str], more: str) -> list[str]:
+    return lines if len(lines) <= _MAX_REMARKS else [*lines[:_MAX_REMARKS], more]
 
 
 def _verification_warnings(entries: Sequence[NodeEntry]) -> list[str]:

@@ -16,7 +16,16 @@ from beehive.api.work import work_of
 from modules.console.job.explain import budget, remaining, title
 from modules.console.job.render import chosen, entry_row, others
 from modules.console.output import format_duration, parse_time
-from modules.console.view import COLOURS, MIN_BAR_WIDTH, bar, fitted, host_warnings, message_of, outcome_of
+from modules.console.view import (
+    COLOURS,
+    MIN_BAR_WIDTH,
+    bar,
+    fitted,
+    host_warnings,
+    message_of,
+    outcome_of,
+    replaced_files,
+)
 from modules.console.view import lines as table_lines
 
 _AROUND = 5
@@ -145,4 +154,5 @@ def final_summary(job: NodeUpgradeJob) -> str:
     why = f" ({status.reason})" if status.reason else ""
     more = f" {budget(job)}" if status.reason == "BudgetExceeded" else ""
     sentence = f"Job {job.metadata.name} is {status.phase}{why}{took}: {parts}.{more}"
-    return " ".join((sentence, *host_warnings(status.node_status or ())))
+    entries = status.node_status or ()
+    return " ".join((sentence, *replaced_files(entries), *host_warnings(entries)))

@@ -1,6 +1,7 @@
 """Pure functions that build the result of an attempt and its message."""
 
 from beehive.api.reasons import ReasonCode
+from beehive.api.remarks import IGNORED_PROBES
 from beehive.messages.host import AttemptResult
 from beehive.text import shortened
 from modules.upgrader.attempt.phases import UNDO, Phase
@@ -38,7 +39,7 @@ def result_of(record: Record, installed: str, running: str = "", repair: str = "
 def describe_ignored_probes(record: Record) -> str:
     """Describe the probes that did not count, or return an empty string if there are none."""
     names = ", ".join(record.ignored_probes)
-    return f"ignored probes that already failed before: {names}" if names else ""
+    return IGNORED_PROBES + names if names else ""
 
 
 def rollback_reason(record: Record, starts: int) -> str:

@@ -7,9 +7,9 @@ from collections.abc import Callable
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.health import UNVERIFIED_TARGETS
 from beehive.api.limits import MAX_LOG_LINES
 from beehive.api.reasons import ReasonCode
+from beehive.api.remarks import UNVERIFIED_TARGETS
 from beehive.errors import RejectedError
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt.deferral import DeferredError

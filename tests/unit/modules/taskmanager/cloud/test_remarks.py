@@ -2,7 +2,7 @@
 
 import pytest
 
-from beehive.api.health import IGNORED_PROBES
+from beehive.api.remarks import IGNORED_PROBES
 from modules.console.job import logs, render, watch
 from modules.console.view import message_of
 from tests.support.fakes.jobs import OLD, START, a_job, a_node, result, success
@@ -41,6 +41,7 @@ def test_message_says_where_the_replaced_files_are():
     job = succeeded_with("replaced files are in /var/lib/x")
     assert message_of(job.status.node_status[0], job) == f"upgraded from {OLD}; replaced files are in /var/lib/x"
     assert "Warning" not in watch.final_summary(job)
+    assert watch.final_summary(job).endswith(" On n0, replaced files are in /var/lib/x.")
 
 
 def test_log_has_the_whole_message_of_a_successful_step():

@@ -5,9 +5,9 @@ from contextlib import asynccontextmanager
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.health import IGNORED_PROBES, UNVERIFIED_TARGETS
 from beehive.api.inventory import INVENTORY, Health
 from beehive.api.nodeupgradejob import DisruptionBudget, Rollback, Verification
+from beehive.api.remarks import IGNORED_PROBES, UNVERIFIED_TARGETS
 from beehive.messages.fleet import InventoryReported
 from beehive.messages.tasks import FEATURES, RollBackTask, WatchHealth
 from modules.console.job import render, watch

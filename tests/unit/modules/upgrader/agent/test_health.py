@@ -6,7 +6,8 @@ import signal
 import pytest
 from msgspec.structs import replace
 
-from beehive.api.health import IGNORED_PROBES, without_answers
+from beehive.api.health import without_answers
+from beehive.api.remarks import IGNORED_PROBES
 from beehive.config import Duration, InvalidDropIn
 from beehive.environment import Environment
 from beehive.messages.host import HostDescribed
