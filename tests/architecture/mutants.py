@@ -39,7 +39,6 @@ SLOWER = 10
 LIMIT = 1800.0
 """The timeout in seconds of one pytest process. Reaching it decides nothing."""
 DETECTED, SURVIVED = "detected", "survived"
-PARTS = ("beehive", "modules", "cmd", "tests", "configs", "shipping", "benchmarks", "pyproject.toml")
 
 
 class Mutant(NamedTuple):
@@ -83,7 +82,7 @@ def mutated(mutant: Mutant, text: str) -> str:
 
 def copy_to(directory: Path) -> None:
     """Copy the project's tracked and new files to the directory, and let git find the released commits there."""
-    for path in tracked(*PARTS):
+    for path in tracked():
         target = directory / relative(path)
         target.parent.mkdir(parents=True, exist_ok=True)
         shutil.copy2(path, target)
