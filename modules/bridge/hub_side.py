@@ -11,6 +11,7 @@ from typing import get_args
 
 import anyio
 from anyio.abc import TaskGroup
+from anyio.lowlevel import checkpoint_if_cancelled
 
 from beehive.environment import Environment
 from beehive.errors import ConfigError, Problem
@@ -191,6 +192,7 @@ class _Run:
         without_nats = 0.0
         while True:
             await asyncio.sleep(TICK)
+            await checkpoint_if_cancelled()  # A link that started during the shutdown would never be closed.
             self._link.silence += TICK
             if self._link.is_dead:
                 self._start_link()

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import Any
 
 import msgspec
+from anyio.lowlevel import checkpoint_if_cancelled
 from msgspec import Struct
 from picows import WSCloseCode
 
@@ -286,6 +287,7 @@ class NodeRegistry:
                 self.gone(peer)
             at += _HANDOVER_STEP
             await asyncio.sleep(at - self._clock())
+            await checkpoint_if_cancelled()  # The hub stays open if its link has just returned.
 
     # ---- messages from nodes ----------------------------------------------------------------------------------------
 

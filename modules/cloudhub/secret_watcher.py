@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable
 
 import anyio
+from anyio.lowlevel import checkpoint_if_cancelled
 
 from beehive.backoff import doubling
 from beehive.errors import RejectedError, UnavailableError
@@ -27,6 +28,7 @@ class SecretWatcher:
             try:
                 await self._load()
             except (UnavailableError, RejectedError) as error:
+                await checkpoint_if_cancelled()  # Nothing would clear the error of a hub that has just closed.
                 self._cannot(str(error))
                 await self._rest(delay)
             else:

@@ -122,13 +122,12 @@ class RolloutModule:
             self.metrics.derived(declared.ROLLOUTS_HELD, lambda: declared.held(reconciler.rollouts))
             self.metrics.derived(declared.NODES, lambda: declared.nodes(reconciler.rollouts))
             endpoint.ready()
-            worker = group.create_task(self._work(reconciler))
-            edits = group.create_task(self._notice_edits(reconciler))
+            group.create_task(self._work(reconciler))
+            group.create_task(self._notice_edits(reconciler))
             async for envelope in endpoint.messages():  # It never waits, so no pass sees newer jobs than Nodes.
                 reconciler.fleet.handle(envelope.body)
                 self._handle(envelope.body, reconciler)
-            worker.cancel()
-            edits.cancel()
+            group.cancel_scope.cancel()
             reconciler.stand_by()
 
     async def _notice_edits(self, reconciler: Reconciler) -> None:

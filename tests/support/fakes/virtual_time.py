@@ -59,6 +59,10 @@ class VirtualLoop(asyncio.SelectorEventLoop):
     def time(self) -> float:
         return self._leaping.now
 
+    def stall(self, seconds: float) -> None:
+        """Let time pass while no task runs, as in a process that gets no CPU."""
+        self._leaping.now += seconds
+
     def run_in_executor(self, executor: Any, func: Callable[[Unpack[Ts]], Any], *args: *Ts) -> "asyncio.Future[Any]":
         future = super().run_in_executor(executor, func, *args)
         self._leaping.threads += 1
@@ -85,3 +89,9 @@ def virtual_environment() -> Environment:
         new_id=lambda: f"00000000-0000-4000-8000-{next(ids):012d}",
         random=lambda: 0.5,
     )
+
+
+async def iterations(count: int) -> None:
+    """Let the event loop run this many times. A test of a race tries each count, and so each order of two events."""
+    for _ in range(count):
+        await asyncio.sleep(0)

@@ -3,6 +3,7 @@
 import asyncio
 import threading
 from contextlib import asynccontextmanager
+from unittest.mock import AsyncMock
 
 import pytest
 from msgspec.structs import replace
@@ -48,7 +49,7 @@ from modules.rollout.config import Config, Prometheus
 from modules.rollout.module import RolloutModule
 from tests.support.fakes.jobs import NEW
 from tests.support.fakes.peers import alone
-from tests.support.fakes.virtual_time import virtual_environment
+from tests.support.fakes.virtual_time import iterations, virtual_environment
 from tests.support.noderollouts import CANARY, REST
 from tests.support.rollout_simulation import Simulation
 
@@ -253,6 +254,26 @@ async def test_checks_run_at_their_interval_and_at_the_end_of_the_soak(outage, t
         await asyncio.sleep(600)
         assert harness.sim.stage_phases() == ["Passed", "Upgrading"]
     assert [one - asked[0] for one in asked] == pytest.approx(times, abs=1.1)
+
+
+@pytest.mark.parametrize("count", range(4))
+async def test_status_that_is_stored_at_shutdown_leaves_no_check_running(count):
+    query = AsyncMock(return_value="")
+    canary = {**CANARY, "soakSeconds": 70, "checks": [{"name": "errors", "query": "errors"}]}
+    async with running(query, stages=[canary, REST]) as harness:
+
+        async def stop(_):
+            harness.peers.module.inbox.close()
+            await iterations(count)
+            return Patched()
+
+        harness.sim.add_node("done", NEW, canary="true")
+        harness.peers.answer(PutRolloutStatus, stop)
+        await harness.lead()
+        await harness.peers.heard(PutRolloutStatus)
+        query.reset_mock()
+        await asyncio.sleep(600)
+        query.assert_not_called()
 
 
 async def test_lost_request_is_repeated_and_an_answer_ends_with_its_session():
