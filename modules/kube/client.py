@@ -155,7 +155,7 @@ class Client:
                 self._connection.renew(generation)
             yield Stream(response, rejection, self.where)
         finally:
-            _abandon(response)
+            response.close()
 
     async def _call(
         self,
@@ -261,14 +261,3 @@ def _target(path: str, query: Mapping[str, str]) -> str:
 
 def _verb(method: str, query: Mapping[str, str]) -> str:
     return _VERBS.get(method) or ("watch" if "watch" in query else "list" if "limit" in query else "get")
-
-
-def _abandon(response: aiohttp.ClientResponse) -> None:
-    """Close a watch synchronously, so that nothing can interrupt the cleanup of a cancelled watch.
-
-    The TLS shutdown is skipped, because an unresponsive peer would keep the socket open for 30 seconds.
-    """
-    transport = response.connection.transport if response.connection else None
-    response.close()
-    if transport is not None:
-        transport.abort()

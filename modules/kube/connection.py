@@ -75,7 +75,7 @@ class Connection:
     async def __aexit__(self, *_: object) -> None:
         for client in (*self._retired, *([self._client] if self._client else ())):
             await client.close()
-        await asyncio.sleep(0)  # the sockets of aborted watches close in the next loop iteration
+        await asyncio.sleep(0)  # the sockets of aborted requests close in the next loop iteration
 
     @property
     def url(self) -> str:
@@ -221,7 +221,11 @@ def _client(settings: _Settings, headers: list[tuple[str, str]]) -> aiohttp.Clie
         context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
     connector = aiohttp.TCPConnector(limit=_CONNECTIONS, ssl=context)
     return aiohttp.ClientSession(
-        connector=connector, headers=headers, cookie_jar=aiohttp.DummyCookieJar(), request_class=_FencedRequest
+        connector=connector,
+        headers=headers,
+        cookie_jar=aiohttp.DummyCookieJar(),
+        request_class=_FencedRequest,
+        response_class=_AbortingResponse,
     )
 
 
@@ -232,6 +236,19 @@ class _FencedRequest(aiohttp.ClientRequest):
         if call := CURRENT_CALL.get():
             call.check_leadership()
         return await super().send(conn)
+
+
+class _AbortingResponse(aiohttp.ClientResponse):
+    """A response that skips the TLS shutdown if it is closed before its end, as a watch or a cancelled request is.
+
+    Otherwise an unresponsive server would keep the socket open for 30 seconds, even after the session has closed.
+    """
+
+    def close(self) -> None:
+        transport = self.connection.transport if self.connection else None
+        super().close()
+        if transport is not None:
+            transport.abort()
 
 
 def _proxy_for(settings: _Settings, environment: Mapping[str, str]) -> Proxy | None:

@@ -5,6 +5,7 @@ import contextlib
 import gzip
 import math
 import re
+import socket
 import ssl
 from collections.abc import AsyncIterator, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
@@ -174,3 +175,44 @@ async def test_write_uses_kubeconfig_tls_settings(tmp_path: Path, name: str, kno
             with contextlib.nullcontext() if passes else pytest.raises(UnavailableError, match="not trusted"):
                 await Client(connection, 5).create("/events", b"{}")
     assert len(script.asked) == passes
+
+
+def certificate(tmp_path):
+    """Return a TLS context for a server on loopback, and the file of its CA."""
+    ca, tls = trustme.CA(), ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    ca.issue_cert("127.0.0.1").configure_cert(tls)
+    ca.cert_pem.write_to_path(trusted := str(tmp_path / "ca"))
+    return tls, trusted
+
+
+@pytest.mark.parametrize("anyio_backend", ["asyncio", ("asyncio", {"use_uvloop": True})], ids=["asyncio", "uvloop"])
+@pytest.mark.parametrize("sent", [b"", CHUNKED], ids=["no response", "no body"])
+async def test_cancelled_request_leaves_no_socket_open_to_a_stalled_server(tmp_path, anyio_backend, sent):
+    tls, trusted = certificate(tmp_path)
+    with tls.wrap_socket(socket.create_server(("127.0.0.1", 0)), server_side=True) as listener:
+        listener.settimeout(60)
+        address = listener.getsockname()
+        async with Connection(Config(server=f"https://127.0.0.1:{address[1]}", ca_file=trusted), {}) as connection:
+            request = asyncio.create_task(Client(connection, 60).get("/version"))
+            peer, _ = await asyncio.to_thread(listener.accept)
+            await asyncio.to_thread(peer.recv)
+            peer.sendall(sent)
+            await asyncio.sleep(0.05)
+            request.cancel()
+            await asyncio.wait([request])
+        with socket.socket(fileno=peer.detach()) as plain, contextlib.suppress(ConnectionResetError):
+            plain.settimeout(10)
+            with plain.makefile("rb") as stream:
+                stream.read()  # It raises TimeoutError while the client's socket is open.
+        assert request.cancelled()
+
+
+@pytest.mark.parametrize("answer", [b"no HTTP\r\n\r\n", CHUNKED + b"no length\r\n", CUT, CHUNKED + CUT])
+async def test_broken_response_over_tls_is_an_outage(tmp_path, answer):
+    tls, trusted = certificate(tmp_path)
+    async with (
+        Scripted(answer).listening(tls) as port,
+        Connection(Config(server=f"https://127.0.0.1:{port}", ca_file=trusted), {}) as connection,
+    ):
+        with pytest.raises(UnavailableError):
+            await Client(connection, 5).create("/events", b"{}")
