@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from websockets.frames import Frame, Opcode
 
+from beehive.config import Duration
 from beehive.environment import Environment
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages import wire
@@ -63,7 +64,9 @@ async def test_host_shows_rejection_even_if_standby_is_tried_last(tmp_path: Path
         await cloud.lead()
         await cloud.join("edge-a", tmp_path / "a")
         await cloud.revoke("edge-a", "stolen")
-        async with edge(tmp_path / "a", cloud.server, standby.server) as (uplink, host):
+        # uvloop logs an error if the agent stops just as a standby closes its connection, so there is one round only.
+        delays = {"initial_backoff": Duration(3600), "max_backoff": Duration(3600)}
+        async with edge(tmp_path / "a", cloud.server, standby.server, **delays) as (uplink, host):
             await until(lambda: uplink.counters["dial_failures"] > 1, "both were tried")
             assert "403: its certificate was revoked: stolen" in (await host.ask(LinkState())).trouble
             assert host.all_of(CloudReached) == []
