@@ -49,10 +49,13 @@ class Cloud:
     def log(self) -> Path:
         return self.directory / "cloud.log"
 
-    def wait_until_ready(self, seconds: float = 30) -> None:
-        """Wait until all modules are ready. Raise RuntimeFailedError with the end of the log on exit or timeout."""
+    def wait_until_ready(self, seconds: float = 30, *, needs_etcd: bool = True) -> None:
+        """Wait until all modules are ready. Raise RuntimeFailedError with the end of the log on exit or timeout.
+
+        Without `needs_etcd`, the etcdmanager may still be waiting for its members.
+        """
         assert self.process is not None
-        wait_until(self._is_ready, seconds, "The start of the cloud", self.process)
+        wait_until(lambda: self._is_ready(needs_etcd=needs_etcd), seconds, "The start of the cloud", self.process)
 
     def readyz(self) -> str:
         """Return the response of `/readyz?verbose`."""
@@ -70,8 +73,10 @@ class Cloud:
     def _admin(self) -> str:
         return (self.directory / "data" / "admin.address").read_text(encoding="utf-8").strip()
 
-    def _is_ready(self) -> bool:
-        return http_get(f"http://{self._admin()}/readyz").status_code == 200
+    def _is_ready(self, *, needs_etcd: bool) -> bool:
+        response = http_get(f"http://{self._admin()}/readyz")
+        waiting = [line.partition(":")[0] for line in response.text.splitlines() if line.startswith("[-]")]
+        return response.status_code == 200 or (not needs_etcd and waiting == ["[-] etcdmanager waits for etcd"])
 
     def _settings(self) -> dict[str, Any]:
         return {

@@ -198,7 +198,7 @@ def running(directory: Path, **sections: Any) -> Iterator[Cluster]:
     cluster = Cluster(directory, **sections)
     try:
         cluster.cloud.start()
-        cluster.cloud.wait_until_ready()
+        cluster.cloud.wait_until_ready(needs_etcd=False)  # Its members start later, with the hosts.
         yield cluster
     finally:
         cluster.end()

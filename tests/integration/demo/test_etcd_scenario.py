@@ -8,7 +8,9 @@ import subprocess
 import httpx
 import pytest
 
-from modules.demo.children import COMMAND
+from modules.demo.children import COMMAND, wait_until
+from modules.demo.cloud import Cloud, reserved_port
+from modules.demo.cluster import running
 from tests.support.servers.build import ETCD, PACKAGED_ETCD, build
 
 DEMO = (*COMMAND, "demo", "--scenario", "etcd")
@@ -28,6 +30,18 @@ def test_node_passes_through_all_states_and_the_upgrade_waits(tmp_path):
     assert all("unresponsive: server-3" in told["waited"][name] for name in ("server-1", "server-2"))
     assert [one["running"] for one in told["nodes"].values()] == ["v1.23.0"] * 3
     assert list(tmp_path.glob("beehive-demo-*")) == []
+
+
+def test_cluster_starts_although_its_leader_already_misses_etcd(tmp_path, monkeypatch):
+    start = Cloud.start
+
+    def start_slowly(cloud):
+        start(cloud)
+        wait_until(lambda: "etcdmanager waits for etcd" in cloud.readyz(), 120, "The first probe", cloud.process)
+
+    monkeypatch.setattr(Cloud, "start", start_slowly)
+    with running(tmp_path, etcdmanager={"endpoints": [f"http://127.0.0.1:{reserved_port(monkeypatch)}"]}) as cluster:
+        assert cluster.cloud.join_token()
 
 
 @pytest.mark.exhaustive
