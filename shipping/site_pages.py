@@ -26,7 +26,7 @@ def _uri_of(path: Path) -> str:
 
 def on_config(config: MkDocsConfig) -> None:
     table = _README.read_text(encoding="utf-8").partition("\n## Documentation\n")[2]
-    rows = (line.strip("|").split("|") for line in table.splitlines() if _LINK.search(line))
+    rows = (line.strip("|").split("|") for line in table.splitlines() if line.startswith("|") and _LINK.search(line))
     groups = {
         title.strip(): [{name: _uri_of(TOP / path)} for name, path, _ in _LINK.findall(pages)] for title, pages in rows
     }
