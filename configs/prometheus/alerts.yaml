@@ -119,7 +119,7 @@ groups:
     expr: max(beehive_nodes{reason="RollbackFailed"}) > 0
     labels: {severity: critical}
     annotations:
-      summary: "{{ $value }} hosts run neither the new version nor the old one."
+      summary: "{{ $value }} hosts could not roll back a failed change, and their service may be down."
       action: "Run beehive job describe JOB. On each host with reason RollbackFailed, run exactly the command that its message gives: any other rollback can restore an older version with older data. This alert ends when the job is retried or deleted."
       description: "Run beehive job describe JOB. On each host with reason RollbackFailed, run exactly the command that its message gives: any other rollback can restore an older version with older data. This alert ends when the job is retried or deleted."
       runbook: docs/operations.md#beehiverollbackfailed
