@@ -54,7 +54,7 @@ async def test_repeated_check_does_not_fetch_the_same_image(edge: Make, monkeypa
     assert fetched == [NEW]
     (after,) = disk_space(host.host, NEW, 0)
     assert after.needs["program"] * 2 == before.needs["program"]
-    host.offer(program(NEW, note="mended"), NEW)
+    host.offer(program(NEW, note="fixed"), NEW)
     assert (await check(host, NEW)).ok
     assert fetched == [NEW, NEW], "another image under the same tag is another program"
 

@@ -104,9 +104,9 @@ def test_next_rollback_restores_the_unrestored_copy(
         assert (failed.code, host.memory.running, data(host)) == ("RollbackFailed", OLD, f"data of {NEW}")
         for again in range(in_vain):
             assert rolled_back(host, f"in-vain-{again}").reason
-    mended = typed(host, failed)
-    assert mended
-    assert mended.ok
+    repaired = typed(host, failed)
+    assert repaired
+    assert repaired.ok
     assert (host.memory.running, data(host)) == (OLD, TODAY)
     assert not list(host.layout.backups.rglob("*unrestored")), "it has done its duty"
 
