@@ -38,6 +38,7 @@ RELEASES = (
     Release("0.2.0", "98f43fa"),
     Release("0.3.0", "2d206f1d"),
     Release("0.4.0", "932e3ece"),
+    Release("0.5.0", "a1d10a39"),
 )
 """Oldest first. After adding a line, run `python -m tests.compat.generate`."""
 FIRST, *LATER = RELEASES
