@@ -113,11 +113,11 @@ def _last(host: Host) -> LastAttempt | None:
 def _result(record: Record) -> str:
     assert record.result
     if record.result.step == "Upgrade":
-        return "rollback_success" if record.plan.as_upgrade else "upgrade_success"
-    if record.plan.as_upgrade:
+        return "rollback_success" if record.plan.operation.is_rollback_job else "upgrade_success"
+    if record.plan.operation.is_rollback_job:
         return "rollback_failed"
     how = "success" if record.result.ok else "failed"
-    return f"rollback_{how}" if record.plan.event == "Rollback" else f"upgrade_failed_rollback_{how}"
+    return f"rollback_{how}" if record.plan.is_rollback else f"upgrade_failed_rollback_{how}"
 
 
 def observe(host: Host, uid: str, attempt: int, version: str, now: float) -> ObservedState:

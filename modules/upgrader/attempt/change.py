@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Protocol, TypeAlias
 
 from modules.upgrader.attempt.phases import Observed
+from modules.upgrader.attempt.record import Record
 
 MANUAL_LIMIT = 600.0
 """The bound on the unit's start and stop timeouts when there is no job whose timeout applies."""
@@ -69,9 +70,28 @@ class Restorer:
         """Undo the change while the service is stopped."""
         change.restore()
 
-    def try_differently(self) -> bool:
-        """Prepare another restore, because the service does not work. Return False if that would change nothing."""
-        return False
+    def with_other_settings(self) -> Record | None:
+        """Return the record changed to restore with other settings, or None if that would change nothing."""
+        return None
+
+
+class Fallbacks:
+    """What else a rollback can restore, and what it cannot go back to. This one knows of neither.
+
+    The methods only look at the host. The state machine decides whether a proposed record is used.
+    """
+
+    def replacement_backup(self) -> Record | None:
+        """Return the record changed to restore an older backup, if its own is known to be of no use."""
+        return None
+
+    def next_backup(self, problem: str) -> Record | None:
+        """Return the record changed to restore something else after this problem, or None if nothing is left."""
+        return None
+
+    def datastore_obstacle(self, version: str) -> str | None:
+        """Return why this version cannot start on data that no rollback restores, or None if nothing says so."""
+        return None
 
 
 class Verifier(Protocol):

@@ -13,9 +13,9 @@ from msgspec.structs import replace
 
 from beehive.errors import BeehiveError
 from beehive.messages.host import AttemptResult
-from modules.upgrader.attempt.manual_rollback import give_up
 from modules.upgrader.attempt.phases import MAX_INTERRUPTIONS, TERMINAL, UNDO, Phase
 from modules.upgrader.attempt.record import Plan, Record, assign_number, save_record
+from modules.upgrader.attempt.state_machine import give_up
 from modules.upgrader.host.files import is_full
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log

@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from beehive.api.installation import Installation
 from beehive.messages.host import AttemptResult
+from modules.upgrader.attempt.operation import Operation
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.stored import SECTION_DEFAULTS, decode_stored, encode_stored
 from modules.upgrader.host.backups.sequence import next_number
@@ -49,20 +50,25 @@ class Plan(Goal, frozen=True, kw_only=True):
     job: str = ""
     """The job's name, or empty if keadm was called directly."""
     attempt: int = 0
-    event: str = "Upgrade"
-    """`Upgrade` or `Rollback`, as in KubeEdge's report file."""
+    operation: Operation = Operation.UPGRADE
     old_digest: str
     """The digest of the binary, or of the configuration file, that the rollback phases restore."""
     new_digest: str
     """The digest of the new binary. Empty until a provider that obtains the binary itself has run."""
     backup: str
     """The version whose backup a rollback restores."""
-    reverting: bool = msgspec.field(default=False, name="turned")
-    """Whether a requested rollback failed and is reverting to the version that it replaced."""
-    as_upgrade: bool = False
-    """Whether this requested rollback is a job's Upgrade step, and its success is reported as that of an upgrade."""
-    for_restore: bool = False
-    """Whether this requested rollback leaves the service stopped, so that its datastore can be restored."""
+    odd_flags: dict[str, Any] | None = None
+    """The stored flags if no operation has exactly those, so that they are written back as they were found."""
+
+    @property
+    def is_rollback(self) -> bool:
+        """Return whether this is a requested rollback or its revert."""
+        return self.operation.is_rollback
+
+    @property
+    def event(self) -> str:
+        """Return `Upgrade` or `Rollback`, as messages and KubeEdge's report file call the operation."""
+        return "Rollback" if self.is_rollback else "Upgrade"
 
     @property
     def action(self) -> str:

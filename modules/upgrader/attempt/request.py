@@ -69,7 +69,7 @@ def settings_of(config: Config) -> msgspec.Raw:
 
 def request_of(plan: Plan, config: Config) -> Request:
     """Convert a plan into a request for keadm's unit."""
-    undo = plan.event == "Rollback"
+    undo = plan.is_rollback
     return Request(
         job=plan.job,
         uid=plan.uid,

@@ -4,7 +4,7 @@ from beehive.api.reasons import ReasonCode
 from beehive.api.remarks import IGNORED_PROBES
 from beehive.messages.host import AttemptResult
 from beehive.text import shortened
-from modules.upgrader.attempt.phases import UNDO, Phase
+from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Fallback, Record
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_command
@@ -26,7 +26,8 @@ def result_of(record: Record, installed: str, running: str = "", repair: str = "
         return AttemptResult(
             step, True, ReasonCode.ROLLED_BACK, _explain_fallback(record, record.fallback), before, plan.backup
         )
-    if record.phase is Phase.DONE or (record.phase is Phase.ROLLED_BACK and plan.as_upgrade and not plan.reverting):
+    is_wanted_rollback = plan.operation.is_rollback_job and not plan.operation.is_revert
+    if record.phase is Phase.DONE or (record.phase is Phase.ROLLED_BACK and is_wanted_rollback):
         note = "" if record.phase is Phase.DONE else sanitised(record.reason)  # What the rollback has not restored.
         return AttemptResult("Upgrade", True, "", note, before, plan.to_version)
     if record.phase is Phase.ROLLED_BACK:
@@ -40,16 +41,6 @@ def describe_ignored_probes(record: Record) -> str:
     """Describe the probes that did not count, or return an empty string if there are none."""
     names = ", ".join(record.ignored_probes)
     return IGNORED_PROBES + names if names else ""
-
-
-def rollback_reason(record: Record, starts: int) -> str:
-    """Return the reason for rolling back a resumed upgrade. A requested rollback has no reason."""
-    if record.plan.event == "Rollback":
-        return ""
-    what = "upgrade" if record.plan.changes_program else "update"
-    if starts > 1 and record.phase not in UNDO:
-        return f"the {what} was interrupted {starts - 1} times, last in {record.phase.value}"
-    return f"the {what} was interrupted"
 
 
 def _explain_fallback(record: Record, fallback: Fallback) -> str:

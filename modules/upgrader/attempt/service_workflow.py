@@ -1,6 +1,6 @@
 """The workflow that changes one service: prepare, stop, apply, start and verify, and roll back if any of that fails.
 
-What is changed, and how that is undone, is its `Change`. `phases.py` has the transitions.
+Its `Change` says what is changed and undone. The workflow observes, asks `state_machine.py` and acts.
 """
 
 import contextlib
@@ -14,7 +14,7 @@ from beehive.api.limits import MAX_LOG_LINES
 from beehive.api.reasons import ReasonCode
 from beehive.errors import BeehiveError, RejectedError
 from beehive.messages.host import AttemptResult
-from modules.upgrader.attempt.change import MANUAL_LIMIT, Change, Point, Restorer, Verifier
+from modules.upgrader.attempt.change import MANUAL_LIMIT, Change, Fallbacks, Point, Restorer, Verifier
 from modules.upgrader.attempt.deferral import DeferredError
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.hooks import (
@@ -25,21 +25,13 @@ from modules.upgrader.attempt.hooks import (
     HookError,
     HookRunner,
 )
-from modules.upgrader.attempt.manual_rollback import begin_revert, rollback_transition
-from modules.upgrader.attempt.phases import (
-    BEFORE_SWAP,
-    TERMINAL,
-    UNDO,
-    Observed,
-    Phase,
-    Progress,
-    first_rollback_phase,
-    next_phase,
-    phase_to_resume,
-)
-from modules.upgrader.attempt.record import Record, delete_record
+from modules.upgrader.attempt.observations import HostObservations
+from modules.upgrader.attempt.phases import TERMINAL, Phase
+from modules.upgrader.attempt.record import delete_record
 from modules.upgrader.attempt.related_units import RelatedUnits
-from modules.upgrader.attempt.result import restart_command, result_of, rollback_reason
+from modules.upgrader.attempt.result import restart_command, result_of
+from modules.upgrader.attempt.state_machine import NextState, next_state, work_in_phase
+from modules.upgrader.attempt.transitions import Effect, Result, Work
 from modules.upgrader.attempt.verify import baseline
 from modules.upgrader.host.backups.units import order_recovery
 from modules.upgrader.host.names import keadm_log
@@ -52,10 +44,17 @@ _ON_DISK = frozenset({Phase.STOP, Phase.SAVE, Phase.SWAP, Phase.UNDO_STOP, Phase
 """The phases that need only a stopped service, and can therefore run at boot."""
 
 
+def _result_of_phase(error: Exception | None) -> Result:
+    if error is None:
+        return Result.OK
+    if isinstance(error, HookError):
+        return Result.HOOK_FAILED
+    return Result.BLOCKED if isinstance(error, reboots.BlockedError) else Result.FAILED
+
+
 class ServiceWorkflow(Part):
     """The phases of a change to the target's service.
 
-    `fall_back` is given the next phase and the last problem. It may return a record that restores something else.
     `amend_result` may replace the result, if the rollback has deliberately left something in place.
     """
 
@@ -66,17 +65,18 @@ class ServiceWorkflow(Part):
         verifier: Verifier,
         restorer: Restorer,
         *,
-        fall_back: Callable[[Phase, str], Record | None] = lambda _following, _problem: None,
+        fallbacks: Fallbacks | None = None,
         amend_result: Callable[[AttemptResult], AttemptResult] = lambda result: result,
     ) -> None:
         super().__init__(attempt)
         self.change, self.verifier, self._restorer = change, verifier, restorer
-        self._fall_back, self._amend_result = fall_back, amend_result
+        self._fallbacks = fallbacks or Fallbacks()
+        self._amend_result = amend_result
         self.hooks = HookRunner(attempt)
         self._related = RelatedUnits(attempt)
         self._is_refused = False  # True if a beforeStop hook has ended the attempt.
         self._is_applied = False  # True if an earlier run made the change, but its afterInstall hooks did not finish.
-        self.phases: dict[Phase, Callable[[], None]] = {
+        usual_work: dict[Phase, Callable[[], None]] = {
             Phase.PREPARE: self._prepare,
             Phase.STOP: self._stop,
             Phase.SAVE: partial(self._run_steps, Point.STOPPED),
@@ -89,6 +89,21 @@ class ServiceWorkflow(Part):
             Phase.UNDO_START: self._start,
             Phase.UNDO_VERIFY: self._verify_old,
         }
+        self.phases: dict[Phase, Callable[[], None]] = {
+            phase: partial(self._perform, work) for phase, work in usual_work.items()
+        }
+
+    def _perform(self, usual_work: Callable[[], None]) -> None:
+        """Do the work of the current phase, unless the state machine makes an exception."""
+        observed = self._observe()
+        match work_in_phase(self.record, observed):
+            case Work.USUAL:
+                usual_work()
+            case Work.FAIL:
+                raise RejectedError(observed.datastore_obstacle or "")
+            case Work.START_INSTALLED:
+                with contextlib.suppress(BeehiveError):  # The result already says why this version has failed.
+                    self.host.services.start(self._service())
 
     def _run_steps(self, point: Point) -> None:
         for at, step in self.change.extra_steps:
@@ -103,19 +118,11 @@ class ServiceWorkflow(Part):
             if self.record.phase is Phase.SWAP:
                 self._run_steps(Point.INTERRUPTED)
         except RejectedError as error:
-            undo, self.record = True, replace(self.record, reason=self.record.reason or error.reason)
-        found = self._observe()
-        requested = self.plan.event == "Rollback"
-        progress = Progress(self.record.phase, self.record.starts, bool(self.record.rollback_error), requested)
-        phase, reason = phase_to_resume(progress, found), self.record.reason
-        if undo and not requested and phase not in UNDO | TERMINAL:  # `undo` adds nothing to a requested rollback.
-            phase, reason = first_rollback_phase(progress, found), reason or "a rollback was requested"
-        if phase is Phase.UNDO_START and self._is_repeating(self.record.phase):
-            phase = Phase.UNDO_STOP
-        phase = self._repeating_hooks(phase)
-        if phase in UNDO and not reason:
-            reason = rollback_reason(self.record, self.record.starts)
-        self.record = replace(self.record, phase=phase, reason=reason)
+            undo = True
+            self.record = replace(self.record, reason=self.record.reason or error.reason)
+        state = next_state(self.record, Result.INTERRUPTED, self._observe(undo=undo))
+        self._is_applied = state.effect is Effect.SKIP_APPLY
+        self._enter(state)
 
     def can_run_at_boot(self) -> bool:
         """`afterInstall` may need other services, but a new version that is installed must not start without it."""
@@ -123,87 +130,31 @@ class ServiceWorkflow(Part):
             return self.change.applies_at_boot and not self.hooks.has(AFTER_INSTALL)
         return self.record.phase in _ON_DISK
 
-    def _is_repeating(self, phase: Phase) -> bool:
-        """Return whether this early phase follows an interrupted change, so that its failure needs a whole rollback."""
-        return phase in BEFORE_SWAP and self.change.observe().partial
-
-    def _repeating_hooks(self, phase: Phase) -> Phase:
-        """Return an earlier phase to resume at, if hooks did not finish or their effect may be gone."""
-        if self.record.phase is Phase.SWAP and phase in (Phase.START, Phase.VERIFY) and self.hooks.has(AFTER_INSTALL):
-            self._is_applied = True
-            return Phase.SWAP
-        if phase is Phase.STOP and self.hooks.has(BEFORE_STOP) and self.host.status().active:
-            self.record = replace(self.record, stopped_at=0.0)  # It may have been started again.
-            return Phase.PREPARE
-        return phase
-
-    def _observe(self) -> Observed:
-        found = self.change.observe()
-        status = self.host.status()
-        started = bool(status.run) and self.record.last_run not in (None, status.run)
-        ended = not status.active and (status.exit_code is not None or status.signal > 0 or started)
-        return replace(found, ended=ended, started=started)
-
     def advance(self, error: Exception | None) -> None:
-        phase, problem = self.record.phase, sanitised(describe_error(error)) if error else ""
-        if phase is Phase.PREPARE and isinstance(error, HookError) and not self._is_repeating(phase):
-            self._end_untouched(error)
-            return
-        if phase is Phase.PREPARE and isinstance(error, reboots.BlockedError):
+        problem = sanitised(describe_error(error)) if error else None
+        state = next_state(self.record, _result_of_phase(error), self._observe(problem=problem), problem)
+        if state.effect is Effect.DEFER and isinstance(error, reboots.BlockedError):
             self._defer(error.reason)
-        if phase in (Phase.UNDO_START, Phase.UNDO_VERIFY) and problem and self._restorer.try_differently():
-            self.record = replace(self.record, phase=Phase.UNDO_STOP)
-            return
-        if phase is Phase.UNDO_RESTORE and problem:
-            self.record = replace(self.record, rollback_error=problem)
-        following = next_phase(phase, ok=not problem, undo_failed=bool(self.record.rollback_error))
-        if self.plan.event == "Rollback":
-            self.record, following = rollback_transition(self.record, phase, following, problem)
-        following = self._after_early_failure(phase, following, problem) if problem else following
-        if other := self._fall_back(following, problem):
-            self.record, problem = other, ""
-            following = Phase.UNDO_STOP if following is Phase.ROLLBACK_FAILED else following
-        self._enter(phase, following, problem)
+        if state.effect is Effect.REFUSE and isinstance(error, HookError):
+            if error.deferral and not self._after_rollback():
+                self._defer(error.deferral)
+            self._is_refused = True
+        self._enter(state)
 
     def handle_unwritable(self, error: OSError) -> None:
-        """A rollback continues without its record. A success becomes a rollback, as nothing could prove it later."""
-        phase, problem = self.record.phase, f"keadm's record cannot be written: {error.strerror}"
-        if phase is Phase.DONE:
-            self.record = replace(self.record, phase=Phase.UNDO_STOP, result=None, reason=problem)
-        elif phase not in TERMINAL:
-            if phase not in UNDO:
-                self._enter(phase, self._after_early_failure(phase, next_phase(phase, ok=False), problem), problem)
+        problem = f"keadm's record cannot be written: {error.strerror}"
+        had_ended = self.record.phase in TERMINAL
+        self._enter(next_state(self.record, Result.UNWRITABLE, self._observe(problem=problem), problem))
+        if not had_ended:
             self.attempt.save_if_possible()
 
-    def _after_early_failure(self, phase: Phase, following: Phase, problem: str) -> Phase:
-        """Adjust the next phase after a failure that came before the program was replaced."""
-        plan = self.plan
-        if self._is_repeating(phase):
-            return Phase.UNDO_STOP
-        if phase is Phase.PREPARE and (plan.event == "Upgrade" or plan.as_upgrade) and self.host.status().active:
-            reason = f"{problem}; nothing was changed"
-            self.record = begin_revert(self.record, reason) if plan.as_upgrade else replace(self.record, reason=reason)
-            return Phase.ROLLED_BACK
-        if phase in (Phase.STOP, Phase.SAVE) and not self.change.observe().old:
-            return Phase.UNDO_STOP  # The file on disk is not the version that was running.
-        return following
+    def _observe(self, *, problem: str | None = None, undo: bool = False) -> HostObservations:
+        return HostObservations(self.attempt, self.change, self._restorer, self._fallbacks, problem=problem, undo=undo)
 
-    def _enter(self, phase: Phase, following: Phase, problem: str) -> None:
-        record = self.record
-        reason = problem if problem and phase not in UNDO and not record.reason else record.reason
-        undo = record.rollback_error
-        if following is Phase.ROLLBACK_FAILED and problem and not undo:
-            undo, self.attempt.is_restored = problem, phase is not Phase.PREPARE
-        self.record = replace(record, phase=following, reason=reason, rollback_error=undo)
-
-    def _end_untouched(self, error: HookError) -> None:
-        """End an attempt whose `beforeStop` hook failed. Raises DeferredError if the hook asked for that."""
-        reason = f"{error.reason}; nothing was changed"
-        record = begin_revert(self.record, reason) if self.plan.event == "Rollback" else self.record
-        if error.deferral and not self._after_rollback():
-            self._defer(error.deferral)
-        self.record = replace(record, phase=Phase.ROLLED_BACK, reason=reason)
-        self._is_refused = True
+    def _enter(self, state: NextState) -> None:
+        self.record = state.record
+        if state.is_restored:
+            self.attempt.is_restored = True
 
     def _defer(self, why: str) -> NoReturn:
         """Leave no record, so that the attempt can begin again."""
@@ -261,7 +212,7 @@ class ServiceWorkflow(Part):
     def _prepare(self) -> None:
         """Do everything that is slow or may fail while the service still runs."""
         plan = self.plan
-        requested = plan.event == "Rollback"
+        requested = plan.is_rollback
         was_running = self.host.current_or_none().running
         self.change.prepare()
         order_recovery(self.host)
@@ -271,7 +222,7 @@ class ServiceWorkflow(Part):
         self.record = replace(self.record, was_healthy=was_running and set(local) <= set(probes))
         if plan.changes_program and self.host.config.target.reboot != "Never":
             reboots.check_possible(self.host.config)
-        if requested and (not self.record.was_healthy or (plan.job and not plan.as_upgrade)):
+        if requested and (not self.record.was_healthy or (plan.job and not plan.operation.is_rollback_job)):
             self._before_repair()
         else:
             self._check_uninhibited()
@@ -359,7 +310,7 @@ class ServiceWorkflow(Part):
         if asked_in := record.reboot_from if forward else record.rollback_reboot_from:
             reboots.check_rebooted(self.host, asked_in)
             return
-        installs = record.plan.changes_program and (forward or record.plan.event == "Rollback")
+        installs = record.plan.changes_program and (forward or record.plan.is_rollback)
         has_booted_new = not forward and record.reboot_from not in ("", boot)
         if has_booted_new or (installs and reboots.is_wanted(self.host)):
             reboots.reboot(self.host, reboots.max_wait(self.host.config), self._record_reboot)

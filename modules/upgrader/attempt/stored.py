@@ -1,6 +1,7 @@
 """Translates records and requests between their form in memory and the one that all releases store.
 
-In memory, a plan names its `work`, and each kind has a section of the record. On disk, all fields lie side by side.
+In memory, a plan names its `work` and its `operation`, and each kind has a section of the record. On disk, the
+operation is four flags, and all fields lie side by side.
 
 A released keadm resumes whatever it can decode as a kind that it knows. All but a plain upgrade is therefore stored in
 an envelope that releases before 0.3.0 cannot decode. Work that 0.3.0 lacks also has `reboot: null`, which it refuses.
@@ -10,6 +11,8 @@ from typing import Any, TypeVar
 
 import msgspec
 from msgspec import Struct
+
+from modules.upgrader.attempt.operation import Operation
 
 _T = TypeVar("_T", bound=Struct)
 
@@ -23,6 +26,27 @@ SECTION_DEFAULTS: dict[str, Any] = {
     "prepared_targets": [],
 }
 """The fields of the sections that every stored record has, with their defaults."""
+
+
+class _Flags(Struct, frozen=True):
+    """The stored form of an operation."""
+
+    event: str = "Upgrade"
+    turned: bool = False
+    as_upgrade: bool = False
+    for_restore: bool = False
+
+
+_FLAGS = {
+    Operation.UPGRADE: _Flags("Upgrade"),
+    Operation.ROLLBACK: _Flags("Rollback"),
+    Operation.ROLLBACK_JOB: _Flags("Rollback", as_upgrade=True),
+    Operation.ROLLBACK_FOR_RESTORE: _Flags("Rollback", for_restore=True),
+    Operation.REVERT: _Flags("Rollback", turned=True),
+    Operation.REVERT_JOB: _Flags("Rollback", turned=True, as_upgrade=True),
+    Operation.REVERT_FOR_RESTORE: _Flags("Rollback", turned=True, for_restore=True),
+}
+_OPERATIONS = {flags: operation for operation, flags in _FLAGS.items()}
 
 
 class _Envelope(Struct, frozen=True):
@@ -48,6 +72,8 @@ def flatten(value: Struct) -> dict[str, Any]:
             plan.update(config=plan.pop("details"), reboot=plan.pop("work") == "Reboot")
         else:
             plan.update(reboot=None)
+        if "operation" in plan:  # A request has none.
+            _write_flags(plan)
     sections = stored.pop("sections", {})
     return dict(**stored, **sections)  # This fails if a section reuses the name of a common field.
 
@@ -59,6 +85,8 @@ def decode_stored(data: bytes, wanted: type[_T]) -> _T:
         for plan in _plans_in(stored):
             if "work" not in plan:
                 plan.update(work=_work_of(plan), details=plan.get("config"))
+            if "event" in plan:
+                _read_flags(plan)
     except (LookupError, TypeError, AttributeError) as error:
         raise msgspec.ValidationError(f"the plan is damaged: {error!r}") from None
     stored["sections"] = {
@@ -67,6 +95,22 @@ def decode_stored(data: bytes, wanted: type[_T]) -> _T:
         if name not in wanted.__struct_encode_fields__
     }
     return msgspec.json.decode(msgspec.json.encode(stored), type=wanted)
+
+
+def _write_flags(plan: dict[str, Any]) -> None:
+    """Replace the operation of an encoded plan by its flags."""
+    flags = _FLAGS[Operation(plan.pop("operation"))]
+    plan.update(plan.pop("odd_flags") or msgspec.structs.asdict(flags))
+
+
+def _read_flags(plan: dict[str, Any]) -> None:
+    """Add the operation that its flags stand for to a stored plan."""
+    flags = msgspec.convert(plan, _Flags)
+    operation = _OPERATIONS.get(flags)
+    if operation is None:  # No release writes such flags.
+        operation = _OPERATIONS[_Flags("Rollback", flags.turned) if flags.event == "Rollback" else _Flags()]
+        plan["odd_flags"] = msgspec.structs.asdict(flags)
+    plan["operation"] = operation.value
 
 
 def _work_of(plan: dict[str, Any]) -> str:

@@ -76,7 +76,7 @@ def body_of(node: str, plan: Plan, result: AttemptResult) -> ResultBody:
     else:
         status = f"upgrade_failed_rollback_{'success' if result.ok else 'failed'}"
     before, target = plan.from_version, plan.to_version
-    if plan.event == "Rollback" and not plan.as_upgrade:  # It undoes the job's upgrade.
+    if plan.is_rollback and not plan.operation.is_rollback_job:  # It undoes the job's upgrade.
         before, target = plan.backup, plan.from_version
     return ResultBody(
         upgrade_id=plan.job,

@@ -19,6 +19,7 @@ from modules.upgrader.attempt.confirmation import decide
 from modules.upgrader.attempt.deferral import DeferredError, note_deferral
 from modules.upgrader.attempt.inspection import is_healthy, lock_host
 from modules.upgrader.attempt.manual_rollback import replaced_backup
+from modules.upgrader.attempt.operation import Operation
 from modules.upgrader.attempt.record import Plan, load_record, save_record
 from modules.upgrader.attempt.request import is_revert_pending, read_request
 from modules.upgrader.attempt.result import describe_ignored_probes, rollback_command
@@ -86,8 +87,9 @@ def rollback(arguments: argparse.Namespace, config: Config) -> int:
         try:
             to = arguments.historical_version or planning.last_backup(host, installed)
             plan = planning.rollback(host, str(uuid.uuid4()), installed, checked_version(to))
-            plan = replace(plan, for_restore=arguments.for_restore)
-            if not plan.for_restore:
+            if arguments.for_restore:
+                plan = replace(plan, operation=Operation.ROLLBACK_FOR_RESTORE)
+            else:
                 datastore.require_readable(host, to)
             _run_hook(arguments.pre_run)
             preflight.check_rollback(host, plan.old_digest)
@@ -262,7 +264,7 @@ def _finish(host: Host, arguments: argparse.Namespace, result: AttemptResult, pl
             f" The restored data are {describe_copy(since)}."
             f" To restore the backup's data, run: {rollback_command(plan.backup, host.layout.target)}"
         )
-    if plan.for_restore:
+    if plan.operation is Operation.ROLLBACK_FOR_RESTORE:
         more += " It is stopped; restore its datastore before you start it."
     code = _print_result(result, host, more)
     if not result.ok and datastore.why_unreadable(host, plan.backup):

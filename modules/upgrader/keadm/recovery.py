@@ -16,8 +16,8 @@ from pathlib import Path
 from beehive.errors import EXIT_FAILED, EXIT_OK, BeehiveError, UnavailableError
 from modules.upgrader.attempt.hosts import host_of, launch_keadm
 from modules.upgrader.attempt.inspection import lock_host, unit_runs
-from modules.upgrader.attempt.manual_rollback import give_up
 from modules.upgrader.attempt.record import Record, open_records, unacknowledged_record, unreported_records
+from modules.upgrader.attempt.state_machine import give_up
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.program.keadm import sweep_keadm

@@ -11,8 +11,7 @@ from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.attempt.change import MANUAL_LIMIT, ExtraSteps, Point
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.manual_rollback import replaced_backup
-from modules.upgrader.attempt.phases import Observed, Phase
-from modules.upgrader.attempt.record import Record
+from modules.upgrader.attempt.phases import Observed
 from modules.upgrader.attempt.related_units import RelatedUnits
 from modules.upgrader.attempt.verify import verify
 from modules.upgrader.host.backups import covered, restorable
@@ -33,7 +32,7 @@ from modules.upgrader.staging.stager import load_extracted
 from modules.upgrader.versions.planning import repair_command
 from modules.upgrader.versions.providers import is_builtin
 from modules.upgrader.versions.report_file import write_expected_report
-from modules.upgrader.versions.restore import Restore, backup_to_restore, fall_back, is_pointless
+from modules.upgrader.versions.restore import Restore, backup_to_restore
 from modules.upgrader.versions.section import RUNNING, STOPPED, VersionSection
 from modules.upgrader.versions.snapshot import take_snapshot
 from modules.upgrader.versions.unrestored import prune_unrestored
@@ -142,12 +141,12 @@ class Backups(Part):
                 writer.update(_ALL_BUT_PROGRAM - ({covered.DATABASE} if is_one_file else set()), stopped=False)
                 self._writer = writer
             except (BeehiveError, OSError):
-                if self.plan.event == "Upgrade":
+                if not self.plan.is_rollback:
                     raise
 
     def _take_snapshot(self) -> None:
         plan = self.plan
-        if plan.event == "Rollback":
+        if plan.is_rollback:
             return
         if self.record.was_healthy:  # It may still have been starting when it was backed up.
             note_health(self.files, self.layout, self.layout.backup(plan.from_version), healthy=True)
@@ -207,15 +206,6 @@ class Backups(Part):
         known, self._writer = self._writer.saver.known_digests() if self._writer else {}, None
         Restore(self.attempt, known).run(with_program=with_program)
 
-    def fall_back(self, following: Phase, problem: str) -> Record | None:
-        """Return the record changed to restore an older backup, if the rollback is of no use."""
-        record, restored = self.record, self.record.section(VersionSection).restored
-        if following is Phase.UNDO_RESTORE and not record.fallback and is_pointless(self.layout, record):
-            return fall_back(self.host, record, f"{record.plan.backup} was never seen healthy")
-        if following is not Phase.ROLLBACK_FAILED or not restored or self.host.is_healthy(record.probes):
-            return None  # A version that only cannot reach the cloud is not replaced by an older one.
-        return fall_back(self.host, record, record.rollback_error or problem)
-
     def _prune(self) -> None:
         self._writer = None
         prune_unrestored(self.files, self.layout, self.record, restored=self.attempt.is_restored)
@@ -255,7 +245,8 @@ class VersionVerifier(Part):
 
     def verify_old(self, on_active: Callable[[], None]) -> None:
         plan, probes = self.plan, self.record.probes
-        if plan.event == "Upgrade" or plan.reverting:  # The agent that ran before is right even if the cloud is down.
+        # The agent that ran before is right even if the cloud is down.
+        if not plan.is_rollback or plan.operation.is_revert:
             probes = tuple(probe for probe in probes if probe.kind != CONNECTED)
         if self.record.section(VersionSection).restored and not self.record.rollback_error:
             self._record_version(plan.backup)

@@ -1,21 +1,14 @@
 """Keeps a K3s or RKE2 server from going back to a version whose etcd cannot start on the member's data."""
 
-import contextlib
-from collections.abc import Callable
-from functools import partial
-from typing import Any
-
 from msgspec.structs import replace
 
 from beehive.api.version import numbers
-from beehive.errors import BeehiveError, RejectedError
+from beehive.errors import RejectedError
 from beehive.messages.host import AttemptResult
 from beehive.text import shortened
-from modules.upgrader.attempt.change import Change, Restorer, Verifier
 from modules.upgrader.attempt.executor import Attempt
-from modules.upgrader.attempt.phases import Phase
+from modules.upgrader.attempt.operation import Operation
 from modules.upgrader.attempt.result import rollback_command
-from modules.upgrader.attempt.service_workflow import ServiceWorkflow
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kubernetes.etcd_data import cluster_version
 from modules.upgrader.redaction import MAX_REASON, log_excerpt, sanitised
@@ -64,37 +57,16 @@ def summary(host: Host, version: str) -> str:
     return f"{why}, so it was not installed; going back needs keadm rollback --for-restore and {name}"
 
 
-class DatastoreWorkflow(ServiceWorkflow):
-    """The workflow of an upgrade, which skips a rollback that would leave the server unable to start.
-
-    Each phase looks at the data again, because its version rises when the last member has started.
-    """
-
-    def __init__(
-        self, attempt: Attempt, change: Change, verifier: Verifier, restorer: Restorer, **options: Any
-    ) -> None:
-        super().__init__(attempt, change, verifier, restorer, **options)
-        for phase in (Phase.PREPARE, Phase.UNDO_STOP, Phase.UNDO_RESTORE, Phase.UNDO_START, Phase.UNDO_VERIFY):
-            self.phases[phase] = partial(self._guard, phase, self.phases[phase])
-
-    def _guard(self, phase: Phase, usual: Callable[[], None]) -> None:
-        plan = self.plan
-        if plan.for_restore and not plan.reverting:
-            if phase not in (Phase.UNDO_START, Phase.UNDO_VERIFY):
-                usual()
-        elif not (why := summary(self.host, plan.to_version if phase is Phase.PREPARE else plan.backup)):
-            usual()
-        elif phase is Phase.UNDO_START:
-            with contextlib.suppress(BeehiveError):  # The result already says why this version has failed.
-                self.host.services.start(self._service())
-        elif phase is not Phase.UNDO_STOP:
-            raise RejectedError(why)
-
-    def conclude(self) -> AttemptResult:
-        result = super().conclude()
-        if result.ok or self.plan.for_restore or not (why := summary(self.host, self.plan.backup)):
-            return result
-        cause = sanitised(self.record.reason)
-        reason = f"{shortened(cause, max(20, MAX_REASON - len(why) - 2))}; {why}" if cause else why
-        log = log_excerpt((*result.log, cause, *procedure(self.host, self.plan.backup)))
-        return replace(result, reason=sanitised(reason), log=log)
+def explain_skipped_rollback(attempt: Attempt, result: AttemptResult) -> AttemptResult:
+    """Return the result with the way back, if the rollback has failed because of etcd's data."""
+    host = attempt.host
+    plan = attempt.record.plan
+    if result.ok or plan.operation.reverted is Operation.REVERT_FOR_RESTORE:
+        return result
+    why = summary(host, plan.backup)
+    if not why:
+        return result
+    cause = sanitised(attempt.record.reason)
+    reason = f"{shortened(cause, max(20, MAX_REASON - len(why) - 2))}; {why}" if cause else why
+    log = log_excerpt((*result.log, cause, *procedure(host, plan.backup)))
+    return replace(result, reason=sanitised(reason), log=log)

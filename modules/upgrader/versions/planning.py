@@ -8,10 +8,12 @@ from beehive.api.version import same
 from beehive.errors import RejectedError
 from modules.upgrader.attempt.inspection import record_of, unit_runs
 from modules.upgrader.attempt.manual_rollback import begin_revert
-from modules.upgrader.attempt.phases import Phase
+from modules.upgrader.attempt.operation import Operation
 from modules.upgrader.attempt.record import Plan, Record, all_records, load_record
 from modules.upgrader.attempt.request import Request, is_revert_pending, load_request, plan_of
 from modules.upgrader.attempt.result import REVERT_REASON, rollback_command
+from modules.upgrader.attempt.state_machine import withdraw
+from modules.upgrader.attempt.transitions import Fact
 from modules.upgrader.host.backups.backup import backup_digests, load_backup, read_manifest
 from modules.upgrader.host.backups.rollback_points import rollback_points
 from modules.upgrader.host.backups.sequence import sort_key
@@ -39,7 +41,8 @@ def record_for(host: Host, request: Request) -> Record:
     to = request.to_version if request.from_backup else request.from_version
     installed = host.installed_or_none() or request.to_version
     plan = rollback(host, request.uid, installed, to, job=request.job, attempt=request.attempt)
-    return Record(plan=replace(plan, as_upgrade=request.from_backup, timeout=request.timeout, origin=request.origin))
+    operation = Operation.ROLLBACK_JOB if request.from_backup else Operation.ROLLBACK
+    return Record(plan=replace(plan, operation=operation, timeout=request.timeout, origin=request.origin))
 
 
 def has_lost_record(host: Host, request: Request) -> bool:
@@ -81,7 +84,7 @@ def _reopen_for_rollback(host: Host, record: Record) -> Record:
         down=0.0,
         ended=0.0,
     )
-    return _begin_rollback(host, begin_revert(record, REVERT_REASON) if record.plan.event == "Rollback" else record)
+    return _begin_rollback(host, begin_revert(record, REVERT_REASON) if record.plan.is_rollback else record)
 
 
 def _begin_rollback(host: Host, record: Record) -> Record:
@@ -92,16 +95,15 @@ def _begin_rollback(host: Host, record: Record) -> Record:
         if not same(installed, plan.from_version):
             return _refuse_rollback(record, f"the host has since moved to {installed}")
         if host.runs_installed(status):
-            return replace(record, phase=Phase.ROLLED_BACK, dependents=())
+            return withdraw(replace(record, dependents=()), Fact.ALREADY_BACK)
     try:
         preflight.check_replaceable(host)
         record = _with_usable_backup(host, record)
     except RejectedError as error:
         return _refuse_rollback(record, error.reason)
-    return Record(
+    reopened = Record(
         plan=record.plan,
         fallback=record.fallback,
-        phase=Phase.UNDO_STOP,
         reason=record.reason,
         kept=record.kept,
         probes=record.probes,
@@ -109,6 +111,7 @@ def _begin_rollback(host: Host, record: Record) -> Record:
         dependents=record.dependents,
         reboot_from=record.reboot_from,
     )
+    return withdraw(reopened)
 
 
 def _with_usable_backup(host: Host, record: Record) -> Record:
@@ -128,7 +131,7 @@ def _with_usable_backup(host: Host, record: Record) -> Record:
 
 def _refuse_rollback(record: Record, problem: str) -> Record:
     error = f"{problem}; nothing was changed"
-    return replace(record, phase=Phase.ROLLBACK_FAILED, rollback_error=error, dependents=())
+    return withdraw(replace(record, rollback_error=error, dependents=()), Fact.CANNOT_GO_BACK)
 
 
 def manual_upgrade(host: Host, uid: str, from_version: str, to_version: str, digest: str) -> Plan:
@@ -152,7 +155,7 @@ def rollback(host: Host, uid: str, from_version: str, backup: str, *, job: str =
         job=job,
         uid=uid,
         attempt=attempt,
-        event="Rollback",
+        operation=Operation.ROLLBACK,
         from_version=from_version,
         to_version=backup,
         old_digest=program.sha256,

@@ -48,7 +48,7 @@ def report_of(plan: Plan, result: AttemptResult) -> Report:
         return report("Upgrade", plan.from_version, plan.to_version)
     if is_reverted(plan):
         return report("Rollback", plan.from_version, plan.to_version, result.reason or "unknown error")
-    left = plan.to_version if plan.event == "Upgrade" else plan.from_version
+    left = plan.from_version if plan.is_rollback else plan.to_version
     done = report("Rollback", left, plan.backup, "" if result.ok else result.reason or "unknown error")
     return msgspec.structs.replace(done, error_message=result.reason or msgspec.UNSET)
 

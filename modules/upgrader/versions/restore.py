@@ -39,7 +39,7 @@ class Restore(Part):
     def __init__(self, attempt: Attempt, known: Mapping[int, str]) -> None:
         super().__init__(attempt)
         self._known, self._path = known, backup_to_restore(self.layout, self.record)
-        self._is_requested = self.plan.event == "Rollback" and not is_reverted(self.plan)
+        self._is_requested = self.plan.is_rollback and not is_reverted(self.plan)
         self._changed: set[str] = set()
 
     def run(self, *, with_program: bool) -> None:
@@ -75,9 +75,7 @@ class Restore(Part):
             self.record = self.record.with_section(VersionSection, aside=next_directory(self.layout.aside))
             self.attempt.save_if_possible()
         is_intact = self.record.section(VersionSection).saved == RUNNING
-        if self.plan.event == "Upgrade" and not (
-            self.record.fallback or is_intact or (self._path / UNRESTORED).exists()
-        ):
+        if not self.plan.is_rollback and not (self.record.fallback or is_intact or (self._path / UNRESTORED).exists()):
             with contextlib.suppress(OSError):
                 self.files.write(self._path / UNRESTORED, b"", 0o600)
                 self.files.sync(self._path)
@@ -187,7 +185,7 @@ def first_backup(layout: Layout, plan: Plan) -> Path:
 def is_pointless(layout: Layout, record: Record) -> bool:
     """Return whether an upgrade's own backup holds the program that has just failed, and was never seen healthy."""
     plan = record.plan
-    if plan.event != "Upgrade" or record.section(VersionSection).restored or plan.old_digest != plan.new_digest:
+    if plan.is_rollback or record.section(VersionSection).restored or plan.old_digest != plan.new_digest:
         return False
     backup = read_manifest(layout.backup(plan.backup))
     return backup is not None and not backup.is_rollback_point

@@ -44,7 +44,7 @@ def unrestored_data(layout: Layout, backup: Backup) -> Data | None:
         if one.paths and same(one.version, backup.version):
             return None if path == places[0] else Data(path, one.paths, (path / MANIFEST).stat().st_mtime)
     for key, record in reversed(all_records(layout).items()):
-        version = record.plan.from_version if record.plan.event == "Upgrade" else record.plan.to_version
+        version = record.plan.to_version if record.plan.is_rollback else record.plan.from_version
         if record.result and same(version, backup.version) and (data := copy_beside(layout, key, record, backup)):
             return data
     return None
@@ -72,7 +72,7 @@ def prune_unrestored(files: Files, layout: Layout, ended: Record, *, restored: b
     if failed or any(one.number > ended.number for one in records.values()):
         return
     accessed = bool(section.restored) and section.saved != RUNNING and not ended.data_untouched
-    supersedes = accessed or ended.phase is Phase.DONE or ended.plan.event == "Rollback"
+    supersedes = accessed or ended.phase is Phase.DONE or ended.plan.is_rollback
     copies = [layout.saved_database(key) for key, one in records.items() if supersedes or one.number == ended.number]
     _delete(files, layout, copies, section.restored, everything=supersedes)
 

@@ -13,7 +13,7 @@ from beehive.metrics import CORE_METRICS
 from beehive.module import ModuleSpec
 from beehive.module_metrics import COUNTER, HISTOGRAM, Metric
 from beehive.runtime import sections
-from tests.support.docgen import crd_reference, platforms, settings
+from tests.support.docgen import crd_reference, platforms, settings, state_machine
 
 _METRICS = """\
 # Metrics
@@ -102,6 +102,7 @@ def pages(registry: Sequence[ModuleSpec]) -> dict[str, str]:
     return {
         "nodeupgradejob.md": crd_reference.page(),
         "noderollout.md": crd_reference.rollout_page(),
+        "design/host-state-machine.md": state_machine.page(),
         "metrics.md": metrics(registry),
         "platforms.md": platforms.page(),
         "reasons.md": reasons(),

@@ -13,9 +13,9 @@ from pathlib import Path
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
-from modules.upgrader.attempt.change import ExtraSteps, Point
+from modules.upgrader.attempt.change import ExtraSteps, Fallbacks, Point
 from modules.upgrader.attempt.executor import Attempt, Part
-from modules.upgrader.attempt.phases import BEFORE_SWAP, Observed, Phase
+from modules.upgrader.attempt.phases import BEFORE_SWAP, Observed
 from modules.upgrader.attempt.record import Record
 from modules.upgrader.attempt.result import restart_command
 from modules.upgrader.attempt.verify import verify
@@ -43,7 +43,7 @@ _TOKEN = ("modules", "edgeHub", "token")
 """EdgeCore removes it from its file once it has used it."""
 
 
-class ConfigChange(Part):
+class ConfigChange(Part, Fallbacks):
     """Replaces the target's configuration file, or its drop-in."""
 
     applies_while_running = False
@@ -161,13 +161,11 @@ class ConfigChange(Part):
         if edited.exists() and digest_of(self._path) in (self.plan.old_digest, ""):
             self.record = replace(self.record, reason=f"an edited file is kept as {edited}; {self.record.reason}")
 
-    def fall_back(self, following: Phase, _problem: str) -> Record | None:
-        """Return the record changed to restore the whole file, if taking back the fields was not enough."""
-        record = self.record
-        has_edits = self.layout.config_copy(self.attempt.key, _MERGED).exists() and not self._restores_whole
-        if following is not Phase.ROLLBACK_FAILED or not has_edits or self.host.is_healthy(record.probes):
+    def next_backup(self, problem: str) -> Record | None:
+        """Return the record changed to restore the whole file, if the rollback has only taken back the fields."""
+        if self._restores_whole or not self.layout.config_copy(self.attempt.key, _MERGED).exists():
             return None
-        return replace(record.with_section(ConfigSection, restored=(_WHOLE,)), rollback_error="")
+        return replace(self.record.with_section(ConfigSection, restored=(_WHOLE,)), rollback_error="")
 
     def repair_command(self) -> str:
         before = self.layout.config_copy(self.attempt.key, BEFORE)

@@ -146,7 +146,7 @@ def _runner(step: Step) -> KeadmRunner:
 
 def _workflow(attempt: Attempt, restorer: Restorer) -> ServiceWorkflow:
     change = ConfigChange(attempt)
-    return ServiceWorkflow(attempt, change, change, restorer, fall_back=change.fall_back)
+    return ServiceWorkflow(attempt, change, change, restorer, fallbacks=change)
 
 
 KIND = Kind(

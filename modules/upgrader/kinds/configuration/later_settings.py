@@ -19,7 +19,7 @@ from modules.upgrader.attempt.change import Change, Restorer
 from modules.upgrader.attempt.executor import Part
 from modules.upgrader.attempt.manual_rollback import is_reverted
 from modules.upgrader.attempt.phases import Phase
-from modules.upgrader.attempt.record import all_records
+from modules.upgrader.attempt.record import Record, all_records
 from modules.upgrader.host.backups.backup import read_manifest
 from modules.upgrader.host.backups.older_backups import copy_of
 from modules.upgrader.host.layout import Layout
@@ -128,10 +128,9 @@ class LaterSettings(Part, Restorer):
             note += f"kept later settings: {some(fields)}"
         self.record = self.record.with_section(VersionSection, later_settings=note)
 
-    def try_differently(self) -> bool:
-        """Have the next restore leave the fields out. Return False if that would change nothing."""
+    def with_other_settings(self) -> Record | None:
+        """Return the record changed to leave the fields out, or None if that would change nothing."""
         section = self.record.section(_Section)
         if not section.later_files or section.later_fields_undone or self.record.fallback or is_reverted(self.plan):
-            return False
-        self.record = replace(self.record.with_section(_Section, later_fields_undone=True), rollback_error="")
-        return True
+            return None
+        return replace(self.record.with_section(_Section, later_fields_undone=True), rollback_error="")

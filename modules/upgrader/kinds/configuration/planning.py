@@ -10,6 +10,8 @@ from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Plan, Record, all_records, load_record
 from modules.upgrader.attempt.request import Request, plan_of
 from modules.upgrader.attempt.result import REVERT_REASON
+from modules.upgrader.attempt.state_machine import withdraw
+from modules.upgrader.attempt.transitions import Fact
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.health import preflight
 from modules.upgrader.host.host import Host
@@ -114,7 +116,7 @@ def record_for(host: Host, request: Request) -> Record:
     if record and request.revert and record.result and record.phase is Phase.DONE:
         # One write withdraws the success and starts the rollback.
         kept = Record(plan=record.plan, probes=record.probes, ignored_probes=record.ignored_probes)
-        return replace(kept, phase=Phase.UNDO_STOP, reason=REVERT_REASON, dependents=record.dependents)
+        return withdraw(replace(kept, reason=REVERT_REASON, dependents=record.dependents))
     if record:
         return record
     plan = replace(
@@ -122,10 +124,10 @@ def record_for(host: Host, request: Request) -> Record:
         new_digest=digest_of(layout.config_copy(key, AFTER)),
     )
     if plan.new_digest:
-        return Record(plan=plan, phase=Phase.UNDO_STOP, reason=REVERT_REASON if request.revert else _LOST)
+        return withdraw(Record(plan=plan, reason=REVERT_REASON if request.revert else _LOST))
     if request.revert:
         error = "this host has no record of the attempt; nothing was changed"
-        return Record(plan=plan, phase=Phase.ROLLBACK_FAILED, reason=REVERT_REASON, rollback_error=error)
+        return withdraw(Record(plan=plan, reason=REVERT_REASON, rollback_error=error), Fact.CANNOT_GO_BACK)
     if request.undo:
-        return Record(plan=plan, phase=Phase.ROLLED_BACK, reason="nothing was changed")
+        return withdraw(Record(plan=plan, reason="nothing was changed"), Fact.ALREADY_BACK)
     return Record(plan=plan)

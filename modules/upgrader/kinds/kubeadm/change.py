@@ -73,7 +73,7 @@ class KubeadmChange(Part):
     def prepare(self) -> None:
         if self._copies.is_remembered():  # The phase is repeated for its hooks.
             return
-        if self.plan.event == "Upgrade":
+        if not self.plan.is_rollback:
             check_host(self.host, self.plan.tool)
             self._programs.provide()
             tool = self._tool()
@@ -84,7 +84,7 @@ class KubeadmChange(Part):
 
     def _back_up_control_plane(self) -> None:
         tool = self._tool()
-        if self.plan.event == "Upgrade" and tool.is_control_plane:
+        if not self.plan.is_rollback and tool.is_control_plane:
             note = f"the first try's backup is in {self._copies.backup}" if tool.begun else self._copies.back_up()
             self.record = self.record.with_section(VersionSection, snapshot=note)
 
@@ -131,7 +131,7 @@ class KubeadmChange(Part):
 
     def amend_result(self, result: AttemptResult) -> AttemptResult:
         """Report a failure after kubeadm has begun on a control plane as a halt, since it was not rolled back."""
-        if self.plan.event != "Upgrade" or self.record.phase is Phase.DONE or not self._copies.is_remembered():
+        if self.plan.is_rollback or self.record.phase is Phase.DONE or not self._copies.is_remembered():
             return result
         if not kubeadm.is_control_plane(self.layout):
             return result

@@ -56,10 +56,10 @@ class PackageChange(Part):
 
     def prepare(self) -> None:
         plan = self.plan
-        if plan.event == "Rollback":
+        if plan.is_rollback:
             target.fetch_rollback(self.host, self._packages, plan.from_version, plan.to_version)
         self._packages.verify(self._transaction)
-        if plan.event == "Rollback":
+        if plan.is_rollback:
             self._backups.check_rollback()
             self._backups.prepare_rollback()
         else:
@@ -124,7 +124,7 @@ class PackageChange(Part):
     def _restore_packages(self) -> bool:
         """Return whether the packages' program must stay, even if the backup has another build of its version."""
         plan, transaction = self.plan, self._transaction
-        if plan.event == "Rollback" and not is_reverted(plan):
+        if plan.is_rollback and not is_reverted(plan):
             self._note_differences(self._packages.install(transaction))
             if transaction.install:
                 self.record = replace(self.record, plan=replace(plan, old_digest=self.host.program.digest()))

@@ -21,9 +21,8 @@ from modules.upgrader.kinds.packages.programs import check_packaged_kubelet
 from modules.upgrader.kinds.packages.transactions import Packages
 from modules.upgrader.staging import stager
 from modules.upgrader.staging.images import ImageRequest
-from modules.upgrader.versions.backups import VersionVerifier
-from modules.upgrader.versions.datastore import DatastoreWorkflow
 from modules.upgrader.versions.steps import Installer, version_kind
+from modules.upgrader.versions.workflow import version_workflow
 
 
 async def _fetch(step: Step, current: str) -> str:
@@ -86,5 +85,5 @@ KIND = version_kind(
         describe_upgrade=_describe_upgrade,
         describe_rollback=_describe_rollback,
     ),
-    lambda attempt, restorer: DatastoreWorkflow(attempt, PackageChange(attempt), VersionVerifier(attempt), restorer),
+    lambda attempt, restorer: version_workflow(attempt, PackageChange(attempt), restorer),
 )

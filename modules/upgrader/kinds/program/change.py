@@ -47,7 +47,7 @@ class ProgramChange(Part):
 
     def prepare(self) -> None:
         plan, program = self.plan, self.host.program
-        if plan.event == "Rollback":
+        if plan.is_rollback:
             backup = self.backups.check_rollback()
             saved, returns_in_place = backup.executable, self.layout.link and backup.paths
             if program.digest() != saved.sha256 and not returns_in_place:

@@ -5,14 +5,13 @@ import sys
 import anyio.to_thread
 
 from modules.upgrader.attempt.change import Restorer
-from modules.upgrader.attempt.executor import Attempt
+from modules.upgrader.attempt.executor import Attempt, Workflow
 from modules.upgrader.attempt.kind import Step
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.system.ownership import ownership_note
 from modules.upgrader.kinds.program.change import ProgramChange
-from modules.upgrader.versions.backups import VersionVerifier
-from modules.upgrader.versions.datastore import DatastoreWorkflow
 from modules.upgrader.versions.steps import Installer, version_kind
+from modules.upgrader.versions.workflow import version_workflow
 
 
 async def _warn_of_package(step: Step, _current: str) -> str:
@@ -26,9 +25,8 @@ def _warn_of_package_by_hand(host: Host, _installed: str, _version: str, digest:
     return digest
 
 
-def _workflow(attempt: Attempt, restorer: Restorer) -> DatastoreWorkflow:
-    change = ProgramChange(attempt)
-    return DatastoreWorkflow(attempt, change, VersionVerifier(attempt), restorer, fall_back=change.backups.fall_back)
+def _workflow(attempt: Attempt, restorer: Restorer) -> Workflow:
+    return version_workflow(attempt, ProgramChange(attempt), restorer)
 
 
 KIND = version_kind(Installer(fetch=_warn_of_package, fetch_by_hand=_warn_of_package_by_hand), _workflow)

@@ -13,6 +13,7 @@ from modules.upgrader.attempt.manual_rollback import begin_revert
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record
 from modules.upgrader.attempt.service_workflow import ServiceWorkflow
+from modules.upgrader.attempt.stored import flatten
 from modules.upgrader.config import Target
 from modules.upgrader.host.backups.backup import load_backup
 from modules.upgrader.host.lock import Holder, take_lock
@@ -199,7 +200,7 @@ def test_revert_recorded_by_an_older_release_is_resumed(tmp_path: Path) -> None:
     host = upgraded(tmp_path, f"{OLD} crash")
     host.back_up(NEW)
     record = Record(plan=planning.rollback(host, "by-hand", NEW, OLD), kept=True, phase=Phase.UNDO_STOP)
-    fields = msgspec.to_builtins(begin_revert(record, f"{OLD} exited with code 1"))
+    fields = flatten(begin_revert(record, f"{OLD} exited with code 1"))
     del fields["order"]["turned"]
     host.layout.executable.write_text(f"{OLD} crash")
     host.memory.database.write_text("touched by it")

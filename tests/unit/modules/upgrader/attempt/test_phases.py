@@ -1,19 +1,96 @@
 """keadm's phase table: wherever keadm is killed, the host ends with a working old or new version."""
 
+import itertools
 from dataclasses import dataclass, field
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
+from msgspec.structs import replace
 
-from modules.upgrader.attempt.phases import NEXT, TERMINAL, UNDO, Observed, Phase, Progress, next_phase, phase_to_resume
+from modules.upgrader.attempt.operation import Operation
+from modules.upgrader.attempt.phases import TERMINAL, UNDO, Phase
+from modules.upgrader.attempt.record import Plan, Record
+from modules.upgrader.attempt.state_machine import KnownFacts, next_state, work_in_phase
+from modules.upgrader.attempt.transitions import ROLLBACK, UPGRADE, Effect, Fact, Result, Work
+
+PLAN = Plan(uid="a", from_version="v1", to_version="v2", old_digest="old", new_digest="new", backup="v1")
 
 
-def test_every_non_final_phase_has_both_transitions() -> None:
-    assert set(NEXT) == set(Phase) - TERMINAL
-    for success, failure in NEXT.values():
-        assert success in Phase
-        assert failure in Phase
+def observed(*, old, new, ended=False, started=False):
+    facts = {
+        Fact.OLD_INSTALLED: old,
+        Fact.NEW_INSTALLED: new,
+        Fact.SERVICE_ENDED: ended,
+        Fact.STARTED_SINCE_STOP: started,
+    }
+    return KnownFacts(frozenset(fact for fact, holds in facts.items() if holds))
+
+
+def next_phase(phase, *, ok, undo_failed=False):
+    record = Record(plan=PLAN, phase=phase, rollback_error="disk error" if undo_failed else "")
+    if ok:
+        return next_state(record, Result.OK, OLD_ONLY).record.phase
+    return next_state(record, Result.FAILED, OLD_ONLY, "it failed").record.phase
+
+
+def phase_to_resume(phase, starts, disk):
+    return next_state(Record(plan=PLAN, phase=phase, starts=starts), Result.INTERRUPTED, disk).record.phase
+
+
+TABLES = {
+    "upgrade": (UPGRADE, set(Phase) - TERMINAL - {Phase.UNDO_KEEP}),
+    "rollback": (ROLLBACK, UNDO | {Phase.PREPARE}),
+}
+
+
+def deciding_rows(table, phase, result):
+    """Return the row that decides for each combination of the facts that matter, with None where no row does."""
+    rows = [row for row in table if phase in row.phases and result in row.results]
+    facts = list({fact for row in rows for fact in (*row.when, *row.unless)})
+    deciding = []
+    for values in itertools.product((False, True), repeat=len(facts)):
+        true = set(itertools.compress(facts, values))
+        deciding.append(next((row for row in rows if true >= set(row.when) and true.isdisjoint(row.unless)), None))
+    return deciding
+
+
+@pytest.mark.parametrize("name", TABLES)
+def test_table_decides_every_case_and_stays_within_its_phases(name):
+    table, phases = TABLES[name]
+    for phase, result in itertools.product(phases, Result):
+        if (phase, result) == (Phase.PREPARE, Result.UNWRITABLE):  # keadm does not begin without a record.
+            continue
+        for row in deciding_rows(table, phase, result):
+            assert row is not None, (phase, result)
+            assert row.following in {None, *phases, *TERMINAL}
+
+
+@pytest.mark.parametrize("name", TABLES)
+def test_every_row_decides_some_case(name):
+    table, _ = TABLES[name]
+    used = {id(row) for phase in Phase for result in Result for row in deciding_rows(table, phase, result)}
+    assert [row for row in table if id(row) not in used] == []
+
+
+@pytest.mark.parametrize("operation", [Operation.ROLLBACK, Operation.ROLLBACK_JOB, Operation.ROLLBACK_FOR_RESTORE])
+def test_failed_requested_rollback_reverts_once(operation):
+    plan = replace(PLAN, operation=operation, backup=PLAN.to_version)
+    state = next_state(Record(plan=plan, phase=Phase.UNDO_VERIFY, kept=True), Result.FAILED, KnownFacts(), "it exited")
+    assert (state.record.phase, state.effect) == (Phase.UNDO_STOP, Effect.REVERT)
+    assert (state.record.plan.operation, state.record.plan.backup) == (operation.reverted, PLAN.from_version)
+    again = next_state(replace(state.record, phase=Phase.UNDO_VERIFY), Result.FAILED, KnownFacts(), "this one too")
+    assert (again.record.phase, again.record.rollback_error) == (Phase.ROLLBACK_FAILED, "this one too")
+
+
+def test_datastore_that_is_too_new_prevents_the_restore_unless_it_is_to_be_restored_too():
+    too_new = KnownFacts(frozenset({Fact.DATASTORE_TOO_NEW}))
+    record = Record(plan=PLAN, phase=Phase.UNDO_RESTORE)
+    assert work_in_phase(record, too_new) is Work.FAIL
+    assert work_in_phase(record, KnownFacts()) is Work.USUAL
+    for_restore = replace(record, plan=replace(PLAN, operation=Operation.ROLLBACK_FOR_RESTORE))
+    assert work_in_phase(for_restore, too_new) is Work.USUAL
+    assert work_in_phase(replace(for_restore, phase=Phase.UNDO_START), too_new) is Work.NOTHING
 
 
 def test_swap_follows_stop_and_save() -> None:
@@ -43,10 +120,10 @@ def test_failed_restore_ends_as_rollback_failed() -> None:
 
 
 OLD_ONLY, NEW_ONLY, NEITHER, SAME = (
-    Observed(old=True, new=False),
-    Observed(old=False, new=True),
-    Observed(old=False, new=False),
-    Observed(old=True, new=True),
+    observed(old=True, new=False),
+    observed(old=False, new=True),
+    observed(old=False, new=False),
+    observed(old=True, new=True),
 )
 
 
@@ -65,13 +142,13 @@ OLD_ONLY, NEW_ONLY, NEITHER, SAME = (
         (Phase.START, NEW_ONLY, Phase.START),
         (Phase.START, OLD_ONLY, Phase.UNDO_STOP),
         (Phase.VERIFY, NEW_ONLY, Phase.START),
-        (Phase.VERIFY, Observed(old=False, new=True, ended=True), Phase.VERIFY),  # a crashed version is not restarted
-        (Phase.START, Observed(old=False, new=True, ended=True), Phase.START),  # the old version may be what ended
-        (Phase.START, Observed(old=False, new=True, ended=True, started=True), Phase.VERIFY),  # the new version ended
-        (Phase.SWAP, Observed(old=False, new=True, ended=True, started=True), Phase.VERIFY),  # a boot started it
+        (Phase.VERIFY, observed(old=False, new=True, ended=True), Phase.VERIFY),  # a crashed version is not restarted
+        (Phase.START, observed(old=False, new=True, ended=True), Phase.START),  # the old version may be what ended
+        (Phase.START, observed(old=False, new=True, ended=True, started=True), Phase.VERIFY),  # the new version ended
+        (Phase.SWAP, observed(old=False, new=True, ended=True, started=True), Phase.VERIFY),  # a boot started it
         # it is running, so the start does nothing
-        (Phase.START, Observed(old=False, new=True, started=True), Phase.START),
-        (Phase.START, Observed(old=True, new=False, ended=True, started=True), Phase.UNDO_STOP),
+        (Phase.START, observed(old=False, new=True, started=True), Phase.START),
+        (Phase.START, observed(old=True, new=False, ended=True, started=True), Phase.UNDO_STOP),
         (Phase.VERIFY, NEITHER, Phase.UNDO_STOP),
         (Phase.UNDO_STOP, NEW_ONLY, Phase.UNDO_STOP),
         (Phase.UNDO_RESTORE, OLD_ONLY, Phase.UNDO_STOP),  # the data may be half restored
@@ -81,8 +158,8 @@ OLD_ONLY, NEW_ONLY, NEITHER, SAME = (
         (Phase.DONE, OLD_ONLY, Phase.DONE),
     ],
 )
-def test_resume_depends_on_the_disk_state(phase: Phase, disk: Observed, expected: Phase) -> None:
-    assert phase_to_resume(Progress(phase, starts=2), disk) is expected
+def test_resume_depends_on_the_disk_state(phase: Phase, disk: KnownFacts, expected: Phase) -> None:
+    assert phase_to_resume(phase, 2, disk) is expected
 
 
 @pytest.mark.parametrize(
@@ -94,9 +171,9 @@ def test_resume_depends_on_the_disk_state(phase: Phase, disk: Observed, expected
         (Phase.VERIFY, NEW_ONLY, Phase.UNDO_STOP),
     ],
 )
-def test_fourth_start_rolls_back(phase: Phase, disk: Observed, expected: Phase) -> None:
-    assert phase_to_resume(Progress(phase, starts=3), disk) not in UNDO
-    assert phase_to_resume(Progress(phase, starts=4), disk) is expected
+def test_fourth_start_rolls_back(phase: Phase, disk: KnownFacts, expected: Phase) -> None:
+    assert phase_to_resume(phase, 3, disk) not in UNDO
+    assert phase_to_resume(phase, 4, disk) is expected
 
 
 # ---- properties -----------------------------------------------------------------------------------------------------
@@ -169,8 +246,9 @@ class Model:
         self.until_kill = self.kills.pop() if self.kills else 10**9
         self.starts += 1
         self.phase = phase_to_resume(
-            Progress(self.phase, self.starts),
-            Observed(
+            self.phase,
+            self.starts,
+            observed(
                 old=self.disk == "old",
                 new=self.disk == "new",
                 ended=not self.running,

@@ -3,7 +3,9 @@
 import json
 
 import pytest
+from msgspec.structs import replace
 
+from modules.upgrader.attempt.operation import Operation
 from modules.upgrader.attempt.record import Fallback, Record, load_record, save_record
 from modules.upgrader.attempt.stored import flatten
 from modules.upgrader.versions.section import VersionSection
@@ -36,3 +38,17 @@ def test_damaged_record_counts_as_lost(tmp_path, of_record, of_plan):
     host.files.directory(host.layout.records)
     host.layout.record("a-0").write_text(json.dumps(stored | {"order": stored["order"] | of_plan} | of_record))
     assert load_record(host.layout, "a-0") is None
+
+
+@pytest.mark.parametrize("operation", Operation)
+def test_operation_is_stored_as_the_flags_that_releases_read(tmp_path, operation):
+    host = MemoryHost(tmp_path)
+    record = Record(plan=replace(host.plan(), operation=operation))
+    save_record(host.files, host.layout, "a-0", record)
+    stored = json.loads(host.layout.record("a-0").read_bytes())["order"]
+    assert stored["event"] == ("Upgrade" if operation is Operation.UPGRADE else "Rollback")
+    assert stored["turned"] is operation.name.startswith("REVERT")
+    assert stored["as_upgrade"] is operation.name.endswith("_JOB")
+    assert stored["for_restore"] is operation.name.endswith("_FOR_RESTORE")
+    assert not {"operation", "odd_flags"} & set(stored)
+    assert load_record(host.layout, "a-0") == record

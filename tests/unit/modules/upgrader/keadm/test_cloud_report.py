@@ -22,6 +22,7 @@ from beehive.messages.fleet import NodeMessage, PostResult
 from beehive.messages.host import AttemptResult
 from beehive.messages.tasks import TaskReport
 from modules.taskmanager.cloud.plan.reports import merge
+from modules.upgrader.attempt.operation import Operation
 from modules.upgrader.attempt.record import Plan, load_record
 from modules.upgrader.config import Cloud
 from modules.upgrader.host.host import Host
@@ -36,7 +37,7 @@ from tests.support.upgrader.cloud_report import GOOD, ORDER, joined, write_upgra
 from tests.vectors import KUBEEDGE
 
 Make = Callable[..., EdgeHost]
-BACK = msgspec.structs.replace(ORDER, event="Rollback", from_version=NEW, to_version=OLD)
+BACK = msgspec.structs.replace(ORDER, operation=Operation.ROLLBACK, from_version=NEW, to_version=OLD)
 TAKEN_BACK = AttemptResult("RollBack", True, "RolledBack", "v1.23.0 exited with code 1", OLD, OLD)
 LOST = AttemptResult("RollBack", False, "RollbackFailed", "rollback failed", OLD, "")
 

@@ -10,7 +10,7 @@ import pytest
 from beehive.messages.host import AttemptResult
 from modules.upgrader.attempt import executor
 from modules.upgrader.attempt.executor import Executor
-from modules.upgrader.attempt.phases import Observed, Phase
+from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.attempt.record import Record, load_record, open_records, save_record
 from modules.upgrader.attempt.request import read_request
 from modules.upgrader.attempt.service_workflow import ServiceWorkflow
@@ -184,10 +184,10 @@ def test_error_in_one_attempt_does_not_block_the_others(
     save_record(host.files, host.layout, "6a-0", msgspec.structs.replace(before, number=0))
     look = ServiceWorkflow._observe
 
-    def broken(tool: ServiceWorkflow) -> Observed:
+    def broken(tool: ServiceWorkflow, **options):
         if tool.attempt.key == "6a-0":
             raise OSError(5, "Input/output error")
-        return look(tool)
+        return look(tool, **options)
 
     monkeypatch.setattr(ServiceWorkflow, "_observe", broken)
     assert at_boot(host) == 1

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from beehive.config import Duration
 from modules.upgrader.attempt import inspection
+from modules.upgrader.attempt.operation import Operation
 from modules.upgrader.attempt.phases import Phase
 from modules.upgrader.host.backups.backup import Backup, load_backup
 from modules.upgrader.host.backups.rollback_points import rollback_points
@@ -139,7 +140,7 @@ def test_requested_rollback_with_nothing_to_revert_to_takes_the_last_healthy_bac
     host.back_up(OLD)
     put(host, f"{NEW} crash")
     host.memory.in_vain = [OLD]
-    result = run_attempt(host, replace(planning.rollback(host, "0a", NEW, OLD), as_upgrade=True))
+    result = run_attempt(host, replace(planning.rollback(host, "0a", NEW, OLD), operation=Operation.ROLLBACK_JOB))
     assert (result.step, result.code, host.memory.running) == ("RollBack", "RolledBack", OLDER)
 
 
