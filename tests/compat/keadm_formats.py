@@ -15,6 +15,8 @@ from modules.upgrader.kinds.reboot.workflow import RebootSection
 from modules.upgrader.versions.section import VersionSection
 
 _WORK = {"config": ConfigPlan | None, "reboot": bool}
+_FLAGS = {"event": str, "turned": bool, "as_upgrade": bool, "for_restore": bool}
+_ONLY_IN_MEMORY = ("work", "details", "sections", "operation", "odd_flags")
 _SECTIONS = (VersionSection, ConfigSection, RebootSection)
 
 
@@ -29,10 +31,10 @@ def _as_stored(in_memory, *sections, **others):
         return flatten(read)
 
     types = {field.encode_name: field.type for one in (in_memory, *sections) for field in msgspec.structs.fields(one)}
-    fields = [one for one in (types | others).items() if one[0] not in ("work", "details", "sections")]
+    fields = [one for one in (types | others).items() if one[0] not in _ONLY_IN_MEMORY]
     return msgspec.defstruct(in_memory.__name__, fields, namespace={"reread": staticmethod(reread)})
 
 
-_Plan = _as_stored(record.Plan, **_WORK)
+_Plan = _as_stored(record.Plan, **_WORK, **_FLAGS)
 Record = _as_stored(record.Record, *_SECTIONS, order=_Plan, fallback=_as_stored(record.Fallback, first=_Plan) | None)
 Request = _as_stored(request.Request, **_WORK)
