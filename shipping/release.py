@@ -20,7 +20,7 @@ from shipping.toolchain import ARCHITECTURES, Toolchain
 from shipping.version import SOURCE
 
 _REVISION = "org.opencontainers.image.revision"
-_REGISTRY = re.compile(r"[a-z0-9.-]++(?::[0-9]++)?(?:/[a-z0-9._-]++)*+")
+_REGISTRY = re.compile(r"[a-z0-9.-]++(?::[0-9]++)?(?>(?:/[a-z0-9._-]++)*)")
 _OTHER_PARTS = ("beehive", "beehive-agent", "beehive-installation-package", "beehive-files")
 _WITHOUT_PUBLIC_LOG = ("--yes", "--use-signing-config=false", "--tlog-upload=false")
 

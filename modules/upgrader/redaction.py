@@ -26,7 +26,7 @@ _SECRETS = (
     re.compile(r"(?i)\b((?:bearer|basic)\s+)[A-Za-z0-9._~+/=-]{6,}"),
     re.compile(rf"(?i)(?<![\w.-])({_NAMED}[\"']?\s*[:=]\s*)(?:\"[^\"]*\"|'[^']*'|[^\s,;&\"']+)"),
     re.compile(rf"(?i)(?<![\w.-])(--{_NAMED}[ =])\S+"),
-    re.compile(r"(://[^/\s:@]*:)(?:(?!://)[^@\s])++(?=@)"),
+    re.compile(r"(://[^/\s:@]*:)(?>(?:(?!://)[^@\s])+)(?=@)"),
     re.compile(r"\beyJ[A-Za-z0-9_-]{8,}(?:\.[A-Za-z0-9_-]*)*"),
     re.compile(r"\bK10[0-9a-f]{64}::\S+"),
 )

@@ -87,7 +87,7 @@ def selector(text: str) -> dict[str, Any]:
 
 def _terms(text: str) -> Iterator[str]:
     """Split a selector at the commas outside parentheses."""
-    for term in re.findall(r"((?:\([^()]*\)|[^,])*+)(?:,|\Z)", f"{text},")[:-1]:
+    for term in re.findall(r"((?>(?:\([^()]*\)|[^,])*))(?:,|\Z)", f"{text},")[:-1]:
         if not term.strip():
             raise ValueError("an empty requirement; write key=value")
         yield term.strip()

@@ -46,7 +46,7 @@ def parse(label_selector: str, field_selector: str, known_fields: frozenset[str]
 
 def _split(selector: str) -> list[str]:
     """Split at commas outside parentheses."""
-    parts = re.findall(r"((?:\([^()]*\)|[^,])*+)(?:,|\Z)", f"{selector},")[:-1]
+    parts = re.findall(r"((?>(?:\([^()]*\)|[^,])*))(?:,|\Z)", f"{selector},")[:-1]
     return [part.strip() for part in parts] if selector.strip() else []
 
 

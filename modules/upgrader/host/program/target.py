@@ -16,7 +16,7 @@ from modules.upgrader.host.program import selinux
 from modules.upgrader.host.program.tree import copy_tree, digest_of_tree, size_of_tree
 
 _DIGITS = 12
-_TREE = re.compile(r"(.{1,100})-([0-9a-f]{12})(?:-again)*+")
+_TREE = re.compile(r"(.{1,100})-([0-9a-f]{12})(?>(?:-again)*)")
 _INSTALLERS_TREES = "/usr/local/lib/beehive"
 
 

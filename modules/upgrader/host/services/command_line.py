@@ -11,10 +11,10 @@ from modules.upgrader.host import view
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.services.service import Unit
 
-_QUOTED = r"""'([^']*+)'?|"((?:[^"\\]|\\.)*+)"?"""
+_QUOTED = r"""'([^']*+)'?|"((?>(?:[^"\\]|\\.)*))"?"""
 _WORD_PART = re.compile(rf"{_QUOTED}|\\(.)", re.DOTALL)
 _WORD = re.compile(rf"""(?:{_QUOTED}|\\.|[^\s'"\\])+""", re.DOTALL)
-_VALUE_PART = re.compile(rf"[ \t]*+(?:{_QUOTED}|((?:[^\r\n\\]|\\.)*+))", re.DOTALL)
+_VALUE_PART = re.compile(rf"[ \t]*+(?:{_QUOTED}|((?>(?:[^\r\n\\]|\\.)*)))", re.DOTALL)
 _LINE_START = re.compile(r"\s*+(?:[#;][^\r\n]*+|([^=\r\n]*+)(=?))")
 
 

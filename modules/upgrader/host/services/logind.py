@@ -4,7 +4,7 @@ import re
 
 from beehive.errors import UnavailableError
 
-_TEXT = r'"((?:[^"\\]|\\.)*+)"'
+_TEXT = r'"((?>(?:[^"\\]|\\.)*))"'
 _INHIBITOR = re.compile(rf" {_TEXT} {_TEXT} {_TEXT} {_TEXT} \d++ (\d++)")
 
 

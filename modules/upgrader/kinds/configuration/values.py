@@ -19,7 +19,7 @@ _INTEGER = re.compile(r"[+-]?[0-9]{1,20}")
 _FLOAT = re.compile(r"[+-]?(?:[0-9]{1,20}\.?[0-9]*|\.[0-9]+)(?:[eE][+-]?[0-9]{1,2})?")
 _UNITS = {"ns": 1e-9, "us": 1e-6, "µs": 1e-6, "ms": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0}
 _DURATION_PART = re.compile(rf"((?<![0-9])[0-9]+(?:\.[0-9]*)?|\.[0-9]+)({'|'.join(_UNITS)})")
-_TOKEN = re.compile(r'(?<!\\)"(?:[^"\\]|\\.)*+"|.', re.DOTALL)
+_TOKEN = re.compile(r'(?<!\\)"(?>(?:[^"\\]|\\.)*)"|.', re.DOTALL)
 _MAX_DEPTH = 32
 
 

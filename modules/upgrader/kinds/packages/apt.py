@@ -42,7 +42,7 @@ _INSTALL = (
 _INSTALLS = re.compile(r"^Inst (\S+) (?:\[\S+\] )?\((\S+) ", re.MULTILINE)
 _NEEDS_EXACTLY = re.compile(r"Depends: (\S+) \(= (\S+)\) but ")
 _REMOVES = re.compile(r"^(?:Remv|Purg) (\S+)", re.MULTILINE)
-_OFFER = re.compile(r"^ [ *]{3} (\S++) (-?\d++).*+\n((?: {6}.*+\n)*+)", re.MULTILINE)
+_OFFER = re.compile(r"^ [ *]{3} (\S++) (-?\d++).*+\n((?>(?: {6}.*+\n)*))", re.MULTILINE)
 _CHANGED_REPOSITORY = re.compile(r" changed its | no longer ")
 
 

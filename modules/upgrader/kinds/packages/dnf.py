@@ -14,7 +14,7 @@ from modules.upgrader.kinds.packages.commands import Commands, Output
 from modules.upgrader.kinds.packages.model import Entry, Package, builds_of, refuse_held, refuse_removals
 from modules.upgrader.kinds.packages.rpm import Rpm, parse_packages, require_success, spec_of
 
-_SECTION = re.compile(r"^(Installing|Upgrading|Downgrading|Removing).*:\n((?: .*+\n)++)", re.MULTILINE)
+_SECTION = re.compile(r"^(Installing|Upgrading|Downgrading|Removing).*:\n((?>(?: .*+\n)+))", re.MULTILINE)
 _ROW = re.compile(r"^ (\S++)\s++(\S++)\s++(\S++)", re.MULTILINE)
 _REPLACED = re.compile(r"^ ++replacing\s++(\S++)", re.MULTILINE)
 _EXCLUDED_ARGUMENT = re.compile(r"exclude filtering for argument: (\S+)|Argument '(\S+)' matches only .{0,30}excluded")

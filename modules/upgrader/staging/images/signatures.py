@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 SIGN_PREDICATE: Final = "https://sigstore.dev/cosign/sign/v1"
 IN_TOTO: Final = "application/vnd.in-toto+json"
 _SIMPLE_SIGNING: Final = "cosign container image signature"
-_PEM: Final = re.compile(r"-----BEGIN ((?:RSA )?PUBLIC KEY)-----(?:(?!-----).)*+-----END \1-----", re.DOTALL)
+_PEM: Final = re.compile(r"-----BEGIN ((?:RSA )?PUBLIC KEY)-----(?>(?:(?!-----).)*)-----END \1-----", re.DOTALL)
 
 
 class SignatureError(RejectedError):
