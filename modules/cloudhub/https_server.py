@@ -16,6 +16,7 @@ from modules.cloudhub.fair_queue import Capacity
 from modules.cloudhub.handshake import Failed, received
 from modules.cloudhub.routes import MAX_HEADER_BYTES
 from modules.cloudhub.tls import Contexts
+from modules.net import transports
 
 CAPACITY = Capacity(places=1000, places_each=128)
 """The limits on concurrent connections. A slow client holds one of its own address's slots for at most a minute."""
@@ -50,7 +51,7 @@ class _Protocol(H11Protocol):
         if self._retirements == self._contexts.retirements:
             super().data_received(data)
         else:
-            self.transport.abort()
+            transports.abort(self.transport)
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._deadline.cancel()
@@ -64,7 +65,7 @@ class _Protocol(H11Protocol):
         if self._ends_at > self.loop.time():
             self._deadline = self.loop.call_at(self._ends_at, self._expire)
         else:
-            self.transport.abort()
+            transports.abort(self.transport)
 
     # ---- for the mirror (`mirror.connections.Connection`) -----------------------------------------------------------
 
@@ -83,7 +84,7 @@ class _Protocol(H11Protocol):
         return not self.is_lost and self._retirements == self._contexts.retirements
 
     def abort(self) -> None:
-        self.transport.abort()
+        transports.abort(self.transport)
 
 
 class HttpsServer:
@@ -126,4 +127,4 @@ class HttpsServer:
 
     def _abort(self) -> None:
         for protocol in list(self._open):
-            protocol.transport.abort()
+            transports.abort(protocol.transport)

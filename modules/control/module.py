@@ -36,6 +36,7 @@ from modules.control.requests import (
     encode,
 )
 from modules.control.web import ConfirmationServer
+from modules.net import transports
 
 _log = logging.getLogger(__name__)
 _KEEP_FILE: dict[str, Any] = {"cleanup_socket": False} if sys.version_info >= (3, 13) else {}
@@ -117,7 +118,7 @@ class Control:
                     await writer.drain()
         except (OSError, TimeoutError):
             _log.debug("a local client disconnected during its request")
-            writer.transport.abort()
+            transports.abort(writer.transport)
         finally:
             self._busy -= 1
             writer.close()

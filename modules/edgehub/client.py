@@ -23,7 +23,7 @@ from beehive.messages import wire
 from beehive.messages.tasks import FEATURES
 from beehive.text import shortened
 from modules.edgehub import untrusted
-from modules.net import trust
+from modules.net import transports, trust
 from modules.net.proxy import for_hub
 
 _QUIET = logging.Logger("websockets.edge", level=logging.CRITICAL)
@@ -175,7 +175,7 @@ class Uplink:
         await self._websocket.close()
 
     def cut(self) -> None:
-        self._websocket.transport.abort()
+        transports.abort(self._websocket.transport)
 
     def why(self) -> tuple[str, float | None]:
         received = self._end.rcvd if self._end else None

@@ -20,7 +20,7 @@ from beehive.text import shortened
 from modules.kube import credentials, kubeconfig
 from modules.kube.config import Config
 from modules.kube.deadline import CURRENT_CALL
-from modules.net import trust
+from modules.net import transports, trust
 from modules.net.proxy import Proxy, choose, parse
 
 _POD = Path("/var/run/secrets/kubernetes.io/serviceaccount")
@@ -248,7 +248,7 @@ class _AbortingResponse(aiohttp.ClientResponse):
         transport = self.connection.transport if self.connection else None
         super().close()
         if transport is not None:
-            transport.abort()
+            transports.abort(transport)
 
 
 def _proxy_for(settings: _Settings, environment: Mapping[str, str]) -> Proxy | None:

@@ -22,7 +22,7 @@ from modules.console.doctor.installation import NODES
 from modules.console.output import parse_time, until
 from modules.edgehub import untrusted
 from modules.edgehub.clock import hub_time
-from modules.net import trust
+from modules.net import transports, trust
 
 _SOON = 30 * 86400
 """Seconds before its end from which a certificate is reported. With the default lifetimes, it is overdue by then."""
@@ -109,7 +109,7 @@ async def _port(cluster: Cluster, check: Check, server: str, ca: bytes) -> Findi
         return _other_server(cluster, check, server, error.verify_message + whose)
     except (OSError, ValueError) as error:
         return _unreachable(cluster, check, server, error)
-    writer.transport.abort()
+    transports.abort(writer.transport)
     return check.ok(f"{server} accepts connections with the hub's certificate")
 
 
