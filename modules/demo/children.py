@@ -4,7 +4,6 @@ import contextlib
 import os
 import ssl
 import subprocess
-import sys
 import time
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
@@ -13,10 +12,11 @@ from typing import TypeVar
 import httpx
 
 from beehive.errors import RuntimeFailedError
+from beehive.interpreter import module_command
 
 T = TypeVar("T")
 
-COMMAND = (sys.executable, "-m", "beehive_cli")
+COMMAND = module_command("beehive_cli")
 """The command that runs this installation's `beehive`."""
 
 

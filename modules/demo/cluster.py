@@ -4,7 +4,6 @@ import contextlib
 import json
 import secrets
 import ssl
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -20,6 +19,7 @@ from beehive.api.noderollout import NodeRollout
 from beehive.api.noderollout_crd import rollout_crd
 from beehive.api.nodeupgradejob import API_VERSION, NodeUpgradeJob
 from beehive.errors import RuntimeFailedError
+from beehive.interpreter import module_command
 from modules.demo.certificate import write_certificate
 from modules.demo.children import Child, wait_until
 from modules.demo.cloud import Cloud
@@ -59,9 +59,7 @@ class Cluster:
 
     def _start_api(self) -> Child:
         arguments = (
-            sys.executable,
-            "-m",
-            "modules.demo.apiserver",
+            *module_command("modules.demo.apiserver"),
             "--port",
             "0",
             "--namespace",

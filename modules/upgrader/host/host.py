@@ -3,7 +3,6 @@
 import contextlib
 import copy
 import os
-import sys
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
@@ -12,6 +11,7 @@ from msgspec import Struct
 import modules
 from beehive.api.version import same
 from beehive.errors import BeehiveError, RejectedError, UnavailableError
+from beehive.interpreter import module_command
 from modules.upgrader.config import Config
 from modules.upgrader.host import discovery, view
 from modules.upgrader.host.backups.backup import Backup
@@ -124,7 +124,7 @@ class Host:
     def tool_unit(self, uid: str, attempt: int) -> Service:
         """Return the service definition that runs keadm for one attempt."""
         key = unit_key(uid, attempt)
-        program = self.config.tool or (sys.executable, "-m", "modules.upgrader.tool")
+        program = self.config.tool or module_command("modules.upgrader.tool")
         argv = (*program, "upgrade", "edge", "--force", "--request", str(self.layout.request(key)))
         ours = str(Path(modules.__file__).parents[1])  # Let the child import the same code as this process.
         path = os.pathsep.join((ours, *filter(None, (os.environ.get("PYTHONPATH"),))))

@@ -5,7 +5,6 @@ import grp
 import os
 import pwd
 import re
-import sys
 from collections.abc import Callable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
@@ -15,6 +14,7 @@ from msgspec.structs import replace
 
 import modules
 from beehive.errors import RejectedError, UnavailableError
+from beehive.interpreter import module_command
 from modules.upgrader.host import view
 from modules.upgrader.host.execution.root_shell import HostParts, RootShell
 from modules.upgrader.host.program.version_probe import (
@@ -138,7 +138,7 @@ def _outside_sandbox(host: HostParts, module: str, variables: dict[str, str]) ->
     environment = COMMAND_ENVIRONMENT | variables | {"PYTHONPATH": str(Path(modules.__file__).parents[1])}
     timeout = host.config.version_timeout + _UNIT_START
     try:
-        output = RootShell(host, "version").run((sys.executable, "-m", module), environment, timeout).text
+        output = RootShell(host, "version").run(module_command(module), environment, timeout).text
     except OSError as error:
         return f"no unit could be started to read the version: {describe_error(error)}"
     try:

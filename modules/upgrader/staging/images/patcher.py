@@ -5,7 +5,6 @@ import hashlib
 import os
 import selectors
 import subprocess
-import sys
 import tempfile
 import time
 from collections.abc import Sequence
@@ -14,6 +13,7 @@ from typing import IO, Final
 
 import modules
 from beehive.errors import RejectedError
+from beehive.interpreter import module_command
 from modules.upgrader.host.execution.kill import kill_group
 from modules.upgrader.host.health import resources
 from modules.upgrader.host.services.service import signal_name
@@ -79,7 +79,7 @@ def _run(memory: int, inputs: Sequence[IO[bytes]], output: IO[bytes], size: int,
     kept = {name: os.environ[name] for name in ("TMPDIR", "LD_LIBRARY_PATH") if name in os.environ}
     with tempfile.TemporaryFile() as errors:
         child = subprocess.Popen(
-            [sys.executable, "-m", _CHILD, *map(str, (memory, _TIMEOUT, *descriptors))],
+            [*module_command(_CHILD), *map(str, (memory, _TIMEOUT, *descriptors))],
             stdin=subprocess.DEVNULL,
             stdout=subprocess.PIPE,
             stderr=errors,
