@@ -1,5 +1,6 @@
 """The interface that a module implements, and the registry entry that describes a module."""
 
+from collections.abc import Callable
 from typing import Any, Protocol, runtime_checkable
 
 from msgspec import Struct
@@ -9,7 +10,7 @@ from beehive.environment import Environment
 from beehive.journal import Journal
 from beehive.router import Kinds
 
-__all__ = ["Claiming", "Drainable", "Endpoint", "Make", "Module", "ModuleSpec", "Sender"]
+__all__ = ["Claiming", "Drainable", "Endpoint", "Factory", "Make", "Module", "ModuleSpec", "Sender"]
 
 
 class Module(Protocol):
@@ -61,8 +62,12 @@ class Drainable(Module, Protocol):
         """Pass the module's work on. The supervisor stops no module before this has returned, so it must be bounded."""
 
 
+Factory = Callable[[Any, Environment, Journal], Module]
+"""Creates a module from its configuration section and its injected dependencies, at each start and restart."""
+
+
 class Make(Protocol):
-    """A factory that creates a module from its configuration section and its injected dependencies."""
+    """A `Factory` with fixed names for its parameters. Earlier releases required it."""
 
     def __call__(self, config: Any, world: Environment, journal: Journal) -> Module:
         """Create a new instance, at the first start and at each restart."""
@@ -74,8 +79,8 @@ class ModuleSpec(Struct, frozen=True):
     name: str
     config: type[Struct]
     """The type of the module's configuration section, whose key is the module's name."""
-    cloud: Make | None = None
-    edge: Make | None = None
+    cloud: Factory | None = None
+    edge: Factory | None = None
     inbox: int = 256
     """The capacity of the inbox, in messages."""
     optional: bool = False
@@ -86,5 +91,5 @@ class ModuleSpec(Struct, frozen=True):
     """Seconds that the module gets to return after its inbox is closed. Then it is cancelled."""
     early: bool = False
     """Whether it starts together with the first module, because an earlier module may need it to become ready."""
-    hub: Make | None = None
+    hub: Factory | None = None
     """The factory for `--mode hub`."""

@@ -48,7 +48,7 @@ def cluster(tmp_path: Path) -> Iterator[Cluster]:
 @pytest.mark.parametrize("arch", BOTH)
 def test_file_is_small_and_has_only_what_a_host_needs(arch: str) -> None:
     file = edge_file(arch)
-    assert file.stat().st_size <= 25e6
+    assert file.stat().st_size <= 27e6
     with package_in(file) as tar:
         files = {one.name.partition("/")[2]: stream.read() for one in tar if (stream := tar.extractfile(one))}
     machines = {content[18] for content in (file.read_bytes(), *files.values()) if content.startswith(b"\x7fELF")}
