@@ -115,7 +115,7 @@ coverage: .venv/.dev
 NAME = bus
 # Use OpenSSL's defaults, because a machine's crypto policy can make a handshake four times as expensive.
 bench: .venv/.dev
-	@OPENSSL_CONF=/dev/null $(BIN)/python -m benchmarks.$(NAME)
+	@OPENSSL_CONF=/dev/null $(BIN)/python -m benchmarks '$(NAME)'
 
 docs: .venv/.dev
 	@$(BIN)/python -m tests.support.docgen.pages docs

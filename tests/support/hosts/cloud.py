@@ -6,7 +6,7 @@ import subprocess
 
 from modules.demo.cluster import Cluster
 from tests.support.hosts.machine import wait_until
-from tests.support.servers.build import KUBECTL
+from tests.support.servers.build import KUBECTL, build
 
 
 @contextlib.contextmanager
@@ -29,7 +29,7 @@ def register(cluster, name, version="v1.30.3"):
     """Create a Ready Node that has no edge label."""
     status = {"conditions": [{"type": "Ready", "status": "True"}], "nodeInfo": {"kubeletVersion": version}}
     node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}, "status": status}
-    command = (KUBECTL.path(), "--kubeconfig", cluster.directory / "kubeconfig", "create", "-f", "-")
+    command = (build(KUBECTL), "--kubeconfig", cluster.directory / "kubeconfig", "create", "-f", "-")
     subprocess.run(command, input=json.dumps(node), text=True, check=True)
 
 

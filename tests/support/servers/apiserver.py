@@ -14,7 +14,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from tests.support.servers.build import KUBE_APISERVER, KUBECTL, Packaged
+from tests.support.servers.build import KUBE_APISERVER, KUBECTL, Packaged, build
 from tests.support.servers.keys import serving_certificate, signing_key
 from tests.support.servers.processes import Daemon, with_free_ports
 from tests.support.servers.store import Etcd
@@ -64,7 +64,7 @@ class ApiServer:
         tokens.write_text(f'{self.admin_token},admin,admin,"system:masters"\n')
         key = signing_key(directory)
         argv: list[str | Path] = [
-            program.path(),
+            build(program),
             *_FLAGS,
             *flags,
             f"--etcd-servers={etcd.url}",
@@ -173,7 +173,7 @@ class ApiServer:
             "KUBECONFIG": str(kubeconfig or self.kubeconfig),
         }
         return subprocess.run(
-            [KUBECTL.path(), *arguments],
+            [build(KUBECTL), *arguments],
             input=stdin or "",
             capture_output=True,
             text=True,

@@ -167,11 +167,15 @@ def build(program: Program | Packaged) -> Path:
     with _locked(cache_directory() / f".{program.package if isinstance(program, Packaged) else program.key()}.lock"):
         if target.exists():
             return target
+        began = time.monotonic()
+        sys.stderr.write(f"providing {program.name} {program.version} … ")
+        sys.stderr.flush()
         if isinstance(program, Packaged):
             _install(program, target.parents[1])
         else:
             install_go()
             _compile(program, target.parent)
+        sys.stderr.write(f"{time.monotonic() - began:.0f} s\n")
     return target
 
 
@@ -246,14 +250,9 @@ def main(arguments: list[str]) -> int:
 
 
 def provide(programs: Iterable[Program | Packaged]) -> None:
-    """Build the programs that are missing, and say how long each took."""
+    """Build the programs that are missing."""
     for program in programs:
-        if not program.path().exists():
-            began = time.monotonic()
-            sys.stderr.write(f"providing {program.name} {program.version} … ")
-            sys.stderr.flush()
-            build(program)
-            sys.stderr.write(f"{time.monotonic() - began:.0f} s\n")
+        build(program)
 
 
 if __name__ == "__main__":

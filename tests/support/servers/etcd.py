@@ -10,7 +10,7 @@ from pathlib import Path
 
 import trustme
 
-from tests.support.servers.build import ETCD
+from tests.support.servers.build import ETCD, build
 from tests.support.servers.processes import Daemon, free_ports, wait_until, with_free_ports
 from tests.support.servers.store import EtcdctlError, etcdctl, healthy
 
@@ -50,7 +50,7 @@ class EtcdCluster:
 
     def __init__(self, directory: Path, program: str | Path | None = None, flags: tuple[str, ...] = ()) -> None:
         self._directory = directory
-        self._program = program or ETCD.path()
+        self._program = program or build(ETCD)
         self._flags = flags
         self.authority = trustme.CA()
         self.client = self.issue("client")

@@ -18,7 +18,7 @@ from modules.bridge.config import Config
 from modules.demo.children import http_get
 from modules.demo.cloud import reserved_port
 from tests import TOP
-from tests.support.servers.build import NATS
+from tests.support.servers.build import NATS, build
 from tests.support.servers.processes import Daemon
 
 _AUTHORIZATION = TOP / "configs" / "helm" / "beehive" / "files" / "nats-authorization.conf"
@@ -45,7 +45,7 @@ class NatsCluster:
             'tls { cert_file: "server.pem", key_file: "server.pem", ca_file: "ca.pem", verify_and_map: true, '
             "timeout: 10 }\n" + (cluster if len(self._ports) > 1 else "")
         )
-        return Daemon(f"nats-{number}", [NATS.path(), "-c", f"{number}.conf"], self.directory)
+        return Daemon(f"nats-{number}", [build(NATS), "-c", f"{number}.conf"], self.directory)
 
     def start(self, *numbers: int) -> None:
         """Start these members, or all."""

@@ -8,7 +8,7 @@ from typing import Any
 import httpx
 
 from modules.demo.children import http_get
-from tests.support.servers.build import TOXIPROXY
+from tests.support.servers.build import TOXIPROXY, build
 from tests.support.servers.processes import Daemon, with_free_ports
 
 
@@ -42,7 +42,7 @@ def toxiproxy(directory: Path) -> Iterator[httpx.Client]:
     """Run Toxiproxy and yield a client for its API."""
 
     def start(ports: list[int]) -> tuple[Daemon, int]:
-        daemon = Daemon("toxiproxy", [TOXIPROXY.path(), "-host", "127.0.0.1", "-port", str(ports[0])], directory)
+        daemon = Daemon("toxiproxy", [build(TOXIPROXY), "-host", "127.0.0.1", "-port", str(ports[0])], directory)
         daemon.start(lambda: _answers(ports[0]))
         return daemon, ports[0]
 
