@@ -19,7 +19,7 @@ from tests.support import progress
 FILE = TOP / "tests/durations.json"
 LONG = 0.1
 """The seconds for one case from which a test is recorded, and left out of `make check`."""
-SWEEP = 5.0
+SWEEP = 1.5
 """The seconds for all cases from which a unit test is left to `make test-system`."""
 
 
