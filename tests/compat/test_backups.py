@@ -14,11 +14,16 @@ PROGRAM = '#!/bin/sh\n[ "$1" = --version ] && echo KubeEdge v1.0.0 && exit\nwhil
 TODAY = (sys.executable,)
 
 
-@pytest.fixture(
-    scope="module",
-    params=[*(pytest.param(one, marks=pytest.mark.exhaustive) for one in RELEASES[:-1]), RELEASES[-1]],
-    ids=str,
-)
+WITHOUT_DIRECTORIES, WITH_DIRECTORIES = RELEASES[:4], RELEASES[4:]
+"""Releases up to 0.4.0 saved only single files."""
+
+
+def newest_by_default(releases):
+    """Return the releases as parameters, of which `make test` takes only the newest."""
+    return [*(pytest.param(release, marks=pytest.mark.exhaustive) for release in releases[:-1]), releases[-1]]
+
+
+@pytest.fixture(scope="module")
 def earlier(request, tmp_path_factory):
     return Released(request.param, tmp_path_factory.mktemp("released")).python
 
@@ -41,6 +46,7 @@ def keadm(tmp_path):
     (tmp_path / "bin/app").unlink()  # This ends the service.
 
 
+@pytest.mark.parametrize("earlier", newest_by_default(RELEASES), indirect=True, ids=str)
 @pytest.mark.parametrize("is_saved_today", [False, True])
 def test_single_files_are_restored_by_the_other_release(tmp_path, keadm, earlier, is_saved_today):
     saver, restorer = (TODAY, earlier) if is_saved_today else (earlier, TODAY)
@@ -53,6 +59,20 @@ def test_single_files_are_restored_by_the_other_release(tmp_path, keadm, earlier
     assert read(tmp_path / "app") == before, said
 
 
+@pytest.mark.parametrize("earlier", newest_by_default(WITH_DIRECTORIES), indirect=True, ids=str)
+@pytest.mark.parametrize("is_saved_today", [False, True])
+def test_directory_is_restored_by_the_other_release(tmp_path, keadm, earlier, is_saved_today):
+    saver, restorer = (TODAY, earlier) if is_saved_today else (earlier, TODAY)
+    put(tmp_path / "app/db/queue", "old")
+    before = read(tmp_path / "app")
+    assert "v1.0.0" in keadm(saver, "backup")
+    for name in ("queue", "added"):
+        put(tmp_path / "app/db" / name, "new")
+    output = keadm(restorer, "rollback")
+    assert read(tmp_path / "app") == before, output
+
+
+@pytest.mark.parametrize("earlier", newest_by_default(WITHOUT_DIRECTORIES), indirect=True, ids=str)
 def test_directory_is_never_taken_for_absent(tmp_path, keadm, earlier):
     queue = put(tmp_path / "app/db/queue", "messages")
     keadm(earlier, "backup")
