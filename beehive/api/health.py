@@ -58,5 +58,7 @@ def without_answers(reported: str) -> str:
     inventory = parsed(reported) if '"askedAt"' in reported else None
     if inventory is None:
         return reported
-    targets = (replace(one, health=one.health and replace(one.health, asked_at=0)) for one in inventory.targets)
+    targets = (
+        replace(one, health=one.health and replace(one.health, asked_at=0, steady_since=0)) for one in inventory.targets
+    )
     return encoded(replace(inventory, targets=tuple(targets)))

@@ -23,6 +23,12 @@ AGENT_TARGET = "beehive"
 HEALTHY, DEGRADED, UNHEALTHY, DOWN, UNKNOWN_HEALTH = "Healthy", "Degraded", "Unhealthy", "Down", "Unknown"
 HEALTH_STATES = (HEALTHY, DEGRADED, UNHEALTHY, DOWN, UNKNOWN_HEALTH)
 MAX_HEALTH_TEXT = 160
+HOST_UP = "Up"
+HOST_RECOVERING = "Recovering"
+"""The target still has time to come back after an orderly boot, or after a change of something else on the host."""
+HOST_UNCLEAN_BOOT = "UncleanBoot"
+"""The same after a boot that no shutdown preceded."""
+HOST_SHUTTING_DOWN = "ShuttingDown"
 
 
 class Health(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
@@ -40,10 +46,21 @@ class Health(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tr
     asked_at: float = 0
     """When the cloud sent the last request that this observation answers. It is not stored on the Node.
     Without one it is the integer 0, which unlike 0.0 is left out of the encoding."""
+    host: str = ""
+    """What happens around the target: `Up`, `Recovering`, `UncleanBoot` or `ShuttingDown`. It is empty if the agent or
+    its hub is older than 0.6.0."""
+    steady_since: int = 0
+    """In an answer, since when nothing has happened that explains a Node which is not Ready: no boot, change, planned
+    restart or new session. It is by the cloud's clock, and is not stored on the Node."""
 
     @property
     def is_broken(self) -> bool:
         return self.state in (DOWN, UNHEALTHY)
+
+    @property
+    def is_stopped(self) -> bool:
+        """Whether the service is down without having failed. An older agent cannot tell that."""
+        return self.state == DOWN and bool(self.host) and not self.failure
 
     @property
     def is_working(self) -> bool:

@@ -111,6 +111,8 @@ class _Term:
         self._clock = asyncio.get_running_loop().time
         self._nodes: dict[str, Node] = {}
         self._sessions: dict[str, Session] = {}
+        self._ended: dict[str, Session] = {}
+        """The sessions whose last inventory may not be on the Node yet. It says whether the host was shut down."""
         self._lost: dict[str, tuple[float, float]] = {}
         """When this leader first saw each node without a session, on the event loop's clock and on the wall clock."""
         self._open_since, self._known_at = 0.0, 0.0
@@ -158,7 +160,7 @@ class _Term:
         known = self._sessions.get(body.node)
         if known and known.epoch == body.epoch:
             if isinstance(body, NodeOffline):
-                del self._sessions[body.node]
+                self._ended[body.node] = self._sessions.pop(body.node)
             elif isinstance(body, NodeOnline):
                 self._sessions[body.node] = replace(known, duplicate=body.duplicate)
             else:
@@ -252,6 +254,8 @@ class _Term:
         node, session = self._nodes.get(name), self._sessions.get(name)
         if session and session.legacy:  # KubeEdge's EdgeCore is not Beehive's agent.
             session = None
+        if last_inventory := self._store_last_inventory(name):
+            return last_inventory
         if node is None or session or not is_connected(node):
             self._lost.pop(name, None)
             if node is None:
@@ -264,6 +268,16 @@ class _Term:
             self._check_at(at + self._config.offline_after, name)
             return None
         return disconnected_patch(node, since)
+
+    def _store_last_inventory(self, name: str) -> PatchNode | None:
+        """Return the patch that stores what an agent reported just before its session ended, if the Node lacks it."""
+        node, ended = self._nodes.get(name), self._ended.get(name)
+        if ended is None:
+            return None
+        patch = inventory_patch(node, ended) if node and ended.inventory and name not in self._sessions else None
+        if patch is None:
+            del self._ended[name]
+        return patch
 
     async def _update(self, name: str) -> None:
         """Write what the Node still lacks, and then leave it alone for a while."""

@@ -8,7 +8,9 @@ from typing import Protocol
 import anyio
 import anyio.abc
 import anyio.to_thread
+from msgspec.structs import replace
 
+from beehive.api.inventory import HOST_SHUTTING_DOWN
 from beehive.api.nodeupgradejob import ROLL_BACK
 from beehive.api.reasons import ReasonCode
 from beehive.api.work import Pull
@@ -54,6 +56,8 @@ from modules.upgrader.staging.logins import LoginStore
 from modules.upgrader.targets import NoSuchTargetError
 
 _UNTOUCHED = ObservedState(installed="", healthy=True, complete=True, unit_runs=False)
+_STOP_TIMEOUT = 5.0
+"""Seconds for which a stopping agent waits to learn whether the host is going down."""
 
 
 class _Runner(Protocol):
@@ -108,6 +112,7 @@ class Upgrader:
         self._has_connected = False
         """Whether there has been a session with the cloud. Until then, nobody needs a description of the host."""
         self._described: HostDescribed | None = None
+        self._endpoint: Endpoint | None = None
         self._running: _Runner | None = None
         self._task: Task | None = None
         """The running step."""
@@ -119,6 +124,7 @@ class Upgrader:
         self._describing, watching = anyio.Lock(), anyio.CancelScope()
         self._sleep = anyio.CancelScope()
         self._logins = LoginStore()
+        self._endpoint = endpoint
         async with anyio.create_task_group() as group:
             self._prefetcher = Prefetcher(self._hosts, endpoint, group, self._environment.now, self._downloaded)
             group.start_soon(self._watch_targets, endpoint, watching)
@@ -154,6 +160,19 @@ class Upgrader:
             self._prefetcher.stop()
             if self._scope:
                 self._scope.cancel()  # A keadm process that was already started keeps running.
+
+    async def drain(self) -> None:
+        """Tell the cloud if the host is shutting down, so that its silence is not taken for a fault of a release."""
+        is_shutdown = False
+        with anyio.move_on_after(_STOP_TIMEOUT), self._boundary.guarding():
+            is_shutdown = await anyio.to_thread.run_sync(self._monitor.note_stop, abandon_on_cancel=True)
+        if is_shutdown and self._endpoint and self._described:
+            targets = (
+                replace(target, health=target.health and replace(target.health, host=HOST_SHUTTING_DOWN))
+                for target in self._described.targets
+            )
+            self._described = replace(self._described, targets=tuple(targets))
+            self._endpoint.publish(self._described)
 
     async def _remember(self, mirror: HubMirror | None) -> None:
         """Store what the hub has announced before the next message, which may begin a download."""

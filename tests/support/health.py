@@ -4,8 +4,9 @@ from beehive.api.inventory import Health, Inventory, TargetInfo, encoded
 from tests.support.fakes.jobs import OLD
 
 EXIT = "exited with code 3"
-WELL, CHANGING = Health(state="Healthy"), Health(reason="a change is in progress")
-CRASHED = Health(state="Down", reason=EXIT, failure=EXIT)
+WELL = Health(state="Healthy", host="Up")
+CHANGING = Health(reason="a change is in progress", host="Recovering")
+CRASHED = Health(state="Down", reason=EXIT, failure=EXIT, host="Up")
 DEGRADED = Health(state="Degraded", reason="fails probe ready")
 
 

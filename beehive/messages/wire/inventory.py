@@ -69,6 +69,8 @@ def _health(health: Health) -> Health:
         reason=_text(health.reason, MAX_HEALTH_TEXT),
         failure=_text(health.failure, MAX_HEALTH_TEXT),
         failed_at=min(max(0, health.failed_at), _MAX_TIME),
+        host=_text(health.host),
+        steady_since=min(max(0, health.steady_since), _MAX_TIME),
     )
 
 

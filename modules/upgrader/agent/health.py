@@ -2,20 +2,25 @@
 
 The first failure after a change is saved, so that it outlives the agent and a reboot. A later one replaces it only when
 the cloud asks, so a service that keeps crashing causes no further writes.
+
+A boot, or a change of another target, may take a service down for reasons that are not its own. It then gets a grace
+period in which to come back.
 """
 
 import contextlib
 import logging
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from pathlib import Path
+from typing import NamedTuple
 
 import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from beehive.api.inventory import Health
+from beehive.api.inventory import HOST_RECOVERING, HOST_SHUTTING_DOWN, HOST_UNCLEAN_BOOT, HOST_UP, Health
 from beehive.messages.tasks import WatchHealth
+from modules.upgrader.agent.boots import MAX_UNCLEAN_BOOTS, BootHistory
 from modules.upgrader.agent.inventory import changed_at
 from modules.upgrader.agent.target_health import TargetHealth
 from modules.upgrader.attempt.hosts import Hosts
@@ -25,7 +30,8 @@ from modules.upgrader.host.lock import current_holder
 
 IDLE_INTERVAL = 15.0
 """Seconds between two observations, unless a fault has yet to be confirmed."""
-_CHANGING = Health(reason="a change is in progress")
+_CHANGING = Health(reason="a change is in progress", host=HOST_RECOVERING)
+_BOOT, _OTHER_CHANGE = "the boot", "another change on the host"
 _REBOOT = "Reboot"
 _log = logging.getLogger(__name__)
 
@@ -39,16 +45,28 @@ class _Failure(Struct, frozen=True):
     run: str = ""
 
 
+class _Disturbance(NamedTuple):
+    """Something that has happened around a target since it was last observed."""
+
+    cause: str
+    change: str
+    """The target's last change before it. If there is a later one, keadm has verified the target since."""
+
+
 class _Followed:
     """One target since one change."""
 
     def __init__(self, host: Host, record: Record | None, saved: _Failure) -> None:
         self.change = _identify(record)
         self.saved = self.latest = saved if saved.change == self.change else _Failure()
-        self.target = TargetHealth(host, record, has_failed=bool(self.saved.text), crashed_run=self.saved.run)
+        self.target = TargetHealth(host, record, has_failed=bool(self.saved.text), judged_run=self.saved.run)
         self.handled: WatchHealth | None = None
         """The last request for which `saved` was brought up to date."""
         self.answered: WatchHealth | None = None
+        self.steady_since = 0
+        """The `Health.steady_since` of that answer."""
+        self.has_unclean_boot = False
+        """Whether its grace period follows an unclean boot."""
 
 
 class HealthMonitor:
@@ -67,6 +85,12 @@ class HealthMonitor:
         self._records: dict[str, Record] = {}
         """By `Layout.target`, the last record of an attempt that has restarted the service or left it broken."""
         self._open: set[str] = set()
+        self._last_attempt: int | None = None
+        """The number of the host's newest record, or None before the records have been read."""
+        self._boots: BootHistory | None = None
+        self._disturbances: dict[str, _Disturbance] = {}
+        self._steady_since = clock()
+        self._is_shutting_down = False
         self.interval = IDLE_INTERVAL
         """Seconds until the next observation is due."""
 
@@ -84,55 +108,124 @@ class HealthMonitor:
     def forget_questions(self) -> None:
         """Begin a new session, for which the answers of the last one say nothing."""
         self._questions = {}
+        self._steady_since = self._clock()
+
+    def note_stop(self) -> bool:
+        """Note that the agent is being stopped, and return whether the host is going down. Blocks."""
+        host = self._hosts.any()
+        self._is_shutting_down = host.services.is_shutting_down()
+        if self._boots:
+            self._boots.note_stop(is_shutdown=self._is_shutting_down)
+        return self._is_shutting_down
 
     def observe(self, changing: str | None = None) -> dict[str, Health]:
         """Return the health of each installed target. `changing` names one for which keadm is being started. Blocks.
 
         A change of one target may stop others, so nothing is observed during it, and no question is answered.
         """
+        earlier_records, earlier_attempt = self._records, self._last_attempt
         self._read_records()
+        installed = self._hosts.installed()
         is_busy = bool(self._open and current_holder(self._hosts.layout.lock))
         changing = self._hosts.targets.default if changing == "" else changing
-        found, self.interval = {}, IDLE_INTERVAL
-        for name, host in self._hosts.installed().items():
-            if name == changing or (is_busy and host.layout.target in self._open):
-                found[name] = _CHANGING
-            elif is_busy or changing:
-                found[name] = self._describe(name) if name in self._followed else _CHANGING
+        has_new_attempt = earlier_attempt not in (None, self._last_attempt)
+        self._follow_boot(installed)
+        self.interval = IDLE_INTERVAL
+        health_by_target = {}
+        for name, host in installed.items():
+            is_changing = name == changing or (is_busy and host.layout.target in self._open)
+            if has_new_attempt or (is_busy and not is_changing):
+                last_change = _identify(earlier_records.get(host.layout.target))
+                self._disturbances.setdefault(name, _Disturbance(_OTHER_CHANGE, last_change))
+            if is_busy or changing:
+                self._steady_since = self._clock()
             else:
                 self._observe(name, host)
-                found[name] = self._describe(name)
-        return found
+            health = _CHANGING if is_changing or name not in self._followed else self._describe(name)
+            health_by_target[name] = replace(health, host=HOST_SHUTTING_DOWN) if self._is_shutting_down else health
+        return health_by_target
 
     def _read_records(self) -> None:
         signature = changed_at(self._hosts.layout.records)
-        if signature != self._signature or self._open:
-            self._signature, records = signature, host_records(self._hosts.layout).values()
-            self._records = {one.target: one for one in records if _is_change(one)}
-            self._open = {one.target for one in records if one.result is None}
+        if signature != self._signature or self._open or self._last_attempt is None:
+            self._signature = signature
+            records = host_records(self._hosts.layout).values()
+            self._records = {record.target: record for record in records if _is_change(record)}
+            self._open = {record.target for record in records if record.result is None}
+            self._last_attempt = max((record.number for record in records), default=0)
+
+    def _follow_boot(self, installed: Mapping[str, Host]) -> None:
+        """Give the targets their grace period if the host has just booted, and keep the record of the boot current."""
+        if not installed:
+            return
+        changes = {name: _identify(self._records.get(host.layout.target)) for name, host in installed.items()}
+        if self._boots is None:
+            path = self._hosts.layout.records.with_name("boot.json")
+            self._boots = BootHistory(next(iter(installed.values())), path, self._clock())
+            if self._boots.is_new:
+                self._disturbances = {name: _Disturbance(_BOOT, change) for name, change in changes.items()}
+        self._boots.update([change for change in changes.values() if change], self._clock())
 
     def _observe(self, name: str, host: Host) -> None:
         record, before = self._records.get(host.layout.target), self._followed.get(name)
         if before is None or before.change != _identify(record):
             self._followed[name] = _Followed(host, record, self._load(name))
-        one, question, now = self._followed[name], self._questions.get(name), self._clock()
-        is_watched = now < self._watched_until.get(name, 0.0) or question not in (None, one.answered)
-        if text := one.target.observe(now, is_watched=is_watched, is_verified=before not in (None, one)):
-            one.latest = _Failure(one.change, text, int(self._now()), one.target.crashed_run)
-        request = self._requests.get(name)
-        if one.latest != one.saved and (not one.saved.text or request is not one.handled):
-            one.saved, one.handled = one.latest, request
-            self._save(name, host, one.saved)
-        if one.target.is_undecided:
+        followed, question, now = self._followed[name], self._questions.get(name), self._clock()
+        target, runs = followed.target, followed.target.runs
+        boot_loop = self._apply_disturbance(name, followed, now)
+        was_in_grace = target.is_in_grace
+        is_asked = question not in (None, followed.answered)
+        is_watched = is_asked or now < self._watched_until.get(name, 0.0)
+        failure = target.observe(now, is_watched=is_watched, is_verified=before not in (None, followed)) or boot_loop
+        if was_in_grace or target.runs != runs:
+            self._steady_since = now
+        self._remember(name, host, followed, failure)
+        if target.is_undecided:
             self.interval = min(self.interval, host.config.probing.period)
-        else:
-            one.answered = question
+        elif question and is_asked:
+            is_steady = not self._describe(name).is_stopped and not host.services.is_shutting_down()
+            followed.answered = question
+            followed.steady_since = int(question.sent_at - (now - self._steady_since if is_steady else 0.0))
+
+    def _apply_disturbance(self, name: str, followed: _Followed, now: float) -> str | None:
+        """Begin the target's grace period if one is due. Return a failure if the host keeps going down uncleanly."""
+        disturbance = self._disturbances.pop(name, None)
+        if disturbance is None or disturbance.change != followed.change:
+            return None
+        assert self._boots
+        followed.target.grant_grace(disturbance.cause, now)
+        followed.has_unclean_boot = disturbance.cause == _BOOT and self._boots.is_unclean
+        count = self._boots.count_unclean(followed.change)
+        if followed.has_unclean_boot and count >= MAX_UNCLEAN_BOOTS:
+            return f"runs on a host that went down {count} times in a row without a shutdown"
+        return None
+
+    def _remember(self, name: str, host: Host, followed: _Followed, failure: str | None) -> None:
+        """Save the first failure, a later one for the cloud, or the fact that a crash was excused."""
+        judged_run, request = followed.target.crashes.judged_run, self._requests.get(name)
+        if failure:
+            followed.latest = _Failure(followed.change, failure, int(self._now()), judged_run)
+        elif followed.change and judged_run != followed.latest.run:  # Otherwise a restarted agent would count it.
+            followed.latest = replace(followed.latest, change=followed.change, run=judged_run)
+        if followed.latest == followed.saved or (followed.saved.text and request is followed.handled):
+            return
+        if (followed.latest.text, followed.latest.at) != (followed.saved.text, followed.saved.at):
+            _log.warning("target %s %s", name, followed.latest.text)
+        followed.saved, followed.handled = followed.latest, request
+        self._save(name, host, followed.saved)
 
     def _describe(self, name: str) -> Health:
-        one = self._followed[name]
-        asked_at = one.answered.sent_at if one.answered and name in self._questions else 0
-        failed_at = one.saved.at + self._offset if one.saved.text else 0
-        return replace(one.target.health, failure=one.saved.text, failed_at=failed_at, asked_at=asked_at)
+        followed = self._followed[name]
+        saved, host = followed.saved, HOST_UP
+        if name in self._disturbances:
+            host = HOST_RECOVERING
+        elif followed.target.is_in_grace:
+            host = HOST_UNCLEAN_BOOT if followed.has_unclean_boot else HOST_RECOVERING
+        failed_at = saved.at + self._offset if saved.text else 0
+        health = replace(followed.target.health, failure=saved.text, failed_at=failed_at, host=host)
+        if followed.answered and name in self._questions:
+            return replace(health, asked_at=followed.answered.sent_at, steady_since=followed.steady_since)
+        return health
 
     def _path(self, name: str) -> Path:
         return self._hosts.layout.records.with_name("health") / f"{name}.json"
@@ -143,7 +236,6 @@ class HealthMonitor:
         return _Failure()
 
     def _save(self, name: str, host: Host, failure: _Failure) -> None:
-        _log.warning("target %s %s", name, failure.text)
         try:
             host.files.directory(self._path(name).parent)
             host.files.replace(self._path(name), msgspec.json.encode(failure))

@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
-from beehive.api.inventory import Health, TargetInfo
+from beehive.api.inventory import HOST_UP, Health, TargetInfo
 from beehive.errors import UnavailableError
 from beehive.messages.host import HostDescribed
 from modules.upgrader import presets
@@ -28,7 +28,7 @@ from modules.upgrader.versions.prune import list_versions
 
 _RETRY_DELAY = 300.0
 """Seconds after which a program that gave no answer is asked again, although nothing has changed."""
-_NOT_OBSERVED = Health(reason="it could not be observed; see journalctl -u beehive-edge")
+_NOT_OBSERVED = Health(reason="it could not be observed; see journalctl -u beehive-edge", host=HOST_UP)
 _REBOOT_CAUSES = (reboots.FLAG, *reboots.RPM_DATABASES)
 
 

@@ -1,18 +1,18 @@
 """Follows one target's health since its last change: whether it runs, whether it has crashed, and its probes."""
 
 import math
-import signal
 from collections import Counter
+from typing import NamedTuple
 
 from beehive.api.inventory import DEGRADED, DOWN, HEALTHY, MAX_HEALTH_TEXT, UNHEALTHY, UNKNOWN_HEALTH, Health
 from beehive.errors import BeehiveError, UnavailableError
 from beehive.text import shortened
 from modules.upgrader.agent.command_probes import run_command_probe
+from modules.upgrader.agent.crashes import CrashDetector
 from modules.upgrader.attempt.record import Record
 from modules.upgrader.host.health.probes import COMMAND, CannotRunError, ProbeSpec
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.process_supervisor import start_ticks
-from modules.upgrader.host.services import systemd
 from modules.upgrader.host.services.service import Status, describe_exit
 from modules.upgrader.redaction import describe_error, sanitised
 
@@ -22,18 +22,24 @@ _MIN_HOLD, _MAX_HOLD, _CALM = 30.0, 300.0, 3600.0
 _MAX_COMMAND_INTERVAL = 300.0
 
 
+class _Grace(NamedTuple):
+    """A time in which a fault of the service is put down to something that happened around it."""
+
+    cause: str
+    began: float
+
+
 class TargetHealth:
     """The health of one target between two changes. `now` is always on a monotonic clock."""
 
-    def __init__(self, host: Host, change: Record | None, *, has_failed: bool = False, crashed_run: str = "") -> None:
+    def __init__(self, host: Host, change: Record | None, *, has_failed: bool = False, judged_run: str = "") -> None:
         self.health = Health(reason="it has not been observed yet")
         self.is_undecided = False
         """Whether the last observation has found a fault that may still pass, so that another should follow soon."""
-        self.crashed_run = crashed_run
-        """The last run of the service that has ended in a crash, or has followed one."""
+        self.crashes = CrashDetector(host, has_changed=change is not None, judged_run=judged_run)
+        self.runs = 0
+        """How many different processes of the service have been observed."""
         self._host = host
-        self._counts_restarts = change is not None
-        """The restarts from before the first observation count only after a change, which began with none."""
         self._required = {probe.name for probe in change.probes} if change else set()
         """The probes that have passed before the change or since."""
         is_proven = change is None or bool(change.result and change.result.ok and not change.ignored_probes)
@@ -48,23 +54,59 @@ class TargetHealth:
         self._worsened_at = self._commands_at = -math.inf
         self._began = self._better_since = math.inf
         self._hold = 0.0
-        self._failure = ""
+        self._failure: str | None = None
+        self._grace: _Grace | None = None
 
-    def observe(self, now: float, *, is_watched: bool, is_verified: bool = False) -> str:
+    @property
+    def is_in_grace(self) -> bool:
+        """Whether the service still has time to come back after a boot or another change."""
+        return self._grace is not None
+
+    def grant_grace(self, cause: str, now: float) -> None:
+        """Give the service `probing.timeout` to come back after `cause`, unless it was broken before."""
+        if not self.health.is_broken:
+            self._grace = _Grace(cause, now)
+
+    def observe(self, now: float, *, is_watched: bool, is_verified: bool = False) -> str | None:
         """Update `health`, and return a new crash or failure, if any. Blocks.
 
         With `is_verified`, keadm has just finished with the service, which therefore gets no more time to start.
         """
-        self._failure, self._began = "", min(self._began, now)
+        self._failure = None
+        self._began = min(self._began, now)
         try:
-            found = self._look(now, is_watched=is_watched, is_verified=is_verified)
+            health = self._excuse(self._look(now, is_watched=is_watched, is_verified=is_verified), now)
         except (BeehiveError, OSError) as error:
-            found = _health(UNKNOWN_HEALTH, f"its service cannot be observed: {describe_error(error)}")
-        self.is_undecided = found is None
-        if found:
-            self._settle(found, now)
+            health = _health(UNKNOWN_HEALTH, f"its service cannot be observed: {describe_error(error)}")
+        self.is_undecided = health is None
+        if health:
+            self._settle(health, now)
             self._is_recovering = self.health.state != HEALTHY
         return self._failure
+
+    def _excuse(self, health: Health | None, now: float) -> Health | None:
+        """Drop a fault that a shutdown, a boot or another change explains, and judge the end of a grace period."""
+        is_broken = health is not None and health.is_broken
+        is_new_fault = self._failure is not None or (is_broken and not self.health.is_broken)
+        if is_new_fault and self._host.services.is_shutting_down():
+            self._failure = None
+            return _health(UNKNOWN_HEALTH, "the host is shutting down")
+        if self._grace is None:
+            return health
+        self._failure = None
+        if self._status.starting and not self._status.pid:  # The start still waits for other units.
+            self._grace = self._grace._replace(began=now)
+        cause, timeout = self._grace.cause, self._host.config.probing.timeout
+        if now - self._grace.began < timeout:
+            return _health(UNKNOWN_HEALTH, f"it has yet to recover from {cause}") if is_broken else health
+        if health is None:
+            return None
+        self._grace = None
+        if self._status.pid and health.state == DOWN:  # It was restarted a moment ago. A further crash will count.
+            return _health(UNKNOWN_HEALTH, f"it has yet to recover from {cause}")
+        if is_broken and (self._status.pid or not self.crashes.was_stopped):
+            return self._fail(health.state, f"did not recover within {timeout:g} s of {cause}: {health.reason}")
+        return health
 
     def _settle(self, found: Health, now: float) -> None:
         """Take a worse state at once, and a better one when it has lasted. That time doubles with each relapse."""
@@ -87,14 +129,11 @@ class TargetHealth:
         if not status.pid:
             return self._without_process(status)
         self._stops = 0
-        if status.restarts and status.run != self.crashed_run:
-            self.crashed_run, is_recent = status.run, host.age(status) < host.config.soak
-            if self._counts_restarts or is_recent:
-                crash = self._fail(DOWN, self._describe_restart())
-                if is_recent:
-                    return crash
-        self._counts_restarts = True
-        if status.starting:
+        if crash := self.crashes.find_crash(status):
+            down = self._fail(DOWN, crash)
+            if host.age(status) < host.config.soak:
+                return down
+        if status.starting or status.stopping:
             return _health(UNKNOWN_HEALTH, "it is starting or stopping")
         if is_verified:
             self._passed.update(self._probes)
@@ -103,33 +142,27 @@ class TargetHealth:
 
     def _read_status(self) -> Status:
         """Ask the service manager only when the process has changed, so that an idle agent starts no program."""
-        if not self._ticks or self._status.starting or start_ticks(self._status.pid) != self._ticks:
+        is_changing = self._status.starting or self._status.stopping
+        if not self._ticks or is_changing or start_ticks(self._status.pid) != self._ticks:
             before, self._status = self._status, self._host.services.status(self._host.service)
             self._ticks = start_ticks(self._status.pid)
             if (before.run, before.pid) != (self._status.run, self._status.pid):
+                self.runs += bool(self._status.pid)
                 self._probes = tuple(one for one in self._host.probes(self._status) if one.is_local)
                 self._passed, self._errors, self._failures, self._commands_at = set(), {}, Counter(), -math.inf
         return self._status
 
     def _without_process(self, status: Status) -> Health | None:
         """Tell a crash from a stop. A stop must last, because it may be a part of a restart or a shutdown."""
-        has_exited = status.exit_code is not None or status.signal > 0
-        if status.starting or (status.active and not has_exited):
+        if status.starting or (status.active and not status.has_exited):
             return _health(UNKNOWN_HEALTH, "it is starting or stopping")
-        if self.health.state != DOWN and self._host.services.is_shutting_down():
-            return _health(UNKNOWN_HEALTH, "the host is shutting down")
-        reason = describe_exit(status) if has_exited else "is stopped"
-        if status.active or not _is_clean(status):
-            is_new, self.crashed_run = f"{status.run} ended" != self.crashed_run, f"{status.run} ended"
-            return self._fail(DOWN, reason) if is_new else _health(DOWN, reason)
+        if crash := self.crashes.find_crash(status):
+            return self._fail(DOWN, crash)
+        if status.active and not self.crashes.has_crashed(status):
+            return _health(UNKNOWN_HEALTH, "it is restarting")
         self._stops += 1
         is_certain = not self.health.is_working or self._stops >= self._host.config.probing.failure_threshold
-        return _health(DOWN, reason) if is_certain else None
-
-    def _describe_restart(self) -> str:
-        host = self._host
-        ended = systemd.last_exit(host.service) if isinstance(host.services, systemd.SystemdServices) else Status()
-        return f"{'exited' if ended == Status() else describe_exit(ended)}, and was restarted"
+        return _health(DOWN, describe_exit(status) if status.has_exited else "is stopped") if is_certain else None
 
     def _is_recovery_due(self, now: float) -> bool:
         """Return whether to run the commands of a target that is not healthy. The longer that lasts, the rarer."""
@@ -161,6 +194,8 @@ class TargetHealth:
         results = [self._judge(probe, error, status) for probe, error in self._errors.items()]
         by_state = {one.state: one for one in reversed(results) if one}
         if worst := by_state.get(UNHEALTHY):
+            if self._host.services.status(self._host.service).stopping:  # A slow stop outlasts the probes.
+                return _health(UNKNOWN_HEALTH, "it is starting or stopping")
             return worst if self.health.state == UNHEALTHY else self._fail(UNHEALTHY, worst.reason)
         if None in results:
             return None
@@ -181,11 +216,6 @@ class TargetHealth:
         found = _health(state, reason)
         self._failure = found.reason
         return found
-
-
-def _is_clean(status: Status) -> bool:
-    """Return whether the process has ended as it does when somebody stops it."""
-    return status.exit_code in (None, 0, 128 + signal.SIGTERM) and status.signal in (0, signal.SIGTERM)
 
 
 def _health(state: str, reason: str) -> Health:

@@ -140,6 +140,7 @@ class _StoppedServices:
 
     def __init__(self, services: ServiceManager) -> None:
         self.unit = services.unit
+        self.ends = services.ends
         self.reload = services.reload
         self.enable = services.enable
         self.starts_at_boot = services.starts_at_boot

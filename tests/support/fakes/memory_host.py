@@ -180,6 +180,10 @@ class MemoryServices:
         status = Status(active=True, pid=1) if self.running else self._last
         return msgspec.structs.replace(status, run=str(len(self.starts)))
 
+    def ends(self, service: Service):
+        del service
+        return ()
+
     def log_tail(self, service: Service, lines: int) -> list[str]:
         del service, lines
         return ["cannot open database: schema 9"]

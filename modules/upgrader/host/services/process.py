@@ -17,7 +17,7 @@ from modules.upgrader.host import process_supervisor
 from modules.upgrader.host.execution.kill import without_mark
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.names import checked_name
-from modules.upgrader.host.services.service import Service, Status, Unit
+from modules.upgrader.host.services.service import RunEnd, Service, Status, Unit
 from modules.upgrader.host.services.service_log import without_given_values
 
 _MAX_LOG_SIZE = 1024 * 1024
@@ -107,6 +107,10 @@ class ProcessServices:
             lasted=state.lasted,
             run=state.run,
         )
+
+    def ends(self, service: Service) -> Sequence[RunEnd]:
+        del service
+        return ()  # It restarts only a process that has failed, so the status says enough.
 
     def log_tail(self, service: Service, lines: int) -> list[str]:
         try:

@@ -2,6 +2,7 @@
 
 import signal as signals
 from collections.abc import Sequence
+from enum import Enum
 from pathlib import Path
 from typing import Protocol
 
@@ -52,6 +53,37 @@ class Status(Struct, frozen=True):
     """An identifier of the latest start in this boot, whoever caused it. Empty if none is known."""
     starting: bool = False
     """Whether a start is queued or in progress, as during the boot."""
+    stopping: bool = False
+    """Whether the manager is ending the service, whatever the cause."""
+
+    @property
+    def has_exited(self) -> bool:
+        """Whether it is known how the last process ended."""
+        return self.exit_code is not None or self.signal > 0
+
+
+class EndCause(Enum):
+    """Why a run of a service has ended."""
+
+    REQUESTED = "requested"
+    """Somebody stopped or restarted it, or the host was shut down."""
+    TIME_LIMIT = "time limit"
+    """It reached its `RuntimeMaxSec`."""
+    EXITED = "exited"
+    """Its process ended without a request, in a way that the manager calls clean."""
+    FAILED = "failed"
+
+
+class RunEnd(Struct, frozen=True):
+    """The end of one run of a service."""
+
+    run: str
+    """The `Status.run` that has ended."""
+    cause: EndCause
+    at: float
+    """Seconds since the boot."""
+    exit: Status | None = None
+    """The exit code or the signal of a process that has failed."""
 
 
 class Unit(Struct, frozen=True):
@@ -102,6 +134,9 @@ class ServiceManager(Protocol):
 
     def status(self, service: Service) -> Status:
         """Return the service's status. An unknown service is reported as inactive."""
+
+    def ends(self, service: Service) -> Sequence[RunEnd]:
+        """Return how the service's last runs in this boot have ended, oldest first, as far as that is recorded."""
 
     def log_tail(self, service: Service, lines: int) -> list[str]:
         """Return the last log lines since the service's latest start, oldest first."""

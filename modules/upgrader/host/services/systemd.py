@@ -12,8 +12,9 @@ from msgspec.structs import replace
 
 from beehive.errors import UnavailableError
 from modules.upgrader.host.names import checked_name
+from modules.upgrader.host.services import run_ends
 from modules.upgrader.host.services.logind import read_blockers
-from modules.upgrader.host.services.service import Service, Status, Unit
+from modules.upgrader.host.services.service import RunEnd, Service, Status, Unit
 from modules.upgrader.host.services.service_log import without_given_values
 from modules.upgrader.redaction import with_last_log_line
 
@@ -24,6 +25,7 @@ _UNRESPONSIVE_TIMEOUT = 15.0
 """Seconds for which systemd may be unresponsive. It drops requests while it re-executes after its own upgrade."""
 _POLL = 0.1
 _LOG_LINES = 20
+_HISTORY_LINES = 200
 _ACTIVE = ("active", "activating", "reloading", "deactivating")
 _STATUS_PROPERTIES = (
     "ActiveState,SubState,MainPID,NRestarts,ExecMainCode,ExecMainStatus,ExecMainStartTimestampMonotonic,"
@@ -103,6 +105,14 @@ class SystemdServices:
 
     def status(self, service: Service) -> Status:
         return status_of(service)
+
+    def ends(self, service: Service) -> Sequence[RunEnd]:
+        unit = unit_name(service)
+        options = ("--boot", "--output=json", f"--output-fields={run_ends.FIELDS}")
+        try:
+            return run_ends.read_ends(unit, _journal(_HISTORY_LINES, (*options, "_PID=1", f"UNIT={unit}")))
+        except UnavailableError:
+            return ()
 
     def log_tail(self, service: Service, lines: int) -> list[str]:
         return without_given_values(service, self._last_lines(service, lines))
@@ -341,16 +351,6 @@ def status_of(service: Service) -> Status:
     return read_status(_show(_STATUS_PROPERTIES, service))
 
 
-def last_exit(service: Service) -> Status:
-    """Return how the unit's process failed before its last automatic restart, which only the journal still knows."""
-    with contextlib.suppress(UnavailableError):
-        text = "\n".join(_journal(_LOG_LINES, ("_PID=1", f"UNIT={unit_name(service)}")))
-        last_run = text.rpartition("Scheduled restart job")[0].rpartition("\nStart")[2]
-        if found := re.search(r"Main process exited, code=(exited|killed|dumped), status=([0-9]{1,3})", last_run):
-            return Status(exit_code=int(found[2])) if found[1] == "exited" else Status(signal=int(found[2]))
-    return Status()
-
-
 def activating_units(pattern: str) -> list[Service]:
     """Return the matching services whose start has not ended. Raises UnavailableError."""
     listed = _query(("systemctl", "list-units", "--plain", "--full", "--no-legend", "--state=activating", pattern))
@@ -391,6 +391,7 @@ def read_status(text: str) -> Status:
         lasted=(end - began) / 1_000_000 if 0 < began <= end else None,
         run=shown.get("InvocationID", ""),
         starting=shown.get("Job", "").partition(" ")[0] not in ("", "0") and not restarting,
+        stopping=shown.get("ActiveState") == "deactivating",
     )
 
 

@@ -1,0 +1,125 @@
+"""Tells the crashes of a service from the ends of its runs that are part of ordinary life."""
+
+import math
+import signal
+from collections.abc import Sequence
+
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.services import activation
+from modules.upgrader.host.services.service import EndCause, RunEnd, Status, describe_exit
+
+_MAX_EXITS, _EXIT_PERIOD = 3, 1800.0
+"""A service that exits cleanly so many times within so many seconds does not restart by design."""
+_ENDED = " ended"
+
+
+class CrashDetector:
+    """Examines each end of one service once. It asks the service manager only after the process has changed."""
+
+    def __init__(self, host: Host, *, has_changed: bool, judged_run: str) -> None:
+        """With `has_changed`, the service began without restarts at a change, so those before now count too."""
+        self.judged_run = judged_run
+        """The last run that has ended in a crash, or has followed one. It is saved, so that no crash counts twice."""
+        self.was_stopped = False
+        """Whether the last end was one that somebody asked for."""
+        self._host = host
+        self._counts_earlier_restarts = has_changed
+        self._previous: Status | None = None
+        self._examined_until = -math.inf
+        self._exit_times: list[float] = []
+
+    def find_crash(self, status: Status) -> str | None:
+        """Describe the latest crash since the last call, if there was one. Blocks."""
+        previous = self._previous
+        if previous is not None and _identify(previous) == _identify(status):
+            return None
+        all_ends = self._host.services.ends(self._host.service)
+        ends = [end for end in all_ends if not (status.pid and end.run == status.run)]
+        self._previous = status
+        new_ends = self._select_new(ends, status, is_first=previous is None)
+        if not _explains(ends, previous, status):
+            return self._judge_status(status, is_first=previous is None)
+        crash = None
+        for end in new_ends:
+            self.was_stopped = end.cause is EndCause.REQUESTED
+            if description := self._judge_end(end, status, is_last=end is ends[-1]):
+                crash = description
+                self.judged_run = end.run + _ENDED
+        return crash
+
+    def has_crashed(self, status: Status) -> bool:
+        """Return whether the run of a service without a process was found to have ended in a crash."""
+        return self.judged_run == status.run + _ENDED
+
+    def _select_new(self, ends: Sequence[RunEnd], status: Status, *, is_first: bool) -> Sequence[RunEnd]:
+        new_ends = [end for end in ends if end.at > self._examined_until]
+        self._examined_until = max((end.at for end in new_ends), default=self._examined_until)
+        if not is_first:
+            return new_ends
+        count = status.restarts if self._restarts_count(status) else 0
+        if not status.pid:
+            count += 1
+        new_ends = new_ends[max(0, len(new_ends) - count) :]
+        for index, end in enumerate(new_ends):
+            if end.run + _ENDED == self.judged_run:
+                return new_ends[index + 1 :]
+        return new_ends
+
+    def _restarts_count(self, status: Status) -> bool:
+        """Return whether the restarts from before the first observation say something about today's service."""
+        return self._counts_earlier_restarts or self._host.age(status) < self._host.config.soak
+
+    def _judge_end(self, end: RunEnd, status: Status, *, is_last: bool) -> str | None:
+        is_current = is_last and not status.pid
+        if end.cause is EndCause.FAILED:
+            if is_current and status.has_exited:
+                return describe_exit(status)
+            how = describe_exit(end.exit) if end.exit else "failed"
+            return how if is_current else f"{how}, and was restarted"
+        if end.cause is not EndCause.EXITED:
+            return None
+        self._exit_times = [*(at for at in self._exit_times if end.at - at <= _EXIT_PERIOD), end.at]
+        if len(self._exit_times) >= _MAX_EXITS:
+            return f"keeps exiting: {_MAX_EXITS} times within {_EXIT_PERIOD / 60:g} minutes"
+        stays_down = is_current and not status.active and not status.starting
+        if stays_down and not status.signal and not self._starts_on_demand():
+            return "exited by itself, and was not restarted"
+        return None
+
+    def _starts_on_demand(self) -> bool:
+        return self._host.has_systemd and bool(activation.triggers_of((self._host.service,)))
+
+    def _judge_status(self, status: Status, *, is_first: bool) -> str | None:
+        """Judge a service whose manager has no record of its ends. Each automatic restart then counts as a crash."""
+        if status.pid:
+            if not status.restarts or status.run == self.judged_run:
+                return None
+            self.judged_run = status.run
+            return "exited, and was restarted" if not is_first or self._restarts_count(status) else None
+        self.was_stopped = status.has_exited and not status.active and _is_clean(status)
+        if not status.has_exited or self.was_stopped or self.has_crashed(status):
+            return None
+        self.judged_run = status.run + _ENDED
+        return describe_exit(status)
+
+
+def _identify(status: Status) -> tuple[object, ...]:
+    return status.run, status.pid, status.restarts, status.active
+
+
+def _explains(ends: Sequence[RunEnd], previous: Status | None, status: Status) -> bool:
+    """Return whether the ends include each run that is known to be over. A journal may be off, full or rotated."""
+    over = set()
+    if previous is not None and previous.pid and (previous.run, previous.pid) != (status.run, status.pid):
+        over.add(previous.run)
+    if not status.pid and status.run:
+        over.add(status.run)
+    return bool(ends) and over <= {end.run for end in ends}
+
+
+def _is_clean(status: Status) -> bool:
+    """Return whether the process has ended as it does when somebody stops it."""
+    stop_signals = (signal.SIGTERM, signal.SIGINT)
+    return status.exit_code in (None, 0, *(128 + number for number in stop_signals)) and (
+        status.signal in (0, *stop_signals)
+    )
