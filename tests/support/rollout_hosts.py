@@ -16,6 +16,13 @@ try:
 except ImportError:
     provenance = None
 
+try:
+    from modules.upgrader.attempt.operation import Operation
+
+    _ROLLBACK = {"operation": Operation.ROLLBACK}
+except ImportError:  # Releases up to 0.5.0.
+    _ROLLBACK = {"event": "Rollback"}
+
 Health = getattr(inventory_api, "Health", None)
 Plan = internal("modules.upgrader.tool.record:Plan")
 versions_to_delete = internal("modules.upgrader.tool.prune:outdated")
@@ -56,7 +63,7 @@ class Program:
         old, self.version = self.version, version
         self.health = {"state": "Healthy"}
         self.changes.append(Change(old, version, by))
-        about = {"event": "Rollback" if rollback else "Upgrade"} | ({"origin": origin} if origin else {})
+        about = (_ROLLBACK if rollback else {}) | ({"origin": origin} if origin else {})
         self.plans.append(
             Plan(uid="", from_version=old, to_version=version, old_digest="", new_digest="", backup=old, **about)
         )
