@@ -18,6 +18,7 @@ from modules.admission.cert_source import context
 from modules.admission.certificates import make_ca, make_server
 from modules.admission.cluster_poller import ClusterPoller
 from modules.admission.server import Webhook, bind_port
+from modules.net.transports import abort
 
 AT_ONCE, TURNS = 200, 5
 
@@ -50,7 +51,7 @@ async def ask(port: int, ca: str) -> list[float]:
     for _ in range(TURNS):
         took += await asyncio.gather(*(one(*stream) for stream in streams))
     for _, writer in streams:
-        writer.transport.abort()
+        abort(writer.transport)
     return took
 
 

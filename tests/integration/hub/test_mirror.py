@@ -16,6 +16,7 @@ from modules.cloudhub import metrics
 from modules.cloudhub.https_server import CAPACITY
 from modules.cloudhub.mirror.connections import PER_NODE
 from modules.edgehub import identity
+from modules.net.transports import abort
 from tests.support.hub.channel import always_on_both_topologies, anyio_backend, in_one_process
 from tests.support.hub.loopback import edge, hub, until
 from tests.support.hub.mirror import PROGRAM, VERSION, download, job, mirror_hub
@@ -369,7 +370,7 @@ async def test_transfers_leave_the_ports_slots_to_reports_and_have_their_own_lim
                 assert (await peers.heard(CloudReached)).mirror.addresses == (cloud.address,)
         finally:
             for writer in writers:
-                writer.transport.abort()
+                abort(writer.transport)
         await until(lambda: cloud.gauge(metrics.MIRROR_CONNECTIONS) == 0, "the hub has noticed", 60)
 
 

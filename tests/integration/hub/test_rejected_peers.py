@@ -27,6 +27,7 @@ from beehive.messages import wire
 from beehive.messages.fleet import NodeMessage, NodeOnline
 from modules.cloudhub import metrics, pki
 from modules.edgehub import identity
+from modules.net.transports import abort
 from tests.support.hub.channel import anyio_backend, closed
 from tests.support.hub.loopback import Hub, hub, raw, report, until
 from tests.support.hub.peers import connected, echo
@@ -184,7 +185,7 @@ async def test_upgrade_must_follow_handshake_within_timeout(tmp_path: Path, half
         reads = [asyncio.create_task(reader.read()) for reader, _ in dribblers]
         _, left = await asyncio.wait(reads, timeout=30)
         for _, writer in dribblers:
-            writer.transport.abort()
+            abort(writer.transport)
         assert not left, f"{len(left)} of {len(reads)} were not cut off"
         assert {task.result() for task in reads} == {b""}, "without a word"
         await echo(websocket)

@@ -14,6 +14,7 @@ from beehive.messages.runtime import Draining
 from beehive.messages.tasks import FEATURES, CancelTask, LeaseRequest, ReportAck, RollBackTask, StartTask, TaskReport
 from beehive.messages.uplink import CloudLost, CloudReached, LinkState, SendToCloud
 from modules.cloudhub import duplicates
+from modules.net.transports import abort
 from tests.support.hub.channel import always_on_both_topologies, anyio_backend, closed, in_one_process, on_both_loops
 from tests.support.hub.loopback import TASK, UID, Secrets, edge, hub, raw, report, until
 from tests.vectors import KUBEEDGE
@@ -267,7 +268,7 @@ async def test_peer_that_does_not_read_is_disconnected_without_affecting_others(
         await cloud.peers.send(SendToNode(node="quick", body=TASK))
         assert wire.from_cloud(str(await quick.recv()).encode()).body == TASK
         assert (await cloud.peers.heard(NodeOffline)).node == "slow"
-        slow.transport.abort()
+        abort(slow.transport)
         await quick.close()
         assert cloud.counted("cut_slow") == 1
 

@@ -8,6 +8,8 @@ from dataclasses import dataclass, field
 import aiohttp
 from aiohttp import web
 
+from modules.net.transports import abort
+
 Fits = Callable[[web.Request], bool]
 Act = Callable[[web.Request], Awaitable[web.StreamResponse]]
 
@@ -82,7 +84,7 @@ class Proxy:
         """Break every open connection."""
         for connection in list(self._runner.server.connections if self._runner.server else ()):
             if connection.transport:
-                connection.transport.abort()
+                abort(connection.transport)
 
     def count(self, part: str) -> int:
         return sum(part in one for one in self.seen)
@@ -165,7 +167,7 @@ async def hangs(_: web.Request) -> web.StreamResponse:
 async def breaks(request: web.Request) -> web.StreamResponse:
     """Break the connection without responding."""
     if request.transport:
-        request.transport.abort()
+        abort(request.transport)
     return web.Response()
 
 
@@ -178,7 +180,7 @@ def breaks_after(*lines: str) -> Act:
         for line in lines:
             await response.write(line.encode())
         if request.transport:
-            request.transport.abort()
+            abort(request.transport)
         return response
 
     return act

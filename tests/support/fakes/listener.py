@@ -6,6 +6,8 @@ import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
+from modules.net.transports import abort
+
 
 @asynccontextmanager
 async def listening(
@@ -22,6 +24,6 @@ async def listening(
     async with server:
         yield f"127.0.0.1:{server.sockets[0].getsockname()[1]}"
         for writer in writers:
-            writer.transport.abort()
+            abort(writer.transport)
             with contextlib.suppress(OSError):
                 await writer.wait_closed()

@@ -17,6 +17,7 @@ from modules.admission import conversion, review
 from modules.admission.module import Admission
 from modules.admission.review_types import MAX_BYTES
 from modules.admission.server import Webhook
+from modules.net.transports import abort
 from tests.support.admission.reviews import UID, job, request
 from tests.support.admission.reviews import review as asked
 from tests.support.admission.serving import (
@@ -232,7 +233,7 @@ async def test_stalled_and_plaintext_clients_do_not_block_others() -> None:
         good = await http.post("/validate", content=asked(request(new=job())), headers=JSON)
         assert good.status_code == 200
         for writer in (plain, slow):
-            writer.transport.abort()
+            abort(writer.transport)
             await asyncio.sleep(0)  # the socket closes in the next loop iteration
 
 

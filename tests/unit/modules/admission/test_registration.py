@@ -26,6 +26,7 @@ from modules.admission.certificates import Pair, is_valid, make_ca, make_server
 from modules.admission.config import Config, Files, Register
 from modules.admission.module import Admission
 from modules.admission.registration import patches, service_names, shipped
+from modules.net.transports import abort
 from tests import TOP
 from tests.support.admission.reviews import job, request
 from tests.support.admission.reviews import review as asked
@@ -93,7 +94,7 @@ async def _shown(module: Admission) -> bytes:
     trust = ssl.create_default_context(cadata=module.ca.decode())
     _, writer = await asyncio.open_connection("127.0.0.1", module.port, ssl=trust)
     shown: bytes = writer.get_extra_info("ssl_object").getpeercert(True)
-    writer.transport.abort()
+    abort(writer.transport)
     await asyncio.sleep(0)  # the socket closes in the next loop iteration
     return shown
 
@@ -191,7 +192,7 @@ async def _issuer(module: Admission) -> bytes:
             _, writer = await asyncio.open_connection("127.0.0.1", module.port, ssl=trust)
         except ssl.SSLError:
             continue
-        writer.transport.abort()
+        abort(writer.transport)
         await asyncio.sleep(0)  # the socket closes in the next loop iteration
         return ca
     raise AssertionError("nobody trusts what is shown")

@@ -18,6 +18,7 @@ from modules.cloudhub.config import Config, Https, Websocket
 from modules.cloudhub.fair_queue import Capacity
 from modules.cloudhub.listener import Listener
 from modules.cloudhub.module import CloudHub
+from modules.net.transports import abort
 from tests.support.fakes.peers import alone
 from tests.support.hub.certificates import certificate, client, csr
 from tests.support.hub.loopback import hub, until
@@ -201,7 +202,7 @@ async def test_request_is_rejected_before_its_body_is_read(tmp_path: Path, heade
         writer.write(b"GET /edge.crt HTTP/1.1\r\nHost: cloud\r\nNodeName: edge-a\r\n" + headers + b"\r\n\r\n")
         async with asyncio.timeout(10):
             assert (await reader.readline()).split()[1] == status
-        writer.transport.abort()
+        abort(writer.transport)
 
 
 async def test_csr_is_limited_to_16_kib(tmp_path: Path) -> None:

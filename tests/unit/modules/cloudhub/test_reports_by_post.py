@@ -14,6 +14,7 @@ from beehive.messages.fleet import NodeMessage, PostResult
 from beehive.messages.kubernetes import ListNodes, Nodes
 from modules.cloudhub import pending_posts, routes
 from modules.edgehub import identity
+from modules.net.transports import abort
 from tests.support.fakes.jobs import a_node
 from tests.support.hub.certificates import client
 from tests.support.hub.loopback import UID, hub, until
@@ -178,7 +179,7 @@ async def test_concurrent_posts_are_limited_per_node(tmp_path: Path) -> None:
         async with client(cloud, await cloud.join("edge-b", tmp_path / "b")) as http:
             assert (await http.post("/nodeupgrade", content=b"{")).status_code == 400, "another node is read"
         for writer in writers:
-            writer.transport.abort()
+            abort(writer.transport)
         assert said == [100] * 4 + [503] * 2
         async with client(cloud, tmp_path / "a") as http:
             assert (await http.post("/nodeupgrade", content=b"{")).status_code == 400, "its places are free again"

@@ -9,6 +9,7 @@ import pytest
 from websockets.exceptions import InvalidStatus
 
 from modules.cloudhub.connection import NodeConnection
+from modules.net.transports import abort
 from tests.support.hub.loopback import hub, raw, until
 
 
@@ -37,7 +38,7 @@ async def test_closed_session_is_freed_without_gc(way: str, tmp_path: Path, no_c
         if way == "goodbye":
             await connection.close()
         elif way == "abort":
-            connection.transport.abort()
+            abort(connection.transport)
         else:
             newer = await raw(cloud.server, tmp_path / "a")
             await connection.wait_closed()

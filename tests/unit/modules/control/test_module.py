@@ -29,6 +29,7 @@ from modules.control.client import call
 from modules.control.config import Config
 from modules.control.module import Control
 from modules.control.requests import ControlRequest, Decide, Hello, Logs, Status
+from modules.net.transports import abort
 from tests.support.fakes.peers import Peers, alone
 from tests.support.servers.processes import free_ports
 
@@ -85,7 +86,7 @@ async def said(place: Path, data: bytes, *, then_end: bool = False) -> str:
         async with asyncio.timeout(10):
             while piece := await reader.read(65536):
                 got += piece
-    writer.transport.abort()
+    abort(writer.transport)
     return got.decode()
 
 
