@@ -310,13 +310,15 @@ spec:
               onOffline:
                 description: 'What to do with a node that is not connected or not
                   Ready when it is due to start: Skip, Wait or Fail. With Wait, the
-                  job waits indefinitely. Default Skip.'
+                  job waits indefinitely. An empty string is read as Skip. Default
+                  Skip.'
                 type: string
                 default: Skip
                 enum:
                 - Skip
                 - Wait
                 - Fail
+                - ''
               allowNotReady:
                 description: Whether a connected node is started even if its Node
                   is not Ready. Default false.
@@ -916,12 +918,14 @@ spec:
                     maximum: 100
                   pullPolicy:
                     description: IfNotPresent, or Always to fetch a tag again that
-                      may have moved. Default IfNotPresent.
+                      may have moved. An empty string is read as IfNotPresent. Default
+                      IfNotPresent.
                     type: string
                     default: IfNotPresent
                     enum:
                     - IfNotPresent
                     - Always
+                    - ''
                   pin:
                     description: Whether the images are protected from the kubelet's
                       garbage collection, where the runtime can do that. Default false.
@@ -1089,13 +1093,15 @@ spec:
               onOffline:
                 description: 'What to do with a node that is not connected or not
                   Ready when it is due to start: Skip, Wait or Fail. With Wait, the
-                  job waits indefinitely. Default Skip.'
+                  job waits indefinitely. An empty string is read as Skip. Default
+                  Skip.'
                 type: string
                 default: Skip
                 enum:
                 - Skip
                 - Wait
                 - Fail
+                - ''
               allowNotReady:
                 description: Whether a connected node is started even if its Node
                   is not Ready. Default false.
@@ -1661,12 +1667,14 @@ spec:
                     maximum: 100
                   pullPolicy:
                     description: IfNotPresent, or Always to fetch a tag again that
-                      may have moved. Default IfNotPresent.
+                      may have moved. An empty string is read as IfNotPresent. Default
+                      IfNotPresent.
                     type: string
                     default: IfNotPresent
                     enum:
                     - IfNotPresent
                     - Always
+                    - ''
                   pin:
                     description: Whether the images are protected from the kubelet's
                       garbage collection, where the runtime can do that. Default false.
@@ -1834,13 +1842,15 @@ spec:
               onOffline:
                 description: 'What to do with a node that is not connected or not
                   Ready when it is due to start: Skip, Wait or Fail. With Wait, the
-                  job waits indefinitely. Default Skip.'
+                  job waits indefinitely. An empty string is read as Skip. Default
+                  Skip.'
                 type: string
                 default: Skip
                 enum:
                 - Skip
                 - Wait
                 - Fail
+                - ''
               allowNotReady:
                 description: Whether a connected node is started even if its Node
                   is not Ready. Default false.
@@ -2604,13 +2614,15 @@ spec:
               onOffline:
                 description: 'What to do with a node that is not connected or not
                   Ready when it is due to start: Skip, Wait or Fail. With Wait, the
-                  job waits indefinitely. Default Skip.'
+                  job waits indefinitely. An empty string is read as Skip. Default
+                  Skip.'
                 type: string
                 default: Skip
                 enum:
                 - Skip
                 - Wait
                 - Fail
+                - ''
               allowNotReady:
                 description: Whether a connected node is started even if its Node
                   is not Ready. Default false.
@@ -3300,13 +3312,13 @@ spec:
                     nullable: true
                   upgradeTool:
                     description: The name of the provider that performs the upgrade
-                      on the host. A node that does not have it fails its check. Default
-                      keadm.
+                      on the host. A node that does not have it fails its check. An
+                      empty string is read as keadm. Default keadm.
                     type: string
                     default: keadm
                     maxLength: 63
                     x-kubernetes-validations:
-                    - rule: self.matches(r'^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)$')
+                    - rule: self == '' || self.matches(r'^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)$')
                       message: not the name of a provider; write one like keadm
                       messageExpression: '''"'' + self + ''" is not the name of a
                         provider; write one like keadm'''
@@ -3363,13 +3375,15 @@ spec:
                   onOffline:
                     description: 'What to do with a node that is not connected or
                       not Ready when it is due to start: Skip, Wait or Fail. With
-                      Wait, the job waits indefinitely. Default Skip.'
+                      Wait, the job waits indefinitely. An empty string is read as
+                      Skip. Default Skip.'
                     type: string
                     default: Skip
                     enum:
                     - Skip
                     - Wait
                     - Fail
+                    - ''
                   allowDowngrade:
                     description: Whether a node that runs a newer version is downgraded.
                       Otherwise it is skipped. Default false.
@@ -4386,13 +4400,13 @@ spec:
                 nullable: true
               upgradeTool:
                 description: The name of the provider that performs the upgrade on
-                  the host. A node that does not have it fails its check. Default
-                  keadm.
+                  the host. A node that does not have it fails its check. An empty
+                  string is read as keadm. Default keadm.
                 type: string
                 default: keadm
                 maxLength: 63
                 x-kubernetes-validations:
-                - rule: self.matches(r'^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)$')
+                - rule: self == '' || self.matches(r'^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)$')
                   message: not the name of a provider; write one like keadm
                   messageExpression: '''"'' + self + ''" is not the name of a provider;
                     write one like keadm'''
@@ -4448,13 +4462,15 @@ spec:
               onOffline:
                 description: 'What to do with a node that is not connected or not
                   Ready when it is due to start: Skip, Wait or Fail. With Wait, the
-                  job waits indefinitely. Default Skip.'
+                  job waits indefinitely. An empty string is read as Skip. Default
+                  Skip.'
                 type: string
                 default: Skip
                 enum:
                 - Skip
                 - Wait
                 - Fail
+                - ''
               allowDowngrade:
                 description: Whether a node that runs a newer version is downgraded.
                   Otherwise it is skipped. Default false.
@@ -5257,13 +5273,13 @@ spec:
                     like v1.23.0'''
               upgradeTool:
                 description: The name of the provider that performs the upgrade on
-                  the host. A node that does not have it fails its check. Default
-                  keadm.
+                  the host. A node that does not have it fails its check. An empty
+                  string is read as keadm. Default keadm.
                 type: string
                 default: keadm
                 maxLength: 63
                 x-kubernetes-validations:
-                - rule: self.matches(r'^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)$')
+                - rule: self == '' || self.matches(r'^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)$')
                   message: not the name of a provider; write one like keadm
                   messageExpression: '''"'' + self + ''" is not the name of a provider;
                     write one like keadm'''

@@ -31,7 +31,7 @@ _OWN: Mapping[type[Struct], Mapping[str, Schema]] = {
         "images": {"maxItems": limits.MAX_IMAGES, "items": {"maxLength": limits.MAX_IMAGE_LENGTH}, **_ATOMIC},
         "imageSecrets": {"maxLength": limits.MAX_PULL_SECRETS * limits.MAX_LABEL_KEY_LENGTH},
         "retryTimes": {"format": "int32", "minimum": 0, "maximum": limits.MAX_PULL_RETRIES},
-        "pullPolicy": {"enum": [IF_NOT_PRESENT, ALWAYS]},
+        "pullPolicy": {"enum": [IF_NOT_PRESENT, ALWAYS, ""]},
     },
     ConfigUpdate: {
         "updateFields": {

@@ -193,7 +193,7 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
     architecture is missing fails its check. By default any digest is accepted."""
     upgrade_tool: str = "keadm"
     """The name of the provider that performs the upgrade on the host. A node that does not have it fails its check.
-    Default keadm."""
+    An empty string is read as keadm. Default keadm."""
     timeout_seconds: int = DEFAULT_TIMEOUT
     """Seconds that a node may go without a report, counted from its start or its last progress report. After that it
     counts as failed (Unknown). 0 is read as 300. Default 300."""
@@ -211,7 +211,7 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
     false."""
     on_offline: str = "Skip"
     """What to do with a node that is not connected or not Ready when it is due to start: Skip, Wait or Fail. With Wait,
-    the job waits indefinitely. Default Skip."""
+    the job waits indefinitely. An empty string is read as Skip. Default Skip."""
     allow_downgrade: bool = False
     """Whether a node that runs a newer version is downgraded. Otherwise it is skipped. Default false."""
     suspend: bool = False
@@ -257,6 +257,13 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
     skip_drain: bool | None = None
     """Whether the target kubernetes leaves the Pods running when a node's minor version changes. By default it drains
     the node then, even without drain. Default false."""
+
+    def __post_init__(self) -> None:
+        """Read an empty string as the default, because a template renders a value that is not set that way."""
+        if not self.upgrade_tool:
+            force_setattr(self, "upgrade_tool", "keadm")
+        if not self.on_offline:
+            force_setattr(self, "on_offline", "Skip")
 
     def verification(self) -> Verification:
         """Return `verify`, or the defaults if it is omitted."""

@@ -204,7 +204,7 @@ class ReasonCode(StrEnum):
     )
     NOT_AN_EDGE_NODE = (
         "NotAnEdgeNode",
-        FAILURE,
+        SKIPPED,
         "The job has no `target`, and names a Node that lacks the label node-role.kubernetes.io/edge.",
         f"If it is an edge node, run `kubectl label node {{node}} node-role.kubernetes.io/edge=`, then {_RETRY}",
     )

@@ -159,7 +159,7 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
         ),
         "imageDigestGatter": {"nullable": True},
         "upgradeTool": _matches(
-            limits.TOOL, "not the name of a provider; write one like keadm", limits.MAX_LABEL_LENGTH
+            limits.TOOL, "not the name of a provider; write one like keadm", limits.MAX_LABEL_LENGTH, empty=True
         ),
         "timeoutSeconds": _INT32 | {"maximum": limits.MAX_SECONDS},
         "concurrency": _INT32 | {"minimum": 1, "maximum": limits.MAX_CONCURRENCY},
@@ -174,7 +174,7 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
             "items": {"enum": list(limits.CHECK_ITEMS)},
             "x-kubernetes-list-type": "atomic",
         },
-        "onOffline": {"enum": list(limits.ON_OFFLINE)},
+        "onOffline": {"enum": [*limits.ON_OFFLINE, ""]},
         "abort": {
             "x-kubernetes-validations": [_rule("self || !oldSelf", "an abort cannot be undone; create a new job")]
         },

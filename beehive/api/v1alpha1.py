@@ -42,7 +42,7 @@ class JobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=T
     """The version to upgrade to, such as v1.23.1, v1.30.4+k3s1 or v1.23.1-acme.5. 1.12.1 is read as v1.12.1."""
     upgrade_tool: str = "keadm"
     """The name of the provider that performs the upgrade on the host. A node that does not have it fails its check.
-    Default keadm."""
+    An empty string is read as keadm. Default keadm."""
     timeout_seconds: int = DEFAULT_TIMEOUT
     """Seconds that a node may go without a report, counted from its start or its last progress report. After that it
     counts as failed. 0 is read as 300. Default 300."""

@@ -29,7 +29,20 @@ from beehive.api.window_spelling import zone_names
 from beehive.api.work import TaskJobSpec
 from beehive.api.work_validate import work_problems
 
-__all__ = ["is_text", "kubeedge_problems", "printable", "problems", "range_problem", "size_problems", "ttl_problems"]
+__all__ = [
+    "NO_SELECTOR",
+    "TWO_SELECTORS",
+    "is_text",
+    "kubeedge_problems",
+    "printable",
+    "problems",
+    "range_problem",
+    "size_problems",
+    "ttl_problems",
+]
+
+NO_SELECTOR = "both NodeNames and LabelSelector are NOT specified"
+TWO_SELECTORS = "both NodeNames and LabelSelector are specified"
 
 
 def problems(spec: NodeUpgradeJobSpec) -> list[str]:
@@ -55,9 +68,9 @@ def kubeedge_problems(spec: NodeUpgradeJobSpec) -> dict[str, str]:
 
 def _one_selector(spec: NodeUpgradeJobSpec) -> Iterator[str]:
     if not spec.node_names and spec.label_selector is None:
-        yield "both NodeNames and LabelSelector are NOT specified"
+        yield NO_SELECTOR
     elif spec.node_names and spec.label_selector is not None:
-        yield "both NodeNames and LabelSelector are specified"
+        yield TWO_SELECTORS
 
 
 # ---- Beehive's rules ------------------------------------------------------------------------------------------------

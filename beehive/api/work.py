@@ -7,6 +7,7 @@ journals it as `TaskSpec.work`. `beehive.api.kinds` lists the fields that a kind
 from typing import TypeAlias
 
 from msgspec import Struct
+from msgspec.structs import force_setattr
 
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.text import some
@@ -28,10 +29,15 @@ class Pull(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True
     retry_times: int = 0
     """How often the images that failed are tried again. Default 0."""
     pull_policy: str = IF_NOT_PRESENT
-    """IfNotPresent, or Always to fetch a tag again that may have moved. Default IfNotPresent."""
+    """IfNotPresent, or Always to fetch a tag again that may have moved. An empty string is read as IfNotPresent.
+    Default IfNotPresent."""
     pin: bool = False
     """Whether the images are protected from the kubelet's garbage collection, where the runtime can do that. Default
     false."""
+
+    def __post_init__(self) -> None:
+        if not self.pull_policy:
+            force_setattr(self, "pull_policy", IF_NOT_PRESENT)
 
     def secrets(self) -> tuple[str, ...]:
         """Return each of `image_secrets` once."""

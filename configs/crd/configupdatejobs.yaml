@@ -302,13 +302,15 @@ spec:
               onOffline:
                 description: 'What to do with a node that is not connected or not
                   Ready when it is due to start: Skip, Wait or Fail. With Wait, the
-                  job waits indefinitely. Default Skip.'
+                  job waits indefinitely. An empty string is read as Skip. Default
+                  Skip.'
                 type: string
                 default: Skip
                 enum:
                 - Skip
                 - Wait
                 - Fail
+                - ''
               allowNotReady:
                 description: Whether a connected node is started even if its Node
                   is not Ready. Default false.

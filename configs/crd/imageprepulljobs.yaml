@@ -109,12 +109,14 @@ spec:
                     maximum: 100
                   pullPolicy:
                     description: IfNotPresent, or Always to fetch a tag again that
-                      may have moved. Default IfNotPresent.
+                      may have moved. An empty string is read as IfNotPresent. Default
+                      IfNotPresent.
                     type: string
                     default: IfNotPresent
                     enum:
                     - IfNotPresent
                     - Always
+                    - ''
                   pin:
                     description: Whether the images are protected from the kubelet's
                       garbage collection, where the runtime can do that. Default false.
@@ -282,13 +284,15 @@ spec:
               onOffline:
                 description: 'What to do with a node that is not connected or not
                   Ready when it is due to start: Skip, Wait or Fail. With Wait, the
-                  job waits indefinitely. Default Skip.'
+                  job waits indefinitely. An empty string is read as Skip. Default
+                  Skip.'
                 type: string
                 default: Skip
                 enum:
                 - Skip
                 - Wait
                 - Fail
+                - ''
               allowNotReady:
                 description: Whether a connected node is started even if its Node
                   is not Ready. Default false.
@@ -854,12 +858,14 @@ spec:
                     maximum: 100
                   pullPolicy:
                     description: IfNotPresent, or Always to fetch a tag again that
-                      may have moved. Default IfNotPresent.
+                      may have moved. An empty string is read as IfNotPresent. Default
+                      IfNotPresent.
                     type: string
                     default: IfNotPresent
                     enum:
                     - IfNotPresent
                     - Always
+                    - ''
                   pin:
                     description: Whether the images are protected from the kubelet's
                       garbage collection, where the runtime can do that. Default false.
@@ -1027,13 +1033,15 @@ spec:
               onOffline:
                 description: 'What to do with a node that is not connected or not
                   Ready when it is due to start: Skip, Wait or Fail. With Wait, the
-                  job waits indefinitely. Default Skip.'
+                  job waits indefinitely. An empty string is read as Skip. Default
+                  Skip.'
                 type: string
                 default: Skip
                 enum:
                 - Skip
                 - Wait
                 - Fail
+                - ''
               allowNotReady:
                 description: Whether a connected node is started even if its Node
                   is not Ready. Default false.

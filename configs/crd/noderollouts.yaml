@@ -219,13 +219,13 @@ spec:
                     nullable: true
                   upgradeTool:
                     description: The name of the provider that performs the upgrade
-                      on the host. A node that does not have it fails its check. Default
-                      keadm.
+                      on the host. A node that does not have it fails its check. An
+                      empty string is read as keadm. Default keadm.
                     type: string
                     default: keadm
                     maxLength: 63
                     x-kubernetes-validations:
-                    - rule: self.matches(r'^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)$')
+                    - rule: self == '' || self.matches(r'^([a-z0-9]([-a-z0-9.]*[a-z0-9])?)$')
                       message: not the name of a provider; write one like keadm
                       messageExpression: '''"'' + self + ''" is not the name of a
                         provider; write one like keadm'''
@@ -282,13 +282,15 @@ spec:
                   onOffline:
                     description: 'What to do with a node that is not connected or
                       not Ready when it is due to start: Skip, Wait or Fail. With
-                      Wait, the job waits indefinitely. Default Skip.'
+                      Wait, the job waits indefinitely. An empty string is read as
+                      Skip. Default Skip.'
                     type: string
                     default: Skip
                     enum:
                     - Skip
                     - Wait
                     - Fail
+                    - ''
                   allowDowngrade:
                     description: Whether a node that runs a newer version is downgraded.
                       Otherwise it is skipped. Default false.

@@ -67,6 +67,7 @@ RETRIED = frozenset(
         NOT_READY,
         VERSION_SKEW,
         NO_LONGER_SELECTED,
+        NOT_AN_EDGE_NODE,
         NO_SUCH_TARGET,
         AGENT_TOO_OLD,
         NODE_HELD,
@@ -173,6 +174,11 @@ def explain(phase: str, code: str, version: str) -> str:
     return _MESSAGES.get(code, code).format(version=version)
 
 
+def timed_out(detail: str) -> str:
+    """Return the message of an entry that has timed out. It begins with KubeEdge's, which scripts look for."""
+    return f"The node task has timed out: {detail}"
+
+
 _MESSAGES: dict[str, str] = {
     ABORTED: "the job was aborted before it changed the host",
     ALREADY_AT_VERSION: "already at {version}",
@@ -191,7 +197,7 @@ _MESSAGES: dict[str, str] = {
     NOT_CONNECTED: "not connected when it was due to start",
     NOT_READY: "not Ready when it was due to start",
     BUDGET_EXCEEDED: "not started because the job's failure budget was exceeded",
-    TIMED_OUT: "no report before the deadline",
+    TIMED_OUT: timed_out("no report before the deadline"),
     QUORUM_AT_RISK: "etcd needs this node for its quorum",
     CANCELLING: "still running an attempt that was requeued; a cancel was sent",
     VERIFYING: "the host reported success; verifying its Node",

@@ -17,6 +17,10 @@ from tests.compat.released import RELEASES, TOP
 TOPICS = [(release, path.stem) for release in RELEASES for path in sorted(release.golden.glob("surface/*.txt"))]
 
 
+CORRECTED = {"NotAnEdgeNode Failure": "NotAnEdgeNode Skipped"}
+"""Wrong results of earlier releases, with what has replaced them. KubeEdge's design filters such a Node out."""
+
+
 def is_allowed_by_a_pattern(fact):
     """Return whether the fact is about an enum whose values a pattern has replaced, and the pattern matches."""
     found = re.search(r"\.windows\[\]\.days\[\] allows='(\w+)'$", fact)
@@ -41,6 +45,7 @@ def facts():
 def test_nothing_that_operators_use_was_removed(old, topic, facts):
     recorded = (old.golden / "surface" / f"{topic}.txt").read_text().splitlines()
     assert recorded
+    recorded = [CORRECTED.get(fact, fact) for fact in recorded]
     assert sorted(fact for fact in set(recorded) - set(facts[topic]) if not is_allowed_by_a_pattern(fact)) == []
 
 

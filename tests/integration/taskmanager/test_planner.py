@@ -97,7 +97,7 @@ WORDS = {
 }
 EVERY = {
     "ghost": ("Failure", "NotFound", "the Node does not exist"),
-    "server": ("Failure", "NotAnEdgeNode", "the node is not an edge node (label node-role.kubernetes.io/edge)"),
+    "server": ("Skipped", "NotAnEdgeNode", "the node is not an edge node (label node-role.kubernetes.io/edge)"),
     "there": ("Skipped", "AlreadyAtVersion", "already at v1.23.0"),
     "newer": ("Skipped", "Newer", "runs v9.0.0, which is newer, and allowDowngrade is false"),
     "offline": ("Skipped", "NotConnected", "not connected since "),
@@ -113,7 +113,7 @@ EVERY = {
     "edge-0008": ("Failure", "Unexplained",
                   "ended with 'Exploded\\x1b[2J', which is not a reason code that a node may report; "
                   "its message: boom"),
-    "edge-0009": ("Unknown", "TimedOut", "no report for 12 s"),
+    "edge-0009": ("Unknown", "TimedOut", "The node task has timed out: no report for 12 s"),
     "edge-0010": ("Skipped", "BudgetExceeded", "not started because the job's failure budget was exceeded"),
 }  # fmt: skip
 

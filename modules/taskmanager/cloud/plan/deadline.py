@@ -104,7 +104,7 @@ def _overdue(entry: NodeEntry, spec: NodeUpgradeJobSpec, context: PlanContext) -
 
 def _timeout_message(entry: NodeEntry, spec: NodeUpgradeJobSpec) -> str:
     more = 0 if entry.reason_code == codes.WAITING else entry.wait_seconds
-    return f"no report for {(spec.timeout_seconds or DEFAULT_TIMEOUT) + more} s"
+    return codes.timed_out(f"no report for {(spec.timeout_seconds or DEFAULT_TIMEOUT) + more} s")
 
 
 def _is_upgraded_edgecore(entry: NodeEntry, spec: NodeUpgradeJobSpec, context: PlanContext) -> bool:

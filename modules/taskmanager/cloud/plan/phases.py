@@ -31,6 +31,7 @@ from beehive.api.selection import selected
 from beehive.api.size import base_size, fits
 from beehive.api.validate import problems
 from beehive.environment import rfc3339
+from beehive.text import some
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.features.etcd.rules import clear_quorum_risk
 from modules.taskmanager.cloud.features.images.rules import digests_for
@@ -180,9 +181,14 @@ def _skip_pending(job: NodeUpgradeJob, entries: list[NodeEntry], now: float) -> 
         code = codes.BUDGET_EXCEEDED
     else:
         return
+    message = codes.explain(SKIPPED, code, job.spec.version)
+    missing = [entry.node_name for entry in entries if entry.reason_code == codes.NOT_FOUND]
+    if missing and code == codes.BUDGET_EXCEEDED:
+        # A mistyped name uses up the budget before any node has started, so nothing else points to the cause.
+        message = codes.one_line(f"{message}: there is no Node named {some(missing)}")
     for index, entry in enumerate(entries):
         if _awaits_start(entry):
-            entries[index] = moved(entry, now, SKIPPED, code, codes.explain(SKIPPED, code, job.spec.version))
+            entries[index] = moved(entry, now, SKIPPED, code, message)
 
 
 def _summarised(job: NodeUpgradeJob, status: JobStatus, notes: Sequence[Note], now: float) -> JobStatus:

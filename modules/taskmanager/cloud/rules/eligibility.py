@@ -43,9 +43,10 @@ def eligible(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Dec
     It also decides if the version comes from the inventory of an agent that is not connected, or the service is down.
     """
     node = context.nodes.get(entry.node_name)
-    if node is None or not (job.spec.target or is_candidate(job.spec, node)):
-        code = codes.NOT_FOUND if node is None else codes.NOT_AN_EDGE_NODE
-        return End(FAILURE, code, codes.explain(FAILURE, code, ""))
+    if node is None:
+        return End(FAILURE, codes.NOT_FOUND, codes.explain(FAILURE, codes.NOT_FOUND, ""))
+    if not (job.spec.target or is_candidate(job.spec, node)):
+        return End(SKIPPED, codes.NOT_AN_EDGE_NODE, codes.explain(SKIPPED, codes.NOT_AN_EDGE_NODE, ""))
     if skip := lacks_target(job, node) or misreads_version(job, node, context):
         return skip
     if work_of(job.spec):

@@ -214,7 +214,7 @@ async def test_rebooting_node_keeps_its_slot_up_to_its_limit_and_then_stops_the_
         assert (cluster.status().waiting, cluster.is_cordoned("a")) == ("a (Reboot)", True)
         await cluster.rest(10)
         assert phases(cluster.status()) == {"a": "Unknown/TimedOut", "b": "Skipped/BudgetExceeded"}
-        assert cluster.entry("a").reason == "no report for 110 s"
+        assert cluster.entry("a").reason == "The node task has timed out: no report for 110 s"
 
 
 @pytest.mark.virtual_time

@@ -33,8 +33,8 @@ ENVIRONMENT = {
         ("new", "Skipped/AlreadyAtVersion"),
         ("newer", "Skipped/Newer"),
         ("vendor", "Pending"),
-        ("server", "Failure/NotAnEdgeNode"),
-        ("labelled", "Failure/NotAnEdgeNode"),
+        ("server", "Skipped/NotAnEdgeNode"),
+        ("labelled", "Skipped/NotAnEdgeNode"),
         ("ghost", "Failure/NotFound"),
         ("down", "Pending"),
     ],
@@ -213,7 +213,7 @@ def test_eligibility_is_checked_again_before_assignment() -> None:
     after = settled(job, nodes=later)
     assert phases(after.status) == {
         "a": "Skipped/AlreadyAtVersion",
-        "b": "Failure/NotAnEdgeNode",
+        "b": "Skipped/NotAnEdgeNode",
         "c": "Failure/NotFound",
         "d": "InProgress",
     }

@@ -50,7 +50,7 @@ def test_silent_node_ends_at_its_deadline_and_frees_its_slot() -> None:
     assert settled(job, nodes=AB, at=59.9) == job
     after = settled(job, nodes=AB, at=60)
     assert phases(after.status) == {"a": "Unknown/TimedOut", "b": "InProgress"}
-    assert (after.status.node_status or ())[0].reason == "no report for 60 s"
+    assert (after.status.node_status or ())[0].reason == "The node task has timed out: no report for 60 s"
 
 
 def test_zero_timeout_means_300_seconds() -> None:
