@@ -49,14 +49,14 @@ def condition_of(node: Node) -> ObservedCondition:
 def due(state: MemberState, old: NodeCondition | None, now: float, heartbeat: float) -> NodeCondition | None:
     """Return the condition to write, or None if it is unchanged and less than `heartbeat` seconds old.
 
-    The transition time changes only when the status does.
+    As in K3s, the transition time changes with the status, the reason or the message, and not with a heartbeat.
     """
     moment = rfc3339(now)
     same = old is not None and _member_state(old) == state
     age = now - ObservedCondition(old, marked=False).heartbeat
     if same and -SKEW <= age < heartbeat:
         return None
-    kept = old.last_transition_time if old is not None and old.status == state.status else None
+    kept = old.last_transition_time if old is not None and same else None
     return NodeCondition(
         type=CONDITION,
         status=state.status,

@@ -37,6 +37,19 @@ class Result(Struct, frozen=True):
     outcome: Outcome | None = None
     problems: tuple[str, ...] = ()
 
+    def applied_learner_change(self) -> Promote | Evict | None:
+        """Return the promotion or the removal of a learner that this cycle has made.
+
+        If etcd did not respond to the request, the member list that was read afterwards decides.
+        """
+        if not isinstance(self.action, Promote | Evict) or self.outcome is None:
+            return None
+        member = next((member for member in self.observed.members if member.id == self.action.id), None)
+        is_voter = member is not None and not member.is_learner
+        is_visible = is_voter if isinstance(self.action, Promote) else member is None
+        is_applied = self.outcome.kind == DONE or (self.outcome.kind == "unknown" and is_visible)
+        return self.action if is_applied else None
+
 
 class Executor:
     """The executor for one cluster. It keeps the state that carries over between cycles."""

@@ -155,6 +155,7 @@ class EtcdManager:
                 await self._on_unreachable(endpoint, cycle, error)
                 return
             cluster_report = self._announce(endpoint, cycle, result)
+            await self._writer.learner_change(endpoint, cycle.nodes, result)
             if cycle.listed and self._is_leader():
                 await self._write(endpoint, cycle, result.evaluation, cluster_report, acts)
                 links = own_links(result.observed, self._executor.shared or {}, cycle.began, float(self.config.period))

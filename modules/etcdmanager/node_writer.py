@@ -21,10 +21,12 @@ from beehive.messages.kubernetes import (
     WriteResult,
 )
 from beehive.module import Endpoint
-from modules.etcdmanager.actions import RemovalPlan
+from modules.etcdmanager.actions import Promote, RemovalPlan
 from modules.etcdmanager.conditions import CONDITION, OBSERVER_ANNOTATION, condition_of, due
 from modules.etcdmanager.config import Config
+from modules.etcdmanager.executor import Result
 from modules.etcdmanager.members import MemberState
+from modules.etcdmanager.quorum import nodes_of
 from modules.etcdmanager.report import KEY, Report
 
 REFUSED = "beehive/etcd-removal-refused"
@@ -104,6 +106,26 @@ class NodeWriter:
                 if why:
                     note = f"etcd member not removed: {why}"
                     await self._event(endpoint, node, "EtcdRemovalRefused", note, warning=True)
+
+    async def learner_change(self, endpoint: Endpoint, nodes: Mapping[str, Node], result: Result) -> None:
+        """Record an Event if the cycle has promoted or removed a learner.
+
+        It is on the learner's Node. A learner that has never started has none, so the etcd leader's Node is used.
+        """
+        change = result.applied_learner_change()
+        if change is None:
+            return
+        leaders = [member.name for member in result.observed.members if member.id == result.evaluation.facts.leader]
+        claims = nodes_of(result.observed)
+        candidates = [name for member in (change.name, *leaders) for name in claims.get(member, ())] or sorted(nodes)
+        if not candidates:
+            return
+        node = nodes[candidates[0]]
+        if isinstance(change, Promote):
+            await self._event(endpoint, node, "EtcdLearnerPromoted", f"etcd learner {change.name} is now a voter")
+        else:
+            note = f"etcd learner {change.name} was removed, because it made no progress; repair it and add it again"
+            await self._event(endpoint, node, "EtcdLearnerRemoved", note, warning=True)
 
     async def mismatches(self, endpoint: Endpoint, nodes: Mapping[str, Node], found: Mapping[str, str]) -> None:
         """Record an Event for each mismatch that the previous cycle did not have."""

@@ -5,7 +5,7 @@ from msgspec import Struct, field
 from beehive.environment import rfc3339
 from modules.etcdmanager.findings import Standing, expiry_warnings, link_warnings
 from modules.etcdmanager.learners import LearnerLimits, lag, why_not_evicted, why_not_promoted
-from modules.etcdmanager.members import Evaluation
+from modules.etcdmanager.members import NOT_A_MEMBER, Evaluation
 from modules.etcdmanager.quorum import nodes_of, orphans, why_not_remove
 from modules.etcdmanager.snapshot import ANSWERED, ClusterSnapshot, Member, alarms, label, probe_problem, state_of
 
@@ -37,6 +37,10 @@ class MemberLine(Struct, frozen=True, rename="camel"):
     may_go_down: str = ""
     is_doubtful: bool = False
     """Whether it does not count towards the quorum for the reason in `why`, whatever its condition says."""
+
+    def is_unjoined_node(self) -> bool:
+        """Return whether this line is about an etcd Node for which the cluster has no member."""
+        return self.reason == NOT_A_MEMBER.reason
 
 
 class Report(Struct, frozen=True, rename="camel"):

@@ -258,7 +258,7 @@ def own_errors(member_id: int, errors: tuple[str, ...]) -> list[str]:
             own.append(f"alarm {alarm.kind}")
         elif not alarm and "no leader" not in text:
             own.append(" ".join(text.split()))
-    return own
+    return sorted(own)  # etcd lists its alarms in any order, and a changed message would be written again.
 
 
 def _parse_alarm(text: str) -> Alarm | None:

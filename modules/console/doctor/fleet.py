@@ -20,6 +20,7 @@ from modules.console.doctor.findings import Check, Finding
 from modules.console.doctor.installation import EDGE_LABEL, NODES, why_not_ready
 from modules.console.output import format_duration, parse_time
 from modules.etcdmanager.findings import COUNTING
+from modules.etcdmanager.report import Report
 from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended
 from modules.taskmanager.codes import clean_version
 
@@ -29,6 +30,7 @@ _UNSEEN, _STALLED = 60.0, 3600.0
 """Seconds after which a job without a status is reported, and one in which no node has changed."""
 _MAX_REASONS = 5
 _RENEW = "on each server, run: kubeadm certs renew all, or restart K3s or RKE2"
+_ETCD_STATUS = "beehive etcd status"
 _ETCD_LABEL = "node-role.kubernetes.io/etcd"
 
 
@@ -169,17 +171,20 @@ def _of_job(check: Check, job: NodeUpgradeJob, now: float) -> Finding | None:
 
 
 async def etcd(cluster: Cluster, check: Check) -> list[Finding]:
-    """Check that the etcd Nodes have observers, and that their report is current and healthy."""
-    config, observers = cluster.settings["etcdmanager"], await cluster.workload("daemonsets", "beehive-etcd")
-    if not (observers or config.endpoints):
-        nodes = await cluster.items(NODES, Node)
-        if names := [one.metadata.name for one in nodes if _ETCD_LABEL in (one.metadata.labels or {})]:
-            text = f"nothing observes etcd, so no job can upgrade {some(names)}; name k3s, rke2 or kubeadm"
-            return [check.warning(text, cluster.helm("etcd.distribution=k3s"))]
-        return [check.ok("no Node is labelled as an etcd member, and nothing observes etcd")]
-    describe = cluster.kubectl("describe pods -l app.kubernetes.io/component=etcd")
-    found = [
-        check.warning(f"the observer on {pod['spec'].get('nodeName')} is not Ready: {why}", describe)
+    """Check that the etcd Nodes have observers, and that their report is current and healthy.
+
+    Observers may run as processes on the servers, of which the cluster shows nothing but their report.
+    """
+    config = cluster.settings["etcdmanager"]
+    has_pods = await cluster.workload("daemonsets", "beehive-etcd") is not None
+    if has_pods:
+        fix = cluster.kubectl("describe pods -l app.kubernetes.io/component=etcd")
+    elif config.endpoints:
+        fix = cluster.kubectl("logs deploy/beehive")
+    else:
+        fix = f"start Beehive's observer on each server, or: {cluster.helm('etcd.distribution=k3s')}"
+    findings = [
+        check.warning(f"the observer on {pod['spec'].get('nodeName')} is not Ready: {why}", fix)
         for pod in await cluster.pods("etcd")
         if (why := why_not_ready(pod))
     ]
@@ -188,18 +193,33 @@ async def etcd(cluster: Cluster, check: Check) -> list[Finding]:
     try:
         report = etcd_report.read(msgspec.json.encode(stored or {}), config.report)
     except RejectedError as error:
-        return [*found, check.error(error.reason, describe)]
+        if isinstance(error, etcd_report.NoObserverError) and not (has_pods or config.endpoints):
+            return [await _without_observers(cluster, check)]
+        return [*findings, check.error(error.reason, fix)]
     if stale := etcd_report.stale(report, cluster.now):
-        return [*found, check.error(stale, describe)]
-    found += [check.warning(one, _RENEW) for one in report.warnings]
-    found += [check.warning(one, "beehive etcd status") for one in report.unobserved]
+        return [*findings, check.error(stale, fix)]
+    return [*findings, *_of_report(check, report)]
+
+
+async def _without_observers(cluster: Cluster, check: Check) -> Finding:
+    nodes = await cluster.items(NODES, Node)
+    names = [node.metadata.name for node in nodes if (node.metadata.labels or {}).get(_ETCD_LABEL) == "true"]
+    if not names:
+        return check.ok("no Node is labelled as an etcd member, and nothing observes etcd")
+    text = f"nothing observes etcd, so no job can upgrade {some(names)}; name k3s, rke2 or kubeadm"
+    return check.warning(text, cluster.helm("etcd.distribution=k3s"))
+
+
+def _of_report(check: Check, report: Report) -> Iterator[Finding]:
+    """Yield the findings of a current report."""
+    yield from (check.warning(warning, _RENEW) for warning in report.warnings)
+    yield from (check.warning(warning, _ETCD_STATUS) for warning in report.unobserved)
     if report.unknown == COUNTING:
-        return [*found, check.unknown(report.unknown, "beehive etcd status")]
-    if report.unknown:
-        return [*found, check.error(f"the state of etcd is unknown: {report.unknown}", "beehive etcd status")]
-    text = f"{report.responding} of {report.voters} voters respond, according to {report.observer}"
-    text += "".join(f"; {one.member}: {one.why}" for one in report.members if one.is_doubtful)
-    return [
-        *found,
-        check.ok(text) if report.healthy else check.error(f"etcd is not healthy: {text}", "beehive etcd status"),
-    ]
+        yield check.unknown(report.unknown, _ETCD_STATUS)
+    elif report.unknown:
+        yield check.error(f"the state of etcd is unknown: {report.unknown}", _ETCD_STATUS)
+    else:
+        text = f"{report.responding} of {report.voters} voters respond, according to {report.observer}"
+        text += "".join(f"; {line.member}: {line.why}" for line in report.members if line.is_doubtful)
+        text += "".join(f"; {line.node} is not a member" for line in report.members if line.is_unjoined_node())
+        yield check.ok(text) if report.healthy else check.error(f"etcd is not healthy: {text}", _ETCD_STATUS)

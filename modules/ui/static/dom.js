@@ -36,7 +36,7 @@ const identity = (one) => [one.tagName, one.closest("tr")?.cells[0].textContent,
 // Each state has a symbol and a name besides its colour.
 const STATES = {
   good: ["✓", "Successful", "Completed", "Passed", "Ready", "Connected", "Healthy", "Approved"],
-  bad: ["✕", "Failure", "Failed", "Invalid", "NotReady", "Disconnected", "Unhealthy", "Down"],
+  bad: ["✕", "Failure", "Failed", "Invalid", "NotReady", "Disconnected", "Unhealthy", "Down", "NotAMember"],
   busy: ["▶", "InProgress", "Progressing", "Upgrading", "CatchingUp", "Soaking", "Running", "Init"],
   warn: ["!", "Unknown", "AwaitingApproval", "Suspended", "RollingBack", "RolledBack", "NotRolledBack", "Unavailable", "Stale", "Held", "Degraded"],
   skip: ["–", "Skipped", "Stopped"],
@@ -48,7 +48,7 @@ export function look(state) {
 }
 
 export function words(state) {
-  return state.replace(/(?<=[a-z])[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`);
+  return state.replace(/(?<=[a-z])[A-Z]|(?<=[a-z][A-Z])[A-Z](?=[a-z])/g, (letter) => ` ${letter.toLowerCase()}`);
 }
 
 export function badge(state, text = words(state)) {

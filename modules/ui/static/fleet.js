@@ -6,6 +6,7 @@ const STATES = {
   failed: ["failed", "bad"], offline: ["offline", "bad"], notReady: ["not Ready", "bad"], unhealthy: ["unhealthy", "bad"],
   expiring: ["certificates end within 30 days", "warn"], held: ["held", "skip"],
 };
+const NOUNS = { jobs: "Job ", rollouts: "Rollout ", nodes: "Node " };
 
 export function fleet({ setParameters }) {
   let state = "", sort = "";
@@ -33,7 +34,7 @@ export function fleet({ setParameters }) {
 
 function drawAttention(items) {
   return items.length > 0 && card("Needs attention", h("ul", { class: "attention" }, items.map(({ view, name, state, text }) =>
-    h("li", {}, h("span", {}, badge(state)), h("b", {}, view === "jobs" ? "Job " : "Rollout ", link(view, name)), h("span", {}, prose(text))))));
+    h("li", {}, h("span", {}, badge(state)), h("b", {}, NOUNS[view], link(view, name)), h("span", {}, prose(text))))));
 }
 
 function drawCounts(setParameters, counts, chosen) {

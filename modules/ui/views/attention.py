@@ -1,4 +1,4 @@
-"""What needs an operator: the rollouts and jobs that wait for one, and the nodes whose last task has failed."""
+"""What needs an operator: the rollouts and jobs that wait for one, failed nodes, and etcd Nodes that do not vote."""
 
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -6,7 +6,9 @@ from typing import NamedTuple
 from beehive.api import noderollout as api
 from beehive.api.kinds import reference
 from beehive.api.nodeupgradejob import FAILURE, SUCCESSFUL, UNKNOWN, NodeUpgradeJob
+from modules.console import etcd
 from modules.console.job.explain import ended
+from modules.etcdmanager import conditions
 from modules.rollout.plan.model import HEALTH_UNKNOWN, TARGETS_DOWN
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended
@@ -15,6 +17,10 @@ from modules.ui.views.rollouts import waiting_sentence
 
 _ROLLOUT_PHASES = (api.FAILED, api.INVALID, api.ROLLING_BACK, api.ROLLED_BACK, api.AWAITING_APPROVAL)
 _ROLLOUT_REASONS = (HEALTH_UNKNOWN, TARGETS_DOWN)
+_ETCD_ADVICE = {
+    "NotAMember": "It is an etcd Node, but no member of the etcd cluster. Join it again, or remove its etcd label.",
+    "Unhealthy": "Its etcd member is unhealthy. To see why, run `beehive etcd status`.",
+}
 
 
 class _Results(NamedTuple):
@@ -76,3 +82,19 @@ def waiting_objects(snapshot: Snapshot, failures: dict[str, str], now: float) ->
         elif job.status.phase == FAILURE and name in unrepaired and not api.owner_of(job.metadata):
             failed = codes.nodes(job.status.failed + job.status.unknown)
             yield {**about, "state": "Failed", "text": f"It stopped after {failed} failed."}
+
+
+def etcd_nodes_without_a_vote(snapshot: Snapshot, now: float) -> Iterator[dict[str, str]]:
+    """Yield the etcd Nodes that have no member or an unhealthy one. A learner is promoted without an operator.
+
+    The observers' report counts while it is current. Otherwise the condition does, which K3s writes by itself.
+    """
+    report = snapshot.etcd
+    if isinstance(report, str) or etcd.stale(report, now):
+        states = conditions.states({name: conditions.condition_of(node) for name, node in snapshot.nodes.items()})
+        reasons = {name: state.reason for name, state in states.items()}
+    else:
+        reasons = {line.node: line.reason for line in report.members if line.node in snapshot.nodes}
+    for name, reason in sorted(reasons.items()):
+        if reason in _ETCD_ADVICE:
+            yield {"view": "nodes", "name": name, "state": reason, "text": _ETCD_ADVICE[reason]}

@@ -16,7 +16,7 @@ from modules.console.job import build
 from modules.console.node.summary import NodeSummary, entries_by_node, summary
 from modules.ui.cluster import Snapshot
 from modules.ui.views import Parts
-from modules.ui.views.attention import Failures, waiting_objects
+from modules.ui.views.attention import Failures, etcd_nodes_without_a_vote, waiting_objects
 
 PAGE_SIZE = 50
 _MAX_VERSIONS = 8
@@ -56,7 +56,7 @@ class Fleet:
         names = _sorted(selected, parameters.get("sort", ""), snapshot)[(page - 1) * PAGE_SIZE : page * PAGE_SIZE]
         entries = entries_by_node(snapshot.all_jobs().values(), set(names))
         return {
-            "attention": list(waiting_objects(snapshot, failures, now)),
+            "attention": [*waiting_objects(snapshot, failures, now), *etcd_nodes_without_a_vote(snapshot, now)],
             "counts": counts,
             "versions": _versions(selected),
             "list": {"names": names, "page": page, "pages": pages, "problem": problem},

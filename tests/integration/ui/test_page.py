@@ -81,6 +81,8 @@ def test_fleet_is_filtered_and_the_filter_is_in_the_url(browser, ui):
         expect(page.get_by_role("heading", level=1)).to_have_text("Rollouts")
         page.get_by_role("link", name="etcd").click()
         expect(page.locator("main")).to_contain_text("May a node go down now?")
+        expect(page.locator("main")).to_contain_text("May a member be added?")
+        expect(page.get_by_role("columnheader", name="EtcdIsVoter")).to_be_visible()
 
 
 def test_rollout_is_approved_by_keyboard_and_shows_the_present_state_after_a_rollback(browser, ui, fleet):

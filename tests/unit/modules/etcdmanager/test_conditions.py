@@ -36,11 +36,11 @@ class TestDue:
         assert new is not None
         assert (new.last_heartbeat_time, new.last_transition_time) == ("2026-01-01T00:00:00Z", "2025-01-01T00:00:00Z")
 
-    def test_message_change_keeps_the_transition_time(self) -> None:
-        """K3s instead updates it with every change of the message."""
-        new = due(MemberState("True", VOTER.reason, "busy"), condition(1), START, 300)
-        assert new is not None
-        assert new.last_transition_time == "2025-01-01T00:00:00Z"
+    def test_new_message_or_reason_updates_the_transition_time(self) -> None:
+        for state in (MemberState("True", VOTER.reason, "busy"), MemberState("True", "Other", VOTER.message)):
+            new = due(state, condition(1), START, 300)
+            assert new is not None
+            assert new.last_transition_time == "2026-01-01T00:00:00Z"
 
     def test_status_change_updates_the_transition_time(self) -> None:
         new = due(NOT_A_MEMBER, condition(1), START, 300)

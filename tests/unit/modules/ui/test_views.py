@@ -8,9 +8,11 @@ from msgspec.structs import replace
 
 from beehive.api.installation import Installation
 from beehive.api.inventory import INVENTORY, Inventory, TargetInfo, encoded
+from beehive.api.node import NodeCondition
 from beehive.api.nodeupgradejob import JobStatus
 from beehive.environment import Environment, rfc3339
 from beehive.errors import RejectedError
+from modules.etcdmanager.report import MemberLine
 from modules.informer.config import Config
 from modules.kube.responses import Reply
 from modules.rollout.plan.model import CheckResult
@@ -22,6 +24,8 @@ from modules.ui.views.fleet import PAGE_SIZE, Fleet
 from modules.ui.views.jobs import job_view
 from modules.ui.views.nodes import node_view
 from modules.ui.views.rollouts import rollout_view
+from tests.support.console.etcd import report_of
+from tests.support.etcd.members import NOW
 from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, an_entry, with_status
 from tests.support.rollout_simulation import Simulation
 from tests.support.taskmanager.planning import entry_changed
@@ -134,3 +138,21 @@ def test_backup_of_a_withdrawn_version_is_marked(facts, expected):
     node = replace(node, metadata=replace(node.metadata, annotations={INVENTORY: encoded(inventory)}))
     (target,) = node_view(Snapshot(nodes={"a": node}), {"name": "a"}, START)["targets"]
     assert list(target["backups"]) == [expected, OLD]
+
+
+def test_etcd_node_that_is_no_member_needs_attention():
+    report = report_of()
+    stray = MemberLine("server-9", "-", "", "-", "False", "NotAMember", "")
+    snapshot = Snapshot(nodes={"server-9": a_node("server-9")}, etcd=report)
+    assert Fleet()(snapshot, {}, NOW)["attention"] == []
+    snapshot = replace(snapshot, etcd=replace(report, members=(*report.members, stray)))
+    (item,) = Fleet()(snapshot, {}, NOW)["attention"]
+    assert (item["view"], item["name"], item["state"]) == ("nodes", "server-9", "NotAMember")
+
+
+@pytest.mark.parametrize(("reason", "count"), [("NotAMember", 1), ("Unhealthy", 1), ("MemberIsLearner", 0)])
+def test_without_observers_the_condition_of_k3s_decides(reason, count):
+    node = a_node("server-9")
+    conditions = (NodeCondition(type="EtcdIsVoter", status="False", reason=reason),)
+    node = replace(node, status=replace(node.status, conditions=conditions))
+    assert len(Fleet()(Snapshot(nodes={"server-9": node}), {}, NOW)["attention"]) == count
