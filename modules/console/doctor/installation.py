@@ -188,7 +188,10 @@ async def webhooks(cluster: Cluster, check: Check) -> list[Finding]:
     """Check the registrations, and have the API server call the webhook for a job that it does not store."""
     register = cluster.known_settings("admission").register
     if not (register.service or register.url):
-        return [check.ok("the webhooks are off, so only the CRD validates jobs, and v1alpha1 is not served")]
+        resources = at(await cluster.get(f"/apis/{GROUP}/v1alpha1"), "resources") or ()
+        is_served = any(resource["name"] == PLURAL for resource in resources)
+        remark = "" if is_served else ", and v1alpha1 is not served"
+        return [check.ok(f"the webhooks are off, so only the CRD validates jobs{remark}")]
     found, logs = [], cluster.kubectl("logs deploy/beehive")
     for path in WEBHOOKS:
         name, registered = f"{path.rpartition('/')[2]}/{register.name}", await cluster.get(f"{path}/{register.name}")

@@ -56,7 +56,7 @@ class Write(NamedTuple):
 def created(write: Write, body: Any, identity: NewIdentity, rules: Rules) -> Object:
     """Return the new object to store, without its resourceVersion."""
     kind = write.kind
-    value = _shaped(kind, _typed(kind, body), shaping.NOTHING, write.options)
+    value = decoded(kind, body, write.options)
     given = metadata.check_namespace(kind, value.get("metadata") or {}, write.namespace)
     value = {**value, "metadata": metadata.for_creation(kind, given, identity.uid, identity.now, identity.suffix)}
     if kind.has_status and not kind.status_on_create:
@@ -83,6 +83,11 @@ def updated(write: Write, body: Any, old: Object, rules: Rules) -> Object:
     changed = _with_generation(kind, filled, old)
     _reject(kind, changed, _causes(kind, changed, old, rules))
     return changed
+
+
+def decoded(kind: Kind, body: Any, options: Options) -> Object:
+    """Return a request's body as an object of this kind, without unknown fields. It is not validated."""
+    return _shaped(kind, _typed(kind, body), shaping.NOTHING, options)
 
 
 def _unreadable(kind: Kind, explanation: str) -> status.StatusError:

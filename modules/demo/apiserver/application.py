@@ -2,7 +2,7 @@
 
 import asyncio
 import hmac
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final
 
@@ -37,14 +37,21 @@ class Application:
     """The API server's state and request handlers, without the sockets."""
 
     def __init__(
-        self, kinds: list[Kind], history: int, bookmark_every: float, token: str, now: Callable[[], datetime]
+        self,
+        kinds: list[Kind],
+        history: int,
+        bookmark_every: float,
+        token: str,
+        now: Callable[[], datetime],
+        older_versions: Sequence[Kind] = (),
     ) -> None:
         for kind in kinds:
             cells.check(kind.columns)
         self.store = Store(kinds, history)
         self.listing = Listing(self.store)
         self.closing = asyncio.Event()
-        self._kinds = kinds
+        self._kinds = [*kinds, *older_versions]
+        self._older_versions = older_versions
         self._now = now
         self._token = token
         self._bookmark_every = bookmark_every
@@ -75,6 +82,8 @@ class Application:
             "/version": lambda _: _json(discovery.VERSION),
             "/api": self._api,
             "/apis": self._apis,
+            # kubectl falls back to this. An empty document is valid protobuf, and leaves validation to the server.
+            "/openapi/v2": lambda _: Response(b"", media_type="application/octet-stream"),
             "/openapi/v3": lambda _: _json(openapi.index(self._kinds)),
             "/openapi/v3/{prefix:path}": self._openapi,
         }
@@ -124,7 +133,7 @@ class Application:
         about = discovery.resources(path, self._kinds) or discovery.group(path.removeprefix("apis/"), self._kinds)
         if about is not None and request.method == "GET":
             return _json(about)
-        target, query = call.target(path, self.store.tables), Query(request.query_params)
+        target, query = self._target(path), Query(request.query_params)
         form = render.form(request.headers.get("accept", ""), query.text("includeObject"))
         match request.method, bool(target.name):
             case "GET", True:
@@ -144,6 +153,14 @@ class Application:
                 return self._delete_all(target, query, form)
         raise status.method_not_allowed()
 
+    def _target(self, path: str) -> Target:
+        """Resolve a path. One of an older API version leads to the table of the stored version."""
+        for older in self._older_versions:
+            if f"{path}/".startswith(f"{older.prefix}/{older.plural}/"):
+                table = next(table for table in self.store.tables.values() if table.kind.resource == older.resource)
+                return call.target(path, {(older.prefix, older.plural): table})._replace(older_version=older)
+        return call.target(path, self.store.tables)
+
     def _selection(self, target: Target, query: Query) -> Selection:
         known = target.table.kind.field_selectors
         return selectors.parse(query.text("labelSelector"), query.text("fieldSelector"), known)
@@ -155,7 +172,7 @@ class Application:
             page = self.listing.next(target.table, token, limit)
         else:
             page = self.listing.first(target.table, target.namespace, selection, version, match, limit)
-        return _bytes(render.many(target.table.kind, page.items, form, self._now(), page.metadata))
+        return _bytes(render.many(target.served, page.items, form, self._now(), page.metadata))
 
     def _watch(self, target: Target, query: Query, form: render.Form) -> Response:
         version = parse_version(query.text("resourceVersion"))
@@ -165,6 +182,7 @@ class Application:
         since = None if initial or not version else version
         watch = Watch(
             table=target.table,
+            kind=target.served,
             namespace=target.namespace,
             selection=self._selection(target, query),
             form=form,
@@ -219,12 +237,12 @@ class Application:
     def _delete_all(self, target: Target, query: Query, form: render.Form) -> Response:
         items = self._resources.delete_all(target, self._selection(target, query), query.options())
         page = Page(items, {"resourceVersion": str(self.store.version)})
-        return _bytes(render.many(target.table.kind, page.items, form, self._now(), page.metadata))
+        return _bytes(render.many(target.served, page.items, form, self._now(), page.metadata))
 
     def _one(
         self, target: Target, stored: Stored, form: render.Form, code: int = 200, options: Options | None = None
     ) -> Response:
-        response = _bytes(render.one(target.table.kind, stored, form, self._now()), code)
+        response = _bytes(render.one(target.served, stored, form, self._now()), code)
         for warning in options.warnings if options else ():
             quoted = warning.replace("\\", "\\\\").replace('"', '\\"')
             response.headers.append("Warning", f'299 - "{quoted}"')

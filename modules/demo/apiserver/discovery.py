@@ -1,7 +1,6 @@
 """The discovery documents for the version, groups and resources, in both the legacy and the aggregated format."""
 
 from collections.abc import Iterable, Sequence
-from itertools import groupby
 from typing import Any, Final
 
 from modules.demo.apiserver.kinds import Kind
@@ -29,21 +28,27 @@ def core_versions(address: str) -> Object:
     return {"kind": "APIVersions", "versions": ["v1"], "serverAddressByClientCIDRs": addresses}
 
 
-def groups(kinds: Iterable[Kind]) -> Object:
+def groups(kinds: Sequence[Kind]) -> Object:
     """Return the response to ``GET /apis``."""
-    named = sorted({(kind.group, kind.version) for kind in kinds if kind.group})
-    return {"kind": "APIGroupList", "apiVersion": "v1", "groups": [_group(*one) for one in named]}
+    names = sorted({kind.group for kind in kinds if kind.group})
+    return {"kind": "APIGroupList", "apiVersion": "v1", "groups": [_group(name, kinds) for name in names]}
 
 
-def group(name: str, kinds: Iterable[Kind]) -> Object | None:
+def group(name: str, kinds: Sequence[Kind]) -> Object | None:
     """Return the response to ``GET /apis/{group}``, or None if the group is not served."""
-    version = next((kind.version for kind in kinds if kind.group == name), None)
-    return {"kind": "APIGroup", "apiVersion": "v1", **_group(name, version)} if name and version else None
+    if not name or not _versions(name, kinds):
+        return None
+    return {"kind": "APIGroup", "apiVersion": "v1", **_group(name, kinds)}
 
 
-def _group(name: str, version: str) -> Object:
-    served = {"groupVersion": f"{name}/{version}", "version": version}
-    return {"name": name, "versions": [served], "preferredVersion": served}
+def _versions(name: str, kinds: Iterable[Kind]) -> list[str]:
+    """Return the served versions of a group. The preferred one is first, because stored versions are listed first."""
+    return list(dict.fromkeys(kind.version for kind in kinds if kind.group == name))
+
+
+def _group(name: str, kinds: Iterable[Kind]) -> Object:
+    served = [{"groupVersion": f"{name}/{version}", "version": version} for version in _versions(name, kinds)]
+    return {"name": name, "versions": served, "preferredVersion": served[0]}
 
 
 def resources(prefix: str, kinds: Iterable[Kind]) -> Object | None:
@@ -66,22 +71,19 @@ def _entries(kind: Kind) -> Sequence[Object]:
     return [main, sub] if kind.has_status else [main]
 
 
-def aggregated(kinds: Iterable[Kind], core: bool) -> Object:
+def aggregated(kinds: Sequence[Kind], core: bool) -> Object:
     """Return the ``APIGroupDiscoveryList`` for ``GET /api`` or ``GET /apis``, which includes all resources."""
-    chosen = sorted(
-        (kind for kind in kinds if bool(kind.group) is not core), key=lambda kind: (kind.group, kind.version)
-    )
-    items = [
-        _aggregated_group(key, list(members))
-        for key, members in groupby(chosen, key=lambda kind: (kind.group, kind.version))
-    ]
+    names = sorted({kind.group for kind in kinds if bool(kind.group) is not core})
+    items = [_aggregated_group(name, kinds) for name in names]
     return {"kind": "APIGroupDiscoveryList", "apiVersion": "apidiscovery.k8s.io/v2", "metadata": {}, "items": items}
 
 
-def _aggregated_group(key: tuple[str, str], kinds: Sequence[Kind]) -> Object:
-    served = {"version": key[1], "freshness": "Current", "resources": [_aggregated(kind) for kind in kinds]}
-    metadata = {"name": key[0]} if key[0] else {}
-    return {"metadata": metadata, "versions": [served]}
+def _aggregated_group(name: str, kinds: Sequence[Kind]) -> Object:
+    served = []
+    for version in _versions(name, kinds):
+        listed = [_aggregated(kind) for kind in kinds if (kind.group, kind.version) == (name, version)]
+        served.append({"version": version, "freshness": "Current", "resources": listed})
+    return {"metadata": {"name": name} if name else {}, "versions": served}
 
 
 def _aggregated(kind: Kind) -> Object:

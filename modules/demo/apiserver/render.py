@@ -8,6 +8,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from modules.demo.apiserver.cells import cell
+from modules.demo.apiserver.conversion import for_client
 from modules.demo.apiserver.history import Stored
 from modules.demo.apiserver.kinds import Kind
 from modules.demo.apiserver.status import StatusError
@@ -44,6 +45,7 @@ def _served(shape: str, options: Mapping[str, str]) -> bool:
 
 def one(kind: Kind, stored: Stored, wanted: Form, now: datetime) -> bytes:
     """Encode the response for one object."""
+    stored = for_client(stored, kind)
     if wanted.shape == PLAIN:
         return stored.json
     if wanted.shape == PARTIAL:
@@ -54,6 +56,7 @@ def one(kind: Kind, stored: Stored, wanted: Form, now: datetime) -> bytes:
 
 def many(kind: Kind, items: Sequence[Stored], wanted: Form, now: datetime, metadata: Object) -> bytes:
     """Encode the response for a list."""
+    items = [for_client(stored, kind) for stored in items]
     if wanted.shape == TABLE:
         return msgspec.json.encode(_table(kind, items, wanted, now, metadata))
     if wanted.shape == PARTIAL:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 from datetime import UTC, datetime
 from typing import Any, Final
 
-from modules.demo.apiserver import admission, builtin, status
+from modules.demo.apiserver import admission, builtin, conversion, status
 from modules.demo.apiserver.admission import NewIdentity, Options, Write
 from modules.demo.apiserver.history import Stored
 from modules.demo.apiserver.kinds import Kind
@@ -45,6 +45,7 @@ class Resources:
         kind = target.table.kind
         if kind.namespaced:
             self._check_namespace(kind, target.namespace)
+        body = conversion.for_storage(body, target.served, kind, options)
         suffix = "".join(random.choices(_SUFFIX_LETTERS, k=5))
         identity = NewIdentity(str(uuid.uuid4()), rfc3339(self._now()), suffix)
         value = admission.created(Write(kind, target.namespace, options), body, identity, self._rules)
@@ -73,10 +74,11 @@ class Resources:
         if media == APPLY_PATCH and target.key not in target.table.objects and not target.sub:
             return self.create(target, _named(patch, target.name), options), True
         kind, old = target.table.kind, self.get(target)
-        body = patched(kind, old.value, media, patch)
+        body = patched(kind, conversion.for_client(old, target.served).value, media, patch)
         return self._change(target, old, body, Write(kind, target.namespace, options, target.sub)), False
 
     def _change(self, target: Target, old: Stored, body: Any, write: Write) -> Stored:
+        body = conversion.for_storage(body, target.served, write.kind, write.options)
         value = admission.updated(write, body, old.value, self._rules)
         if value is old.value:
             return old

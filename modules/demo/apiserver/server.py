@@ -14,6 +14,7 @@ import uvicorn
 from beehive import ports
 from modules.demo.apiserver import builtin
 from modules.demo.apiserver.application import Application
+from modules.demo.apiserver.conversion import older_versions
 from modules.demo.apiserver.kinds import from_crd
 
 _TICK, _POLL_INTERVAL = 1.0, 0.002
@@ -28,7 +29,7 @@ class Config:
     """The server's settings."""
 
     crds: Sequence[Mapping[str, Any]]
-    """CustomResourceDefinitions as plain data. The storage version of each is served."""
+    """CustomResourceDefinitions as plain data. The storage version of each is served, and both of Beehive's jobs."""
     host: str = "127.0.0.1"
     port: int = 0
     """With 0, the kernel chooses a port, which `Server.address` shows."""
@@ -90,8 +91,9 @@ class Server:
     def __init__(self, config: Config) -> None:
         """Bind the address. Raise ``OSError`` if that fails, and ``ValueError`` if a CRD cannot be served."""
         kinds = [*builtin.KINDS, *(from_crd(crd) for crd in config.crds)]
+        older = [kind for crd in config.crds for kind in older_versions(crd)]
         self._config = config
-        self.application = Application(kinds, config.history, config.bookmark_every, config.token, config.now)
+        self.application = Application(kinds, config.history, config.bookmark_every, config.token, config.now, older)
         self._socket = ports.bind(config.host, config.port)
         scheme = "https" if config.certificate else "http"
         host = f"[{config.host}]" if ":" in config.host else config.host

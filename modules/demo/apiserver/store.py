@@ -37,6 +37,13 @@ class Target(NamedTuple):
     """Empty for the collection."""
     sub: str = ""
     """Empty or ``status``."""
+    older_version: Kind | None = None
+    """The version of the kind that the client uses, if that is not the stored one."""
+
+    @property
+    def served(self) -> Kind:
+        """The kind in the client's version."""
+        return self.older_version or self.table.kind
 
     @property
     def key(self) -> Key:

@@ -10,6 +10,7 @@ import msgspec
 
 from modules.demo.apiserver import render
 from modules.demo.apiserver.history import Change, Stored
+from modules.demo.apiserver.kinds import Kind
 from modules.demo.apiserver.render import Form
 from modules.demo.apiserver.selectors import Selection
 from modules.demo.apiserver.status import StatusError
@@ -24,6 +25,8 @@ class Watch(NamedTuple):
     """The parameters of a watch."""
 
     table: Table
+    kind: Kind
+    """The table's kind in the client's version."""
     namespace: str
     selection: Selection
     form: Form
@@ -113,13 +116,13 @@ class Watcher:
         return "DELETED" if before else ""
 
     def _line(self, name: str, stored: Stored) -> bytes:
-        return render.event(self._watch.table.kind, name, stored, self._watch.form, self._now())
+        return render.event(self._watch.kind, name, stored, self._watch.form, self._now())
 
     def _bookmark(self, annotations: dict[str, str]) -> bytes:
         metadata: dict[str, Any] = {"resourceVersion": str(self._seen), "creationTimestamp": None}
         if annotations:
             metadata["annotations"] = annotations
-        kind = self._watch.table.kind
+        kind = self._watch.kind
         value = {"kind": kind.kind, "apiVersion": kind.api_version, "metadata": metadata}
         return b'{"type":"BOOKMARK","object":' + msgspec.json.encode(value) + b"}\n"
 
