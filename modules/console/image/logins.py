@@ -93,9 +93,9 @@ def _from_file(file: Path, address: str, repository: str) -> Credentials | None:
     for key, helper in (helpers.cred_helpers or {}).items():
         if docker_key(canonical(key)) == docker_key(canonical(address)):
             return _from_helper(helper, address, file) if helper else best_match(logins, address, repository)
-    if login := best_match(logins, address, repository):
-        return login
-    return _from_helper(helpers.creds_store, address, file) if helpers.creds_store else None
+    if helpers.creds_store:  # Docker then ignores the file's own logins, which may be left over from before.
+        return _from_helper(helpers.creds_store, address, file)
+    return best_match(logins, address, repository)
 
 
 def _from_helper(helper: str, address: str, origin: Path | str) -> Credentials | None:

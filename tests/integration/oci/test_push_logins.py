@@ -94,6 +94,13 @@ def test_login_is_the_one_that_skopeo_finds(quay, write, tmp_path, monkeypatch, 
     assert (ours.username if ours else "", theirs.stdout.strip()) == (user, user), theirs.stderr
 
 
+@pytest.mark.parametrize(("store", "user"), [("good", USER), ("empty", None)])
+def test_credential_store_hides_the_files_own_login_as_in_docker(quay, write, store, user):
+    write({DOCKER: {**login("stale"), "credsStore": store}})
+    credentials = find_login(quay.address, "team/sensor")
+    assert (credentials and credentials.username) == user
+
+
 def test_helper_is_asked_for_docker_hub_by_dockers_name(write):
     write({DOCKER: {"credHelpers": {"https://index.docker.io/v1/": "hub"}}})
     assert find_login("registry-1.docker.io", "team/sensor").username == "hub"
