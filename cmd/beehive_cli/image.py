@@ -18,7 +18,7 @@ from modules.console.image.delta import DeltaMaker, StoredPatch
 from modules.console.image.own_release import Release
 from modules.console.image.release import place
 from modules.console.image.repository import Location, create_layout, opened
-from modules.console.output import serialized, table
+from modules.console.output import columns, serialized, table
 from modules.oci.reference import parse_repository, tag_of, without_tag
 
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
@@ -214,7 +214,9 @@ def _print(stored: Sequence[StoredPatch], output: str | None) -> None:
             )
             for one in stored
         ]
-        click.echo("\n".join(table([("ARCH", "FROM", "LAYER", "SIZE", "PATCH", "HOST NEEDS"), *rows])))
+        click.echo(
+            "\n".join(table([("ARCH", "FROM", "LAYER", "SIZE", "PATCH", "HOST NEEDS"), *rows], screen=columns()))
+        )
         click.echo("".join(f"\nStored at the tag {tag}" for tag in dict.fromkeys(one.tag for one in stored)))
 
 

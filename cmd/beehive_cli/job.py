@@ -4,7 +4,7 @@ from typing import Any
 
 import click
 
-from beehive.api.kinds import KINDS, UPGRADES, find_kind, reference
+from beehive.api.kinds import KINDS, UPGRADES, JobKind, find_kind, reference
 from beehive.api.limits import ON_OFFLINE
 from beehive.api.node import Node
 from beehive.api.warnings import selector_warnings, spec_warnings
@@ -30,16 +30,23 @@ from beehive_cli.job_options import (
 )
 from beehive_cli.job_spec_options import duration, joined, manifests_of, moment, spec_options
 from beehive_cli.job_validate import validate
+from beehive_cli.list_options import ListOptions, list_options, show_each, watch_objects
+from beehive_cli.verbs import GroupWithSynonyms
 from modules.console.job import actions, build, render
 from modules.console.job import logs as job_logs
 from modules.console.job import plan as job_plan
 from modules.console.job import rollback as job_rollback
 from modules.console.job.client import Found, Jobs
+from modules.console.list_watch import Update
 from modules.console.output import columns, wrapped
 from modules.kube.client import Client
 
 
-@click.group()
+@click.group(
+    cls=GroupWithSynonyms,
+    synonyms={"pause": "suspend", "status": "watch", "undo": "rollback"},
+    advice={"history": "For a job's Events and steps, run: beehive job logs NAME"},
+)
 def job() -> None:
     """Create, watch, stop and roll back jobs: upgrades, image pulls, configuration updates and reboots.
 
@@ -62,16 +69,40 @@ job.add_command(validate)
     type=click.Choice(["all", *(one.short_name for one in KINDS.values())]),
     help="Default all for a table, and nuj (upgrades) with -o json, yaml or name.",
 )
-def list_(output: str | None, kind: str | None, where: Cluster) -> None:
+@list_options()
+def list_(output: str | None, kind: str | None, options: ListOptions, where: Cluster) -> None:
     """List the jobs, newest first."""
     only = find_kind(kind) if kind else None if output in (None, "wide") else UPGRADES
-    found = where.do(lambda jobs: jobs.all(only) if only else jobs.of_all_kinds())
+    if options.watch:
+        where.connect(lambda client: _watch_list(client, only, options, output))
+        return
+    found = where.do(lambda jobs: jobs.all(only, options.selector) if only else jobs.of_all_kinds(options.selector))
     if output in ("json", "yaml"):
         show({"apiVersion": "v1", "kind": "List", "items": [one.raw for one in found]}, output)
     elif found or output == "name":
+        _print_list(found, options, output)
+    else:
+        click.echo("No job has these labels." if options.selector else render.EMPTY, err=True)
+
+
+async def _watch_list(client: Client, only: JobKind | None, options: ListOptions, output: str | None) -> None:
+    resources = await Jobs(client).watchable(only)
+
+    def print_updates(updates: list[Update]) -> None:
+        _print_list([Found(*resources[update.kind].decode(update.body)) for update in updates], options, output)
+
+    await watch_objects(client, dict.fromkeys(resources, options.selector), print_updates)
+
+
+def _print_list(found: list[Found], options: ListOptions, output: str | None) -> None:
+    if output in ("json", "yaml"):
+        show_each((item.raw for item in found), output)
+    elif output == "name":
         listed(found, output)
     else:
-        click.echo(render.EMPTY, err=True)
+        screen = columns()
+        rows = render.list_rows([item.job for item in found], now(), wide=output == "wide", screen=screen)
+        options.print_rows(rows, gap=2 if screen else 3)
 
 
 @job.command()

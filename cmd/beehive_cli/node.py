@@ -11,12 +11,16 @@ from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive_cli.job import create_jobs
 from beehive_cli.job_options import Cluster, JobCommand, client_dry_run, dry_run, now, output, show, where, yes
-from beehive_cli.job_spec_options import given_flags, joined, spec_options
+from beehive_cli.job_spec_options import given_flags, spec_options
+from beehive_cli.list_options import ListOptions, list_options, show_each, watch_objects
 from modules.console.job import build
+from modules.console.job.client import JOB_KIND, NODE_KIND
+from modules.console.list_watch import Update
 from modules.console.node import hold as holds
 from modules.console.node import render
 from modules.console.node.client import change_node, get_node, list_jobs, list_nodes
-from modules.console.node.summary import entries_by_node, summary
+from modules.console.node.summary import NodeSummary, entries_by_node, summary
+from modules.console.node.watch import SummaryChanges
 from modules.console.output import columns
 from modules.console.resource import Patch
 from modules.kube.client import Client
@@ -38,22 +42,41 @@ def node() -> None:
 
 @node.command("list")
 @where
-@click.option("--selector", "-l", multiple=True, callback=joined, metavar="LABELS", help="Only nodes that match.")
 @output
-def list_(selector: str | None, output: str | None, where: Cluster) -> None:
+@list_options()
+def list_(output: str | None, options: ListOptions, where: Cluster) -> None:
     """List the Nodes with their agents, targets and jobs."""
-    nodes, jobs = _with_jobs(where, lambda client: list_nodes(client, selector or ""))
+    if options.watch:
+        where.connect(lambda client: _watch_list(client, options, output))
+        return
+    nodes, jobs = _with_jobs(where, lambda client: list_nodes(client, options.selector))
     entries = entries_by_node(jobs)
     summaries = [summary(one, entries) for one in nodes]
     if output in ("json", "yaml"):
         show({"items": msgspec.to_builtins(summaries)}, output)
-    elif output == "name":
-        click.echo("".join(f"node/{one.name}\n" for one in summaries), nl=False)
-    elif summaries:
-        click.echo("\n".join(render.listing(summaries, now(), wide=output == "wide")))
+    elif summaries or output == "name":
+        _print_list(summaries, options, output)
     else:
         advice = "No Node has these labels. To see them: kubectl get nodes --show-labels"
-        click.echo(advice if selector else "The cluster has no Nodes.", err=True)
+        click.echo(advice if options.selector else "The cluster has no Nodes.", err=True)
+
+
+async def _watch_list(client: Client, options: ListOptions, output: str | None) -> None:
+    changes = SummaryChanges()
+
+    def print_updates(updates: list[Update]) -> None:
+        _print_list(changes.apply(updates), options, output)
+
+    await watch_objects(client, {NODE_KIND: options.selector, JOB_KIND: ""}, print_updates)
+
+
+def _print_list(summaries: list[NodeSummary], options: ListOptions, output: str | None) -> None:
+    if output in ("json", "yaml"):
+        show_each(msgspec.to_builtins(summaries), output)
+    elif output == "name":
+        click.echo("".join(f"node/{item.name}\n" for item in summaries), nl=False)
+    else:
+        options.print_rows(render.list_rows(summaries, now(), wide=output == "wide"), gap=2 if columns() else 3)
 
 
 @node.command()

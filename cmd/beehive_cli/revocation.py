@@ -1,11 +1,15 @@
 """`beehive edge revoke`, `readmit` and `revoked`, which an operator runs against the cluster."""
 
+from collections.abc import Sequence
+
 import click
 
 from beehive.environment import rfc3339
-from beehive_cli.job_options import Cluster, lines, now, show, where
+from beehive_cli.job_options import Cluster, now, show, where
+from beehive_cli.list_options import ListOptions, list_options, poll, show_each
 from beehive_cli.token import with_pki_admin
-from modules.console.output import columns, table, until
+from modules.cloudhub.revocations import Revocation
+from modules.console.output import until
 
 
 @click.command()
@@ -36,17 +40,33 @@ def readmit(where: Cluster, node: str) -> None:
 @click.command()
 @where
 @click.option("-o", "--output", type=click.Choice(["json", "yaml"]), help="Print machine-readable output.")
-def revoked(where: Cluster, output: str | None) -> None:
+@list_options(has_labels=False)
+def revoked(where: Cluster, output: str | None, options: ListOptions) -> None:
     """List the nodes whose certificates are revoked."""
-    found = with_pki_admin(where, lambda admin: admin.revoked())
-    if output:
-        show([{"node": one.node, "before": rfc3339(one.before), "reason": one.reason} for one in found], output)
-        return
-    if not found:
+
+    def read() -> Sequence[Revocation]:
+        return with_pki_admin(where, lambda admin: admin.revoked())
+
+    if options.watch:
+        poll(read, lambda revocations: _print_revocations(revocations, options, output))
+    elif output:
+        show([_fields(revocation) for revocation in read()], output)
+    elif revocations := read():
+        _print_revocations(revocations, options, None)
+    else:
         click.echo("No certificates are revoked. To revoke one: beehive edge revoke NODE")
+
+
+def _fields(revocation: Revocation) -> dict[str, object]:
+    return {"node": revocation.node, "before": rfc3339(revocation.before), "reason": revocation.reason}
+
+
+def _print_revocations(revocations: Sequence[Revocation], options: ListOptions, output: str | None) -> None:
+    if output:
+        show_each(map(_fields, revocations), output)
         return
-    rows = [
-        (one.node, until(one.before, now()), f"{one.reason} (readmitted)".lstrip() if one.readmitted else one.reason)
-        for one in found
-    ]
-    lines(table([("NODE", "ISSUED BEFORE", "REASON"), *rows], screen=columns()))
+    rows = [("NODE", "ISSUED BEFORE", "REASON")]
+    for revocation in revocations:
+        reason = f"{revocation.reason} (readmitted)".lstrip() if revocation.readmitted else revocation.reason
+        rows.append((revocation.node, until(revocation.before, now()), reason))
+    options.print_rows(rows)

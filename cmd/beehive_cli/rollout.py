@@ -24,15 +24,28 @@ from beehive_cli.job_options import (
     yes,
 )
 from beehive_cli.job_spec_options import duration
+from beehive_cli.list_options import ListOptions, list_options, show_each, watch_objects
 from beehive_cli.rollout_options import do, manifest_of, name, print_result, printed, spec_options
+from beehive_cli.verbs import GroupWithSynonyms
+from modules.console.list_watch import Update
 from modules.console.output import columns, wrapped
 from modules.console.rollout import actions, build, render
 from modules.console.rollout import plan as rollout_plan
 from modules.console.rollout.client import Found, Rollouts
+from modules.kube.client import Client
 from modules.rollout.plan.jobs import owned_jobs
 
 
-@click.group()
+@click.group(
+    cls=GroupWithSynonyms,
+    synonyms={"pause": "suspend", "status": "watch", "rollback": "undo"},
+    advice={
+        "abort": "To start no further node, run: beehive rollout suspend NAME. "
+        "To also roll back the upgraded nodes, run: beehive rollout undo NAME",
+        "history": "For a rollout's revisions and their jobs, run: beehive rollout describe NAME --all",
+        "restart": "To try the failed nodes again, run: beehive rollout retry NAME",
+    },
+)
 def rollout() -> None:
     """Bring nodes to a version in stages, and keep them there."""
 
@@ -56,15 +69,38 @@ def _stored(where: Cluster, name: str) -> NodeRollout:
 @rollout.command("list")
 @where
 @output
-def list_(output: str | None, where: Cluster) -> None:
-    """List all rollouts."""
-    found = do(where, lambda rollouts: rollouts.all())
+@list_options()
+def list_(output: str | None, options: ListOptions, where: Cluster) -> None:
+    """List the rollouts."""
+    if options.watch:
+        where.connect(lambda client: _watch_list(client, options, output))
+        return
+    found = do(where, lambda rollouts: rollouts.all(options.selector))
     if output in ("json", "yaml"):
         show({"apiVersion": "v1", "kind": "List", "items": [one.raw for one in found]}, output)
     elif found or output == "name":
+        _print_list(found, options, output)
+    else:
+        click.echo("No rollout has these labels." if options.selector else render.EMPTY, err=True)
+
+
+async def _watch_list(client: Client, options: ListOptions, output: str | None) -> None:
+    resource = Rollouts(client).resource
+
+    def print_updates(updates: list[Update]) -> None:
+        _print_list([Found(*resource.decode(update.body)) for update in updates], options, output)
+
+    await watch_objects(client, {resource.kind: options.selector}, print_updates)
+
+
+def _print_list(found: list[Found], options: ListOptions, output: str | None) -> None:
+    if output in ("json", "yaml"):
+        show_each((item.raw for item in found), output)
+    elif output == "name":
         printed(found, output)
     else:
-        click.echo(render.EMPTY, err=True)
+        rows = render.list_rows([item.rollout for item in found], now(), wide=output == "wide")
+        options.print_rows(rows, gap=2 if columns() else 3)
 
 
 @rollout.command()

@@ -196,4 +196,14 @@ def keadm(arguments: tuple[str, ...]) -> NoReturn:
 
 def run(arguments: Sequence[str]) -> int:
     """Run `beehive` with these arguments and return its exit code."""
-    return run_command(beehive, arguments, "beehive")
+    return run_command(beehive, _with_help_as_option(arguments), "beehive")
+
+
+def _with_help_as_option(arguments: Sequence[str]) -> Sequence[str]:
+    """Turn `help job create` and `job help` into the same words followed by `--help`, as kubectl understands them."""
+    is_help = "help" in arguments[:1] or (list(arguments[1:2]) == ["help"] and arguments[0] in COMMANDS)
+    if not is_help:
+        return arguments
+    words = list(arguments)
+    words.remove("help")
+    return [*words, "--help"]

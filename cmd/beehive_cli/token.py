@@ -1,14 +1,16 @@
 """`beehive token create|list|revoke`."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
 import click
 
 from beehive.config import Duration
 from beehive.environment import Environment, rfc3339
-from beehive_cli.job_options import Cluster, lines, now, show, where
-from modules.console.output import table, until
+from beehive_cli.job_options import Cluster, now, show, where
+from beehive_cli.list_options import ListOptions, list_options, poll, show_each
+from modules.cloudhub.tokens import Token
+from modules.console.output import until
 from modules.console.tokens import PkiAdmin, pki_admin
 from modules.kube.client import Client
 
@@ -50,30 +52,42 @@ def create(where: Cluster, node: str, uses: int, ttl: float) -> None:
 @token.command("list")
 @where
 @click.option("-o", "--output", type=click.Choice(["json", "yaml"]), help="Print machine-readable output.")
-def list_(where: Cluster, output: str | None) -> None:
+@list_options(has_labels=False)
+def list_(where: Cluster, output: str | None, options: ListOptions) -> None:
     """List the tokens, without their secret values."""
-    known = with_pki_admin(where, lambda admin: admin.all())
-    if output:
-        fields = [
-            {
-                "id": one.id,
-                "node": one.node,
-                "used": len(one.used) if one.uses else None,
-                "uses": one.uses,
-                "expires": rfc3339(one.expires),
-            }
-            for one in known
-        ]
-        show(fields, output)
-        return
-    if not known:
+
+    def read() -> Sequence[Token]:
+        return with_pki_admin(where, lambda admin: admin.all())
+
+    if options.watch:
+        poll(read, lambda tokens: _print_tokens(tokens, options, output))
+    elif output:
+        show([_fields(token) for token in read()], output)
+    elif tokens := read():
+        _print_tokens(tokens, options, None)
+    else:
         click.echo("No tokens. Create one: beehive token create", err=True)
+
+
+def _fields(token: Token) -> dict[str, object]:
+    return {
+        "id": token.id,
+        "node": token.node,
+        "used": len(token.used) if token.uses else None,
+        "uses": token.uses,
+        "expires": rfc3339(token.expires),
+    }
+
+
+def _print_tokens(tokens: Sequence[Token], options: ListOptions, output: str | None) -> None:
+    if output:
+        show_each(map(_fields, tokens), output)
         return
-    rows = [
-        (one.id, one.node or "any", f"{len(one.used)}/{one.uses}" if one.uses else "any", until(one.expires, now()))
-        for one in known
-    ]
-    lines(table([("ID", "NODE", "USED", "EXPIRES"), *rows]))
+    rows = [("ID", "NODE", "USED", "EXPIRES")]
+    for token in tokens:
+        used = f"{len(token.used)}/{token.uses}" if token.uses else "any"
+        rows.append((token.id, token.node or "any", used, until(token.expires, now())))
+    options.print_rows(rows)
 
 
 @token.command()

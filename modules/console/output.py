@@ -37,8 +37,37 @@ def table(rows: Sequence[Sequence[str]], *, screen: int | None = None, gap: int 
     return [line for row in aligned(rows, screen, gap) for line in row]
 
 
+class GrowingTable:
+    """A table whose rows arrive in several parts. Its header is printed once, and its columns never get narrower."""
+
+    def __init__(self, screen: int | None, *, has_header: bool) -> None:
+        self._screen = screen
+        self._is_header_due = has_header
+        self._widths: dict[str, int] = {}
+
+    def format(self, rows: Sequence[Sequence[str]], *, gap: int = 3) -> list[str]:
+        """Return the lines for further rows, which follow a header row."""
+        header, *body = rows
+        if not body:
+            return []
+        for column, heading in enumerate(header[:-1]):
+            widest = max(len(row[column]) for row in rows)
+            self._widths[heading] = max(self._widths.get(heading, 0), widest)
+        # A terminal decides the width of the first column, because a long name gets a line of its own there.
+        fixed = header[1:-1] if self._screen else header[:-1]
+        padded = [heading.ljust(self._widths[heading]) if heading in fixed else heading for heading in header]
+        header_lines, *body_lines = aligned([padded, *body], self._screen, gap)
+        shown = [header_lines, *body_lines] if self._is_header_due else body_lines
+        self._is_header_due = False
+        return [line for row_lines in shown for line in row_lines]
+
+
 def aligned(rows: Sequence[Sequence[str]], screen: int | None, gap: int, margin: str = "") -> list[list[str]]:
-    """Return the lines of each row. A name in the first column that would push the rest off the screen has its own."""
+    """Return the lines of each row, so that a terminal of the width `screen` breaks no word.
+
+    A name in the first column that would push the rest off the screen has a line of its own. Columns that still do not
+    fit continue on an indented line.
+    """
     rows = [[escaped_line(cell) for cell in row] for row in rows]
     widths = [max(len(row[column]) for row in rows) + gap for column in range(len(rows[0]) - 1)]
     if screen and widths:
@@ -49,18 +78,33 @@ def aligned(rows: Sequence[Sequence[str]], screen: int | None, gap: int, margin:
     for row in rows:
         own_line = [margin + row[0]] if widths and len(row[0]) + gap > widths[0] else []
         cells = ("", *row[1:]) if own_line else row
-        start = margin + "".join(f"{text:<{size}}" for text, size in zip(cells, widths, strict=False))
-        drawn.append(own_line + (hanging_indent(start, row[-1], screen) if screen else [f"{start}{row[-1]}".rstrip()]))
+        *full_lines, start = _leading_columns(cells, widths, screen, gap, margin)
+        last_lines = hanging_indent(start, row[-1], screen) if screen else [f"{start}{row[-1]}".rstrip()]
+        drawn.append([*own_line, *(line.rstrip() for line in full_lines if line.strip()), *last_lines])
     return drawn
 
 
+def _leading_columns(
+    cells: Sequence[str], widths: Sequence[int], screen: int | None, gap: int, margin: str
+) -> list[str]:
+    """Return the lines with all cells but the last, each padded to its column's width."""
+    lines = [margin]
+    for column, (text, width) in enumerate(zip(cells, widths, strict=False)):
+        if screen and column > 0 and len(lines[-1]) + width - gap > screen:
+            lines.append(margin + _BELOW)
+        lines[-1] += text.ljust(width)
+    return lines
+
+
 def hanging_indent(start: str, text: str, width: int) -> list[str]:
-    """Return `start` followed by `text`, wrapping the text in its own column to fit `width`."""
+    """Return `start` followed by `text`, which is wrapped in its own column, or below if that is too narrow."""
     available = width - len(start)
-    if len(text) <= available:
+    if len(text) <= available or not text.strip():
         return [f"{start}{text}".rstrip()]
-    if available < _MIN_WIDTH:
-        return [start.rstrip(), *(f"{_BELOW}{line}" for line in textwrap.wrap(text, max(width - 4, _MIN_WIDTH)))]
+    longest_word = max(map(len, text.split()))
+    if available < _MIN_WIDTH or available < longest_word <= width - len(_BELOW):
+        below = textwrap.wrap(text, max(width - len(_BELOW), _MIN_WIDTH), break_on_hyphens=False)
+        return [start.rstrip(), *(f"{_BELOW}{line}" for line in below)]
     first, *more = textwrap.wrap(text, available, break_on_hyphens=False)
     return [f"{start}{first}", *(f"{'':<{len(start)}}{line}" for line in more)]
 

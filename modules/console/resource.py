@@ -54,6 +54,7 @@ class Stored(NamedTuple, Generic[Object]):
 
 class _ListMeta(Struct, frozen=True):
     continue_: str = msgspec.field(name="continue", default="")
+    resource_version: str = msgspec.field(name="resourceVersion", default="")
 
 
 class _Page(Struct, Generic[T], frozen=True):
@@ -67,13 +68,18 @@ class Resource(Generic[Object]):
     def __init__(self, client: Client, kind: Kind, read: Callable[[bytes | msgspec.Raw], Object]) -> None:
         self._client, self._kind, self._read = client, kind, read
 
-    async def all(self) -> list[Stored[Object]]:
-        """List all objects, in order of name."""
-        return [self._stored(item) for item in await list_items(self._client, self._kind, msgspec.Raw)]
+    @property
+    def kind(self) -> Kind:
+        return self._kind
+
+    async def all(self, selector: str = "") -> list[Stored[Object]]:
+        """List the objects that match a label selector, in order of name."""
+        items = await list_items(self._client, self._kind, msgspec.Raw, selector=selector)
+        return [self.decode(item) for item in items]
 
     async def get(self, name: str) -> Stored[Object]:
         """Read the named object."""
-        return self._stored(self._checked(await self._client.get(self._path(name)), "get", name).body)
+        return self.decode(self._checked(await self._client.get(self._path(name)), "get", name).body)
 
     async def is_absent(self, name: str) -> bool:
         """Return whether the object or its CRD does not exist, or the user may not read it."""
@@ -87,7 +93,7 @@ class Resource(Generic[Object]):
         """Create an object. With `dry`, the API server validates it but does not store it."""
         reply = await self._client.create(self._kind.path + _options(dry), msgspec.json.encode(body))
         self._checked(reply, "create", str(body["metadata"].get("name", "")))
-        return self._stored(reply.body)._replace(warnings=reply.warnings)
+        return self.decode(reply.body)._replace(warnings=reply.warnings)
 
     async def delete(self, meta: ObjectMeta, *, dry: bool) -> None:
         """Delete this object, but not another that has since been created under its name."""
@@ -107,7 +113,7 @@ class Resource(Generic[Object]):
             body = msgspec.json.encode(wanted | {"metadata": wanted.get("metadata", {}) | guard})
             reply = await self._client.patch(self._path(name) + _options(dry), body, MERGE_PATCH)
             if reply.status != 409:
-                return self._stored(self._checked(reply, "patch", name).body)
+                return self.decode(self._checked(reply, "patch", name).body)
         raise UnavailableError(f"{self._title(name)} keeps being changed by other clients. Try again in a moment.")
 
     async def follow(self, name: str, on_error: Callable[[str], None]) -> AsyncGenerator[Stored[Object], None]:
@@ -143,9 +149,10 @@ class Resource(Generic[Object]):
                         raise RejectedError(f"{self._title(meta.name)} was deleted.")
                     if event.type not in ("ADDED", "MODIFIED"):
                         return
-                    yield self._stored(event.object)
+                    yield self.decode(event.object)
 
-    def _stored(self, body: bytes | msgspec.Raw) -> Stored[Object]:
+    def decode(self, body: bytes | msgspec.Raw) -> Stored[Object]:
+        """Decode one object of this kind."""
         return Stored(_read(body, self._read, self._kind), decoded(body, dict[str, Any], self._kind))
 
     def _checked(self, reply: Reply, verb: str, name: str) -> Reply:
@@ -164,6 +171,14 @@ async def list_items(
     client: Client, kind: Kind, item: type[T], *, page_size: int = _PAGE, selector: str = ""
 ) -> list[T]:
     """List the objects page by page, each decoded as `item`. The API server evaluates the label selector."""
+    items, _ = await list_with_version(client, kind, item, page_size=page_size, selector=selector)
+    return items
+
+
+async def list_with_version(
+    client: Client, kind: Kind, item: type[T], *, page_size: int = _PAGE, selector: str = ""
+) -> tuple[list[T], str]:
+    """List the objects as `list_items` does. Also return the resource version from which a watch continues."""
     found: list[T] = []
     token = ""
     while True:
@@ -173,7 +188,7 @@ async def list_items(
         page = decoded(reply.body, _Page[item], kind)  # type: ignore[valid-type]
         found += page.items or ()
         if not (token := page.metadata.continue_):
-            return found
+            return found, page.metadata.resource_version
 
 
 def path_of(kind: Kind, name: str) -> str:

@@ -3,6 +3,8 @@
 import asyncio
 import contextlib
 import sys
+import time
+from collections.abc import Callable
 from typing import Any
 
 import anyio
@@ -31,10 +33,14 @@ from modules.console.job.build import Manifest, job_of
 from modules.console.job.client import Jobs
 from modules.console.job.explain import ended
 from modules.console.job.plan_etcd import with_verdict
+from modules.console.job.plan_image import check_image
+from modules.console.output import parse_time
 from modules.taskmanager import codes
 from modules.taskmanager.codes import nodes
 
 Change = dict[str, Any]
+_AGENT_REPORT_SECONDS = 5.0
+"""How long `job watch` waits after the end of a job for the last reports of its agents."""
 
 
 def suspend(job: NodeUpgradeJob) -> Change:
@@ -154,7 +160,8 @@ async def preview(jobs: Jobs, manifest: Manifest, now: float, quorum: QuorumEval
     drained = {
         name for name in names if (node := known.get(name)) and disrupts(job.spec, node) and drain_of(job.spec, node)
     }
-    return replace(expected, remarks=(*expected.remarks, *await jobs.budget_warnings(drained)))
+    remarks = (*expected.remarks, *await jobs.budget_warnings(drained))
+    return replace(expected, remarks=remarks, image=await check_image(job.spec))
 
 
 async def watch(jobs: Jobs, name: str, timeout: float | None, *, require_all: bool = False) -> bool:
@@ -167,30 +174,56 @@ async def watch(jobs: Jobs, name: str, timeout: float | None, *, require_all: bo
     from modules.console.job.watch import final_summary, screen  # noqa: PLC0415 - only needed for the live view
 
     console = EscapingConsole()
-    last: NodeUpgradeJob | None = None
     try:
-        with anyio.fail_after(timeout):
-            with screen(console) as display:
-                async with contextlib.aclosing(jobs.follow(name, _warn)) as following:
-                    async for found in following:
-                        last = found.job
-                        display.show(last)
-                        if ended(last) and last.status.observed_retry >= last.spec.retry:
-                            break
+        with screen(console) as display:
+            with anyio.fail_after(timeout):
+                last = await _follow_until(jobs, name, _has_ended_its_attempt, display.show)
+            if _awaits_agent_reports(last) and _has_just_ended(last):
+                with anyio.move_on_after(_AGENT_REPORT_SECONDS):
+                    await _follow_until(jobs, name, lambda job: not _awaits_agent_reports(job), display.show)
+                last = (await jobs.get(name)).job
     except TimeoutError:
         raise RejectedError(
             f"Job {name} has not ended within {timeout:g} s and is still running. To see "
             f"why, run: beehive job describe {name}"
         ) from None
-    if last is None:
-        return False
-    console.print(final_summary(last), soft_wrap=not console.is_terminal, markup=False)
+    for line in (*display.cut_messages(last), final_summary(last)):
+        console.print(line, soft_wrap=not console.is_terminal, markup=False)
     if last.status.phase == COMPLETED and not last.status.successful:
         _warn(f"Warning: {'no node was changed' if kind_of(last).work else 'no node was upgraded'}.")
     if require_all and (shortfall := _shortfall(last)):
         _warn(f"{shortfall} For the reasons, run: beehive job describe {name}")
         return False
     return last.status.phase == COMPLETED
+
+
+async def _follow_until(
+    jobs: Jobs, name: str, condition: Callable[[NodeUpgradeJob], bool], show: Callable[[NodeUpgradeJob], None]
+) -> NodeUpgradeJob:
+    """Show each state of the job, and return the first that meets the condition."""
+    async with contextlib.aclosing(jobs.follow(name, _warn)) as updates:
+        while True:
+            job = (await anext(updates)).job
+            show(job)
+            if condition(job):
+                return job
+
+
+def _has_ended_its_attempt(job: NodeUpgradeJob) -> bool:
+    """Return whether the job has ended, and no retry is about to reopen it."""
+    return ended(job) and job.status.observed_retry >= job.spec.retry
+
+
+def _has_just_ended(job: NodeUpgradeJob) -> bool:
+    return time.time() - (parse_time(job.status.completion_time) or 0.0) < _AGENT_REPORT_SECONDS
+
+
+def _awaits_agent_reports(job: NodeUpgradeJob) -> bool:
+    """Return whether a node has ended on keadm's short report. The agent's follows it, and has the host's remarks."""
+    return any(
+        entry.revision == 0 and bool(entry.action_flow) and codes.is_reported_by_node(entry.phase, entry.reason_code)
+        for entry in job.status.node_status or ()
+    )
 
 
 def _shortfall(job: NodeUpgradeJob) -> str:

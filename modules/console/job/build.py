@@ -11,6 +11,7 @@ from beehive.api.immutability import creation_problems
 from beehive.api.kinds import KINDS, UPGRADES, JobKind, decode_spec, nest_spec, own_fields
 from beehive.api.meta import ObjectMeta
 from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJob
+from beehive.api.validate import NO_SELECTOR, TWO_SELECTORS
 from beehive.api.version import image_tag
 from beehive.errors import RejectedError
 from modules.console.job.errors import problems_text
@@ -23,6 +24,11 @@ _TERM = re.compile(
 )
 _WINDOW = re.compile(r"(?P<days>[^0-9]*)(?P<start>[0-9][^\s–-]*)\s*[–-]\s*(?P<end>\S++)\s*+(?P<zone>.*)")
 _MAX_STEM_LENGTH = 50
+_PLAIN_PROBLEMS = {
+    NO_SELECTOR: "it selects no nodes; give --nodes or --selector",
+    TWO_SELECTORS: "give only one of --nodes and --selector",
+}
+"""What a command says instead of the messages that the webhook shares with KubeEdge's."""
 
 
 def manifest(name: str, spec: dict[str, Any], kind: JobKind = UPGRADES) -> Manifest:
@@ -58,7 +64,7 @@ def job_of(result: Manifest) -> NodeUpgradeJob:
     except msgspec.ValidationError as error:
         text, _, place = str(error).partition(" - at `$")
         raise RejectedError(problems_text(name, [f"spec{place.strip('`')}: {text}"])) from None
-    problems = [with_version_hint(one, job.spec) for one in creation_problems(job.spec)]
+    problems = [_PLAIN_PROBLEMS.get(one) or with_version_hint(one, job.spec) for one in creation_problems(job.spec)]
     if problems:
         raise RejectedError(problems_text(name, problems))
     return job

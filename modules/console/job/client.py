@@ -55,18 +55,25 @@ class Jobs:
         """A description of the API server for use in messages."""
         return self._client.where
 
-    async def all(self, kind: JobKind = UPGRADES) -> list[Found]:
-        """List the jobs of one kind, in order of name."""
-        return [Found(*stored) for stored in await self._kinds[kind.name].all()]
+    async def all(self, kind: JobKind = UPGRADES, selector: str = "") -> list[Found]:
+        """List the jobs of one kind that match a label selector, in order of name."""
+        return [Found(*stored) for stored in await self._kinds[kind.name].all(selector)]
 
-    async def of_all_kinds(self) -> list[Found]:
+    async def of_all_kinds(self, selector: str = "") -> list[Found]:
         """List the NodeUpgradeJobs, and the jobs of each other kind that is installed and that the user may list."""
 
         async def optional(kind: JobKind) -> list[Found]:
-            return await self.all(kind) if await self._kinds[kind.name].is_served() else []
+            return await self.all(kind, selector) if await self._kinds[kind.name].is_served() else []
 
-        lists = await asyncio.gather(self.all(), *map(optional, OPTIONAL_KINDS))
+        lists = await asyncio.gather(self.all(UPGRADES, selector), *map(optional, OPTIONAL_KINDS))
         return [one for found in lists for one in found]
+
+    async def watchable(self, only: JobKind | None) -> dict[Kind, Resource[NodeUpgradeJob]]:
+        """Return the resource of one kind, or else those of the kinds that `of_all_kinds` lists."""
+        resources = [self._kinds[(only or UPGRADES).name]]
+        if only is None:
+            resources += [self._kinds[kind.name] for kind in OPTIONAL_KINDS if await self._kinds[kind.name].is_served()]
+        return {resource.kind: resource for resource in resources}
 
     async def _find(self, reference: str) -> tuple[Resource[NodeUpgradeJob], str]:
         """Return the kind and the name in `KIND/NAME`, or the kind that has a job of this name, upgrades first."""

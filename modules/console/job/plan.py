@@ -33,6 +33,7 @@ from beehive.errors import RejectedError
 from beehive.text import some
 from modules.console.job.explain import tolerates
 from modules.console.job.plan_fleet import absence, fleet_of
+from modules.console.job.plan_image import ImageCheck, ImageState
 from modules.console.job.plan_rules import WindowPreview, rule_remarks, window_preview, with_rules, without_rules
 from modules.console.output import hanging_indent, wrapped
 from modules.taskmanager.cloud.features.images.rules import DigestFacts
@@ -64,6 +65,7 @@ class Preview(Struct, frozen=True):
     groups: tuple[Group, ...]
     remarks: tuple[str, ...] = ()
     window: WindowPreview = WindowPreview()
+    image: ImageCheck | None = None
 
     @property
     def upgraded(self) -> int:
@@ -197,7 +199,10 @@ def _why(entry: NodeEntry, job: NodeUpgradeJob, before: Mapping[str, str], nodes
     return entry.reason if ready else f"NotReady (onOffline: {job.spec.on_offline})"
 
 
-def _outcome(group: Group, job: NodeUpgradeJob) -> str:
+def _outcome(group: Group, expected: Preview) -> str:
+    job = expected.job
+    if group.phase == IN_PROGRESS and expected.image and expected.image.state is ImageState.MISSING:
+        return "will try"
     started = f"will {kind_of(job).verb}" if work_of(job.spec) else "will be upgraded"
     return {IN_PROGRESS: started, PENDING: "will wait", SKIPPED: "skipped", FAILURE: "will fail"}[group.phase]
 
@@ -222,10 +227,12 @@ def lines(expected: Preview, *, everything: bool = False, screen: int | None = N
     for group in expected.groups:
         why = f": {group.why}" if group.why else ""
         names = ", ".join(group.nodes) if everything else some(group.nodes)
-        start = f"  {len(group.nodes):>5,}  {_outcome(group, expected.job):<17}  "
+        start = f"  {len(group.nodes):>5,}  {_outcome(group, expected):<17}  "
         result += hanging_indent(start, f"{names}{why}", screen) if screen else [f"{start}{names}{why}"]
     if any(group.phase == PENDING for group in expected.groups):
         result.append("The job stays open until the waiting nodes become available, or until it is aborted.")
+    if expected.image:
+        result.append(expected.image.message)
     return [*wrapped([*result, *expected.remarks], screen)]
 
 
@@ -237,9 +244,9 @@ def plain(expected: Preview) -> dict[str, object]:
         "selected": expected.selected,
         "upgraded": expected.upgraded,
         "groups": [
-            {"outcome": _outcome(one, expected.job), "reason": one.why, "nodes": list(one.nodes)}
-            for one in expected.groups
+            {"outcome": _outcome(one, expected), "reason": one.why, "nodes": list(one.nodes)} for one in expected.groups
         ],
         "remarks": list(expected.remarks),
         "window": msgspec.structs.asdict(expected.window),
+        **({"image": expected.image._asdict()} if expected.image else {}),
     }

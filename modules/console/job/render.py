@@ -14,6 +14,8 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
+from beehive.api.reasons import ReasonCode
+from beehive.api.remarks import find_remarks
 from beehive.api.work import summary_of, work_of
 from beehive.text import some
 from modules.console.job.explain import headline, reasons
@@ -34,6 +36,8 @@ EMPTY = "No jobs. Create one: beehive job create --version v1.23.0 --selector re
 SHOWN = 20
 """The number of nodes that are listed. The remaining nodes are only counted."""
 _MAX_DETAILS = 100
+_RUNS = "runs: "
+"""The start of the remark in which a host says what runs after a failed rollback."""
 _NARROW = 80
 """On a narrower terminal, the list of jobs omits UPGRADED and SKIPPED."""
 _ORDER = (FAILURE, UNKNOWN, IN_PROGRESS, PENDING, SKIPPED, SUCCESSFUL)
@@ -42,6 +46,11 @@ _ORDER = (FAILURE, UNKNOWN, IN_PROGRESS, PENDING, SKIPPED, SUCCESSFUL)
 
 def listing(jobs: Sequence[NodeUpgradeJob], now: float, *, wide: bool = False, screen: int | None = None) -> list[str]:
     """Format one row per job, newest first. `screen` is the terminal's width, or None without a terminal."""
+    return table(list_rows(jobs, now, wide=wide, screen=screen), screen=screen, gap=2 if screen else 3)
+
+
+def list_rows(jobs: Sequence[NodeUpgradeJob], now: float, *, wide: bool, screen: int | None) -> list[list[str]]:
+    """Return the cells of the list of jobs, beginning with its header."""
     header = ["NAME", "VERSION", "PHASE", "DONE", "FAILED", "UPGRADED", "SKIPPED", "AGE"]
     rows = [header + (["REASON", "WAITING"] if wide else [])]
     for job in sorted(jobs, key=lambda one: (one.metadata.creation_timestamp or "", one.metadata.name), reverse=True):
@@ -59,7 +68,7 @@ def listing(jobs: Sequence[NodeUpgradeJob], now: float, *, wide: bool = False, s
         rows.append(line + ([status.reason or "-", relative(status.waiting, now) or "-"] if wide else []))
     if screen and screen < _NARROW:
         rows = [row[:5] + row[7:] for row in rows]
-    return table(rows, screen=screen, gap=2 if screen else 3)
+    return rows
 
 
 def _successes(job: NodeUpgradeJob) -> str:
@@ -142,5 +151,14 @@ def others(entries: Sequence[NodeEntry], shown: Sequence[NodeEntry]) -> str:
 
 def entry_row(entry: NodeEntry, job: NodeUpgradeJob) -> Row:
     """Return the table row of one node."""
-    running = entry.current_version or (job.spec.version_for(entry.node_name) if entry.phase == SUCCESSFUL else "")
-    return row(entry, running, message_of(entry, job), kind_of(job))
+    return row(entry, _running_version(entry, job), message_of(entry, job), kind_of(job))
+
+
+def _running_version(entry: NodeEntry, job: NodeUpgradeJob) -> str:
+    """Return what runs on the node. After a failed rollback, `currentVersion` is only the version on its disk."""
+    if entry.reason_code == ReasonCode.ROLLBACK_FAILED:
+        remarks = find_remarks(entry.reason, _RUNS)
+        return remarks[-1].removeprefix(_RUNS) if remarks else "unknown"
+    if entry.phase == SUCCESSFUL:
+        return entry.current_version or job.spec.version_for(entry.node_name)
+    return entry.current_version

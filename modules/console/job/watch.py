@@ -10,7 +10,7 @@ from rich.console import Console, Group
 from rich.live import Live
 from rich.text import Text
 
-from beehive.api.nodeupgradejob import IN_PROGRESS, PENDING, NodeUpgradeJob
+from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, PENDING, UNKNOWN, NodeUpgradeJob
 from beehive.api.tolerance import tolerance
 from beehive.api.work import work_of
 from modules.console.job.explain import budget, remaining, title
@@ -28,6 +28,7 @@ from modules.console.view import (
 )
 from modules.console.view import lines as table_lines
 
+_MAX_WHOLE_MESSAGES = 5
 _AROUND = 5
 """The terminal lines not available for nodes: title, header, count of other nodes, progress bar and cursor."""
 
@@ -43,6 +44,9 @@ class Screen(Protocol):
 
     def show(self, job: NodeUpgradeJob) -> None:
         """Show the job's current state."""
+
+    def cut_messages(self, job: NodeUpgradeJob) -> list[str]:
+        """Return the whole messages of the failed nodes, if the display could not show them."""
 
 
 def screen(console: Console, now: Callable[[], float] = time.time) -> Screen:
@@ -69,6 +73,10 @@ class Redrawn:
     def show(self, job: NodeUpgradeJob) -> None:
         self._job = job
         self._live.refresh()
+
+    def cut_messages(self, job: NodeUpgradeJob) -> list[str]:
+        failed = [entry for entry in job.status.node_status or () if entry.phase in (FAILURE, UNKNOWN)]
+        return [f"{entry.node_name}: {message_of(entry, job)}" for entry in chosen(failed, _MAX_WHOLE_MESSAGES)]
 
     def _drawn(self) -> Group:
         if self._job is None:
@@ -139,6 +147,9 @@ class Lines:
         if phase != self._job_line:
             self._job_line = phase
             self._print(phase)
+
+    def cut_messages(self, job: NodeUpgradeJob) -> list[str]:
+        return []
 
     def _print(self, line: str) -> None:
         self._console.print(line, soft_wrap=True, markup=False, highlight=False)

@@ -21,8 +21,8 @@ from modules.taskmanager.codes import one_line
 _NONE = "-"
 
 
-def listing(nodes: Sequence[NodeSummary], now: float, *, wide: bool = False) -> list[str]:
-    """Format one row per node. If any node is held, a last column says why."""
+def list_rows(nodes: Sequence[NodeSummary], now: float, *, wide: bool = False) -> list[list[str]]:
+    """Return the cells of the list of nodes, beginning with its header. If any is held, a last column says why."""
     header = ["NAME", "CONNECTED", "READY", "AGENT", "TARGETS", "JOB", "LAST RESULT"]
     has_holds = any(one.hold is not None for one in nodes)
     rows = [header + (["ARCH", "CERTIFICATE ENDS", "OS"] if wide else []) + (["HELD"] if has_holds else [])]
@@ -40,13 +40,13 @@ def listing(nodes: Sequence[NodeSummary], now: float, *, wide: bool = False) -> 
         ]
         row += [one.architecture or _NONE, _expiry(one, now), one.os or _NONE] if wide else []
         rows.append(row + ([_hold(one)] if has_holds else []))
-    return table(rows)
+    return rows
 
 
 def described(node: Node, one: NodeSummary, entries: Sequence[JobEntry], now: float, screen: int | None) -> list[str]:
     """Format everything that is known about one node."""
     inventory = inventory_of(node)
-    lines = table(_fact_rows(one, inventory, now), gap=2)
+    lines = table(_fact_rows(one, inventory, now), screen=screen, gap=2)
     if targets := list(_target_rows(node, one)):
         lines += ["", *table([["TARGET", "VERSION", "HISTORY"], *targets], screen=screen)]
     if ways := [row for target in (inventory.targets if inventory else ()) if (row := _way_back_row(target))]:

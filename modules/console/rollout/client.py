@@ -39,9 +39,13 @@ class Rollouts:
         )
         self.jobs = Jobs(client)
 
-    async def all(self) -> list[Found]:
-        """List all rollouts, in order of name."""
-        return [Found(*stored) for stored in await self._rollouts.all()]
+    @property
+    def resource(self) -> Resource[NodeRollout]:
+        return self._rollouts
+
+    async def all(self, selector: str = "") -> list[Found]:
+        """List the rollouts that match a label selector, in order of name."""
+        return [Found(*stored) for stored in await self._rollouts.all(selector)]
 
     async def get(self, name: str) -> Found:
         """Read the named rollout."""

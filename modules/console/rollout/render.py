@@ -20,6 +20,11 @@ _MAX_LINE_LENGTH = 1200
 
 def listing(rollouts: Sequence[NodeRollout], now: float, *, wide: bool = False, screen: int | None = None) -> list[str]:
     """Format one row per rollout."""
+    return table(list_rows(rollouts, now, wide=wide), screen=screen, gap=2 if screen else 3)
+
+
+def list_rows(rollouts: Sequence[NodeRollout], now: float, *, wide: bool) -> list[list[str]]:
+    """Return the cells of the list of rollouts, beginning with its header."""
     rows = [
         ["NAME", "VERSION", "PHASE", "STAGE", "UPDATED", "FAILED", "AGE", *(["REVISION", "WAITING"] if wide else [])]
     ]
@@ -35,7 +40,7 @@ def listing(rollouts: Sequence[NodeRollout], now: float, *, wide: bool = False, 
             since(rollout.metadata.creation_timestamp, now),
         ]
         rows.append(row + ([str(status.revision), waiting(rollout, now) or "-"] if wide else []))
-    return table(rows, screen=screen, gap=2 if screen else 3)
+    return rows
 
 
 def headline(rollout: NodeRollout) -> str:

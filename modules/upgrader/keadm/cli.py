@@ -144,7 +144,7 @@ def _parser() -> argparse.ArgumentParser:
     upgrade.add_argument("--toVersion", dest="to_version", default="", metavar="VERSION", help="for example v1.23.0")
     upgrade.add_argument("--image", default="", help=f"repository (default {_IMAGE}, or the one that --target allows)")
     upgrade.add_argument("--image-digest", default="", metavar="sha256:…", help="require this image digest")
-    upgrade.add_argument("--force", action="store_true", help="do not ask for confirmation")
+    upgrade.add_argument("--force", "--yes", "-y", action="store_true", help="do not ask for confirmation")
     upgrade.add_argument("--request", type=Path, metavar="FILE", help="run the request that the agent wrote")
     _add_deprecated_flags(upgrade)
     rollback = _add_action(actions, "rollback", "restore a version from its backup")

@@ -11,6 +11,7 @@ from beehive.errors import RejectedError
 from modules.console.node import hold, render
 from modules.console.node.lockout import lockout_lines
 from modules.console.node.summary import entries_by_node, summary
+from modules.console.output import table
 from tests.support.fakes.jobs import START, a_job, a_node, an_entry, with_status
 
 TARGETS = (
@@ -42,7 +43,7 @@ JOBS = entries_by_node(
 
 def test_list_shows_connection_versions_and_jobs():
     nodes = [host("a"), host("b", connected=False), a_node("c", ready=False, cordoned=True)]
-    assert render.listing([summary(node, JOBS) for node in nodes], START) == [
+    assert table(render.list_rows([summary(node, JOBS) for node in nodes], START)) == [
         "NAME   CONNECTED    READY          AGENT    TARGETS            JOB               LAST RESULT",
         "a      yes          yes            v0.2.0   edgecore=v1.22.0   now: InProgress   bad: RolledBack",
         "b      not for 2h   yes            v0.2.0   edgecore=v1.22.0   now: Pending      -",
@@ -71,7 +72,7 @@ def test_retiring_a_ca_names_the_hosts_that_lack_the_new_one():
 
 def test_hold_is_shown_with_its_reason_as_text():
     nodes = [host("a", annotations={HOLD: "on \x1b[31mtour"}), host("b", annotations={HOLD: ""}), host("c")]
-    rows = render.listing([summary(node, {}) for node in nodes], START)
+    rows = table(render.list_rows([summary(node, {}) for node in nodes], START))
     assert [row[rows[0].index("HELD") :] for row in rows] == ["HELD", "on  [31mtour", "yes", "-"]
     assert [hold.hold(node, "") for node in nodes] == [{}, {}, {"metadata": {"annotations": {HOLD: ""}}}]
     assert [bool(hold.release(node)) for node in nodes] == [True, True, False]

@@ -99,7 +99,7 @@ def test_valid_file_is_parsed() -> None:
     ("wrong", "said"),
     [
         ({"version": "latest", "nodeNames": ["a"]}, "* invalid version latest"),
-        ({"version": "v1.2.3"}, "both NodeNames and LabelSelector are NOT specified"),
+        ({"version": "v1.2.3"}, "give --nodes or --selector"),
         ({"version": "v1.2.3", "nodeNames": ["a"], "ttlSecondsAfterFinished": -1}, "ttlSecondsAfterFinished"),
         ({"version": 1.2, "nodeNames": ["a"]}, "* spec.version: Expected `str`, got `float`"),
         ({"version": "v1.2.3", "nodeNames": ["a"], "concurrency": 0}, "spec.concurrency: 0 is out of range"),

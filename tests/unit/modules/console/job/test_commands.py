@@ -5,6 +5,7 @@ import contextlib
 import io
 import json
 import threading
+import time
 from collections.abc import AsyncGenerator, Callable, Iterator
 from pathlib import Path
 from typing import Any
@@ -15,8 +16,10 @@ import yaml
 from rich.console import Console
 
 from beehive.api.crd import crd
+from beehive.environment import rfc3339
 from beehive_cli.root import run
 from modules.console.job.client import Found, Jobs
+from modules.console.job.render import entry_row
 from modules.console.job.watch import Redrawn, screen
 from modules.demo.apiserver.server import Config, Server
 from tests.support.console.jobs import done, in_progress, job_with
@@ -410,3 +413,37 @@ def test_rollback_warns_about_the_data_and_needs_confirmation(api: Embedded, bee
     spec = api.job("back")["spec"]
     assert (spec["version"], spec["nodeNames"], spec["onOffline"]) == ("v1.22.0", ["b"], "Wait")
     assert spec["rollback"] == {"job": "north"}
+
+
+@pytest.mark.parametrize(
+    ("remark", "running"), [("; runs: nothing", "nothing"), ("; runs: v1.21.0", "v1.21.0"), ("", "unknown")]
+)
+def test_running_version_after_a_failed_rollback_is_the_hosts(remark, running):
+    reason = f"rollback failed: it exited{remark}; on disk: v1.22.0"
+    entry = an_entry("a", "Failure", reason_code="RollbackFailed", reason=reason, current_version="v1.22.0")
+    assert entry_row(entry, job_with(entry)).running == running
+    assert Redrawn(Console(), lambda: START).cut_messages(job_with(entry)) == [f"a: {reason}"]
+
+
+def test_watch_waits_for_the_remarks_that_follow_keadms_report(api, beehive, once_seen):
+    def end(revision, remark):
+        flow = [{"action": "Upgrade", "status": "True", "reason": remark}]
+        entry = {"nodeName": "a", "phase": "Successful", "revision": revision, "actionFlow": flow}
+        api.status(
+            "north", phase="Completed", successful=1, completionTime=rfc3339(time.time() + 60), nodeStatus=[entry]
+        )
+
+    assert beehive("create", "north", "--version", "v1.23.0", "--nodes", "a", "--yes")[0] == 0
+    end(0, "")
+    once_seen(lambda: end(7, "replaced files are in /var/lib/replaced"))
+    code, output, _ = beehive("watch", "north")
+    assert code == 0
+    assert "On a, replaced files are in /var/lib/replaced." in output
+
+
+def test_plan_says_that_the_default_image_was_not_checked(api, beehive):
+    api.node("a")
+    assert (
+        "The image was not checked: the job names no repository"
+        in beehive("plan", "--version", "v9.9.9", "--nodes", "a")[1]
+    )

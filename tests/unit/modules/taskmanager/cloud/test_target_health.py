@@ -13,6 +13,7 @@ from beehive.messages.tasks import FEATURES, RollBackTask, WatchHealth
 from modules.console.job import render, watch
 from modules.console.node import render as node_render
 from modules.console.node.summary import summary
+from modules.console.output import table
 from modules.informer.node_metrics import health_states
 from tests.support.fakes.jobs import NEW, START, a_job, a_node, fleet, phases, result, rolled_back, success
 from tests.support.health import CHANGING, CRASHED, DEGRADED, EXIT, WELL, inventory
@@ -136,5 +137,5 @@ def test_probe_or_target_that_was_left_out_is_shown(count, prefix, what):
 )
 def test_node_list_and_the_metric_show_the_health(health, mark, state):
     node = a_node("a", annotations={INVENTORY: inventory(health, NEW)})
-    assert f"broker={NEW}{mark}" in node_render.listing([summary(node, {})], START)[1]
+    assert f"broker={NEW}{mark}" in table(node_render.list_rows([summary(node, {})], START))[1]
     assert health_states(node) == [("broker", state)]
