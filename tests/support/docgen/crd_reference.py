@@ -1,9 +1,9 @@
-"""Generates docs/nodeupgradejob.md and noderollout.md, the references of the objects' fields, from the CRDs."""
+"""Generates the references of the objects' fields, from the CRDs."""
 
 import json
 from collections.abc import Iterable, Iterator
 
-from beehive.api.crd import schema
+from beehive.api.crd import schema, schema_v1alpha1
 from beehive.api.kind_crd import kind_schema
 from beehive.api.kinds import OPTIONAL_KINDS, own_fields
 from beehive.api.noderollout import NOT_IN_TEMPLATE
@@ -25,6 +25,13 @@ one runs. `template` has the fields of a [job's spec](nodeupgradejob.md), except
 {excluded}.
 `status.builds` is as in a job. `make docs` generates this page from the CRD.
 """
+_V1ALPHA1_INTRODUCTION = """\
+# NodeUpgradeJob v1alpha1 reference
+
+`operations.kubeedge.io/v1alpha1` is the API version of [KubeEdge's design](kubeedge-compatibility.md). Every job can be
+read and written in it, although only [v1alpha2](nodeupgradejob.md) is stored. It is served while Beehive's webhooks are
+on. `make docs` generates this page from the CRD.
+"""
 _STANDARD = ("labelSelector", "selector", "conditions")
 """The fields with one of Kubernetes' own types, whose parts are not listed."""
 _BOOKKEEPING = (
@@ -37,6 +44,11 @@ _BOOKKEEPING = (
 def page() -> str:
     """Return the page for jobs."""
     return "\n".join((_page(_INTRODUCTION, schema()), *_other_kinds()))
+
+
+def v1alpha1_page() -> str:
+    """Return the page for the first API version of jobs."""
+    return _page(_V1ALPHA1_INTRODUCTION, schema_v1alpha1())
 
 
 def _other_kinds() -> Iterator[str]:

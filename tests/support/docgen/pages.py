@@ -101,6 +101,7 @@ def pages(registry: Sequence[ModuleSpec]) -> dict[str, str]:
     """Return the text of each generated page, keyed by its file name in docs/."""
     return {
         "nodeupgradejob.md": crd_reference.page(),
+        "nodeupgradejob-v1alpha1.md": crd_reference.v1alpha1_page(),
         "noderollout.md": crd_reference.rollout_page(),
         "design/host-state-machine.md": state_machine.page(),
         "metrics.md": metrics(registry),
