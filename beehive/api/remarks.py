@@ -14,7 +14,27 @@ LEFT_BEHIND = "not part of "
 NOT_ALL_KEPT = "the disk was too full to keep all replaced files"
 SETTINGS_NOT_SAVED = "later settings could not be saved, and may be undone: "
 SETTINGS_UNDONE = "undid later settings, because the rollback failed with them: "
-DATA_WARNINGS = (NO_BACKUP, NOT_BACKED_UP, NOT_RESTORED, LEFT_BEHIND, NOT_ALL_KEPT, SETTINGS_NOT_SAVED, SETTINGS_UNDONE)
+NO_LONGER_NAMED = "no longer part of the target, so not restored: "
+NEW_VOLUME = "mounted since the backup, so left as it is: "
+WILL_BE_REFUSED = "the rollback will be incomplete: "
+NOT_FOLLOWED = "a user's symlink to another user's files, so not followed: "
+COPIED_FROM_MEMORY = "kept in memory, but copied to the disk by the backup: "
+RUNS_AS_ROOT = "runs as root, but another user can change it: "
+DATA_WARNINGS = (
+    NO_BACKUP,
+    NOT_BACKED_UP,
+    NOT_RESTORED,
+    LEFT_BEHIND,
+    NOT_ALL_KEPT,
+    SETTINGS_NOT_SAVED,
+    SETTINGS_UNDONE,
+    NO_LONGER_NAMED,
+    NEW_VOLUME,
+    WILL_BE_REFUSED,
+    NOT_FOLLOWED,
+    COPIED_FROM_MEMORY,
+    RUNS_AS_ROOT,
+)
 REPLACED_FILES = "replaced files are in "
 
 

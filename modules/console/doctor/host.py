@@ -210,8 +210,8 @@ class HostDoctor:
                 problem, _, remedy = error.reason.rpartition("; ")
                 yield check.error(f"{name} could not be rolled back: {problem}", remedy)
                 continue
-            if note := restorable.missing_note(host):
-                yield check.warning(f"{name}: {note}", f"correct the path in {host.layout.setting}")
+            for warning in restorable.path_warnings(host):
+                yield check.warning(f"{name}: {warning.remark}", warning.remedy)
 
     def _probes(self, check: Check) -> Iterator[Finding]:
         for name, host in self._hosts.installed().items():

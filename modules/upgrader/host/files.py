@@ -25,6 +25,7 @@ _SYNC_TIMEOUT = 60.0
 _SYNC_THREADS, _MAX_UNSYNCED = 8, 128
 _FICLONE = 0x40049409
 _LABEL = "security.selinux"
+_ACLS = ("system.posix_acl_access", "system.posix_acl_default")
 
 Attributes: TypeAlias = tuple[tuple[str, bytes], ...]
 """A file's extended attributes in the order of their names. They include its capabilities and ACLs."""
@@ -45,6 +46,25 @@ class Files(files.Files):
             finally:
                 self._syncs = None
             syncs.wait(0)
+
+    @contextlib.contextmanager
+    def pinned(self, path: Path) -> Iterator[Path]:
+        """Yield a name for a path that stays in its directory, even if another process then replaces a parent.
+
+        No parent may be a symlink. Raises OSError if one is.
+        """
+        descriptor = os.open(path.parent, os.O_PATH | os.O_DIRECTORY | os.O_CLOEXEC)
+        directory = Path(f"/proc/self/fd/{descriptor}")
+        try:
+            if directory.readlink() != path.parent:
+                raise OSError(errno.ELOOP, "It has been moved, or replaced by a symlink", str(path.parent))
+            yield directory / path.name
+        except OSError as error:
+            if error.filename and Path(error.filename).parent == directory:
+                error.filename = str(path.with_name(Path(error.filename).name))
+            raise
+        finally:
+            os.close(descriptor)
 
     def copy(self, source: Path, target: Path, like: Path | None = None) -> None:
         """Copy and sync a file, taking mode, owner and extended attributes from `like` or else from the source."""
@@ -183,8 +203,10 @@ class _BackgroundSyncs:
 
 
 def digest_of(path: Path) -> str:
-    """Return the `sha256:…` digest of a file, or an empty string if the path is missing or is a directory."""
+    """Return the `sha256:…` digest of a file, or an empty string if the path is missing or is no regular file."""
     try:
+        if not stat.S_ISREG(path.stat().st_mode):  # Reading a named pipe or a device may never end.
+            return ""
         with path.open("rb") as file:
             return f"sha256:{hashlib.file_digest(file, 'sha256').hexdigest()}"
     except (FileNotFoundError, IsADirectoryError, NotADirectoryError):
@@ -254,6 +276,9 @@ def _adopt(like: Path, descriptor: int) -> None:
         # The agent lacks CAP_CHOWN. The backup's manifest records the owner instead.
         with contextlib.suppress(PermissionError):
             os.fchown(descriptor, found.st_uid, found.st_gid)
+    for name in _ACLS:  # A new file has inherited the default ACL of its directory.
+        with contextlib.suppress(OSError):
+            os.removexattr(descriptor, name)
     os.fchmod(descriptor, found.st_mode & 0o7777)
     # The file system may lack extended attributes, or a security label may be protected.
     with contextlib.suppress(OSError):

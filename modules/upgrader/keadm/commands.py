@@ -25,6 +25,7 @@ from modules.upgrader.attempt.request import is_revert_pending, read_request
 from modules.upgrader.attempt.result import describe_ignored_probes, rollback_command
 from modules.upgrader.config import Config
 from modules.upgrader.host.backups import restorable
+from modules.upgrader.host.backups.backup import load_backup
 from modules.upgrader.host.health import checks, preflight
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Lock
@@ -39,6 +40,7 @@ from modules.upgrader.versions import datastore, planning
 from modules.upgrader.versions.prune import prune_staged
 from modules.upgrader.versions.report_file import report, write_report
 from modules.upgrader.versions.restore import notes_on_paths
+from modules.upgrader.versions.restore_plan import Occasion, preview_rollback
 from modules.upgrader.versions.section import VersionSection
 from modules.upgrader.versions.unrestored import describe_copy
 
@@ -92,7 +94,7 @@ def rollback(arguments: argparse.Namespace, config: Config) -> int:
             else:
                 datastore.require_readable(host, to)
             _run_hook(arguments.pre_run)
-            preflight.check_rollback(host, plan.old_digest)
+            preview_rollback(host, load_backup(host.layout, plan.backup, whole=False), Occasion.REQUEST)
         except BeehiveError as error:
             write_report(
                 host.files, host.layout, report("Rollback", installed, arguments.historical_version, str(error))
@@ -118,7 +120,7 @@ def backup(arguments: argparse.Namespace, config: Config) -> int:
             raise
         write_report(host.files, host.layout, report("Backup", "", installed))
     print(f"Saved {made.version}: {made.summary()} in {host.layout.backup(installed)}")
-    if note := restorable.missing_note(host):
+    for note in restorable.path_remarks(host):
         print(f"Warning: {note}.", file=sys.stderr)
     if host.layout.database and host.layout.database.is_dir() and host.status().active:
         print(

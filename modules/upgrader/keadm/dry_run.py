@@ -3,26 +3,25 @@
 import asyncio
 import shlex
 import time
-from functools import partial
 
 from beehive.api.version import same
 from modules.upgrader.attempt.hooks import AFTER_INSTALL, AFTER_ROLLBACK, AFTER_START, BEFORE_STOP, command_of, hooks_of
 from modules.upgrader.attempt.record import open_records
 from modules.upgrader.host.backups import covered, restorable
 from modules.upgrader.host.backups.backup import Backup, load_backup
-from modules.upgrader.host.backups.older_backups import listing_of
 from modules.upgrader.host.health import checks, preflight
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.lock import Busy, current_holder
+from modules.upgrader.host.pathset.database import logs_of
+from modules.upgrader.host.pathset.disk import is_within
 from modules.upgrader.host.pathset.model import shown
-from modules.upgrader.host.pathset.restore import Differences
 from modules.upgrader.host.services.service import Service
 from modules.upgrader.host.system import reboots
 from modules.upgrader.host.system.ownership import ownership_note
 from modules.upgrader.kinds.table import installer_of
 from modules.upgrader.staging import further_images, stager
-from modules.upgrader.versions.restore import may_stay, roles_to_restore, unsaved_note
-from modules.upgrader.versions.unrestored import describe_copy, unrestored_data
+from modules.upgrader.versions.restore_plan import Occasion, Preview, preview_rollback
+from modules.upgrader.versions.unrestored import describe_copy
 
 _MB = 1_000_000
 _MAX_LISTED = 20
@@ -34,7 +33,7 @@ def backup(host: Host) -> list[str]:
     installed = host.current().version
     restorable.check_paths(host)
     return [
-        *_warnings(restorable.missing_note(host)),
+        *_warnings(*restorable.path_remarks(host)),
         *_describe_interrupted(host),
         f"save {installed}: {_size(host)} to {host.layout.backup(installed)}",
     ]
@@ -60,7 +59,7 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
     )
     return [
         *_warnings(preflight.kubeadm_advice(host), ownership_note(host)),
-        *_warnings(restorable.missing_note(host), restorable.check_left_behind(host, version)),
+        *_warnings(*restorable.path_remarks(host), restorable.check_left_behind(host, version)),
         *_describe_interrupted(host),
         *staged,
         *(f"fetch {image.name}, which {version} needs" for image in further_images.missing_images(host, version)),
@@ -98,11 +97,16 @@ def rollback(host: Host, to: str) -> list[str]:
     """Return the steps of a rollback. Raises the same precondition errors as the real command."""
     _check_free(host)
     saved = load_backup(host.layout, to)
-    preflight.check_rollback(host, saved.executable.sha256)
-    what, warning = _describe_differences(host, saved)
+    preview = preview_rollback(host, saved, Occasion.REQUEST)
+    what = _describe_differences(host, saved, preview)
     stop, change, start = _describe_restart(host, f"restore from {host.layout.backup(to)}: {what}")
     installed = host.installed_or_none()
-    before = [*_warnings(warning), *_describe_interrupted(host), *_describe_hooks(host, BEFORE_STOP, to), stop]
+    before = [
+        *_warnings(*preview.warnings),
+        *_describe_interrupted(host),
+        *_describe_hooks(host, BEFORE_STOP, to),
+        stop,
+    ]
     after = [
         *filter(None, (installer_of(host.layout).describe_rollback(host, to), change)),
         *_describe_later_settings(host, to, installed),
@@ -117,18 +121,19 @@ def rollback(host: Host, to: str) -> list[str]:
     return [*before, keep, *after, f"if any step fails, restore {installed}"]
 
 
-def _describe_differences(host: Host, saved: Backup) -> tuple[str, str]:
-    """Return the paths that a rollback would change, and a warning about those that the backup lacks."""
-    layout, disk, path = host.layout, covered.disk_of(host.layout), host.layout.backup(saved.version)
-    listing = listing_of(disk, path, saved)
-    roles = roles_to_restore(host, path, saved, requested=True) - {covered.PROGRAM, covered.DATABASE}
-    others = sorted(Differences(disk, path, listing, roles, partial(may_stay, host, requested=True), {}).paths())
+def _describe_differences(host: Host, saved: Backup, preview: Preview) -> str:
+    """Return the paths that a rollback would change."""
+    others = sorted(path for path in preview.changes if not _is_of_database(path, preview.databases))
     changed = [saved.executable.origin] if host.program.digest() != saved.executable.sha256 else []
     changed += map(shown, others[:_MAX_LISTED])
     changed += [f"{len(others) - _MAX_LISTED} more"] if len(others) > _MAX_LISTED else []
-    data = f" ({describe_copy(left.since)})" if (left := unrestored_data(layout, saved)) else ""
-    changed += [f"{shown(scope.paths[0])}{data}" for scope in listing.scopes if scope.role == covered.DATABASE]
-    return ", ".join(changed) or "nothing, because the host matches the backup", unsaved_note(host, listing)
+    source = f" ({describe_copy(preview.newer.since)})" if preview.newer else ""
+    changed += [f"{shown(path)}{source}" for path in preview.databases]
+    return ", ".join(changed) or "nothing, because the host matches the backup"
+
+
+def _is_of_database(path: str, databases: list[str]) -> bool:
+    return any(is_within(path, (database, *logs_of(database))) for database in databases)
 
 
 def _warnings(*notes: str) -> list[str]:

@@ -32,7 +32,8 @@ from modules.upgrader.staging.stager import load_extracted
 from modules.upgrader.versions.planning import repair_command
 from modules.upgrader.versions.providers import is_builtin
 from modules.upgrader.versions.report_file import write_expected_report
-from modules.upgrader.versions.restore import Restore, backup_to_restore
+from modules.upgrader.versions.restore import Restore, backup_to_restore, occasion_of
+from modules.upgrader.versions.restore_plan import preview_rollback
 from modules.upgrader.versions.section import RUNNING, STOPPED, VersionSection
 from modules.upgrader.versions.snapshot import take_snapshot
 from modules.upgrader.versions.unrestored import prune_unrestored
@@ -72,7 +73,7 @@ class Backups(Part):
             raise RejectedError(f"{self.layout.executable} changed after the upgrade was requested")
         preflight.check_replaceable(self.host)
         restorable.check_paths(self.host)
-        notes = (restorable.missing_note(self.host), restorable.check_left_behind(self.host, plan.to_version))
+        notes = (*restorable.path_remarks(self.host), restorable.check_left_behind(self.host, plan.to_version))
         self.record = self.record.with_section(VersionSection, unsaved="; ".join(filter(None, notes)))
 
     def prepare_upgrade(self) -> None:
@@ -91,8 +92,7 @@ class Backups(Part):
     def check_rollback(self) -> Backup:
         """Require that the backup of a requested rollback can be restored, and return it."""
         backup = load_backup(self.layout, self.plan.backup)
-        preflight.check_rollback(self.host, backup.executable.sha256)
-        restorable.check_backup(self.host, backup)
+        preview_rollback(self.host, backup, occasion_of(self.record))
         with contextlib.suppress(OSError):  # What earlier rollbacks have kept must not block the program's copy.
             aside = Aside(self.files, self.layout.aside / next_directory(self.layout.aside), 0)
             aside.make_space(self.layout.executable.resolve().parent, backup.executable.size)

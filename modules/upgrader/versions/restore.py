@@ -1,34 +1,31 @@
-"""Chooses a backup, and decides which of its paths a rollback restores. Restoring is idempotent."""
+"""Chooses a backup, and restores what `restore_plan.py` plans for it. Restoring is idempotent."""
 
 import contextlib
-import fnmatch
+import functools
 from collections.abc import Mapping, Set
-from functools import partial
 from pathlib import Path
 
 from msgspec.structs import replace
 
-from beehive.api.remarks import NOT_ALL_KEPT, NOT_RESTORED, REPLACED_FILES
+from beehive.api.remarks import NOT_ALL_KEPT, REPLACED_FILES
 from beehive.api.version import numbers, same
-from beehive.errors import RejectedError
-from beehive.text import some
-from modules.upgrader import presets
+from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.manual_rollback import is_reverted, replaced_backup
 from modules.upgrader.attempt.record import Fallback, Plan, Record
 from modules.upgrader.host.backups import covered
 from modules.upgrader.host.backups.backup import UNRESTORED, Backup, load_backup, read_manifest
-from modules.upgrader.host.backups.older_backups import listing_of
 from modules.upgrader.host.backups.rollback_points import rollback_points
 from modules.upgrader.host.backups.units import enable_as, misplaced_unit
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.layout import JOBS_DROP_IN, Layout
+from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.pathset.aside import Aside, next_directory
-from modules.upgrader.host.pathset.disk import is_within
-from modules.upgrader.host.pathset.model import Listing, Scope
-from modules.upgrader.host.pathset.restore import TEMPORARY, Differences, Restorer
-from modules.upgrader.host.program.keadm import may_restore_keadm, sweep_keadm
-from modules.upgrader.host.services.process import boot_id
+from modules.upgrader.host.pathset.model import shown
+from modules.upgrader.host.pathset.restore import Restorer
+from modules.upgrader.host.program.keadm import sweep_keadm
+from modules.upgrader.host.program.target import program_of
+from modules.upgrader.host.services.service import Unit
+from modules.upgrader.versions.restore_plan import Occasion, RestorePlanner, describe_refusals
 from modules.upgrader.versions.section import RUNNING, VersionSection
 from modules.upgrader.versions.unrestored import Data, copy_beside, unrestored_data
 
@@ -38,35 +35,58 @@ class Restore(Part):
 
     def __init__(self, attempt: Attempt, known: Mapping[int, str]) -> None:
         super().__init__(attempt)
-        self._known, self._path = known, backup_to_restore(self.layout, self.record)
-        self._is_requested = self.plan.is_rollback and not is_reverted(self.plan)
-        self._changed: set[str] = set()
+        self._known = known
+        self._path = backup_to_restore(self.layout, self.record)
+        self._occasion = occasion_of(self.record)
+        self._changed_roles: set[str] = set()
+
+    @functools.cached_property
+    def _backup(self) -> Backup:
+        return load_backup(self.layout, self.plan.backup, self._path, whole=False)
+
+    @functools.cached_property
+    def _planner(self) -> RestorePlanner:
+        return RestorePlanner(self.host, self._path, self._backup, self._occasion, Path("/proc/self"))
 
     def run(self, *, with_program: bool) -> None:
-        """Restore the attempt's backup. Raises RejectedError, UnavailableError or OSError."""
-        host, path = self.host, self._path
+        """Restore the attempt's backup. Raises RejectedError, UnavailableError or OSError.
+
+        A place that is refused raises nothing, because a requested rollback would then return to the version that it
+        is to remove. The record notes the refusal, and the attempt ends as a failed rollback.
+        """
         self._begin()
-        backup = load_backup(self.layout, self.plan.backup, path, whole=False)
-        roles, unit = self._roles(backup), host.services.unit(host.service)
+        backup = self._backup
+        unit = self.host.services.unit(self.host.service)
         if with_program:
-            self._restore_program(backup)
+            self._restore_program()
         if backup.file("tool"):
-            sweep_keadm(host)
-        listing = listing_of(covered.disk_of(self.layout), path, backup)
-        if backup.file("unit") and not backup.paths:  # The unit's other files have appeared since.
-            listing = replace(listing, scopes=(*listing.scopes, Scope(covered.UNIT, unit.files)))
-        if data := self._newer_data(backup):
-            self._restore(data.directory, data.listing, roles & data.roles)
-            roles -= data.roles
-        self._restore(path, listing, roles if with_program and not self.layout.link else roles - {covered.PROGRAM})
-        if note := unsaved_note(host, listing) if self._is_requested or not backup.paths else "":
-            self.record = self.record.with_section(VersionSection, unsaved=note)
-        if problem := misplaced_unit(backup, host.service):
+            sweep_keadm(self.host)
+        roles = self._roles()
+        if self.layout.link or not with_program:
+            roles -= {covered.PROGRAM}
+        try:
+            self._restore(roles, self._newer_data())
+        except OSError:
+            with contextlib.suppress(BeehiveError):  # The unit's files may have been restored all the same.
+                self._complete_unit(unit)
+            raise
+        self.record = self.record.with_section(VersionSection, left="; ".join(self._planner.remarks()))
+        if problem := misplaced_unit(backup, self.host.service):
             raise RejectedError(problem)
-        if self._changed & covered.UNITS or (unit.needs_reload and self.record.starts + self.record.boots > 1):
-            host.services.reload()
-            unit = host.services.unit(host.service)
-        if enable_as(host.services, host.service, unit.enablement, backup.enablement):
+        self._complete_unit(unit)
+        if self._planner.refusals:
+            self.record = replace(self.record, rollback_error=describe_refusals(self._planner.refusals))
+
+    def _complete_unit(self, unit: Unit) -> None:
+        """Have systemd read the restored unit, which was `unit` before, and restore whether it starts at boot."""
+        services = self.host.services
+        is_resumed = self.record.starts + self.record.boots > 1
+        if self._changed_roles & covered.UNITS or (unit.needs_reload and is_resumed):
+            services.reload()
+            unit = services.unit(self.host.service)
+        if self._planner.is_of_another_service():
+            return
+        if enable_as(services, self.host.service, unit.enablement, self._backup.enablement):
             self.files.sync_all()  # systemctl does not sync the symlinks it creates.
 
     def _begin(self) -> None:
@@ -80,85 +100,100 @@ class Restore(Part):
                 self.files.write(self._path / UNRESTORED, b"", 0o600)
                 self.files.sync(self._path)
 
-    def _roles(self, backup: Backup) -> frozenset[str]:
-        roles = roles_to_restore(
-            self.host, self._path, backup, requested=self._is_requested or bool(self.record.fallback)
-        )
+    def _roles(self) -> frozenset[str]:
+        roles = self._planner.roles()
         section = self.record.section(VersionSection)
         if section.saved == RUNNING and len(section.restored) == 1 and not self.record.fallback:
             return roles - covered.NAMED  # Only the old version has run, and has written more since the copy.
         return roles - {covered.DATABASE} if self.record.data_untouched else roles
 
-    def _restore_program(self, backup: Backup) -> None:
+    def _restore_program(self) -> None:
         """The program comes first, so that the old version can start even if the rest fails."""
-        program, saved = self.host.program, backup.executable
-        if self.layout.link and backup.paths:
-            self._restore(self._path, backup.paths, {covered.PROGRAM})
-        if program.digest() != saved.sha256:
-            try:
-                source = self._path / saved.name
-                self.attempt.write_making_space(lambda: program.swap(source, self.plan.backup, like_installed=False))
-            except OSError:
-                if self.layout.link or not backup.paths:
-                    raise
-                self._restore(self._path, backup.paths, {covered.PROGRAM})  # This copes with more, such as a full disk.
+        backup = self._backup
+        has_removed_link = self._remove_untrusted_parent()
+        if backup.paths and (self.layout.link or has_removed_link or is_program_redirected(self.layout, backup)):
+            with contextlib.suppress(RejectedError):  # The program's own copy is intact, even if the index is not.
+                self._restore({covered.PROGRAM})
+            self.host.program = program_of(self.files, self.layout)
+        program = self.host.program
+        if program.digest() == backup.executable.sha256:
+            return
+        try:
+            source = self._path / backup.executable.name
+            self.attempt.write_making_space(lambda: program.swap(source, self.plan.backup, like_installed=False))
+        except OSError:
+            if self.layout.link or not backup.paths:
+                raise
+            self._restore({covered.PROGRAM})  # This copes with more, such as a full disk.
+            if program.digest() != backup.executable.sha256:
+                raise
 
-    def _newer_data(self, backup: Backup) -> Data | None:
-        if is_reverted(self.plan) or self.record.fallback:
+    def _remove_untrusted_parent(self) -> bool:
+        """Remove a symlink to another user's files that has taken the place of a directory above the program.
+
+        Return whether there was one. The program must be restored, and must not be written to where that leads.
+        """
+        disk = covered.disk_of(self.layout)
+        link = disk.untrusted_link(self.layout.origin((self.layout.link or self.layout.executable).parent))
+        if link is None:
+            return False
+        parents = self._backup.paths.parents if self._backup.paths else ()
+        saved = next((parent for parent in parents if parent.path == link), None)
+        if saved is None:
+            raise RejectedError(f"{shown(link)} leads to another user's files; if it should, run chown -h root on it")
+        if saved.link == disk.link_text(link):  # It was trusted when the backup was made.
+            return False
+        aside = self._aside()
+        with self.files.pinned(Path(disk.at(link))) as place:
+            aside.keep(place, link)
+            aside.sync()
+            self.files.remove(place)
+        self.files.sync(Path(disk.at(link)).parent)
+        return True
+
+    def _newer_data(self) -> Data | None:
+        if is_reverted(self.plan) or self._occasion in (Occasion.FALLBACK, Occasion.REQUEST_KEEPING_DATA):
             return None
-        data = copy_beside(self.layout, self.attempt.key, self.record, backup)
-        if self._is_requested and not data and (data := unrestored_data(self.layout, backup)):
+        data = copy_beside(self.layout, self.attempt.key, self.record, self._backup)
+        if self._occasion.is_requested and not data and (data := unrestored_data(self.layout, self._backup)):
             self.record = self.record.with_section(VersionSection, data_since=data.since)
         return data
 
-    def _restore(self, directory: Path, listing: Listing, roles: Set[str]) -> None:
-        stays = partial(may_stay, self.host, requested=self._is_requested)
-        found = Differences(covered.disk_of(self.layout), directory, listing, roles, stays, self._known)
-        self._changed |= set(found.paths().values())
+    def _aside(self) -> Aside:
         place = self.layout.aside / Path(self.record.section(VersionSection).aside).name
-        aside = Aside(self.files, place, self.host.config.limits.reserve_bytes)
-        try:
-            Restorer(self.files, found, aside, self.attempt.write_making_space).run()
-        finally:
-            if aside.is_incomplete:
-                self.record = self.record.with_section(VersionSection, aside_incomplete=True)
+        return Aside(self.files, place, self.host.config.limits.reserve_bytes)
+
+    def _restore(self, roles: Set[str], newer: Data | None = None) -> None:
+        for differences in self._planner.differences(roles, newer, self._known):
+            self._changed_roles |= set(differences.paths().values())
+            aside = self._aside()
+            try:
+                Restorer(self.files, differences, aside, self.attempt.write_making_space).run()
+            finally:
+                if aside.is_incomplete:
+                    self.record = self.record.with_section(VersionSection, aside_incomplete=True)
 
 
-def roles_to_restore(host: Host, path: Path, backup: Backup, *, requested: bool) -> frozenset[str]:
-    """Return the roles that a rollback to the backup at `path` restores."""
-    skipped = set(covered.UNITS if misplaced_unit(backup, host.service) else ())
-    if requested:  # Other services use these drop-ins too, and they may have been edited for those since.
-        skipped.add(covered.SHARED_UNIT)
-    if backup.boot != boot_id():
-        skipped.add(covered.RUNTIME_UNIT)
-    if (tool := backup.file("tool")) and not may_restore_keadm(host, path / tool.name):
-        skipped.add(covered.TOOL)
-    return covered.ROLES - skipped
+def occasion_of(record: Record) -> Occasion:
+    """Return why the attempt restores a backup."""
+    if record.plan.is_rollback and not is_reverted(record.plan):
+        return Occasion.REQUEST
+    return Occasion.FALLBACK if record.fallback else Occasion.FAILURE
 
 
-def may_stay(host: Host, path: str, role: str, *, requested: bool) -> bool:
-    """Return whether a rollback leaves a path that its backup lacks, because it holds settings that were made later.
-
-    A requested rollback can come months after the upgrade, so an administrator may have added drop-ins since.
-    """
-    if path.endswith(f"/{TEMPORARY}"):
-        return False
-    if role in covered.UNITS:
-        return requested
-    preset = presets.PRESETS.get(presets.preset_of(host.config.target))
-    if preset is None or role not in (covered.CONFIG, covered.FILES):
-        return False
-    is_setting = role == covered.CONFIG or any(fnmatch.fnmatchcase(path, one) for one in preset.target.files)
-    return Path(path).stem == JOBS_DROP_IN or (requested and is_setting)
-
-
-def unsaved_note(host: Host, listing: Listing) -> str:
-    """Name the paths of the target that a backup does not cover, or return an empty string if there are none."""
-    disk = covered.disk_of(host.layout)
-    saved = {path for scope in listing.scopes for path in scope.paths}
-    named = ((path, disk.real(path)) for _, path in covered.chosen_paths(host.config.target))
-    unsaved = [path for path, real in named if disk.stat(real) and not is_within(real, saved)]
-    return NOT_RESTORED + some(unsaved) if unsaved else ""
+def is_program_redirected(layout: Layout, backup: Backup) -> bool:
+    """Return whether a symlink now leads from the program's path to another file than the one that was saved."""
+    scopes = backup.paths.scopes if backup.paths else ()
+    saved = next((scope.paths for scope in scopes if scope.role == covered.PROGRAM), ())
+    disk = covered.disk_of(layout)
+    origin = layout.origin(layout.executable)
+    try:
+        if disk.untrusted_link(origin):
+            return True
+        chain = disk.chain(origin, set())
+    except OSError:  # It may be a loop.
+        return True
+    return chain[0] in saved and chain[-1] != saved[0]
 
 
 def notes_on_paths(layout: Layout, record: Record) -> list[str]:
@@ -167,7 +202,7 @@ def notes_on_paths(layout: Layout, record: Record) -> list[str]:
     has_kept = section.aside and (layout.aside / section.aside).is_dir()
     kept = f"{REPLACED_FILES}{layout.origin(layout.aside / section.aside)}" if has_kept else ""
     lost = NOT_ALL_KEPT if section.aside_incomplete else ""
-    return [note for note in (section.unsaved, lost, kept) if note]
+    return [note for note in (section.unsaved, section.left, lost, kept) if note]
 
 
 def backup_to_restore(layout: Layout, record: Record) -> Path:

@@ -16,6 +16,8 @@ class VersionSection(Struct, frozen=True):
     """The digests of the target's `companions` before and after the upgrade."""
     unsaved: str = ""
     """A note on the paths that the backup lacks."""
+    left: str = ""
+    """A note on the paths that the rollback has left as they are."""
     aside: str = ""
     """The name of the directory for the files that the rollback replaces."""
     aside_incomplete: bool = False

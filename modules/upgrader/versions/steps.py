@@ -31,6 +31,7 @@ from modules.upgrader.staging.images import ImageRequest
 from modules.upgrader.versions import datastore, planning, requests
 from modules.upgrader.versions.providers import check_provider, check_signable
 from modules.upgrader.versions.prune import prune_staged, sweep
+from modules.upgrader.versions.restore_plan import Occasion, preview_rollback
 
 
 class Installer(Struct, frozen=True, kw_only=True):
@@ -87,8 +88,9 @@ async def _check(installer: Installer, step: Step) -> Outcome:
     if failure is None:
         await anyio.to_thread.run_sync(_clean_up, step, current or version)
         failure = await anyio.to_thread.run_sync(step.check_usage)
+    warnings: list[str] = []
     if failure is None and spec.rollback:
-        await anyio.to_thread.run_sync(_check_backup, step, version)
+        warnings = await anyio.to_thread.run_sync(_check_backup, step)
     elif failure is None:
         failure = await _stage(step, version)
     if failure:
@@ -97,7 +99,8 @@ async def _check(installer: Installer, step: Step) -> Outcome:
     has_image = not spec.rollback and requests.needs_image(host, spec)
     build = await anyio.to_thread.run_sync(stager.read_build, host.layout, version) if has_image else None
     silence = await anyio.to_thread.run_sync(installer.check, step, current)
-    warnings = await anyio.to_thread.run_sync(_check_paths, step)
+    if not spec.rollback:
+        warnings = await anyio.to_thread.run_sync(_check_paths, step)
     note = "; ".join(filter(None, (*warnings, preflight.kubeadm_advice(host), note)))
     return Outcome(reason=note, from_version=current, to_version=version, build=build, wait_seconds=silence)
 
@@ -148,18 +151,14 @@ def _check_version(step: Step) -> tuple[str, CheckFailure | None]:
     return current.version, skip
 
 
-def _check_backup(step: Step, version: str) -> None:
-    """Check that the host can return to this version. It needs no space to save the one that it replaces."""
-    backup = load_backup(step.host.layout, version)
-    preflight.check_rollback(step.host, backup.executable.sha256)
-    restorable.check_backup(step.host, backup)
+def _check_backup(step: Step) -> list[str]:
+    """Check that the host can return to the step's version, and return the warnings about what would be left."""
+    return preview_rollback(step.host, load_backup(step.host.layout, step.version), Occasion.REQUEST).warnings
 
 
 def _check_paths(step: Step) -> list[str]:
     """Return the warnings about what the backup will lack. The version must have been staged."""
-    if step.task.spec.rollback:
-        return []
-    return [restorable.missing_note(step.host), restorable.check_left_behind(step.host, step.version)]
+    return [*restorable.path_remarks(step.host), restorable.check_left_behind(step.host, step.version)]
 
 
 def _clean_up(step: Step, installed: str) -> None:

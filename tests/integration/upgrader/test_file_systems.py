@@ -1,28 +1,37 @@
 """Backups and rollbacks on real file systems, judged by rsync. `BEEHIVE_CASES` and `BEEHIVE_SEED` choose the hosts."""
 
 import contextlib
+import json
 import mmap
 import os
 import shutil
 import sys
+import tempfile
 import time
+from pathlib import Path
 
 import pytest
 
+from beehive.errors import RejectedError
+from modules.upgrader.host.backups import restorable
 from modules.upgrader.host.pathset import save
+from modules.upgrader.host.pathset.disk import Disk
+from modules.upgrader.keadm import dry_run
 from tests import TOP
-from tests.support.upgrader.broker import FIRST, SECOND, Broker, put
-from tests.support.upgrader.generated_hosts import CAPABILITY, differences, run
+from tests.support.upgrader.broker import FIRST, SECOND, Broker, last_notes, put
+from tests.support.upgrader.generated_hosts import ACL, CAPABILITY, differences, run
 
 DATA, MB = "/var/lib/broker", 1 << 20
+NOBODY = 65534
 pytestmark = pytest.mark.timeout(3600)
 
 
+@pytest.mark.parametrize("generator", ["generated_hosts"])
 @pytest.mark.parametrize(("first", "count"), [(0, 15), pytest.param(15, 285, marks=pytest.mark.exhaustive)])
-def test_generated_hosts(tmp_path, first, count):
+def test_generated_hosts(tmp_path, generator, first, count):
     seeds = os.environ.get("BEEHIVE_SEED", str(first)), os.environ.get("BEEHIVE_CASES", str(count))
     python = ("env", "-C", TOP, "unshare", "--mount", sys.executable)
-    assert run(*python, "-m", "tests.support.upgrader.generated_hosts", tmp_path, *seeds) == ""
+    assert run(*python, "-m", f"tests.support.upgrader.{generator}", tmp_path, *seeds) == ""
 
 
 @pytest.fixture
@@ -116,6 +125,124 @@ def test_rollback_needs_the_saved_volumes_and_leaves_new_ones_alone(tmp_path, mo
     archive = put(mount(mount(data, "tmpfs", 1) / "new/archive", "tmpfs", 1) / "file")
     assert host.roll_back().ok
     assert (archive.exists(), (data / "queue").exists()) == (True, True)
+
+
+@pytest.mark.parametrize("place", ["archive", "new/archive", "."], ids=["empty directory", "new path", "whole path"])
+def test_volume_that_was_mounted_where_the_backup_has_nothing_is_left(tmp_path, mount, place):
+    (tmp_path / DATA[1:] / ("archive" if place == "archive" else "")).mkdir(parents=True)
+    host = Broker(tmp_path, database=DATA)
+    assert host.upgrade().ok
+    volume = mount(tmp_path / DATA[1:] / place, "tmpfs", 1)
+    video = put(volume / "video", "recorded")
+    remark = f"mounted since the backup, so left as it is: /{volume.relative_to(tmp_path)}"
+    assert f"warning: {remark}" in dry_run.rollback(host, FIRST)
+    assert host.roll_back().ok
+    assert (video.read_text(), last_notes(host)[0]) == ("recorded", remark)
+
+
+@pytest.mark.parametrize("before", ["no volume", "another volume", "no volume, saved by 0.5.0"])
+@pytest.mark.parametrize("place", ["srv/broker/data", "srv/broker"])
+def test_other_volume_that_hides_saved_files_is_refused(tmp_path, mount, before, place):
+    if before == "another volume":
+        mount(tmp_path / place, "ext4", 8)
+    queue = put(tmp_path / "srv/broker/data/queue", "old")
+    config = put(tmp_path / "etc/broker", "old")
+    host = Broker(tmp_path, database="/srv/broker/data", config="/etc/broker")
+    assert host.upgrade().ok
+    if "0.5.0" in before:
+        manifest = json.loads((host.layout.backup(FIRST) / "manifest.json").read_text())
+        del manifest["paths"]["volumes"]
+        put(host.layout.backup(FIRST) / "manifest.json", json.dumps(manifest))
+    if before == "another volume":
+        run("umount", tmp_path / place)
+        (tmp_path / "disk").unlink()
+    mount(tmp_path / place, "ext4", 8)
+    video = put(queue.with_name("video"), "recorded")
+    put(config, "new")
+    with pytest.raises(RejectedError, match=f"/{place} is not the volume that was backed up"):
+        dry_run.rollback(host, FIRST)
+    assert not host.roll_back().ok
+    assert host.memory.starts == [FIRST, SECOND]
+    host.memory.running = ""
+    assert host.roll_back().code == "RollbackFailed"
+    assert (host.memory.running, config.read_text(), video.read_text()) == (FIRST, "old", "recorded")
+
+
+def test_volume_that_was_mounted_again_is_restored(tmp_path, mount):
+    queue = put(mount(tmp_path / DATA[1:], "ext4", 8) / "queue", "old")
+    host = Broker(tmp_path, database=DATA)
+    assert host.upgrade().ok
+    put(queue, "new")
+    run("umount", queue.parent)
+    run("mount", "-o", "loop", tmp_path / "disk", queue.parent)
+    assert (host.roll_back().ok, queue.read_text()) == (True, "old")
+
+
+def test_volume_that_has_become_read_only_is_refused_only_if_it_differs(tmp_path, mount):
+    queue = put(mount(tmp_path / DATA[1:], "tmpfs", 1) / "queue", "old")
+    host = Broker(tmp_path, database=DATA)
+    assert host.upgrade().ok
+    run("mount", "-o", "remount,ro", queue.parent)
+    assert dry_run.rollback(host, FIRST)
+    run("mount", "-o", "remount,rw", queue.parent)
+    put(queue, "new")
+    run("mount", "-o", "remount,ro", queue.parent)
+    with pytest.raises(RejectedError, match="cannot be written; mount it read-write"):
+        dry_run.rollback(host, FIRST)
+    assert not host.roll_back().ok
+    assert host.memory.starts == [FIRST, SECOND]
+
+
+def test_path_in_memory_is_named_before_it_is_copied_to_the_disk(tmp_path, mount):
+    root = mount(tmp_path / "host", "ext4", 16)
+    put(mount(root / "run/secrets", "tmpfs", 1) / "token")
+    put(root / "etc/broker")
+    host = Broker(root, files=("/run/secrets/*",), config="/etc/broker")
+    remark = "kept in memory, but copied to the disk by the backup: /run/secrets/*"
+    assert f"warning: {remark}" in dry_run.backup(host)
+    assert (host.upgrade().ok, last_notes(host)) == (True, [remark])
+
+
+def test_replaced_files_do_not_inherit_the_default_acl_of_their_directory(tmp_path):
+    host = Broker(tmp_path)
+    config = put(host.layout.executable.with_name("config"))
+    os.setxattr(config.parent, "system.posix_acl_default", ACL)
+    assert host.upgrade().ok
+    host.files.install(put(tmp_path / "edited"), config, config)
+    assert os.listxattr(host.layout.executable) == os.listxattr(config) == []
+
+
+@pytest.mark.parametrize(
+    ("directory_mode", "owner", "passes"), [(0o755, 1234, False), (0o777, 1234, False), (0o755, NOBODY, True)]
+)
+def test_share_that_squashes_root_fails_the_check(public_root, monkeypatch, directory_mode, owner, passes):
+    """An NFS server with `root_squash` treats root as the user nobody, which is who makes this check."""
+    queue = put(public_root / DATA[1:] / "queue")
+    host = Broker(public_root, database=DATA)
+    run("chmod", "-R", "a+rX", public_root)
+    run("chown", "-R", f"{owner}:{owner}", queue.parent)
+    queue.parent.chmod(directory_mode)
+    monkeypatch.setattr(Disk, "file_system", lambda *_: "nfs4")
+    restorable.check_paths(host)
+    outcome = contextlib.nullcontext() if passes else pytest.raises(RejectedError, match="no_root_squash")
+    with as_nobody(), outcome:
+        restorable.check_paths(host)
+
+
+@pytest.fixture
+def public_root():
+    """Only root can reach pytest's own directories."""
+    with tempfile.TemporaryDirectory(dir="/var/tmp") as directory:
+        yield Path(directory)
+
+
+@contextlib.contextmanager
+def as_nobody():
+    os.setresuid(NOBODY, NOBODY, 0)
+    try:
+        yield
+    finally:
+        os.setresuid(0, 0, 0)
 
 
 def test_append_only_file_fails_the_check(tmp_path, mount):

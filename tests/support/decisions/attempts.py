@@ -15,9 +15,11 @@ from modules.upgrader.attempt.kind import Step
 from modules.upgrader.config import Hook, Hooks
 from modules.upgrader.host.backups import restorable
 from modules.upgrader.host.backups.backup import load_backup
+from modules.upgrader.host.pathset.disk import Disk
 from modules.upgrader.host.services.logind import read_blockers
 from modules.upgrader.host.services.service import Status
 from modules.upgrader.host.system import reboots
+from modules.upgrader.versions.restore_plan import Occasion, preview_rollback
 from tests.support.decisions.table import LOCAL, lay, row, told
 from tests.support.fakes.memory_host import FILE, NEW, OLD, TREE, MemoryHost
 from tests.support.upgrader.booting import KEY, reboot_job, run
@@ -81,7 +83,15 @@ def reboot(root, boot=None, fails_to_start=(), **given):
 def check_paths(root, target=WITH_DATA, files=None):
     host = a_host(root, target, {DATA: "1"} if files is None else files)
     restorable.check_paths(host)
-    return restorable.missing_note(host)
+    return "; ".join(restorable.path_remarks(host))
+
+
+@told
+def check_share(root, error=None):
+    host = a_host(root, WITH_DATA, {DATA: "1"})
+    (root / DATA).chmod(0o600)
+    with mock.patch.object(Disk, "file_system", return_value="nfs4"), mock.patch("os.chown", side_effect=error):
+        restorable.check_paths(host)
 
 
 @told
@@ -119,7 +129,7 @@ def trust_backup(root, name="", content=None, moved_to=""):
     if moved_to:
         (root / "srv/app").rename(root / "srv" / moved_to)
         lay(root, {"srv/app": Path(moved_to)})
-    restorable.check_backup(host, load_backup(host.layout, OLD))
+    preview_rollback(host, load_backup(host.layout, OLD), Occasion.REQUEST)
 
 
 @told
@@ -182,7 +192,13 @@ ROWS = [
         empty={"services": {"serving": False}}, stale={"fails_to_start": [OLD]}, **unanswered("status"),
     ),
     row(
-        "restorable.check_paths restorable.check_contents restorable.check_flags", "a named path", check_paths, {},
+        "restorable.check_share", "the server's answer", check_share, {}, "it only allows or denies",
+        refused={"error": PermissionError(1, "Operation not permitted")},
+        late={"error": TimeoutError(110, "Timed out")},
+    ),
+    row(
+        "restorable.check_paths restorable.check_contents restorable.check_flags restorable.check_symlinks",
+        "a named path", check_paths, {},
         LOCAL, missing={"files": {}}, empty={"target": replace(FILE, files=("/srv/app/*.db",))},
         stale={"files": {"srv/app/data": Path("gone")}}, refused={"files": {"srv/app/data": Path("data")}},
     ),
@@ -205,8 +221,8 @@ ROWS = [
         "a service without a process writes nothing", stale={"mode": "a"}, **unanswered("status"),
     ),
     row(
-        "restorable.check_backup", "the saved places", trust_backup, {}, "a rollback creates a place that is missing",
-        stale={"moved_to": "elsewhere"},
+        "restore_plan.preview_rollback", "the saved places", trust_backup, {},
+        "a rollback creates a place that is missing", stale={"moved_to": "elsewhere"},
     ),
     *(
         row("backup.verify_file backup.verify_paths", f"the {part} before {when}", decide, {}, LOCAL, **damages(name))

@@ -69,6 +69,10 @@ class RecordingFiles(Files):
         """Sync each copy at once, as it is recorded. `test_files.py` shows that the real block waits for every sync."""
         return contextlib.nullcontext()
 
+    def pinned(self, path: Path):
+        """Keep the path, by which its changes are recorded. `test_links_of_users.py` shows what the real block adds."""
+        return contextlib.nullcontext(path)
+
     def make(self, path: Path, build: Callable[[Path], None]) -> None:
         super().make(path, build)
         self._written(path)

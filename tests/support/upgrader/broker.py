@@ -1,15 +1,17 @@
-"""A simulated host with a user's own service, whose writes a test supplies. It also runs on the source of 0.4.0."""
+"""A simulated host with a user's own service, whose writes a test supplies. It also runs on the source of 0.5.0."""
 
 import shutil
 import uuid
 from pathlib import Path
 
 from beehive.config import Duration
+from modules.upgrader.attempt.record import all_records
 from modules.upgrader.config import Config, Limits, Target
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.services.service import Status, Unit
 from modules.upgrader.keadm.attempts import run_attempt
 from modules.upgrader.versions import planning
+from modules.upgrader.versions.restore import notes_on_paths
 from tests.support.fakes.memory_host import PROBING, KillableFiles, MemoryHost, MemoryServices
 
 FIRST, SECOND, THIRD = "v1.0.0", "v1.1.0", "v1.2.0"
@@ -20,6 +22,12 @@ def put(path: Path, content: str | bytes = "") -> Path:
     path.parent.mkdir(parents=True, exist_ok=True)
     path.write_bytes(content.encode() if isinstance(content, str) else content)
     return path
+
+
+def last_notes(host) -> list[str]:
+    """Return the remarks on paths that the host's last attempt has added to its result."""
+    notes = notes_on_paths(host.layout, list(all_records(host.layout).values())[-1])
+    return [remark for note in notes for remark in note.split("; ")]
 
 
 class BrokerServices(MemoryServices):
@@ -53,8 +61,8 @@ class Broker(MemoryHost):
     """The host. It installs the first version unless there is a program."""
 
     def __init__(self, root: Path, disk=None, **settings):
-        defaults = {"executable": "/usr/bin/broker", "config": "", "database": "", "probes": ()}
-        target = Target(name="broker", service="broker", **defaults | settings)
+        defaults = {"service": "broker", "executable": "/usr/bin/broker", "config": "", "database": "", "probes": ()}
+        target = Target(name="broker", **defaults | settings)
         config = Config(
             root=str(root),
             soak=Duration(0),

@@ -1,7 +1,7 @@
 """Generates hosts, takes them through releases and rollbacks, and lets rsync judge their whole file system.
 
 `unshare --mount python -m tests.support.upgrader.generated_hosts DIRECTORY FIRST COUNT` needs root, and prints a line
-for each seed that fails. It also runs on the source of 0.4.0.
+for each seed that fails. It also runs on the source of 0.5.0.
 """
 
 import contextlib
@@ -62,6 +62,8 @@ def is_file(path):
 class Case:
     """One host. `data` has the places that its service may change, and `patterns` those whose content it owns."""
 
+    has_hard_links = True
+
     def __init__(self, directory, seed):
         self.random, self.directory, self.root = random.Random(seed), directory, directory / "host"
         self.data, self.patterns, self.units, self.mounts, self.maps, self.history = [], [], [], [], [], []
@@ -94,8 +96,10 @@ class Case:
         if "database" in settings and self.chance(0.2):
             files.append(settings["database"] + self.random.choice(("", "/*", "/db")))
         self.unit()
-        self.hard_links()
-        self.host = Broker(self.root, files=tuple(files), **settings)
+        if self.has_hard_links:
+            self.hard_links()
+        self.settings = {**settings, "files": tuple(files)}
+        self.host = Broker(self.root, **self.settings)
 
     def program(self):
         shapes = (("opt/broker", "broker-1"), ("opt/app/current", "releases/1"), ("opt/app/current", "../../srv/app"))
@@ -224,7 +228,7 @@ class Case:
             (os.rmdir if one.is_dir() and not one.is_symlink() else os.unlink)(one)
         if is_bad and self.chance(0.2):
             path.symlink_to(self.root / self.random.choice(("srv/other", "srv/other/db")))
-        elif self.chance(0.2):
+        elif self.has_hard_links and self.chance(0.2):
             with contextlib.suppress(OSError, IndexError):
                 os.link(self.random.choice(list(filter(is_file, self.paths()))), path)
         elif self.chance(0.6):
@@ -290,13 +294,13 @@ class Case:
         shutil.rmtree(self.directory, ignore_errors=True)
 
 
-def main(directory, first, count):
+def main(kind, directory, first, count):
     logging.disable()
     os.fsync = lambda _: None  # The power-cut sweeps cover durability.
     with contextlib.suppress(ImportError):  # Otherwise every file would be too new for its times to be trusted.
         importlib.import_module("modules.upgrader.host.pathset.save").SETTLED_NS = 20_000_000
     for seed in range(first, first + count):
-        with contextlib.closing(Case(directory / str(seed), seed)) as case:
+        with contextlib.closing(kind(directory / str(seed), seed)) as case:
             case.build()
             try:
                 case.play()
@@ -306,4 +310,4 @@ def main(directory, first, count):
 
 
 if __name__ == "__main__":
-    main(Path(sys.argv[1]), *map(int, sys.argv[2:]))
+    main(Case, Path(sys.argv[1]), *map(int, sys.argv[2:]))

@@ -31,7 +31,7 @@ from modules.upgrader.host.layout import MANIFEST, Layout
 from modules.upgrader.host.pathset.database import is_sqlite
 from modules.upgrader.host.pathset.disk import Disk
 from modules.upgrader.host.pathset.model import COPIES, shown
-from modules.upgrader.host.pathset.restore import check_places
+from modules.upgrader.host.pathset.places import check_places
 from modules.upgrader.host.pathset.save import Saver, Selection
 from modules.upgrader.host.program.tree import copy_tree, digest_of_tree, size_of_tree, walk
 from modules.upgrader.host.services.process import boot_id

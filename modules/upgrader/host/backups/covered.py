@@ -51,7 +51,7 @@ def _cluster_data(layout: Layout) -> Iterator[str]:
 def scopes_of(layout: Layout, disk: Disk, unit: Unit) -> tuple[Scope, ...]:
     """Return what a backup covers. The program comes first."""
     database = layout.origin(layout.database) if layout.database else ""
-    has_logs = database and disk.type_of(disk.real(database)) != stat.S_IFDIR
+    has_logs = database and not disk.untrusted_link(database) and disk.type_of(disk.real(database)) != stat.S_IFDIR
     patterns = tuple(filter(glob.has_magic, layout.file_patterns))
     scopes = (
         Scope(PROGRAM, (layout.origin(layout.link or layout.executable),)),

@@ -31,11 +31,14 @@ def listing_of_files(disk: Disk, directory: Path, files: Iterable[tuple[str, Sav
 
     Those releases noted a directory as absent. Absence is therefore believed only of a database that is now a file.
     """
-    scopes, entries = [], dict[str, Entry]()
+    scopes = []
+    entries: dict[str, Entry] = {}
+    parents: dict[str, Entry] = {}
     for role, file in files:
-        path, copy = disk.real(file.origin), directory / file.name
-        if path == "/dev/null":  # The file has been masked since.
-            path = disk.chain(file.origin, set())[0]
+        copy = directory / file.name
+        path = _present_path(disk, file.origin)
+        if link := disk.untrusted_link(str(Path(path).parent)):  # As a directory that has moved, it is refused.
+            parents[link] = Entry(link, "", stat.S_IFDIR | 0o755)
         is_file = disk.type_of(path) == stat.S_IFREG
         if copy.is_file():
             entries.setdefault(path, _entry(role, file, path, copy, Path(disk.at(path)) if is_file else copy))
@@ -43,7 +46,17 @@ def listing_of_files(disk: Disk, directory: Path, files: Iterable[tuple[str, Sav
             continue
         has_logs = role == covered.DATABASE and is_sqlite(copy if file.name else Path(disk.at(path)))
         scopes.append(Scope(role, (path, *(logs_of(path) if has_logs else ()))))
-    return Listing(tuple(scopes), tuple(entries.values()))
+    # Those releases noted no mounts, so the present ones have to be taken for those of the time.
+    volumes = tuple((path, disk.identity(path)) for path in sorted(disk.volumes_of(scopes)))
+    return Listing(tuple(scopes), tuple(entries.values()), parents=tuple(parents.values()), volumes=volumes)
+
+
+def _present_path(disk: Disk, origin: str) -> str:
+    """Return where a file is now. An untrusted symlink in its place is replaced, and so is one that masks it."""
+    if chain := disk.trusted_chain(origin, set()):
+        return chain[0] if chain[-1] == "/dev/null" else chain[-1]
+    link = disk.untrusted_link(str(Path(origin).parent))
+    return origin if link and origin.startswith(f"{link}/") else f"{link}/{Path(origin).name}"
 
 
 def _entry(role: str, file: SavedFile, path: str, copy: Path, present: Path) -> Entry:

@@ -6,30 +6,30 @@ It looks at the disk as keadm's unit does, because the agent's sandbox hides som
 import contextlib
 import fcntl
 import functools
+import glob
 import os
 import stat
 import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from typing import NamedTuple
 
-from beehive.api.remarks import LEFT_BEHIND, NOT_BACKED_UP
+from beehive.api.remarks import COPIED_FROM_MEMORY, LEFT_BEHIND, NOT_BACKED_UP, NOT_FOLLOWED
 from beehive.errors import RejectedError
 from beehive.text import some
+from modules.upgrader.host import view
 from modules.upgrader.host.backups import covered
-from modules.upgrader.host.backups.backup import Backup
 from modules.upgrader.host.backups.backup_writer import MAX_NAMED_FILES
+from modules.upgrader.host.health.command_owners import ownership_warning
 from modules.upgrader.host.health.preflight import viewer
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.pathset.disk import Disk, is_within
 from modules.upgrader.host.pathset.model import Scope, shown
-from modules.upgrader.host.pathset.restore import check_places
+from modules.upgrader.host.pathset.mounts import IN_MEMORY, is_remote
+from modules.upgrader.host.pathset.places import SYSTEM_DIRECTORIES
 from modules.upgrader.host.services.service import Unit
 
-SHARED = frozenset(
-    "/ /boot /etc /etc/systemd /etc/systemd/system /home /opt /run /usr /usr/bin /usr/lib /usr/local /usr/local/bin "  # noqa: SIM905
-    "/usr/local/lib /usr/sbin /usr/share /var /var/lib /var/log".split()
-)
 _PRIVATE = ("/tmp", "/var/tmp")  # noqa: S108 - the unit that recovers at boot has its own
 _GET_FLAGS, _IMMUTABLE, _APPEND_ONLY = 0x80086601, 0x10, 0x20
 
@@ -49,6 +49,7 @@ def check_paths(host: Host) -> None:
                 raise RejectedError(f"{named} in {host.layout.setting}.{setting} {problem}")
         for replaced in (host.layout.executable, *host.layout.companions) if host.layout.is_own else ():
             _check_owners(disk, host.layout.origin(replaced))
+        _check_symlinks(host, disk)
         for companion in host.layout.companions:
             _check_companion(host, disk, host.layout.origin(companion))
         _check_contents(host, disk)
@@ -57,12 +58,6 @@ def check_paths(host: Host) -> None:
         raise RejectedError(
             f"{path} cannot be saved: {error.strerror}; repair it, or take it out of the target"
         ) from error
-
-
-def check_backup(host: Host, backup: Backup) -> None:
-    """Require that the paths of a backup still name the places that were saved. Raises RejectedError or OSError."""
-    if backup.paths:
-        check_places(_disk(host), backup.paths)
 
 
 def _check_link(host: Host, disk: Disk, link: str) -> None:
@@ -86,6 +81,17 @@ def _check_owners(disk: Disk, named: str) -> None:
             raise RejectedError(
                 f"{shown(link)} is a symlink of user {found.st_uid}, who does not own {shown(real)}; if that is the "
                 f"file to replace, run: chown -h root {shown(link)}"
+            )
+
+
+def _check_symlinks(host: Host, disk: Disk) -> None:
+    """A backup follows no untrusted symlink, so it would lack a path that the target names through one."""
+    named_paths = [path for _, path in covered.named_paths(host.config.target) if not glob.has_magic(path)]
+    for named in (host.layout.origin(host.layout.executable), *named_paths):
+        if link := disk.untrusted_link(named):
+            raise RejectedError(
+                f"{shown(link)} is a symlink of a user who does not own {shown(disk.real(link))}; if that belongs to "
+                f"the service, run: chown -h root {shown(link)}"
             )
 
 
@@ -113,7 +119,7 @@ def _problem_of_named(host: Host, disk: Disk, named: str) -> str:
         problem = f"is below {link[0]}, which an upgrade replaces; move it out, or do not name it if releases bring it"
     elif link and is_within(link[0], {whole, *disk.matches(real)}):
         problem = f"holds {link[0]} and the installed versions; name only the data"
-    elif whole in SHARED:
+    elif whole in SYSTEM_DIRECTORIES:
         problem = "also holds other programs' files; name only those of this service"
     elif real in disk.excluded or (kind == stat.S_IFDIR and is_within(real, disk.excluded)):
         problem = "belongs to Beehive or to a cluster's data, which are never rewound; do not name it"
@@ -131,13 +137,17 @@ def _check_contents(host: Host, disk: Disk) -> None:
     roots = {path for scope in scopes for path in scope.paths} | disk.excluded
     roots |= {path for scope in scopes for pattern in scope.patterns for path in disk.matches(pattern)}
     flags_of = functools.lru_cache(maxsize=256)(lambda path: _flags(disk.at(path)))
+    has_shares = any(is_remote(disk.file_system(path)) for path in ("/", *disk.mounts))
+    tried_owners: set[tuple[int, int, int]] = set()
     for path, role, found in disk.walk(scopes, covered.NAMED):
-        if path in SHARED or path.startswith(("/proc/", "/sys/")):
+        if path in SYSTEM_DIRECTORIES or path.startswith(("/proc/", "/sys/")):
             raise RejectedError(f"{host.layout.setting}.{role} leads to {shown(path)}; name only this service's files")
         if stat.S_ISLNK(found.st_mode) and role == covered.DATABASE:
             _check_link_in_database(host, disk, path, roots)
         elif stat.S_ISREG(found.st_mode) or stat.S_ISDIR(found.st_mode):
             _check_flags(path, flags_of, is_file=stat.S_ISREG(found.st_mode))
+            if has_shares and is_remote(disk.file_system(path)):
+                _check_share(disk, path, found, tried_owners)
 
 
 def _check_link_in_database(host: Host, disk: Disk, path: str, roots: set[str]) -> None:
@@ -147,6 +157,29 @@ def _check_link_in_database(host: Host, disk: Disk, path: str, roots: set[str]) 
                 f"{shown(path)} leads to {shown(real)}, which would not be restored with the database; add that to "
                 f"{host.layout.setting}.files"
             )
+
+
+def _check_share(disk: Disk, path: str, status: os.stat_result, tried_owners: set[tuple[int, int, int]]) -> None:
+    """Ask the server of a network share whether root may do what a restore does. With `root_squash`, it may not."""
+    place = disk.at(path)
+    owner = (status.st_dev, status.st_uid, status.st_gid)
+    is_directory = stat.S_ISDIR(status.st_mode)
+    if (owner in tried_owners and not is_directory) or os.statvfs(place).f_flag & os.ST_RDONLY:
+        return  # The service cannot change a read-only share either.
+    is_allowed = os.access(place if is_directory else Path(place).parent, os.W_OK)
+    # Giving a file to its present owner changes nothing, unless it is a program with further rights.
+    if is_allowed and owner not in tried_owners and (is_directory or not status.st_mode & 0o6111):
+        tried_owners.add(owner)
+        try:
+            if not view.is_confined():  # The agent may give no file away. keadm checks again before the stop.
+                os.chown(place, status.st_uid, status.st_gid, follow_symlinks=False)
+        except PermissionError:
+            is_allowed = False
+    if not is_allowed:
+        raise RejectedError(
+            f"{shown(path)} is on a share on which root could not put it back; export that with no_root_squash, or "
+            "save it with a hook"
+        )
 
 
 def _check_flags(path: str, flags_of: Callable[[str], int], *, is_file: bool) -> None:
@@ -173,14 +206,66 @@ def _flags(path: str) -> int:
         os.close(descriptor)
 
 
-def missing_note(host: Host) -> str:
-    """Return a warning about the paths that the user has named and that do not exist, or an empty string."""
-    disk, missing = _disk(host), []
+class PathWarning(NamedTuple):
+    """Something about the target that does not prevent an upgrade, but that its administrator should know."""
+
+    remark: str
+    remedy: str
+
+
+def path_warnings(host: Host) -> list[PathWarning]:
+    """Return the warnings about what the target names."""
+    disk = _disk(host)
+    setting = host.layout.setting
+    warnings = []
+    if paths := _missing_paths(host, disk):
+        warnings.append(PathWarning(NOT_BACKED_UP + some(paths), f"correct the path in {setting}"))
+    if paths := _unfollowed_links(host, disk):
+        remedy = "if what it leads to belongs to the service, run chown -h root on the symlink"
+        warnings.append(PathWarning(NOT_FOLLOWED + some(paths, shown), remedy))
+    if paths := _paths_in_memory(host, disk):
+        remedy = f"if it is a secret that must stay off the disk, take it out of {setting}"
+        warnings.append(PathWarning(COPIED_FROM_MEMORY + some(paths, shown), remedy))
+    if remark := ownership_warning(host):
+        remedy = "give the file and its directories to root, or begin the command with runuser -u USER --"
+        warnings.append(PathWarning(remark, remedy))
+    return warnings
+
+
+def path_remarks(host: Host) -> list[str]:
+    """Return the texts of `path_warnings`."""
+    return [warning.remark for warning in path_warnings(host)]
+
+
+def _missing_paths(host: Host, disk: Disk) -> list[str]:
+    missing = []
     for setting, named in covered.chosen_paths(host.config.target):
-        found = disk.matches(named) if setting == covered.FILES else [named]
-        if not any(disk.stat(disk.real(path)) for path in found):
+        paths = disk.matches(named) if setting == covered.FILES else [named]
+        if not any(disk.stat(disk.real(path)) for path in paths):
             missing.append(f"{named} ({setting})")
-    return NOT_BACKED_UP + some(missing) if missing else ""
+    return missing
+
+
+def _unfollowed_links(host: Host, disk: Disk) -> list[str]:
+    """Return the untrusted symlinks that a pattern matches. The service may create them at any time."""
+    matches = (path for pattern in host.layout.file_patterns for path in disk.matches(pattern))
+    return sorted({link for path in matches if (link := disk.untrusted_link(path))})
+
+
+def _paths_in_memory(host: Host, disk: Disk) -> list[str]:
+    if disk.file_system(disk.real(host.layout.origin(host.layout.backups))) in IN_MEMORY:
+        return []
+    in_memory = []
+    for setting, named in covered.named_paths(host.config.target):
+        paths = disk.matches(named) if setting == covered.FILES else [named]
+        real_paths = {path for path in map(disk.real, paths) if disk.type_of(path) in (stat.S_IFREG, stat.S_IFDIR)}
+        if any(disk.file_system(path) in IN_MEMORY for path in real_paths):
+            in_memory.append(named)
+        else:
+            mounts = (mount for mount in sorted(disk.mounts) if is_within(mount, real_paths))
+            mounts = (mount for mount in mounts if not is_within(mount, disk.excluded))
+            in_memory += [mount for mount in mounts if disk.file_system(mount) in IN_MEMORY]
+    return list(dict.fromkeys(in_memory))
 
 
 def check_left_behind(host: Host, version: str) -> str:

@@ -119,9 +119,18 @@ def _check_unit(host: Host) -> Unit:
 def check_replaceable(host: Host) -> None:
     """Require that the program can be replaced by renaming a new file or symlink over it."""
     link = host.layout.link
-    check_file(host, view.real(link.parent) / link.name if link else view.real(host.layout.executable))
+    check_file(host, view.real(link.parent) / link.name if link else _replaced_file(host, host.layout.executable))
     for path in host.layout.companions:
-        check_file(host, view.real(path))
+        check_file(host, _replaced_file(host, path))
+
+
+def _replaced_file(host: Host, path: Path) -> Path:
+    """Return the file that a path leads to. A symlink that root does not follow is replaced itself."""
+    layout = host.layout
+    with contextlib.suppress(OSError):
+        if link := Disk(layout.root, (), viewer(host)).untrusted_link(layout.origin(path)):
+            return layout.below(link)
+    return view.real(path)
 
 
 def check_file(host: Host, path: Path) -> None:

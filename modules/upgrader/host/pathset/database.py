@@ -4,9 +4,13 @@ import contextlib
 import errno
 import os
 from pathlib import Path
+from typing import TYPE_CHECKING
 
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.host.files import Files
+
+if TYPE_CHECKING:
+    from sqlite3 import Connection
 
 _MAGIC = b"SQLite format 3\0"
 _BUSY = 5.0
@@ -25,9 +29,39 @@ def is_intact(copy: Path) -> bool:
 
     try:
         with contextlib.closing(sqlite3.connect(f"{copy.absolute().as_uri()}?immutable=1", uri=True)) as database:
-            return is_sqlite(copy) and database.execute("PRAGMA integrity_check(1)").fetchall() == [("ok",)]
+            return is_sqlite(copy) and _find_damage(database) is None
     except sqlite3.Error:
         return False
+
+
+def _find_damage(database: "Connection") -> str | None:
+    """Return the first fault that the most thorough possible check finds. Raises sqlite3.Error.
+
+    The full check compares each index with its table, for which it needs the collations and functions that the
+    application defines. Without them, only the structure of the pages can be checked. Copying the pages needs neither.
+    """
+    import sqlite3  # noqa: PLC0415 - an idle agent does not need sqlite3
+
+    check = "integrity_check"
+    stand_ins: set[str] = set()
+    while True:
+        try:
+            verdict: str = database.execute(f"PRAGMA {check}(1)").fetchone()[0]
+        except sqlite3.OperationalError as error:
+            if error.sqlite_errorcode & 0xFF != sqlite3.SQLITE_ERROR:
+                raise
+            collation = str(error).partition("no such collation sequence: ")[2]
+            if collation and collation not in stand_ins:
+                stand_ins.add(collation)
+                database.create_collation(collation, lambda _first, _second: 0)
+            elif check == "quick_check":
+                return None
+            check = "quick_check"
+            database.execute("PRAGMA ignore_check_constraints = ON")
+            continue
+        # With a stand-in for a collation, a complaint about the rows may be wrong, but one about a page cannot be.
+        is_damaged = verdict.startswith("*** in database") if stand_ins else verdict != "ok"
+        return verdict if is_damaged else None
 
 
 def copy_database(files: Files, source: Path, target: Path) -> None:
@@ -71,9 +105,8 @@ def _back_up(source: Path, temporary: Path) -> None:
             ) as old,
             contextlib.closing(sqlite3.connect(temporary)) as new,
         ):
-            found = old.execute("PRAGMA integrity_check(1)").fetchone()[0]
-            if found != "ok":
-                raise RejectedError(f"Database {source} is damaged ({found}); repair it before an upgrade")
+            if damage := _find_damage(old):
+                raise RejectedError(f"Database {source} is damaged ({damage}); repair it before an upgrade")
             old.backup(new)
     except sqlite3.Error as error:
         if error.sqlite_errorcode == sqlite3.SQLITE_FULL:

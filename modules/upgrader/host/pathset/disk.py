@@ -6,7 +6,6 @@ import fnmatch
 import functools
 import glob
 import os
-import re
 import stat
 from collections.abc import Collection, Iterable, Iterator
 from os.path import dirname, split
@@ -14,6 +13,7 @@ from pathlib import Path
 
 from modules.upgrader.host.files import attributes_of
 from modules.upgrader.host.pathset.model import Entry, Scope, entry_of
+from modules.upgrader.host.pathset.mounts import Mount, identify, read_mounts
 
 _MAX_LINKS = 40
 _GONE = (FileNotFoundError, NotADirectoryError)
@@ -54,6 +54,10 @@ class Disk:
             return os.lstat(self._prefix + path)
         except _GONE:
             return None
+        except OSError as error:
+            if error.errno == errno.ELOOP:  # A parent is a symlink that leads nowhere.
+                return None
+            raise
 
     def type_of(self, path: str) -> int:
         """Return the path's type, such as `stat.S_IFDIR`, or 0 if it does not exist."""
@@ -69,14 +73,22 @@ class Disk:
 
     def entry(self, path: str, role: str, found: os.stat_result) -> Entry:
         """Return the entry of a path, without its content."""
-        link = os.readlink(self.at(path)) if stat.S_ISLNK(found.st_mode) else ""
+        link = self.link_text(path) if stat.S_ISLNK(found.st_mode) else ""
         return entry_of(path, role, found, attributes_of(self.at(path)), link)
 
+    def link_text(self, path: str) -> str:
+        """Return the content of a symlink."""
+        return os.readlink(self.at(path))
+
+    def link_names(self, directory: str) -> list[str]:
+        """Return the names of the symlinks in a directory, or none if there is no directory."""
+        with contextlib.suppress(*_GONE), os.scandir(self.at(f"{directory}/")) as items:
+            return sorted(item.name for item in items if item.is_symlink())
+        return []
+
     @functools.cached_property
-    def _all_mounts(self) -> dict[str, str]:
-        lines = os.fsdecode((self._process / "mountinfo").read_bytes()).split("\n")[:-1]
-        found = ((line.split(" ")[4], line.partition(" - ")[2].split()[0]) for line in lines)
-        return {re.sub(r"\\([0-7]{3})", lambda code: chr(int(code[1], 8)), path): kind for path, kind in found}
+    def _all_mounts(self) -> dict[str, Mount]:
+        return read_mounts(self._process)
 
     @functools.cached_property
     def mounts(self) -> set[str]:
@@ -86,7 +98,34 @@ class Disk:
     def file_system(self, path: str) -> str:
         """Return the type of the file system that holds the path, such as `ext4`, or an empty string."""
         places = (self._root + path, *ancestors(self._root + path), "/")
-        return next((self._all_mounts[one] for one in places if one in self._all_mounts), "")
+        return next((self._all_mounts[one].file_system for one in places if one in self._all_mounts), "")
+
+    def volumes_of(self, scopes: Iterable[Scope]) -> set[str]:
+        """Return the mount points above and within resolved scopes, except for those that only a sandbox has made."""
+        paths: set[str] = set()
+        above: set[str] = set()
+        for scope in scopes:
+            paths.update(scope.paths)
+            for pattern in scope.patterns:
+                paths.update(self.matches(pattern))
+                above.update(ancestors(pattern))
+        above.update(parent for path in paths for parent in ancestors(path))
+        touched = {path for path in self.mounts if path in above or is_within(path, paths)}
+        return {path for path in touched if not is_within(path, self.excluded) and not self._is_bound_to_itself(path)}
+
+    def _is_bound_to_itself(self, path: str) -> bool:
+        """Return whether a mount shows the same files as would be there without it."""
+        place = self._root + path
+        mount = self._all_mounts[place]
+        for parent in (*ancestors(place), ""):
+            if outer := self._all_mounts.get(parent or "/"):
+                covered = outer.source_path.rstrip("/") + place.removeprefix(parent)
+                return (mount.device, mount.source_path) == (outer.device, covered)
+        return False
+
+    def identity(self, mount_point: str) -> str:
+        """Return what tells the volume at a mount point from other volumes."""
+        return identify(self._all_mounts[self._root + mount_point], self.at(mount_point))
 
     def real(self, path: str) -> str:
         """Return the path with all symlinks resolved."""
@@ -107,7 +146,7 @@ class Disk:
                 passed.add(following)
             else:
                 chain.append(following)
-            text = os.readlink(self.at(following))
+            text = self.link_text(following)
             done = "" if text.startswith("/") else done
             left += _reversed_parts(text.removeprefix(f"{self._root}/"))
         return [*chain, done or "/"]
@@ -116,37 +155,84 @@ class Disk:
         """Return the existing paths that a pattern matches. `*` also matches a leading dot."""
         found = [""]
         for part in reversed(_reversed_parts(pattern)):
+            found = [path for path in found if not self._is_loop(path)]
             if glob.has_magic(part):
                 found = [f"{one}/{name}" for one in found for name in fnmatch.filter(self.names(self.real(one)), part)]
             else:
                 found = [f"{one}/{part}" for one in found if self.stat(f"{self.real(one)}/{part}")]
         return found
 
+    def _is_loop(self, path: str) -> bool:
+        try:
+            self.real(path)
+        except OSError as error:
+            if error.errno == errno.ELOOP:
+                return True
+            raise
+        return False
+
+    def untrusted_link(self, path: str) -> str | None:
+        """Return a symlink on the way to a path that belongs to an ordinary user, and leads to another user's file.
+
+        That user chooses where it leads, so root must neither save nor replace what is there.
+        """
+        passed: set[str] = set()
+        links = self.chain(path, passed)[:-1]
+        return next((link for link in (*sorted(passed), *links) if not self._is_trusted(link)), None)
+
+    def _is_trusted(self, link: str) -> bool:
+        status = self.stat(link)
+        if status is None or status.st_uid in (0, os.geteuid()):
+            return True
+        destination = self.real(link)
+        if destination == "/dev/null":
+            return True
+        for place in (destination, *ancestors(destination)):  # The destination may be yet to be created.
+            if existing := self.stat(place):
+                return existing.st_uid == status.st_uid
+        return False
+
+    def trusted_chain(self, path: str, passed: set[str]) -> list[str]:
+        """Like `chain`, but follow no untrusted symlink. The result is empty if one is among the path's parents."""
+        parents: set[str] = set()
+        chain = self.chain(path, parents)
+        if self.untrusted_link(dirname(path.rstrip("/"))):
+            return []
+        if self.untrusted_link(path):
+            self.chain(f"{dirname(path.rstrip('/'))}/*", passed)
+            return chain[:1]
+        passed |= parents
+        return chain
+
     def resolve(self, scope: Scope, passed: set[str]) -> Scope:
-        """Return the scope with the places to which its symlinks lead now. `passed` is that of `chain`."""
-        named, patterns = list(scope.paths), list(scope.patterns)
+        """Return the scope with the places to which its trusted symlinks lead now. `passed` is that of `chain`."""
+        named = list(scope.paths)
+        patterns = list(scope.patterns)
         for above, last in map(split, scope.patterns):
             for parent in self.matches(above):
+                if self.untrusted_link(parent):
+                    continue
                 real = self.chain(f"{parent}/*", passed)[-1].removesuffix("/*")
                 patterns.append(f"{glob.escape(real)}/{last}")
-                with contextlib.suppress(*_GONE), os.scandir(self.at(f"{real}/")) as items:
-                    links = sorted(item.name for item in items if item.is_symlink())
-                    named += [f"{real}/{name}" for name in fnmatch.filter(links, last)]
-        paths = (path for one in named for path in reversed(self.chain(one, passed)) if path != "/dev/null")
+                named += [f"{real}/{name}" for name in fnmatch.filter(self.link_names(real), last)]
+        paths = (path for one in named for path in reversed(self.trusted_chain(one, passed)) if path != "/dev/null")
         return Scope(scope.role, tuple(dict.fromkeys(paths)), tuple(dict.fromkeys(patterns)))
 
     def walk(
-        self, scopes: Iterable[Scope], roles: Collection[str] | None = None
+        self, scopes: Iterable[Scope], roles: Collection[str] | None = None, skipped: Collection[str] = ()
     ) -> Iterator[tuple[str, str, os.stat_result]]:
-        """Yield the path, role and status of everything in resolved scopes, once. No symlink is followed."""
-        taken = set(self.excluded)
+        """Yield the path, role and status of everything in resolved scopes, once. No symlink is followed.
+
+        Nothing at or below the `skipped` places is looked at.
+        """
+        taken = {*self.excluded, *skipped}
         roots: set[str] = set()
         for scope in scopes:
             is_open = functools.cache(lambda parent: self.real(parent) == parent and not is_within(parent, roots))
             is_excluded = functools.cache(lambda parent: is_within(parent, self.excluded))
             for path in sorted((*scope.paths, *(one for pattern in scope.patterns for one in self.matches(pattern)))):
                 parent = dirname(path)
-                if path in taken or not is_open(parent):
+                if path in taken or is_within(path, skipped) or not is_open(parent):
                     continue
                 taken.add(path)
                 found = self.stat(path)

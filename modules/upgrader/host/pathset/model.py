@@ -67,6 +67,8 @@ class Listing(Struct, frozen=True, omit_defaults=True):
     """The directories and symlinks that lead to the set. They are not part of it."""
     mounts: tuple[str, ...] = ()
     """The mount points above and within the set."""
+    volumes: tuple[tuple[str, str], ...] | None = None
+    """The mount point and the identity of each volume that the scopes touch. None in the sets of release 0.5.0."""
     count: int = 0
     size: int = 0
 
@@ -137,6 +139,7 @@ def translated(listing: Listing, change: Callable[[str], str]) -> Listing:
         parents=tuple(_translated(one, change) for one in listing.parents),
         removed=each(listing.removed),
         mounts=each(listing.mounts),
+        volumes=listing.volumes and tuple((change(path), change(identity)) for path, identity in listing.volumes),
     )
 
 

@@ -153,9 +153,7 @@ class Saver:
         has_changed = self._stamps.pop(path, None) is not None
         try:
             if not source and not (found and stat.S_ISREG(found.st_mode)):
-                if found and _is_settled(disk, path, found, now):
-                    self._stamps[path] = stamp_of(found)
-                return disk.entry(path, role, found) if found else None
+                return self._entry_without_content(disk, path, role, found, now)
             # The owner and the content come from one descriptor, because the service can replace the path at any time.
             descriptor = os.open(
                 source or disk.at(path), os.O_RDONLY | os.O_NONBLOCK | (0 if source else os.O_NOFOLLOW)
@@ -164,9 +162,9 @@ class Saver:
             self._stamps.pop(path, None)
             return None
         try:
-            found = os.fstat(descriptor)
-            if not stat.S_ISREG(found.st_mode):
-                raise UnavailableError(f"{shown(path)} changed its type while it was being saved; try again")
+            found = _status_of_file(descriptor, path)
+            if not (source or _is_in_place(descriptor, disk.at(path), stopped=stopped)):
+                return None
             entry, name = entry_of(path, role, found, attributes_of(descriptor)), selection.names.get(path, "")
             if path == selection.sqlite and (not stopped or database.has_log(disk.at(path))):
                 return self._store(entry, name, lambda to: database.write_copy(self._files, Path(disk.at(path)), to))
@@ -179,6 +177,15 @@ class Saver:
             return present or self._store(entry, name, lambda to: self._files.copy(content, to))
         finally:
             os.close(descriptor)
+
+    def _entry_without_content(
+        self, disk: Disk, path: str, role: str, status: os.stat_result | None, now: int
+    ) -> Entry | None:
+        if status is None:
+            return None
+        if _is_settled(disk, path, status, now):
+            self._stamps[path] = stamp_of(status)
+        return disk.entry(path, role, status)
 
     def _present(self, entry: Entry, name: str, content: Path, size: int) -> Entry | None:
         """Return the entry with a copy that already has this content, if there is one."""
@@ -230,9 +237,28 @@ class Saver:
             removed=tuple(path for path in sorted(self._amended) if path not in entries),
             parents=tuple(replace(disk.entry(path, "", status), mtime=None) for path, status in found if status),
             mounts=tuple(sorted(path for path in disk.mounts if path in above or path in entries)),
+            volumes=tuple((path, disk.identity(path)) for path in sorted(disk.volumes_of(scopes))),
             count=len(sizes),
             size=sum(sizes),
         )
+
+
+def _status_of_file(descriptor: int, path: str) -> os.stat_result:
+    status = os.fstat(descriptor)
+    if not stat.S_ISREG(status.st_mode):
+        raise UnavailableError(f"{shown(path)} changed its type while it was being saved; try again")
+    return status
+
+
+def _is_in_place(descriptor: int, place: str, *, stopped: bool) -> bool:
+    """Return whether an open file is in the directory of this path, which its owner could have made a symlink.
+
+    Raises UnavailableError instead of returning False once the service has stopped, as no later update would see it.
+    """
+    is_in_place = os.path.dirname(os.readlink(f"/proc/self/fd/{descriptor}")) == os.path.dirname(place)
+    if stopped and not is_in_place:
+        raise UnavailableError(f"{shown(place)} was moved while it was being saved; try again")
+    return is_in_place
 
 
 def _is_settled(disk: Disk, path: str, found: os.stat_result, now: int) -> bool:

@@ -2,6 +2,7 @@
 
 import contextlib
 import itertools
+import os
 import re
 from collections.abc import Iterator, Sequence
 from pathlib import Path
@@ -12,6 +13,7 @@ from beehive.errors import RejectedError
 from modules.upgrader.host import view
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.layout import Layout
+from modules.upgrader.host.pathset.disk import Disk
 from modules.upgrader.host.program import selinux
 from modules.upgrader.host.program.tree import copy_tree, digest_of_tree, size_of_tree
 
@@ -114,7 +116,7 @@ class FileProgram:
     def release(self) -> None:
         self._prepared = {}
         for path in (self._copy, self._previous):
-            if path.exists():
+            if os.path.lexists(path):
                 self._files.discard(path)
 
     def trust(self) -> None:
@@ -265,6 +267,16 @@ def _short(digest: str) -> str:
 
 
 def _behind(path: Path, root: Path) -> Path:
-    """Resolve a symlinked binary so that replacing it preserves the link. Links leaving the root are not followed."""
+    """Resolve a symlinked binary so that replacing it preserves the link.
+
+    A link that leaves the root is not followed, and neither is one that its owner has pointed at another user's file.
+    """
+    if not path.is_symlink():
+        return path
+    try:
+        if Disk(root).untrusted_link(str("/" / path.relative_to(root))):
+            return path
+    except OSError:  # It may be a loop.
+        return path
     real = path.resolve()
-    return real if path.is_symlink() and real.is_relative_to(root.resolve()) else path
+    return real if real.is_relative_to(root.resolve()) else path

@@ -11,7 +11,7 @@ from msgspec.structs import replace
 
 from beehive.errors import RejectedError
 from modules.upgrader.config import NamedTarget, Probe
-from modules.upgrader.host.backups.restorable import SHARED
+from modules.upgrader.host.pathset.places import SYSTEM_DIRECTORIES
 from modules.upgrader.keadm.adding.running import RunningService
 
 _INTERPRETER = re.compile(r"(?:(?:ba|da|a|k|z)?sh|python|pypy|perl|ruby|php|lua|node|nodejs|java|dotnet|mono)[0-9.]*+")
@@ -141,7 +141,11 @@ def _is_apart(path: Path, entry: NamedTarget) -> bool:
 
 
 def _is_shared(path: Path) -> bool:
-    return str(path) in SHARED or str(path) in ("/root", "/srv", "/mnt", "/media") or path.parent == Path("/home")
+    return (
+        str(path) in SYSTEM_DIRECTORIES
+        or str(path) in ("/root", "/srv", "/mnt", "/media")
+        or path.parent == Path("/home")
+    )
 
 
 def _outermost(paths: Iterable[Path]) -> list[Path]:

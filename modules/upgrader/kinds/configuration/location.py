@@ -9,6 +9,7 @@ from modules.upgrader import presets
 from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import JOBS_DROP_IN
+from modules.upgrader.host.pathset.disk import Disk
 from modules.upgrader.host.services.invocation import Invocation, next_invocation, path_of
 from modules.upgrader.kinds.configuration import schema, tree
 from modules.upgrader.kinds.configuration.edgecore import EdgeCore
@@ -80,7 +81,7 @@ def _paths(host: Host, invocation: Invocation) -> tuple[Path | None, Path | None
 
 def read(location: Location) -> bytes:
     """Return the file's content. A drop-in that does not exist is empty. Raises OSError or RejectedError."""
-    path = Path(location.path)
+    path = _checked_path(location)
     if location.is_drop_in and not path.exists():
         return b""
     if path.stat().st_size > _MAX_SIZE or not path.is_file():
@@ -88,9 +89,19 @@ def read(location: Location) -> bytes:
     return path.read_bytes()
 
 
+def _checked_path(location: Location) -> Path:
+    """Return the file's path. Raises RejectedError if an ordinary user has pointed it at another user's file."""
+    if link := Disk(Path("/")).untrusted_link(location.path):
+        raise RejectedError(
+            f"{link} is a symlink of a user who does not own what it leads to; if that is the file to edit, run: "
+            f"chown -h root {link}"
+        )
+    return Path(location.path)
+
+
 def install(files: Files, source: Path, location: Location) -> None:
     """Replace the file with a copy, and keep its mode, its owner and a symlink to it. An empty drop-in is removed."""
-    path = Path(location.path).resolve()
+    path = _checked_path(location).resolve()
     if location.is_drop_in and not source.stat().st_size:
         if path.parent.is_dir():
             files.discard(path)

@@ -10,12 +10,20 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from modules.upgrader.host.files import Files, digest_of, read_json
+from modules.upgrader.host.files import Attributes, Files, attributes_of, digest_of, read_json
+from modules.upgrader.host.pathset.disk import Disk, ancestors
 from modules.upgrader.kinds.packages.model import Entry
 
 _MANIFEST = "baseline.json"
 _OTHER = "other"
 """The fingerprint of a directory or a special file, which is left alone."""
+
+
+class _Directory(Struct, frozen=True):
+    """The owner, group, mode and extended attributes of a directory."""
+
+    access: tuple[int, int, int]
+    attributes: Attributes = ()
 
 
 class _Saved(Struct, frozen=True):
@@ -24,6 +32,8 @@ class _Saved(Struct, frozen=True):
     """The fingerprints of the files before the transaction, by path."""
     after: dict[str, str] = {}
     """The same after the transaction, if it was completed."""
+    directories: dict[str, _Directory] = {}
+    """The directories above the files that existed, by real path. Releases up to 0.5.0 saved none."""
 
 
 class Baseline:
@@ -45,7 +55,9 @@ class Baseline:
 
     def take(self, entries: dict[str, Entry], paths: set[str]) -> None:
         """Save the entries and the files, durably. dpkg writes through a configuration file that is a symlink."""
-        paths = paths | {os.path.realpath(path) for path in paths if Path(path).is_symlink()}
+        paths = {path for path in paths if not _is_redirected(Path(path).parent)}
+        links = (path for path in paths if Path(path).is_symlink() and not _is_redirected(Path(path)))
+        paths |= set(map(os.path.realpath, links))
         before = {path: _fingerprint(path) for path in sorted(paths)}
         self._files.remove_tree(self._directory)
         self._files.directory(self._directory)
@@ -53,7 +65,9 @@ class Baseline:
             if found not in ("", _OTHER):
                 self._copy(Path(path), self._directory / str(number))
         self._files.sync(self._directory)
-        self._save(_Saved(entries, before))
+        parents = {os.path.realpath(Path(path).parent) for path, fingerprint in before.items() if fingerprint}
+        directories = {path: _directory_at(path) for parent in parents for path in (parent, *ancestors(parent))}
+        self._save(_Saved(entries, before, directories=directories))
 
     def complete(self) -> None:
         """Note how the transaction has left the files."""
@@ -63,20 +77,41 @@ class Baseline:
         """Return the paths that nobody changed between the end of this transaction and the start of a later one."""
         return {path for path, _ in self._saved.after.items() & later._saved.before.items()}
 
-    def restore(self, paths: Iterable[str]) -> None:
-        """Put the saved files back, and delete those that did not exist."""
+    def restore_directories(self, *, also_existing: bool) -> None:
+        """Create the missing directories as they were. The package manager would let every user read them."""
+        for name, saved in sorted(self._saved.directories.items()):
+            path = Path(name)
+            if os.path.realpath(name) != name or not path.parent.is_dir():
+                continue
+            is_missing = not path.exists()
+            if is_missing or (also_existing and path.is_dir() and _directory_at(name) != saved):
+                with self._files.pinned(path) as place:
+                    self._files.make_directory(place)
+                    self._files.give(place, saved.access, saved.attributes, None)
+                self._files.sync(path.parent)
+
+    def restore(self, paths: Iterable[str], *, is_last: bool = True) -> None:
+        """Put the saved files back, and delete those that did not exist.
+
+        A directory that was not saved is left to the package manager, which knows its mode, unless this `is_last`.
+        """
         wanted = set(paths)
         for number, (name, before) in enumerate(self._saved.before.items()):
-            if name not in wanted or before == _OTHER or _fingerprint(name) in (before, _OTHER):
+            if name not in wanted or before == _OTHER or _is_redirected(Path(name).parent):
                 continue
-            path = Path(name)
-            if not before:
-                self._files.remove(path)
+            if _fingerprint(name) in (before, _OTHER):
+                continue
+            path = Path(name).parent.resolve() / Path(name).name
+            if not (path.parent.exists() or is_last):
                 continue
             for parent in reversed([one for one in path.parents if not one.exists()]):
                 parent.mkdir()
                 parent.chmod(0o755)
-            self._files.replace_with(path, partial(self._copy, self._directory / str(number)))
+            with self._files.pinned(path) as place:
+                if before:
+                    self._files.replace_with(place, partial(self._copy, self._directory / str(number)))
+                else:
+                    self._files.remove(place)
 
     def changed_entries(self, entries: Mapping[str, Entry]) -> list[str]:
         """Describe how the packages' present entries differ from the saved ones."""
@@ -97,6 +132,19 @@ class Baseline:
     def _save(self, saved: _Saved) -> None:
         self._files.replace(self._directory / _MANIFEST, msgspec.json.encode(saved))
         self._saved = saved
+
+
+def _directory_at(path: str) -> _Directory:
+    status = os.lstat(path)
+    return _Directory((status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode)), attributes_of(path))
+
+
+def _is_redirected(path: Path) -> bool:
+    """Return whether an ordinary user has pointed the path at another user's files, or whether that is unknown."""
+    try:
+        return Disk(Path("/")).untrusted_link(str(path)) is not None
+    except OSError:
+        return True
 
 
 def _fingerprint(name: str) -> str:

@@ -278,6 +278,7 @@ class Packages:
             self._commands.wait_for_unit()
             with manager.locked(), self._changing(transaction, transaction.previous):
                 self._force(transaction.previous, transaction.added, baseline, baseline.paths, repair=is_interrupted)
+                baseline.restore_directories(also_existing=True)
                 manager.mark(baseline.entries, ())
         return [
             *baseline.changed_entries(manager.entries(names)),
@@ -302,7 +303,9 @@ class Packages:
         forget = [name for name in new if not edited & manager.configuration_files([name], ())]
         if remove:
             manager.remove(remove, forget)
-        baseline.restore(paths)  # The scripts need the earlier files, and dpkg forgets a conffile only if it is gone.
+        baseline.restore_directories(also_existing=False)
+        # The scripts need the earlier files, and dpkg forgets a conffile only if it is gone.
+        baseline.restore(paths, is_last=False)
         if install:
             manager.force(self._files(install))
         if repair:

@@ -12,6 +12,7 @@ from modules.upgrader.presets import preset_of
 from modules.upgrader.staging.stager import load_extracted
 from modules.upgrader.versions.backups import Backups
 from modules.upgrader.versions.providers import check_provider, is_builtin, kill_provider, replace_program
+from modules.upgrader.versions.restore import is_program_redirected
 from modules.upgrader.versions.section import VersionSection
 
 
@@ -49,7 +50,8 @@ class ProgramChange(Part):
         plan, program = self.plan, self.host.program
         if plan.is_rollback:
             backup = self.backups.check_rollback()
-            saved, returns_in_place = backup.executable, self.layout.link and backup.paths
+            saved = backup.executable
+            returns_in_place = (self.layout.link and backup.paths) or is_program_redirected(self.layout, backup)
             if program.digest() != saved.sha256 and not returns_in_place:
                 program.prepare(self.layout.backup(plan.backup) / saved.name, plan.backup, like_installed=False)
             self.backups.prepare_rollback()

@@ -1,0 +1,93 @@
+"""Finds the commands in a host's settings that run as root, although another user can change what they do."""
+
+import os
+import re
+import stat
+from collections.abc import Iterator, Sequence
+from pathlib import Path, PurePosixPath
+
+from beehive.api.remarks import RUNS_AS_ROOT
+from beehive.text import some
+from modules.upgrader.host.execution.external import fill_placeholders
+from modules.upgrader.host.health.preflight import viewer
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.pathset.disk import Disk, ancestors
+from modules.upgrader.host.pathset.model import shown
+from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
+
+_INTERPRETER = re.compile(r"(?:a|ba|da|k|z)?sh|busybox|java|node|(?:lua|perl|php|python|ruby)[0-9.]*+")
+_CHANGE_USER = ("runuser", "setpriv", "su", "sudo")
+_ABSOLUTE_PATH = re.compile(r"(?<![\w./-])/[\w./+@-]++")
+
+
+def ownership_warning(host: Host) -> str | None:
+    """Return a remark on the probes, hooks and other commands of the target that give root's rights to another user."""
+    disk = Disk(Path("/"), (), viewer(host))
+    findings = []
+    for name, argv in _commands(host):
+        for program in _programs(disk, argv):
+            if controller := _controller(disk, program):
+                findings.append(f"{name} ({controller})")
+                break
+    return RUNS_AS_ROOT + some(findings) if findings else None
+
+
+def _commands(host: Host) -> Iterator[tuple[str, list[str]]]:
+    target = host.config.target
+    values = {"executable": str(host.layout.executable), "root": str(host.layout.root)}
+    for probe in target.probes or ():
+        if probe.command:
+            yield f"probe {probe.name or PurePosixPath(probe.command[0]).name}", list(probe.command)
+    others = [(f"{point} hook", hook.run) for point, hooks in target.hooks.by_name().items() for hook in hooks]
+    others += [(f"provider {name}", provider.run) for name, provider in host.config.providers.items()]
+    for name, argv in (*others, ("snapshot", target.snapshot)):
+        if argv:
+            yield name, [fill_placeholders(argument, values) for argument in argv]
+
+
+def _programs(disk: Disk, argv: Sequence[str]) -> Iterator[str]:
+    """Yield the files that a command probably executes: its program, an interpreter's script, and other programs."""
+    directories = ("",) if "/" in argv[0] else COMMAND_ENVIRONMENT["PATH"].split(":")
+    candidates = (f"{directory}/{argv[0].lstrip('/')}" for directory in directories)
+    yield from [path for path in candidates if _file_status(disk, path)][:1]
+    if PurePosixPath(argv[0]).name in _CHANGE_USER:
+        return
+    expects_script = _is_interpreter(argv[0])
+    for argument in argv[1:]:
+        for path in _ABSOLUTE_PATH.findall(argument):
+            status = _file_status(disk, path)
+            if status and (status.st_mode & 0o111 or (expects_script and path == argument)):
+                yield path
+        expects_script = _is_interpreter(argument) or (expects_script and argument.startswith("-"))
+
+
+def _is_interpreter(word: str) -> bool:
+    return bool(_INTERPRETER.fullmatch(word.rpartition("/")[2]))
+
+
+def _file_status(disk: Disk, path: str) -> os.stat_result | None:
+    try:
+        status = disk.stat(disk.real(path))
+    except OSError:  # Running the command shows what is wrong with it.
+        return None
+    return status if status and stat.S_ISREG(status.st_mode) else None
+
+
+def _controller(disk: Disk, program: str) -> str | None:
+    """Say who else can change a program, or replace it through a directory or a symlink on the way to it."""
+    passed: set[str] = set()
+    chain = disk.chain(program, passed)
+    for place in (*reversed(chain), *sorted(passed)):
+        for path in (place, *ancestors(place)):
+            status = disk.stat(path)
+            if status is None:
+                continue
+            if status.st_uid not in (0, os.geteuid()):
+                return f"user {status.st_uid} owns {shown(path)}"
+            if stat.S_ISLNK(status.st_mode) or (stat.S_ISDIR(status.st_mode) and status.st_mode & stat.S_ISVTX):
+                continue
+            if status.st_mode & stat.S_IWOTH:
+                return f"every user can write {shown(path)}"
+            if status.st_mode & stat.S_IWGRP and status.st_gid not in (0, os.getegid()):
+                return f"group {status.st_gid} can write {shown(path)}"
+    return None

@@ -1,0 +1,236 @@
+"""Finds out what a restore of a saved set would change, and what it must leave. It changes nothing itself."""
+
+import contextlib
+import functools
+import os
+import stat
+from collections import Counter
+from collections.abc import Callable, Collection, Mapping
+from os.path import dirname
+from pathlib import Path
+
+from msgspec import Struct
+
+from modules.upgrader.host.files import attributes_of, digest_of, same_attributes
+from modules.upgrader.host.pathset.disk import Disk, ancestors, is_within, stamp_of
+from modules.upgrader.host.pathset.model import Entry, Listing, entries_of, shown
+from modules.upgrader.host.pathset.places import find_obstacles
+
+
+class Wanted(Struct, frozen=True):
+    """The part of a saved set that is to be restored. The functions are given a path and its role."""
+
+    roles: Collection[str]
+    includes: Callable[[str, str], bool] = lambda _path, _role: True
+    may_stay: Callable[[str, str], bool] = lambda _path, _role: False
+    """Whether something that the set lacks is left, with everything below it."""
+    optional_roles: Collection[str] = ()
+    """The roles that are left without a word if their place is no longer the one that was saved."""
+
+
+class Differences:
+    """How the disk differs from the wanted part of a saved set. `known` has digests by `stamp_of`. Raises OSError."""
+
+    def __init__(self, disk: Disk, directory: Path, listing: Listing, wanted: Wanted, known: Mapping[int, str]) -> None:
+        self.disk = disk
+        self.directory = directory
+        self.listing = listing
+        self._known = known
+        self.added: dict[str, str] = {}
+        """The role of each path that has to go, because the set lacks it or has another type there."""
+        self.wrong: list[Entry] = []
+        """The entries whose path has other content."""
+        self.altered: list[Entry] = []
+        """The entries whose path differs only in its owner, mode, time or attributes."""
+        self.missing: list[Entry] = []
+        self.directories: list[Entry] = []
+        self.in_place: set[str] = set()
+        """The files that must keep their inode: mount points, and those that also have a name outside the set."""
+        self.intact: dict[object, str] = {}
+        """For each file with several names, one that is right."""
+        self.refused: dict[str, str] = {}
+        """By place, why the wanted paths there cannot be restored. They are in none of the lists above."""
+        self.new_volumes: list[str] = []
+        """The volumes among the wanted paths that have been mounted since, and are left as they are."""
+        self._owners: dict[tuple[int, int], object] = {}
+        entries = {entry.path: entry for entry in entries_of(directory, listing)}
+        self._with_outside_name = self._find_outside_names(entries.values())
+        self.skipped = self._avoid_obstacles(entries, wanted)
+        """All places that are no longer those that were saved, whether or not they concern a wanted path."""
+        self._scan(entries, wanted, self.skipped)
+        self._refuse_unwritable()
+
+    def _avoid_obstacles(self, entries: Mapping[str, Entry], wanted: Wanted) -> set[str]:
+        """Return the places that must be left. Note those of them that concern a wanted path."""
+        obstacles = find_obstacles(self.disk, self.listing, entries)
+        places = {*obstacles.refused, *obstacles.new_volumes}
+        if not places:
+            return places
+        paths = [(entry.path, entry.role) for entry in entries.values()]
+        paths += [(path, scope.role) for scope in self.listing.scopes for path in (*scope.paths, *scope.patterns)]
+        required_roles = set(wanted.roles).difference(wanted.optional_roles)
+        concerned: set[str] = set()
+        for path, role in paths:
+            if role in required_roles and wanted.includes(path, role):
+                concerned.update((path, *ancestors(path)))
+        for scope in self.listing.scopes:
+            if scope.role in required_roles:
+                inner = self.disk.volumes_of([scope]).intersection(obstacles.new_volumes)
+                concerned.update(volume for volume in inner if wanted.includes(volume, scope.role))
+        self.refused = {place: problem for place, problem in obstacles.refused.items() if place in concerned}
+        self.new_volumes = [volume for volume in obstacles.new_volumes if volume in concerned]
+        return places
+
+    def _scan(self, unseen: dict[str, Entry], wanted: Wanted, skipped: set[str]) -> None:
+        """Sort the paths on the disk into the lists, and then the entries that were not seen there."""
+        disk = self.disk
+        unsaved_mounts = {path for path in disk.mounts if path not in unseen}
+        staying = {*disk.excluded, *skipped}
+        holders: set[str] = set()
+        for path, role, status in disk.walk(self.listing.scopes, wanted.roles, skipped):
+            saved = unseen.get(path)
+            if not wanted.includes(path, role):
+                if dirname(path) in self.added:
+                    holders.update(ancestors(path))
+            elif saved and stat.S_ISDIR(status.st_mode) == saved.is_directory:
+                with contextlib.suppress(FileNotFoundError):  # During a check, the service is still running.
+                    self._compare(saved, status)
+                    del unseen[path]
+            elif not saved and (path in unsaved_mounts or wanted.may_stay(path, role) or is_within(path, staying)):
+                staying.add(path)
+            else:
+                self.added[path] = role
+        holders.update(parent for path in staying if disk.stat(path) for parent in ancestors(path))
+        for holder in holders:
+            if self.added.pop(holder, None) and unseen.pop(holder, None):
+                self.refused[holder] = f"{shown(holder)} was a file, and now holds paths that must stay; move them away"
+        self._note_missing(unseen, wanted, skipped)
+
+    def _note_missing(self, unseen: Mapping[str, Entry], wanted: Wanted, skipped: set[str]) -> None:
+        missing = {
+            path: entry
+            for path, entry in unseen.items()
+            if entry.role in wanted.roles and wanted.includes(path, entry.role)
+            if self._can_return(entry, unseen) and not is_within(path, skipped)
+        }
+        # A wanted path needs the directories above it, even if those are not wanted themselves.
+        for parent in {parent for path in missing for parent in ancestors(path)} - missing.keys():
+            if parent in unseen and not self.disk.stat(parent):
+                missing[parent] = unseen[parent]
+        self.missing = list(missing.values())
+
+    def _refuse_unwritable(self) -> None:
+        """Leave out the changes that would fail, so that they are known beforehand and do not stop the others."""
+        blocker_of = functools.cache(self._blocking_directory)
+
+        def is_possible(path: str, *, keeps_inode: bool) -> bool:
+            blocker = self._blocking_file(path) if keeps_inode else blocker_of(dirname(path))
+            if blocker:
+                remedy = "mount it read-write and without root_squash, and check lsattr"
+                self.refused.setdefault(blocker, f"{shown(blocker)} cannot be written; {remedy}")
+            return blocker is None
+
+        self.wrong = [
+            entry
+            for entry in self.wrong
+            if is_possible(entry.path, keeps_inode=True)
+            if entry.path in self.in_place or is_possible(entry.path, keeps_inode=False)
+        ]
+        self.altered = [entry for entry in self.altered if is_possible(entry.path, keeps_inode=True)]
+        self.missing = [entry for entry in self.missing if is_possible(entry.path, keeps_inode=False)]
+        self.added = {path: role for path, role in self.added.items() if is_possible(path, keeps_inode=False)}
+        self.directories = [entry for entry in self.directories if entry.path not in self.refused]
+
+    def _blocking_directory(self, directory: str) -> str | None:
+        """Return what prevents the creation and removal of names in a directory, which may be yet to be created."""
+        existing = "/"
+        for path in reversed((directory, *ancestors(directory))):
+            kind = self.disk.type_of(path)
+            if kind == stat.S_IFDIR:
+                existing = path
+            elif kind and path not in self.added:
+                self.refused[path] = f"{shown(path)} is no longer a directory; make it one again"
+                return path
+            else:
+                break
+        return None if os.access(self.disk.at(existing), os.W_OK) else existing
+
+    def _blocking_file(self, path: str) -> str | None:
+        """Return the path if it is a file that even root may not change. Other users can replace read-only files."""
+        is_file = os.geteuid() == 0 and self.disk.type_of(path) == stat.S_IFREG
+        return path if is_file and not os.access(self.disk.at(path), os.W_OK) else None
+
+    def _find_outside_names(self, entries: Collection[Entry]) -> dict[object, int]:
+        """Return the inode of each file that also had a name outside the set, and that the set still has."""
+        names, inodes = Counter(entry.shared for entry in entries), dict[object, int]()
+        for entry in entries:
+            if entry.shared and entry.shared[2] > names[entry.shared]:
+                found = self.disk.stat(entry.path)
+                if found and found.st_ino == entry.shared[1] and found.st_nlink > 1:
+                    inodes[entry.shared] = found.st_ino
+        return inodes
+
+    def _can_return(self, entry: Entry, missing: Collection[str]) -> bool:
+        """Only its listener can make a socket again, and a directory may have been excluded since it was saved."""
+        is_excluded = any(one in missing and one in self.disk.excluded for one in (entry.path, *ancestors(entry.path)))
+        return not (is_excluded or stat.S_ISSOCK(entry.mode))
+
+    def paths(self) -> dict[str, str]:
+        """Return the role of each path that would be written or removed."""
+        return {one.path: one.role for one in (*self.wrong, *self.missing)} | self.added
+
+    def _compare(self, entry: Entry, found: os.stat_result) -> None:
+        if entry.is_directory:
+            self.directories.append(entry)
+            return
+        has_outside_name = self._with_outside_name.get(entry.shared) == found.st_ino
+        is_pinned = (
+            entry.is_file and stat.S_ISREG(found.st_mode) and (has_outside_name or entry.path in self.disk.mounts)
+        )
+        is_alike = has_metadata(self.disk, entry, found)
+        has_new_name = found.st_nlink > (entry.shared[2] if entry.shared else 1)  # A chmod would change that one too.
+        if (
+            self._has_content(entry, found)
+            and (is_alike or is_pinned or not has_new_name)
+            and self._claim(entry, found)
+        ):
+            self.altered += [] if is_alike else [entry]
+            return
+        self.wrong.append(entry)
+        if is_pinned:
+            self.in_place.add(entry.path)
+
+    def _has_content(self, entry: Entry, found: os.stat_result) -> bool:
+        place = self.disk.at(entry.path)
+        if stat.S_IFMT(found.st_mode) != stat.S_IFMT(entry.mode):
+            return False
+        if not entry.is_file:
+            return os.readlink(place) == entry.link if entry.link else found.st_rdev == entry.device
+        return (
+            found.st_size == entry.size and (self._known.get(stamp_of(found)) or digest_of(Path(place))) == entry.sha256
+        )
+
+    def _claim(self, entry: Entry, found: os.stat_result) -> bool:
+        """Return whether the path shares its inode with the same paths as before, among those seen so far."""
+        file = identity_of(entry)
+        if self._with_outside_name.get(entry.shared, found.st_ino) != found.st_ino:
+            return False
+        if found.st_nlink > 1 and self._owners.setdefault((found.st_dev, found.st_ino), file) != file:
+            return False
+        if not entry.shared:
+            return True
+        return os.path.samestat(os.lstat(self.disk.at(self.intact.setdefault(file, entry.path))), found)
+
+
+def identity_of(entry: Entry) -> object:
+    """Return a value that is equal for the entries that are names of one file."""
+    return (entry.shared[:2], entry.sha256) if entry.shared else entry.path
+
+
+def has_metadata(disk: Disk, entry: Entry, found: os.stat_result) -> bool:
+    """Return whether the path has the entry's owner, mode, time and attributes."""
+    return (
+        (found.st_mode, found.st_uid, found.st_gid) == (entry.mode, entry.user, entry.group)
+        and entry.mtime in (None, found.st_mtime_ns)
+        and same_attributes(attributes_of(disk.at(entry.path)), entry.attributes)
+    )

@@ -1,0 +1,93 @@
+"""Finds the places of a saved set that are no longer what they were: other volumes, and directories that have moved."""
+
+import os
+import stat
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
+
+from beehive.errors import RejectedError
+from modules.upgrader.host.pathset.disk import Disk, is_within
+from modules.upgrader.host.pathset.model import Entry, Listing, shown
+from modules.upgrader.host.pathset.mounts import are_different
+
+SYSTEM_DIRECTORIES = frozenset(
+    "/ /boot /etc /etc/systemd /etc/systemd/system /home /opt /run /usr /usr/bin /usr/lib /usr/local /usr/local/bin "  # noqa: SIM905
+    "/usr/local/lib /usr/sbin /usr/share /var /var/lib /var/log".split()
+)
+"""The directories that all programs share. They stay the same place, even if an update of the system mounts another."""
+
+
+class Obstacles(NamedTuple):
+    """The places in which a restore must change nothing."""
+
+    refused: dict[str, str]
+    """By place, the cause and the remedy. What was saved there cannot be put back."""
+    new_volumes: list[str]
+    """The volumes that have been mounted where nothing was saved."""
+
+
+def check_places(disk: Disk, listing: Listing) -> None:
+    """Require that no saved volume is missing and that no directory above the set has moved. Raises RejectedError."""
+    for _, problem in (*_missing_volumes(disk, listing), *_moved_parents(disk, listing)):
+        raise RejectedError(problem)
+
+
+def find_obstacles(disk: Disk, listing: Listing, entries: Mapping[str, Entry]) -> Obstacles:
+    """Compare the places of a set, whose `entries` are given by path, with the disk. Raises OSError."""
+    refused = dict((*_missing_volumes(disk, listing), *_moved_parents(disk, listing)))
+    new_volumes = []
+    for volume in _other_volumes(disk, listing, entries):
+        hides_saved_paths = any(path.startswith(f"{volume}/") for path in entries)
+        hides_saved_file = volume in entries and not entries[volume].is_directory
+        if not (hides_saved_paths or hides_saved_file):
+            new_volumes.append(volume)
+        elif _has_files(disk, listing, volume):  # An empty one may be the replacement for a disk that has failed.
+            refused[volume] = (
+                f"{shown(volume)} is not the volume that was backed up; unmount it, or move its files away"
+            )
+    return Obstacles(refused, new_volumes)
+
+
+def _missing_volumes(disk: Disk, listing: Listing) -> Iterator[tuple[str, str]]:
+    for path in listing.mounts:
+        if path not in disk.mounts and disk.type_of(path) in (0, stat.S_IFDIR) and not disk.names(path):
+            yield path, f"{shown(path)} was a mount point at the time of the backup; mount it again"
+
+
+def _moved_parents(disk: Disk, listing: Listing) -> Iterator[tuple[str, str]]:
+    """Yield the saved place for each path above the set that now leads elsewhere."""
+    for parent in listing.parents:
+        try:
+            destination = os.path.join(os.path.dirname(parent.path), parent.link)
+            before = disk.real(destination) if parent.link else parent.path
+            now = disk.real(parent.path) if disk.stat(parent.path) else before
+        except OSError as error:
+            yield parent.path, f"{shown(parent.path)} cannot be reached: {error.strerror}; repair it"
+            continue
+        if now != before:
+            remedy = "undo that, or use a bind mount"
+            yield before, f"{shown(parent.path)} leads to {shown(now)}, unlike in the backup; {remedy}"
+
+
+def _other_volumes(disk: Disk, listing: Listing, entries: Mapping[str, Entry]) -> Iterator[str]:
+    """Yield the mount points above and within the set whose volume was not there when the set was saved."""
+    identities = dict(listing.volumes or ())
+    parents = {parent.path for parent in listing.parents}
+    for volume in sorted(disk.volumes_of(listing.scopes) - SYSTEM_DIRECTORIES):
+        if volume in identities:
+            is_other = are_different(identities[volume], disk.identity(volume))
+        elif listing.volumes is not None:
+            is_other = True
+        else:  # Release 0.5.0 noted only the mount points at the paths that it saved, and above them.
+            is_other = volume not in listing.mounts and (volume in parents or is_within(volume, entries))
+        if is_other:
+            yield volume
+
+
+def _has_files(disk: Disk, listing: Listing, volume: str) -> bool:
+    """Return whether a restore would find anything but directories on the volume."""
+    inner_mounts = {path for path in disk.mounts if path.startswith(f"{volume}/")}
+    for path, _, status in disk.walk(listing.scopes, skipped=inner_mounts):
+        if not stat.S_ISDIR(status.st_mode) and is_within(path, (volume,)):
+            return True
+    return False

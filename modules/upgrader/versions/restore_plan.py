@@ -1,0 +1,245 @@
+"""Plans the restore of a backup against the host and the target's settings as they are now. It changes nothing.
+
+The check, the dry run and keadm before the stop all use `preview_rollback`. The restore plans again after the stop.
+"""
+
+import enum
+import fnmatch
+from collections.abc import Iterator, Mapping, Set
+from pathlib import Path
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from beehive.api.remarks import NEW_VOLUME, NO_LONGER_NAMED, NOT_RESTORED, WILL_BE_REFUSED
+from beehive.errors import RejectedError
+from beehive.text import some
+from modules.upgrader import presets
+from modules.upgrader.host import discovery
+from modules.upgrader.host.backups import covered
+from modules.upgrader.host.backups.backup import Backup
+from modules.upgrader.host.backups.named_paths import NamedPaths
+from modules.upgrader.host.backups.older_backups import listing_of
+from modules.upgrader.host.backups.units import misplaced_unit
+from modules.upgrader.host.health import preflight
+from modules.upgrader.host.host import Host
+from modules.upgrader.host.layout import JOBS_DROP_IN
+from modules.upgrader.host.pathset.differences import Differences, Wanted
+from modules.upgrader.host.pathset.disk import Disk, is_within
+from modules.upgrader.host.pathset.model import Listing, Scope, entries_of, shown
+from modules.upgrader.host.pathset.restore import TEMPORARY
+from modules.upgrader.host.pathset.saved_disk import SavedDisk
+from modules.upgrader.host.program.keadm import may_restore_keadm
+from modules.upgrader.host.services.process import boot_id
+from modules.upgrader.versions.unrestored import Data, unrestored_data
+
+_OF_RELEASE = frozenset({covered.PROGRAM, covered.COMPANIONS, covered.CONFIG})
+"""The settings whose paths a rollback restores even if it keeps the data."""
+
+
+class Occasion(enum.Enum):
+    """Why a backup is restored."""
+
+    FAILURE = enum.auto()
+    """The attempt has failed, and returns to the backup that it has just made."""
+    FALLBACK = enum.auto()
+    """That was of no use, so it tries an older backup."""
+    REQUEST = enum.auto()
+    """An operator has asked for it, possibly months after the upgrade."""
+    REQUEST_KEEPING_DATA = enum.auto()
+    """The same, but `database` and `files` stay as they are."""
+
+    @property
+    def is_requested(self) -> bool:
+        return self in (Occasion.REQUEST, Occasion.REQUEST_KEEPING_DATA)
+
+
+class RestorePlanner:
+    """The plan for the backup in `directory`. The methods raise RejectedError if it is damaged, and OSError."""
+
+    def __init__(self, host: Host, directory: Path, backup: Backup, occasion: Occasion, process: Path) -> None:
+        """`process` is the /proc directory of a process that sees the disk as keadm does."""
+        self._host = host
+        self._directory = directory
+        self._backup = backup
+        self._occasion = occasion
+        self._process = process
+        self.listing = self._listing()
+        self._named = self._named_paths(directory, self.listing)
+        self.refusals: list[str] = []
+        """For each place that cannot be restored, the cause and the remedy. `differences` adds to them."""
+        self._new_volumes: list[str] = []
+
+    def disk(self) -> Disk:
+        """Return the disk with its present mounts."""
+        return covered.disk_of(self._host.layout, self._process)
+
+    def _listing(self) -> Listing:
+        listing = listing_of(self.disk(), self._directory, self._backup)
+        if self._backup.file("unit") and not self._backup.paths:  # The unit's other files have appeared since.
+            unit = self._host.services.unit(self._host.service)
+            return replace(listing, scopes=(*listing.scopes, Scope(covered.UNIT, unit.files)))
+        return listing
+
+    def _named_paths(self, directory: Path, listing: Listing) -> NamedPaths:
+        layout = self._host.layout
+        saved_disk = SavedDisk(layout.root, (*listing.parents, *entries_of(directory, listing)))
+        discovered = [scope for scope in listing.scopes if _is_discovered(self._host, scope.role)]
+        return NamedPaths(layout, (saved_disk, self.disk()), discovered)
+
+    def roles(self) -> frozenset[str]:
+        """Return the roles that are restored."""
+        host = self._host
+        skipped: set[str] = set()
+        if misplaced_unit(self._backup, host.service) or self.is_of_another_service():
+            skipped |= covered.UNITS
+        if self._occasion is not Occasion.FAILURE:  # Other services use these drop-ins, and may need later edits.
+            skipped.add(covered.SHARED_UNIT)
+        if self._backup.boot != boot_id():
+            skipped.add(covered.RUNTIME_UNIT)
+        tool = self._backup.file("tool")
+        if tool and not may_restore_keadm(host, self._directory / tool.name):
+            skipped.add(covered.TOOL)
+        return covered.ROLES - skipped
+
+    def is_of_another_service(self) -> bool:
+        """Return whether the target named another service when the backup was made."""
+        if self._backup.paths is None:
+            return False
+        paths = [path for scope in self.listing.scopes if scope.role == covered.UNIT for path in scope.paths]
+        return bool(paths) and not any(Path(path).name == f"{self._host.service.name}.service" for path in paths)
+
+    def differences(self, roles: Set[str], newer: Data | None, known: Mapping[int, str]) -> Iterator[Differences]:
+        """Yield what has to change in these roles: first for the `newer` data, if any, and then for the backup.
+
+        Each is worked out only when it is asked for. `known` has digests of files that need not be read again.
+        """
+        if newer:
+            named = self._named_paths(newer.directory, newer.listing)
+            yield self._compare(newer.directory, newer.listing, named, roles & newer.roles, known)
+            roles = roles - newer.roles
+        yield self._compare(self._directory, self.listing, self._named, roles, known)
+
+    def _compare(
+        self, directory: Path, listing: Listing, named: NamedPaths, roles: Set[str], known: Mapping[int, str]
+    ) -> Differences:
+        def includes(path: str, role: str) -> bool:
+            if role in covered.UNITS or role == covered.TOOL:
+                return True
+            setting = named.setting_of(path)
+            if self._occasion is Occasion.REQUEST_KEEPING_DATA:
+                return setting in _OF_RELEASE
+            return setting is not None
+
+        # The program is put back wherever its path leads now, so the loss of its saved place refuses nothing.
+        wanted = Wanted(roles, includes, self._may_stay, optional_roles={covered.PROGRAM})
+        differences = Differences(self.disk(), directory, listing, wanted, known)
+        self.refusals += [problem for problem in differences.refused.values() if problem not in self.refusals]
+        self._new_volumes += differences.new_volumes
+        return differences
+
+    def _may_stay(self, path: str, role: str) -> bool:
+        """Return whether a path that the backup lacks is left, because it holds settings that were made later.
+
+        A requested rollback can come months after the upgrade, so an administrator may have added drop-ins since.
+        """
+        if path.endswith(f"/{TEMPORARY}"):
+            return False
+        if role in covered.UNITS:
+            return self._occasion.is_requested
+        preset = presets.PRESETS.get(presets.preset_of(self._host.config.target))
+        if preset is None or role not in (covered.CONFIG, covered.FILES):
+            return False
+        is_setting = role == covered.CONFIG or any(fnmatch.fnmatchcase(path, one) for one in preset.target.files)
+        return Path(path).stem == JOBS_DROP_IN or (self._occasion.is_requested and is_setting)
+
+    def databases(self) -> list[str]:
+        """Return the path of the saved database, if the target still names it."""
+        saved = [scope.paths[0] for scope in self.listing.scopes if scope.role == covered.DATABASE]
+        return [path for path in saved if self._named.setting_of(path)]
+
+    def remarks(self) -> list[str]:
+        """Name what is left as it is, although nothing prevents the restore. Call this after `differences`."""
+        is_backup_new = self._occasion is Occasion.FAILURE and self._backup.paths
+        remarks = {
+            NOT_RESTORED: [] if is_backup_new else self._unsaved_paths(),
+            NO_LONGER_NAMED: self._unnamed_paths(),
+            NEW_VOLUME: sorted(set(self._new_volumes)),
+        }
+        return [prefix + some(paths, shown) for prefix, paths in remarks.items() if paths]
+
+    def _unsaved_paths(self) -> list[str]:
+        """Return the paths that the target names and that the backup does not cover."""
+        disk = self.disk()
+        saved = {path for scope in self.listing.scopes for path in scope.paths}
+        patterns = {pattern for scope in self.listing.scopes for pattern in scope.patterns}
+        unsaved = []
+        for setting, named in covered.chosen_paths(self._host.config.target):
+            is_kept = self._occasion is Occasion.REQUEST_KEEPING_DATA and setting not in _OF_RELEASE
+            if is_kept or named in patterns or named in saved:
+                continue
+            paths = disk.matches(named) if setting == covered.FILES else [named]
+            real_paths = [disk.real(path) for path in paths]
+            if any(disk.stat(path) and not is_within(path, saved) for path in real_paths):
+                unsaved.append(named)
+        return unsaved
+
+    def _unnamed_paths(self) -> list[str]:
+        """Return the paths that the backup covers and that the target no longer names."""
+        disk = self.disk()
+        scopes = [scope for scope in self.listing.scopes if scope.role in covered.NAMED]
+        paths = {path for scope in scopes for path in scope.paths}
+        paths.update(path for scope in scopes for pattern in scope.patterns for path in disk.matches(pattern))
+        return sorted(path for path in paths if disk.stat(path) and not self._is_named(disk, path))
+
+    def _is_named(self, disk: Disk, path: str) -> bool:
+        real_path = f"{disk.real(str(Path(path).parent)).rstrip('/')}/{Path(path).name}"
+        return any(self._named.setting_of(candidate) for candidate in (path, real_path))
+
+
+def _is_discovered(host: Host, role: str) -> bool:
+    """Return whether a preset finds this path through its unit or its configuration, which the rollback restores."""
+    target = host.config.target
+    preset = presets.PRESETS.get(presets.preset_of(target))
+    if preset is None or role not in (covered.CONFIG, covered.DATABASE) or not getattr(target, role):
+        return False
+    default = replace(target, **{role: getattr(preset.target, role)})
+    discovered = discovery.resolve_paths(replace(host.config, target=default), host.services).target
+    return bool(getattr(discovered, role) == getattr(target, role))
+
+
+class Preview(Struct, frozen=True):
+    """What a requested rollback would do now."""
+
+    changes: dict[str, str]
+    """The role of each path, apart from the program, that would be written or removed."""
+    databases: list[str]
+    """The database, if it would be restored. It changes until the service stops, so it counts as changed."""
+    newer: Data | None
+    warnings: list[str]
+
+
+def preview_rollback(host: Host, backup: Backup, occasion: Occasion) -> Preview:
+    """Plan a requested rollback while the service may still run. Raises RejectedError or OSError.
+
+    A healthy version is not stopped for a rollback that would be incomplete. A failed one is replaced in any case.
+    """
+    preflight.check_rollback(host, backup.executable.sha256)
+    planner = RestorePlanner(host, host.layout.backup(backup.version), backup, occasion, preflight.viewer(host))
+    keeps_data = occasion is Occasion.REQUEST_KEEPING_DATA
+    newer = None if keeps_data else unrestored_data(host.layout, backup)
+    changes: dict[str, str] = {}
+    for differences in planner.differences(planner.roles() - {covered.PROGRAM}, newer, {}):
+        changes |= differences.paths()
+    if planner.refusals and host.is_healthy():
+        raise RejectedError(describe_refusals(planner.refusals))
+    remarks = planner.remarks()
+    causes = [WILL_BE_REFUSED + refusal.partition("; ")[0] for refusal in planner.refusals]
+    databases = [] if keeps_data else planner.databases()
+    return Preview(changes, databases, newer, [*causes, *remarks])
+
+
+def describe_refusals(refusals: list[str]) -> str:
+    """Return the first refusal with its remedy, and the number of the others."""
+    others = f" ({len(refusals) - 1} more cannot be restored)" if len(refusals) > 1 else ""
+    return refusals[0] + others
