@@ -20,7 +20,15 @@ WILL_BE_REFUSED = "the rollback will be incomplete: "
 NOT_FOLLOWED = "a user's symlink to another user's files, so not followed: "
 COPIED_FROM_MEMORY = "kept in memory, but copied to the disk by the backup: "
 RUNS_AS_ROOT = "runs as root, but another user can change it: "
+KILLED_AT_STOP = "killed before it had stopped: "
+WORKERS_KILLED = "killed workers of the failed release: "
+FILES_IN_USE = "could use the data during the restore: "
+LEFT_RUNNING = "still running from before the stop: "
 DATA_WARNINGS = (
+    KILLED_AT_STOP,
+    WORKERS_KILLED,
+    FILES_IN_USE,
+    LEFT_RUNNING,
     NO_BACKUP,
     NOT_BACKED_UP,
     NOT_RESTORED,

@@ -500,7 +500,8 @@ class Config(Struct, frozen=True, kw_only=True, rename="camel"):
     """How long a started service may take to execute its program. For readiness, the unit's `TimeoutStartSec` applies,
     bounded by the job's timeout."""
     stop_timeout: Duration = Duration(90)
-    """How long a service may take to stop before it is killed, unless its unit raises `TimeoutStopSec`."""
+    """How long a service that has failed may take to stop before it is killed, unless its unit raises
+    `TimeoutStopSec`. A healthy one has as long as its unit and the job's `timeoutSeconds` allow."""
     version_timeout: Duration = Duration(10)
     """How long a program may take to print its version, if it has to be run for that."""
     allow_reboot: bool = False

@@ -18,6 +18,12 @@ _WORK = {"config": ConfigPlan | None, "reboot": bool}
 _FLAGS = {"event": str, "turned": bool, "as_upgrade": bool, "for_restore": bool}
 _ONLY_IN_MEMORY = ("work", "details", "sections", "operation", "odd_flags")
 _SECTIONS = (VersionSection, ConfigSection, RebootSection)
+if hasattr(record, "Operation"):
+    from modules.upgrader.attempt.stopping import StopSection
+
+    _SECTIONS += (StopSection,)
+else:  # This file also runs with the sources of 0.4.0 and 0.5.0, whose plans have the flags themselves.
+    _FLAGS = {}
 
 
 def _as_stored(in_memory, *sections, **others):

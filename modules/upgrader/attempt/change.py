@@ -81,6 +81,10 @@ class Fallbacks:
     The methods only look at the host. The state machine decides whether a proposed record is used.
     """
 
+    def restores_healthy_version(self) -> bool:
+        """Return whether the rollback restores an intact backup of what was healthy just before the stop."""
+        return False
+
     def replacement_backup(self) -> Record | None:
         """Return the record changed to restore an older backup, if its own is known to be of no use."""
         return None

@@ -41,6 +41,7 @@ class HostObservations(Part):
             Fact.SERVICE_ENDED: self._has_ended,
             Fact.STARTED_SINCE_STOP: self._was_started,
             Fact.SERVICE_HEALTHY: lambda: self.host.is_healthy(self.record.probes),
+            Fact.REPLACED_WAS_HEALTHY: fallbacks.restores_healthy_version,
             Fact.HAS_BEFORE_STOP: lambda: hooks.has(BEFORE_STOP),
             Fact.HAS_AFTER_INSTALL: lambda: hooks.has(AFTER_INSTALL),
             Fact.DATASTORE_TOO_NEW: lambda: self.datastore_obstacle is not None,

@@ -28,8 +28,8 @@ class RelatedUnits(Part):
 
     @property
     def _may_block(self) -> bool:
-        """A provider or a package's script may start the service itself, and wait for it."""
-        return self.host.has_systemd and self.layout.is_own and self.plan.tool == KEADM and not self.plan.packages
+        """A provider may start the service itself, and wait for it."""
+        return self.host.has_systemd and self.layout.is_own and self.plan.tool == KEADM
 
     def note(self) -> None:
         """Persist the units that the stop will take down, because afterwards nothing shows that they were running."""
@@ -56,7 +56,16 @@ class RelatedUnits(Part):
             self.host.services.stop(replace(service, name=other.name))
         status = self.host.services.stop(service)
         systemd.stop_units(triggers, wait=True)
+        self._report_killed(service)
         return status
+
+    def _report_killed(self, service: Service) -> None:
+        """Report the units that stopped together with the service, if systemd had to kill them."""
+        stopped_directly = {systemd.unit_name(other) for other in self._services()}
+        names = [name for name in self.record.dependents if name not in stopped_directly]
+        if self.host.has_systemd:
+            for description in systemd.killed_at_stop(names):
+                service.on_kill(description)
 
     def closed_sockets(self) -> list[str]:
         """Return the sockets that must listen again. systemd refuses to start one while its service runs."""

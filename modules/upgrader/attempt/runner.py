@@ -1,7 +1,7 @@
 """Starts Beehive's keadm for an attempt in a separate unit, and polls its record until it holds a result."""
 
 import contextlib
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any, TypeAlias
 
 import anyio
@@ -25,6 +25,7 @@ from modules.upgrader.attempt.result import (
     rollback_command,
     with_repair_advice,
 )
+from modules.upgrader.attempt.stopping import remarks_on_processes
 from modules.upgrader.host.lock import Busy, Holder, current_holder
 from modules.upgrader.host.names import KEADM_COMMAND
 from modules.upgrader.host.services.service import Status, describe_exit
@@ -45,6 +46,17 @@ Ask: TypeAlias = Callable[["KeadmRunner"], AttemptResult | None]
 def needs_revert(request: Request | None, record: Record | None) -> bool:
     """Return whether a rollback is yet to be requested: it has not been, and the attempt has not failed by itself."""
     return not (request and request.revert) and not (record and record.result and record.result.step != "Upgrade")
+
+
+def _fitting(remarks: Sequence[str], room: int) -> list[str]:
+    """Return the first remarks that fit. A remark is known by its first words, so only the very first is shortened."""
+    fitting: list[str] = []
+    for remark in remarks:
+        if not fitting:
+            fitting.append(shortened(remark, room))
+        elif len("; ".join((*fitting, remark))) <= room:
+            fitting.append(remark)
+    return fitting
 
 
 class KeadmRunner:
@@ -110,11 +122,12 @@ class KeadmRunner:
         if record.reboot_from or record.rollback_reboot_from:
             down = "the host was rebooted" + " twice" * bool(record.reboot_from and record.rollback_reboot_from)
         notes = "; ".join(filter(None, (describe_ignored_probes(record), *self._notes(self.step, record, outcome))))
+        ending = "; ".join((*_fitting(remarks_on_processes(record), MAX_REASON // 2), down))
         # The log has the rest of a long cause, but nothing else has the notes. A fallback's reason ends in its outcome.
-        budget = MAX_REASON if record.fallback else max(MAX_REASON // 4, MAX_REASON - len(f"; {notes}; {down}"))
+        budget = MAX_REASON if record.fallback else max(MAX_REASON // 4, MAX_REASON - len(f"; {notes}; {ending}"))
         why = "; ".join(filter(None, (shortened(outcome.reason, budget) if notes else outcome.reason, notes)))
-        why = shortened(sanitised(why), MAX_REASON - len(down) - 2)
-        return replace(outcome, reason=f"{why}; {down}" if why else down)
+        why = shortened(sanitised(why), MAX_REASON - len(ending) - 2)
+        return replace(outcome, reason=f"{why}; {ending}" if why else ending)
 
     async def _wait_for_lock(self) -> None:
         """Wait for another holder of the host lock to finish, because the host's state is transient until then."""

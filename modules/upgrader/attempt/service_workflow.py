@@ -14,7 +14,7 @@ from beehive.api.limits import MAX_LOG_LINES
 from beehive.api.reasons import ReasonCode
 from beehive.errors import BeehiveError, RejectedError
 from beehive.messages.host import AttemptResult
-from modules.upgrader.attempt.change import MANUAL_LIMIT, Change, Fallbacks, Point, Restorer, Verifier
+from modules.upgrader.attempt.change import Change, Fallbacks, Point, Restorer, Verifier
 from modules.upgrader.attempt.deferral import DeferredError
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.hooks import (
@@ -31,12 +31,12 @@ from modules.upgrader.attempt.record import delete_record
 from modules.upgrader.attempt.related_units import RelatedUnits
 from modules.upgrader.attempt.result import restart_command, result_of
 from modules.upgrader.attempt.state_machine import NextState, next_state, work_in_phase
+from modules.upgrader.attempt.stopping import Stopping, remarks_on_processes
 from modules.upgrader.attempt.transitions import Effect, Result, Work
 from modules.upgrader.attempt.verify import baseline
-from modules.upgrader.host.backups.units import order_recovery
 from modules.upgrader.host.names import keadm_log
+from modules.upgrader.host.services.boot_order import order_recovery, remove_cycles
 from modules.upgrader.host.services.process import boot_id, uptime
-from modules.upgrader.host.services.service import Service
 from modules.upgrader.host.system import reboots
 from modules.upgrader.redaction import describe_error, log_excerpt, sanitised
 
@@ -74,6 +74,7 @@ class ServiceWorkflow(Part):
         self._amend_result = amend_result
         self.hooks = HookRunner(attempt)
         self._related = RelatedUnits(attempt)
+        self._stopping = Stopping(attempt)
         self._is_refused = False  # True if a beforeStop hook has ended the attempt.
         self._is_applied = False  # True if an earlier run made the change, but its afterInstall hooks did not finish.
         usual_work: dict[Phase, Callable[[], None]] = {
@@ -85,7 +86,7 @@ class ServiceWorkflow(Part):
             Phase.VERIFY: self._verify_new,
             Phase.UNDO_STOP: self._stop_failed,
             Phase.UNDO_KEEP: partial(self._run_steps, Point.BEFORE_REQUESTED_RESTORE),
-            Phase.UNDO_RESTORE: partial(restorer.restore, change),
+            Phase.UNDO_RESTORE: self._restore,
             Phase.UNDO_START: self._start,
             Phase.UNDO_VERIFY: self._verify_old,
         }
@@ -103,7 +104,7 @@ class ServiceWorkflow(Part):
                 raise RejectedError(observed.datastore_obstacle or "")
             case Work.START_INSTALLED:
                 with contextlib.suppress(BeehiveError):  # The result already says why this version has failed.
-                    self.host.services.start(self._service())
+                    self.host.services.start(self._stopping.service())
 
     def _run_steps(self, point: Point) -> None:
         for at, step in self.change.extra_steps:
@@ -180,6 +181,9 @@ class ServiceWorkflow(Part):
         elif self.record.phase is Phase.ROLLED_BACK and (failure := self._after_rollback()):
             repair = failure.command
             self.record = replace(self.record, phase=Phase.ROLLBACK_FAILED, rollback_error=failure.reason)
+        if self.record.phase is not Phase.ROLLBACK_FAILED:
+            self._stopping.report_leftovers()
+        remove_cycles(self.host)  # The unit may have changed.
         result = result_of(self.record, self.host.installed_or_none(), self.host.running_or_none(), repair)
         if self._is_refused and result.ok:
             # KubeEdge's report to the cloud would call it a rollback, so only the agent reports it.
@@ -194,7 +198,8 @@ class ServiceWorkflow(Part):
         if result.ok and not result.code:
             return ()
         hooks = self.record.hook_log[-MAX_LOG_LINES // 2 :] if self.record.log else self.record.hook_log
-        return (*self._service_log(result), *hooks)[-MAX_LOG_LINES:]
+        remarks = remarks_on_processes(self.record)  # The reason may have no room left for them.
+        return (*self._service_log(result), *hooks, *remarks)[-MAX_LOG_LINES:]
 
     def _service_log(self, result: AttemptResult) -> tuple[str, ...]:
         if result.ok:
@@ -228,6 +233,7 @@ class ServiceWorkflow(Part):
             self._check_uninhibited()
             self.hooks.run(BEFORE_STOP)
         self._run_steps(Point.BEFORE_STOP)
+        self._stopping.note_healthy_run()
         self.record = replace(self.record, probes=probes, ignored_probes=ignored)
 
     def _check_uninhibited(self) -> None:
@@ -247,18 +253,15 @@ class ServiceWorkflow(Part):
             self.record = replace(self.record, last_run=self.host.services.status(self.host.service).run)
         else:
             self._stop_service()
+        if self.record.phase is Phase.STOP:
+            self._stopping.begin_release()
         if self.record.last_run not in ("", before):  # The service was started since, possibly as the new version.
             self.record = replace(self.record, data_untouched=False)
 
-    def _service(self) -> Service:
-        """Return the target's service with the bound on its unit's timeouts."""
-        timeout = self.plan.timeout
-        name = "the job's timeoutSeconds" if timeout else "keadm's limit without a job"
-        return replace(self.host.service, limit=timeout or MANUAL_LIMIT, limit_name=name)
-
     def _stop_service(self) -> None:
         """Stop the service and record its last run, so that any later start can be detected."""
-        self.record = replace(self.record, last_run=self._related.stop(self._service()).run)
+        status = self._related.stop(self._stopping.service())  # This may add a remark to the record.
+        self.record = replace(self.record, last_run=status.run)
 
     def _swap(self) -> None:
         if not self._is_applied:
@@ -275,6 +278,7 @@ class ServiceWorkflow(Part):
             self.record = replace(self.record, last_run=status.run)
         elif status.active or status.run != self.record.last_run:  # The old version was started again in the meantime.
             self._stop_service()
+            self._stopping.begin_release()
             self._run_steps(Point.STOPPED)
             self.attempt.save()
         self.change.apply()
@@ -291,11 +295,12 @@ class ServiceWorkflow(Part):
             if self.record.phase is Phase.START:
                 raise
             self.record = replace(self.record, rollback_error=describe_error(error))  # The service must still start.
-        services, service = self.host.services, self._service()
+        services, service = self.host.services, self._stopping.service()
         status = services.status(service)
         is_old_run = status.active and status.run == self.record.last_run
         if is_old_run and self.record.phase is Phase.START and self.change.applies_while_running:
             self.record = replace(self.record, stopped_at=uptime(), stopped_boot=boot_id())
+            self._stopping.begin_release()
             services.restart(service)
             return
         if status.active and (not self.host.runs_installed(status) or self._related.closed_sockets()):
@@ -346,6 +351,17 @@ class ServiceWorkflow(Part):
         if self.hooks.has(BEFORE_STOP) and not self.record.prepared_by_hooks and self.host.status().active:
             self._before_repair()
         self._stop()
+
+    def _restore(self) -> None:
+        """Restore while nothing of the service runs. A process that cannot be stopped does not prevent that."""
+        if self.host.status().active:  # Somebody has started it again.
+            with contextlib.suppress(BeehiveError, OSError):
+                self._stop()
+        self._stopping.clear_for_restore()
+        try:
+            self._restorer.restore(self.change)
+        finally:
+            self._stopping.begin_release()
 
     def _before_repair(self) -> None:
         """Run the `beforeStop` hooks, which cannot prevent the rollback of a version that has failed."""

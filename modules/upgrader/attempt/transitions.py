@@ -45,6 +45,7 @@ class Fact(enum.Enum):
     SERVICE_ENDED = "the service has exited"
     STARTED_SINCE_STOP = "the service was started since the stop"
     SERVICE_HEALTHY = "the service passes its local probes"
+    REPLACED_WAS_HEALTHY = "the replaced version was healthy just before the stop, and its backup is intact"
     HAS_BEFORE_STOP = "there are `beforeStop` hooks"
     HAS_AFTER_INSTALL = "there are `afterInstall` hooks"
     DATASTORE_TOO_NEW = "the version cannot read etcd's data"
@@ -112,6 +113,8 @@ _AFTER_RESTORE = (
     Row({Phase.UNDO_RESTORE}, _FAILED, Phase.UNDO_START, Effect.NOTE_RESTORE_ERROR),
     Row({Phase.UNDO_START}, _OK, Phase.UNDO_VERIFY),
     Row({Phase.UNDO_VERIFY}, _OK, Phase.ROLLED_BACK, unless=(Fact.RESTORE_FAILED,)),
+    # The cause then lies outside the version, so an older one would only lose data. The service stays started.
+    Row(_RESTORED, _ENDED, Phase.ROLLBACK_FAILED, when=(Fact.REPLACED_WAS_HEALTHY,)),
     # A version that only cannot reach the cloud is not replaced by an older one.
     Row(
         _RESTORED,

@@ -1,5 +1,6 @@
 """Verifies that the service starts, runs the expected version, passes its probes and stays up."""
 
+import itertools
 import time
 from collections.abc import Callable, Sequence
 
@@ -8,12 +9,14 @@ from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.host.health.probes import CONNECTED, CannotRunError, NotApplicableError, ProbeSpec
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.names import keadm_log
-from modules.upgrader.host.services.service import Service, Status, describe_exit
+from modules.upgrader.host.services.service import EndCause, Service, Status, describe_exit
 from modules.upgrader.redaction import with_last_log_line
 
 _EXEC_POLL = 0.05
 _POLL = 0.2
 _LINES = 20
+_MAX_RESTARTS = 2
+"""How often a requested restart may begin the verification again."""
 
 
 def baseline(host: Host, *, wait: bool, by_job: bool = False) -> tuple[tuple[ProbeSpec, ...], tuple[str, ...]]:
@@ -69,8 +72,49 @@ def verify(
     """Wait until the probes pass, and then for the soak time without a restart. Raises RejectedError otherwise.
 
     `on_active` is called once the service's process runs, and so is `probes` if it is a function. The services in
-    `sharing` have been started after the change as well, and must stay up just as long.
+    `sharing` have been started after the change as well, and must stay up just as long. If somebody restarts one of
+    these services, the verification begins again.
     """
+    watched = (host, *map(host.with_service, sharing))
+    for restarts in itertools.count(1):
+        runs = [own.status().run for own in watched]
+        try:
+            _verify_run(host, version, probes, on_active, sharing)
+        except RejectedError as error:
+            restarted = [own for own, run in zip(watched, runs, strict=True) if _was_restarted_on_request(own, run)]
+            if not restarted:
+                raise
+            name = restarted[0].service.name
+            if restarts > _MAX_RESTARTS:
+                raise RejectedError(f"{name} was told to restart {restarts} times during the soak") from error
+            keadm_log.warning("%s was told to restart, so its verification begins again", name)
+        else:
+            return
+
+
+def _was_restarted_on_request(host: Host, run: str) -> bool:
+    """Return whether the service runs again, and this run and all later ones have ended only because of a request.
+
+    A new run alone does not show that: a socket, a timer or a watchdog also starts a service that has crashed.
+    """
+    deadline = time.monotonic() + host.config.stop_timeout + host.config.start_timeout
+    status = host.status()
+    while status.starting and time.monotonic() < deadline:  # The restart is still under way.
+        time.sleep(_EXEC_POLL)
+        status = host.status()
+    if not (run and status.active) or status.run == run or status.restarts:
+        return False
+    ends = list(itertools.dropwhile(lambda end: end.run != run, host.services.ends(host.service)))
+    return bool(ends) and all(end.cause is EndCause.REQUESTED for end in ends)
+
+
+def _verify_run(
+    host: Host,
+    version: str,
+    probes: Sequence[ProbeSpec] | Callable[[Status], Sequence[ProbeSpec]],
+    on_active: Callable[[], None],
+    sharing: Sequence[Service],
+) -> None:
     first = _until_active(host, version)
     others = [(host.with_service(one), f"{version} in {one.name}") for one in sharing]
     firsts = [_until_active(other, subject, runs_target=False) for other, subject in others]
@@ -181,7 +225,7 @@ def _until_active(host: Host, version: str, *, runs_target: bool = True) -> Stat
 
 def _check(host: Host, version: str, first: Status) -> None:
     status = host.services.status(host.service)
-    if not status.active or status.pid != first.pid or status.restarts != first.restarts:
+    if not status.active or status.stopping or status.pid != first.pid or status.restarts != first.restarts:
         raise _exit_error(host, version, status)
 
 

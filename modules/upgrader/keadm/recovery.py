@@ -21,6 +21,7 @@ from modules.upgrader.attempt.state_machine import give_up
 from modules.upgrader.config import Config
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.program.keadm import sweep_keadm
+from modules.upgrader.host.services.boot_order import remove_cycles
 from modules.upgrader.host.services.service import Service, ServiceManager, Status
 from modules.upgrader.host.services.systemd import SystemdServices
 from modules.upgrader.keadm.attempts import executor_of, finish, finish_interrupted
@@ -84,9 +85,19 @@ def at_boot(host: Host) -> int:
         code = _recover_all(host, found)
     for record in found.values():
         launch_keadm(host, record)
+    _repair_boot_order(host)
     if not found:
         _retry_cloud_report(host)
     return code
+
+
+def _repair_boot_order(host: Host) -> None:
+    """Remove the drop-ins that close an ordering cycle, and start the services that the cycle has kept down."""
+    for unit in remove_cycles(host):
+        service = Service(unit.removesuffix(".service"))
+        with contextlib.suppress(BeehiveError):
+            if host.services.starts_at_boot(service):
+                host.services.launch(service)
 
 
 def _recover_all(host: Host, found: Mapping[str, Record]) -> int:

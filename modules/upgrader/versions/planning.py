@@ -13,6 +13,7 @@ from modules.upgrader.attempt.record import Plan, Record, all_records, load_reco
 from modules.upgrader.attempt.request import Request, is_revert_pending, load_request, plan_of
 from modules.upgrader.attempt.result import REVERT_REASON, rollback_command
 from modules.upgrader.attempt.state_machine import withdraw
+from modules.upgrader.attempt.stopping import with_release_start
 from modules.upgrader.attempt.transitions import Fact
 from modules.upgrader.host.backups.backup import backup_digests, load_backup, read_manifest
 from modules.upgrader.host.backups.rollback_points import rollback_points
@@ -64,10 +65,13 @@ def is_unverified(host: Host, version: str) -> bool:
 def _rollback_without_record(host: Host, request: Request, reason: str) -> Record:
     """Rebuild a record that returns the host to the version from which the request started."""
     digest = ""
+    was_healthy = False
     with contextlib.suppress(RejectedError):
-        digest = load_backup(host.layout, request.from_version).executable.sha256
+        backup = load_backup(host.layout, request.from_version)
+        digest = backup.executable.sha256
+        was_healthy = bool(backup.healthy)
     plan = replace(plan_of(request, digest), new_digest=request.digest or host.program.digest())
-    return _begin_rollback(host, Record(plan=plan, reason=reason))
+    return _begin_rollback(host, Record(plan=plan, reason=reason, was_healthy=was_healthy))
 
 
 def _reopen_for_rollback(host: Host, record: Record) -> Record:
@@ -106,12 +110,13 @@ def _begin_rollback(host: Host, record: Record) -> Record:
         fallback=record.fallback,
         reason=record.reason,
         kept=record.kept,
+        was_healthy=record.was_healthy,
         probes=record.probes,
         ignored_probes=record.ignored_probes,
         dependents=record.dependents,
         reboot_from=record.reboot_from,
     )
-    return withdraw(reopened)
+    return withdraw(with_release_start(reopened, record))
 
 
 def _with_usable_backup(host: Host, record: Record) -> Record:

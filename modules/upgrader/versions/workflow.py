@@ -2,18 +2,31 @@
 
 from functools import partial
 
+from beehive.errors import RejectedError
 from modules.upgrader.attempt.change import Change, Fallbacks, Restorer
 from modules.upgrader.attempt.executor import Attempt, Part
+from modules.upgrader.attempt.manual_rollback import is_reverted
 from modules.upgrader.attempt.record import Record
 from modules.upgrader.attempt.service_workflow import ServiceWorkflow
+from modules.upgrader.host.backups.backup import load_backup
 from modules.upgrader.versions import datastore
 from modules.upgrader.versions.backups import VersionVerifier
-from modules.upgrader.versions.restore import fall_back, is_pointless
+from modules.upgrader.versions.restore import fall_back, first_backup, is_pointless
 from modules.upgrader.versions.section import VersionSection
 
 
 class VersionFallbacks(Part, Fallbacks):
     """The target's older rollback points, and the versions that its datastore rules out."""
+
+    def restores_healthy_version(self) -> bool:
+        restores_replaced = not self.plan.is_rollback or is_reverted(self.plan)
+        if not (self.record.was_healthy and restores_replaced) or self.record.fallback:
+            return False
+        try:
+            load_backup(self.layout, self.plan.backup, first_backup(self.layout, self.plan))
+        except (RejectedError, OSError):
+            return False
+        return True
 
     def replacement_backup(self) -> Record | None:
         if self.record.fallback or not is_pointless(self.layout, self.record):

@@ -8,9 +8,12 @@ from collections.abc import Callable
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
+from modules.upgrader.attempt.request import load_request, write_request
+from modules.upgrader.attempt.stopping import remarks_on_processes
 from modules.upgrader.config import Config
-from modules.upgrader.host.files import digest_of
+from modules.upgrader.host.files import Files, digest_of
 from tests.support.hosts.cuts import classify_host, is_settled
 from tests.support.hosts.edge import NEW, OLD, Edge
 from tests.support.hosts.machine import wait_until
@@ -68,16 +71,19 @@ def test_port_conflict_is_rolled_back_with_the_reason(edge: Make) -> None:
 
 
 def test_old_version_that_does_not_stop_is_killed(edge: Make) -> None:
-    """The old version ignores SIGTERM, and its unit has no stop timeout."""
+    """The old version ignores SIGTERM, and its unit has no stop timeout, so that of the job applies."""
 
     def patient(host: Edge) -> None:
         drop_in(host, "edgecore.service", "[Service]\nTimeoutStopSec=infinity\n")
 
     host = edge(standin(NEW), old=standin(OLD, Variant.HANGING), prepare=patient)
+    request = load_request(host.layout, host.uid, 0)
+    write_request(Files(), host.layout, replace(request, timeout=5))
     host.upgrade()
     record = host.until_result()
     assert record.result
     assert record.result.ok
+    assert remarks_on_processes(record)[0].startswith("killed before it had stopped: edgecore after ")
     assert host.running() == NEW
     assert host.starts() == [OLD, NEW]
     assert record.down >= host.config.stop_timeout

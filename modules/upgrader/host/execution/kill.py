@@ -1,19 +1,21 @@
-"""Kills processes: a version probe's process group, and whatever a provider or a killed keadm left running.
+"""Kills processes: a version probe's process group, and whatever a provider, a release or a killed keadm left running.
 
-The first needs no CAP_KILL. The others are found by an environment variable that they all inherit.
+The first needs no CAP_KILL. Those of a provider are found by an environment variable that they all inherit.
 """
 
 import contextlib
+import errno
 import os
 import platform
 import signal
 import sys
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Mapping
 from pathlib import Path
 
 from beehive.errors import RejectedError
 from modules.upgrader.host.execution import syscalls
+from modules.upgrader.host.services.procfs import Process, other_processes, read_process
 
 _SETRESUID = {
     "x86_64": 117,
@@ -79,27 +81,44 @@ def without_mark(environment: Mapping[str, str]) -> dict[str, str]:
 def kill_leftovers(key: str, timeout: float = 5.0) -> int:
     """Kill all processes of the attempt, wait until they are gone, and return their number.
 
-    All are stopped before any is killed, because a shell would otherwise continue with its next command. Raises
-    RejectedError if one remains after `timeout` seconds, since it is unsafe to continue while it runs.
+    Raises RejectedError if one remains after `timeout` seconds, since it is unsafe to continue while it runs.
     """
-    stopped: set[int] = set()
+
+    def find_marked() -> list[Process]:
+        return [process for process in other_processes() if _has_mark(Path(f"/proc/{process.pid}"), key)]
+
+    killed = kill_processes(find_marked, timeout)
+    if remaining := find_marked():
+        pids = ", ".join(str(process.pid) for process in remaining)
+        raise RejectedError(f"processes of an interrupted upgrade cannot be killed: pid {pids}; stop them")
+    return len(killed)
+
+
+def kill_processes(find: Callable[[], list[Process]], timeout: float = 5.0) -> list[Process]:
+    """Kill what `find` returns until it returns nothing or `timeout` seconds have passed. Return those processes.
+
+    All are stopped before any is killed, because a shell would otherwise continue with its next command.
+    """
+    stopped: dict[tuple[int, float], Process] = {}
     deadline = time.monotonic() + timeout
-    while found := set(_marked_pids(key)):
-        if time.monotonic() > deadline:
-            some = ", ".join(map(str, sorted(found)))
-            raise RejectedError(f"processes of an interrupted upgrade cannot be killed: pid {some}; stop them")
-        new = found - stopped
-        for pid in new or found:
-            _send(pid, key, signal.SIGSTOP if new else signal.SIGKILL)
-        stopped |= new
+    while True:
+        running = find()
+        new = [process for process in running if (process.pid, process.started) not in stopped]
+        for process in new:
+            stopped[process.pid, process.started] = process
+            _send(process, signal.SIGSTOP)
+        is_late = time.monotonic() > deadline
+        if is_late or not new:
+            for process in stopped.values():
+                _send(process, signal.SIGKILL)
+        if is_late or not (running or any(map(_is_running, stopped.values()))):
+            return list(stopped.values())
         time.sleep(_RETRY_DELAY)
-    return len(stopped)
 
 
-def _marked_pids(key: str) -> Iterator[int]:
-    for path in Path("/proc").iterdir():
-        if path.name.isdecimal() and int(path.name) != os.getpid() and _has_mark(path, key):
-            yield int(path.name)
+def _is_running(process: Process) -> bool:
+    current = read_process(process.pid)
+    return current is not None and current.started == process.started
 
 
 def _has_mark(path: Path, key: str) -> bool:
@@ -112,12 +131,19 @@ def _has_mark(path: Path, key: str) -> bool:
         return False
 
 
-def _send(pid: int, key: str, what: signal.Signals) -> None:
-    """Signal a marked process through a pidfd, so that a reused PID is never signalled."""
+def _send(process: Process, what: signal.Signals) -> None:
+    """Signal a process through a pidfd, so that a reused PID is never signalled."""
     with contextlib.suppress(ProcessLookupError):
-        handle = syscalls.open_process(pid)
         try:
-            if _has_mark(Path("/proc") / str(pid), key):
+            handle = syscalls.open_process(process.pid)
+        except OSError as error:
+            if error.errno != errno.ENOSYS:
+                raise
+            if _is_running(process):  # Linux before 5.3 has no pidfd.
+                os.kill(process.pid, what)
+            return
+        try:
+            if _is_running(process):
                 syscalls.signal_process(handle, what)
         finally:
             os.close(handle)

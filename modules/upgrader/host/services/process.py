@@ -17,7 +17,8 @@ from modules.upgrader.host import process_supervisor
 from modules.upgrader.host.execution.kill import without_mark
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.names import checked_name
-from modules.upgrader.host.services.service import RunEnd, Service, Status, Unit
+from modules.upgrader.host.services import procfs
+from modules.upgrader.host.services.service import STOP_TIMEOUT, RunEnd, Service, Status, Unit, stop_limit
 from modules.upgrader.host.services.service_log import without_given_values
 
 _MAX_LOG_SIZE = 1024 * 1024
@@ -25,6 +26,8 @@ _TAIL = 64 * 1024
 _START_TIMEOUT = 30.0
 _POLL = 0.01
 _AFTER_KILL = 10.0
+_MEMBER = "BEEHIVE_SERVICE"
+"""The variable that all processes of a service inherit. Its value is the path of the service's state file."""
 _FINAL_EXIT_CODES = (0, 1, 2, 3, 78)
 """Deliberate exit codes, after which a restart would change nothing (see `beehive/errors.py`)."""
 
@@ -70,7 +73,7 @@ class ProcessServices:
         state = str(self._state_file(service))
         what = {"argv": service.argv, "log": str(log), "state": state, "restarts": service.restarts}
         files.write(spec, msgspec.json.encode({**what, "no_restart": _FINAL_EXIT_CODES}), 0o600)
-        _supervise(service, spec)
+        _supervise(service, spec, {_MEMBER: state})
 
     def launch(self, service: Service) -> None:
         self.start(service)
@@ -80,9 +83,12 @@ class ProcessServices:
         if state.supervisor and process_supervisor.start_ticks(state.supervisor) == state.supervisor_ticks:
             _signal(state.supervisor, signal.SIGTERM)  # Tell the supervisor not to restart the service.
         self._end(service, signal.SIGTERM)
-        if self._wait(service, self._stop_timeout):
+        usual = (self._stop_timeout, STOP_TIMEOUT)
+        limit, limit_name = stop_limit(service, self._stop_timeout) if service.may_finish else usual
+        if self._wait(service, limit):
             return self.status(service)
         self._end(service, signal.SIGKILL)
+        service.on_kill(f"{service.name} after {limit:g} s ({limit_name})")
         if not self._wait(service, _AFTER_KILL):
             raise UnavailableError(f"{service.name} (pid {self._load(service).pid}) is still running after SIGKILL")
         return self.status(service)
@@ -154,6 +160,12 @@ class ProcessServices:
     def is_shutting_down(self) -> bool:
         return False
 
+    def processes(self, service: Service) -> list[procfs.Process]:
+        """Return the processes that any run of the service has started, and that have kept their environment."""
+        members = procfs.with_variable(f"{_MEMBER}={self._state_file(service)}")
+        supervisor = self._load(service).supervisor
+        return [process for process in members if process.pid != supervisor]
+
     # ---- Helpers ----------------------------------------------------------------------------------------------------
 
     def _state_file(self, service: Service) -> Path:
@@ -206,10 +218,10 @@ def uptime() -> float:
     return time.clock_gettime(time.CLOCK_BOOTTIME)
 
 
-def _supervise(service: Service, spec: Path) -> None:
+def _supervise(service: Service, spec: Path, variables: dict[str, str]) -> None:
     """Start the service's supervisor and return once the service is running."""
     command = [sys.executable, "-I", "-S", process_supervisor.__file__, str(spec)]
-    environment = without_mark(os.environ) | dict(service.environment)
+    environment = without_mark(os.environ) | dict(service.environment) | variables
     try:
         done = subprocess.run(
             command, stdin=subprocess.DEVNULL, capture_output=True, env=environment, timeout=_START_TIMEOUT, check=False

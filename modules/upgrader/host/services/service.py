@@ -1,7 +1,7 @@
 """The service manager interface. `systemd.py` and `process.py` implement it and share one contract test."""
 
 import signal as signals
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from enum import Enum
 from pathlib import Path
 from typing import Protocol
@@ -14,6 +14,11 @@ COMMAND_ENVIRONMENT = {
     "HOME": "/root",
 }
 """The variables that every command gets, whatever the environment of the agent or keadm is."""
+STOP_TIMEOUT = "upgrader.stopTimeout"
+
+
+def _ignore_kill(_description: str) -> None:
+    """Do nothing, for a caller that does not need to know."""
 
 
 class Service(Struct, frozen=True):
@@ -33,6 +38,10 @@ class Service(Struct, frozen=True):
     """What sets `limit`, for the error message."""
     records: Path | None = None
     """For a target, the directory of keadm's records. The values that they set are removed from its log lines."""
+    may_finish: bool = False
+    """Whether a stop waits up to `limit` for the service to save its data, even if its unit sets no timeout."""
+    on_kill: Callable[[str], None] = _ignore_kill
+    """Called if a stop ends in a kill, with the service's name and the limit that it has exceeded."""
 
 
 class Status(Struct, frozen=True):
@@ -170,6 +179,11 @@ class ServiceManager(Protocol):
 
     def is_shutting_down(self) -> bool:
         """Return whether the host is going down, or is about to once its programs have prepared for that."""
+
+
+def stop_limit(service: Service, stop_timeout: float) -> tuple[float, str]:
+    """Return how long a service that may finish saving has to stop, and what sets that limit."""
+    return max((stop_timeout, STOP_TIMEOUT), (service.limit, service.limit_name))
 
 
 def describe_exit(status: Status) -> str:

@@ -14,7 +14,7 @@ from beehive.errors import UnavailableError
 from modules.upgrader.host.names import checked_name
 from modules.upgrader.host.services import run_ends
 from modules.upgrader.host.services.logind import read_blockers
-from modules.upgrader.host.services.service import RunEnd, Service, Status, Unit
+from modules.upgrader.host.services.service import STOP_TIMEOUT, RunEnd, Service, Status, Unit, stop_limit
 from modules.upgrader.host.services.service_log import without_given_values
 from modules.upgrader.redaction import with_last_log_line
 
@@ -26,7 +26,7 @@ _UNRESPONSIVE_TIMEOUT = 15.0
 _POLL = 0.1
 _LOG_LINES = 20
 _HISTORY_LINES = 200
-_ACTIVE = ("active", "activating", "reloading", "deactivating")
+_ACTIVE = ("active", "activating", "reloading", "refreshing", "deactivating")
 _STATUS_PROPERTIES = (
     "ActiveState,SubState,MainPID,NRestarts,ExecMainCode,ExecMainStatus,ExecMainStartTimestampMonotonic,"
     "ExecMainExitTimestampMonotonic,InvocationID,Job"
@@ -35,6 +35,7 @@ _UNIT_PROPERTIES = (
     "FragmentPath,DropInPaths,UnitFileState,ExecStart,LoadState,RefuseManualStart,RefuseManualStop,Environment,"
     "EnvironmentFiles,UnsetEnvironment,WorkingDirectory,NeedDaemonReload,User,Group,Type"
 )
+_STOP_TIMES = "ActiveExitTimestampMonotonic,InactiveEnterTimestampMonotonic,TimeoutStopUSec,SendSIGKILL"
 _STOPPED_WITH = ("RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo")
 """The properties that list the units to which systemd propagates a stop."""
 _STARTED_BY = ("WantedBy", "RequiredBy", "BoundBy", "UpheldBy", "TriggeredBy")
@@ -72,28 +73,77 @@ class SystemdServices:
         except UnavailableError as error:
             status = self.status(service)
             if status.run in (before, ""):  # The old process is slow to stop, or systemd has lost the request.
-                self._stop(service, max(1.0, began + self._stop_timeout - time.monotonic()))
+                self._stop(service, began)
                 self.start(service)
-            elif status.starting or status.pid:
+                return
+            self._report_kill_in_restart(service, before)
+            if status.starting or status.pid:
                 self._start_within_limit(service, began)
             else:
                 self._explain_failed_start(service, error)
+        else:
+            self._report_kill_in_restart(service, before)
+
+    def _report_kill_in_restart(self, service: Service, run: str) -> None:
+        """Report it if systemd has killed this run. The new run has reset `Result`, so only the journal can tell."""
+        with contextlib.suppress(UnavailableError):
+            shown = _properties(_show(_STOP_TIMES, service))
+            began = _number(shown, "ActiveExitTimestampMonotonic")
+            microseconds = _number(shown, "InactiveEnterTimestampMonotonic") - began
+            allowed = _seconds(shown.get("TimeoutStopUSec") or "infinity")
+            # The unit counts as stopping from a moment after its timer has begun.
+            if not run or microseconds / 1_000_000 < allowed - _POLL or shown.get("SendSIGKILL") == "no":
+                return
+            messages = []
+            with contextlib.suppress(UnavailableError):
+                messages = _journal(_HISTORY_LINES, ("_PID=1", f"INVOCATION_ID={run}"))
+            if not messages or any("timed out" in message for message in messages):  # A service can extend its limit.
+                service.on_kill(_describe_kill(unit_name(service), shown))
 
     def launch(self, service: Service) -> None:
         self.forget(service)
         _run(("systemctl", "start", "--no-block", unit_name(service)), _COMMAND_TIMEOUT)
 
     def stop(self, service: Service) -> Status:
-        return self._stop(service, self._stop_timeout)
+        return self._stop(service, time.monotonic())
 
-    def _stop(self, service: Service, timeout: float) -> Status:
-        try:
-            self._run_with_retry(service, ("systemctl", "stop"), timeout)
-        except UnavailableError:
-            with contextlib.suppress(UnavailableError):
-                self._wait_for_slow_stop(service)
+    def _stop(self, service: Service, began: float) -> Status:
+        """Stop the service, and kill it if systemd has not done so by its limit, which counts from `began`."""
+        was_active = self.status(service).active  # Otherwise a `Result` of timeout is that of an earlier run.
+        limit, limit_name = self._stop_limit(service)
+        if not self._request_stop(service, began + limit):
+            service.on_kill(f"{service.name} after {time.monotonic() - began:.0f} s ({limit_name})")
             with contextlib.suppress(UnavailableError):
                 _run(("systemctl", "kill", "--signal=SIGKILL", unit_name(service)), _COMMAND_TIMEOUT)
+        status = self._wait_until_stopped(service)
+        for description in killed_at_stop([unit_name(service)] if was_active else []):
+            service.on_kill(description)
+        return status
+
+    def _request_stop(self, service: Service, deadline: float) -> bool:
+        """Have systemd stop the service, and return whether it has stopped by the deadline."""
+        while True:
+            with contextlib.suppress(UnavailableError):
+                self._run_with_retry(service, ("systemctl", "stop"), max(1.0, deadline - time.monotonic()))
+                return True
+            status = self.status(service)
+            # Somebody's `systemctl start` cancels the request, although the service is still saving its data.
+            if not status.stopping or time.monotonic() >= deadline:
+                return not status.active
+            time.sleep(_POLL)
+
+    def _stop_limit(self, service: Service) -> tuple[float, str]:
+        """Return how long to wait for a stop, and what sets that limit. systemd enforces the unit's own timeout."""
+        longest = stop_limit(service, self._stop_timeout)
+        if service.may_finish:
+            return longest
+        if longest[0] > self._stop_timeout:
+            allowed = _seconds(self._shown(service, "TimeoutStopUSec"))
+            if _DEFAULT_STOP_TIMEOUT < allowed < math.inf and allowed + _MARGIN > self._stop_timeout:
+                return min(longest, (allowed + _MARGIN, "TimeoutStopSec"))
+        return self._stop_timeout, STOP_TIMEOUT
+
+    def _wait_until_stopped(self, service: Service) -> Status:
         deadline = time.monotonic() + _MARGIN
         while (status := self.status(service)).active:
             if time.monotonic() > deadline:
@@ -108,7 +158,7 @@ class SystemdServices:
 
     def ends(self, service: Service) -> Sequence[RunEnd]:
         unit = unit_name(service)
-        options = ("--boot", "--output=json", f"--output-fields={run_ends.FIELDS}")
+        options = (_this_boot(), "--output=json", f"--output-fields={run_ends.FIELDS}")
         try:
             return run_ends.read_ends(unit, _journal(_HISTORY_LINES, (*options, "_PID=1", f"UNIT={unit}")))
         except UnavailableError:
@@ -248,13 +298,6 @@ class SystemdServices:
                 return with_last_log_line(text, self.log_tail(service, _LOG_LINES))
         return ""
 
-    def _wait_for_slow_stop(self, service: Service) -> None:
-        """Keep waiting for a stop if the unit has a long but finite `TimeoutStopSec`, at which systemd kills it."""
-        allowed = _seconds(self._shown(service, "TimeoutStopUSec"))
-        left = min(allowed + _MARGIN, service.limit) - self._stop_timeout
-        if _DEFAULT_STOP_TIMEOUT < allowed < math.inf and left > 0:
-            _run(("systemctl", "stop", unit_name(service)), left)
-
     def _ended_at_once(self, service: Service) -> bool:
         """Return whether the binary was executed and has already exited, which callers learn from the status."""
         with contextlib.suppress(UnavailableError):
@@ -321,6 +364,30 @@ def stopped_with(names: Sequence[str]) -> list[str]:
         names = sorted(found - seen)
         seen |= found
     return running
+
+
+def ordered_after(names: Sequence[str]) -> set[str]:
+    """Return the units that start after any of these, directly or through others. Raises UnavailableError.
+
+    One of the given units is among them only if it is in an ordering cycle, or comes after another of them.
+    """
+    later: set[str] = set()
+    while names:
+        direct = {name for unit in show_units(names, "Before") for name in names_in(unit, "Before")}
+        names = sorted(direct - later)
+        later |= direct
+    return later
+
+
+def killed_at_stop(names: Iterable[str]) -> list[str]:
+    """Describe those of these stopped units that systemd has killed at their own limit. Raises UnavailableError."""
+    units = show_units(names, "Result", "TimeoutStopUSec", "SendSIGKILL")
+    timed_out = (unit for unit in units if unit.get("Result") == "timeout" and not is_active(unit))
+    return [_describe_kill(unit["Id"], unit) for unit in timed_out if unit.get("SendSIGKILL") != "no"]
+
+
+def _describe_kill(name: str, shown: dict[str, str]) -> str:
+    return f"{name.removesuffix('.service')} after {shown.get('TimeoutStopUSec')} (TimeoutStopSec)"
 
 
 def stop_units(names: Sequence[str], *, wait: bool) -> None:
@@ -459,6 +526,14 @@ def _query(command: Sequence[str]) -> str:
             if time.monotonic() > end or not _BOOTED.is_dir():
                 raise
         time.sleep(_POLL)
+
+
+def _this_boot() -> str:
+    """Return the argument of journalctl that selects this boot. In a system container, a sandbox sees another ID."""
+    with contextlib.suppress(OSError):
+        boot = Path("/proc/1/root/proc/sys/kernel/random/boot_id").read_text(encoding="ascii")
+        return f"_BOOT_ID={boot.strip().replace('-', '')}"
+    return "--boot"
 
 
 def _journal(lines: int, which: Sequence[str]) -> list[str]:

@@ -12,6 +12,8 @@ from modules.upgrader.attempt.change import MANUAL_LIMIT, ExtraSteps, Point
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.manual_rollback import is_reverted
 from modules.upgrader.attempt.phases import UNDO, Observed
+from modules.upgrader.attempt.related_units import RelatedUnits
+from modules.upgrader.attempt.stopping import Stopping
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.kinds.packages import target
 from modules.upgrader.kinds.packages.commands import WHILE_CHANGING
@@ -77,7 +79,7 @@ class PackageChange(Part):
 
     @contextlib.contextmanager
     def _starts_skipped(self) -> Iterator[None]:
-        """Have systemd skip the starts of the service that packages' scripts request.
+        """Have systemd skip the starts of the service, and of those of `alsoRestart`, that packages' scripts request.
 
         `policy-rc.d` would stop neither rpm's scripts nor a plain systemctl. The condition fails only while the package
         manager runs, so a drop-in that a killed keadm leaves behind does no harm.
@@ -85,11 +87,13 @@ class PackageChange(Part):
         if self.host.config.service_manager != "systemd":
             yield
             return
-        drop_in = Path(f"/run/systemd/system/{self.host.service.name}.service.d/zz-beehive-packages.conf")
+        names = (self.host.service.name, *self.layout.also_restart)
+        drop_ins = [Path(f"/run/systemd/system/{name}.service.d/zz-beehive-packages.conf") for name in names]
         try:
-            drop_in.parent.mkdir(exist_ok=True)
-            drop_in.parent.chmod(0o755)
-            self.files.replace(drop_in, f"[Unit]\nConditionPathExists=!{WHILE_CHANGING}\n".encode(), 0o644)
+            for drop_in in drop_ins:
+                drop_in.parent.mkdir(exist_ok=True)
+                drop_in.parent.chmod(0o755)
+                self.files.replace(drop_in, f"[Unit]\nConditionPathExists=!{WHILE_CHANGING}\n".encode(), 0o644)
             self.host.services.reload()
         except (BeehiveError, OSError) as error:
             if self.record.phase not in UNDO:
@@ -98,13 +102,16 @@ class PackageChange(Part):
         try:
             yield
         finally:
-            self.files.remove(drop_in)
+            for drop_in in drop_ins:
+                self.files.remove(drop_in)
 
     def _settle(self) -> None:
-        """Read the packages' unit files, and stop the service if something has started it all the same."""
-        services, service = self.host.services, self.host.service
-        services.reload()
-        self.record = replace(self.record, last_run=services.stop(service).run)
+        """Read the packages' unit files, and stop again what their scripts have started, such as a timer."""
+        self.host.services.reload()
+        related = RelatedUnits(self.attempt)
+        related.note()
+        status = related.stop(Stopping(self.attempt).service())
+        self.record = replace(self.record, last_run=status.run)
 
     # ---- Back -------------------------------------------------------------------------------------------------------
 
@@ -115,11 +122,17 @@ class PackageChange(Part):
                 has_program = self._restore_packages()
         except (BeehiveError, OSError):
             with contextlib.suppress(BeehiveError, OSError):
-                self._settle()
-                self._backups.restore(with_program=True)
+                self._restore_backup(with_program=True)
             raise
-        self._settle()
-        self._backups.restore(with_program=not has_program)
+        self._restore_backup(with_program=not has_program)
+
+    def _restore_backup(self, *, with_program: bool) -> None:
+        """Restore the backup even if something that the packages' scripts have started cannot be stopped."""
+        try:
+            self._settle()
+        finally:
+            Stopping(self.attempt).clear_for_restore()
+            self._backups.restore(with_program=with_program)
 
     def _restore_packages(self) -> bool:
         """Return whether the packages' program must stay, even if the backup has another build of its version."""

@@ -127,6 +127,31 @@ class TestSystemdServices(Contract):
         manager.stop(service)
         assert (tmp_path / "flushed").exists()
 
+    @pytest.mark.parametrize("action", ["stop", "restart"])
+    @pytest.mark.parametrize(
+        ("timeout", "seconds", "kills"),
+        [("infinity", 1.5, []), ("1", 60, ["saves after 1s (TimeoutStopSec)"])],
+    )
+    def test_service_may_finish_until_systemd_kills_it(self, manager, tmp_path, action, timeout, seconds, kills):
+        manager.extra = f"TimeoutStopSec={timeout}\nKillMode=mixed\n"
+        text = f"trap 'sleep {seconds}; touch {tmp_path}/saved; exit' TERM\necho up\nwhile :; do sleep 0.1; done"
+        reported = []
+        service = Service("saves", (str(script(tmp_path, text)),), limit=30, may_finish=True, on_kill=reported.append)
+        manager.start(service)
+        until(lambda: manager.log_tail(service, 1) == ["up"], "its first line")
+        getattr(manager, action)(service)
+        assert (reported, (tmp_path / "saved").exists()) == (kills, not kills)
+
+    def test_kill_at_the_units_limit_is_reported_after_a_quick_restart_command(self, manager, tmp_path):
+        manager.extra = "TimeoutStopSec=1\n"
+        reported = []
+        text = "trap '' TERM\necho up\nwhile :; do sleep 0.1; done"
+        service = Service("deaf", (str(script(tmp_path, text)),), limit=30, on_kill=reported.append)
+        manager.start(service)
+        until(lambda: manager.log_tail(service, 1) == ["up"], "its first line")
+        SystemdServices(start_timeout=5, stop_timeout=30).restart(service)
+        assert reported == ["deaf after 1s (TimeoutStopSec)"]
+
     def test_unit_that_cannot_be_restarted_says_why(self, manager: UnitWriting) -> None:
         (_UNITS / "fixed.service").write_text("[Unit]\nRefuseManualStop=yes\n[Service]\nExecStart=/bin/true\n")
         (_UNITS / "masked.service").symlink_to("/dev/null")

@@ -7,8 +7,8 @@ from beehive.config import Source, load
 from beehive.errors import ConfigError
 from modules.upgrader.config import PRESET_NAMES, Config, from_json, to_json
 from modules.upgrader.host import discovery
-from modules.upgrader.host.backups.units import order_recovery
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.services.boot_order import order_recovery
 from modules.upgrader.host.services.service import Unit
 from modules.upgrader.keadm import main
 from modules.upgrader.presets import PRESETS

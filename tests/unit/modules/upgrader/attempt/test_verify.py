@@ -1,5 +1,6 @@
-"""Tests that verification waits for a service that is reported as active before it has executed its binary."""
+"""Verification waits for a service that has yet to execute its binary, and begins again after a requested restart."""
 
+import contextlib
 import subprocess
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -11,7 +12,7 @@ from beehive.errors import RejectedError
 from modules.upgrader.attempt.verify import verify
 from modules.upgrader.config import Config, Target
 from modules.upgrader.host.host import Host
-from modules.upgrader.host.services.service import Service, Status, Unit
+from modules.upgrader.host.services.service import EndCause, RunEnd, Service, Status, Unit
 
 _VERSION = "v1.23.0"
 _PROGRAM = f'#!/bin/sh\nif [ "$1" = --version ]; then echo KubeEdge {_VERSION}; exit; fi\nread nothing\n'
@@ -60,3 +61,45 @@ def test_verify_waits_for_the_exec(forked: Callable[[str], Host]) -> None:
 def test_verify_fails_if_the_exec_never_happens(forked: Callable[[str], Host]) -> None:
     with pytest.raises(RejectedError, match=r"does not run .*/edgecore"):
         verify(forked("read nothing"), _VERSION)
+
+
+class Restarted(Forked):
+    """A manager whose service gets a new run during each soak, for each of the causes in turn."""
+
+    def __init__(self, pid, causes):
+        super().__init__(pid)
+        self._causes = list(causes)
+        self._ends = []
+        self._is_stopping = False
+
+    def soak_begins(self):
+        self._is_stopping = bool(self._causes)
+
+    def status(self, service):
+        status = Status(active=True, pid=self.pid, run=f"run {len(self._ends)}", stopping=self._is_stopping)
+        if self._is_stopping:
+            self._is_stopping = False
+            self._ends.append(RunEnd(status.run, self._causes.pop(0), at=0))
+        return status
+
+    def ends(self, service):
+        return self._ends
+
+    def log_tail(self, service, lines):
+        return []
+
+
+@pytest.mark.parametrize(
+    ("causes", "error"),
+    [
+        ([EndCause.REQUESTED] * 2, None),
+        ([EndCause.REQUESTED] * 3, "was told to restart 3 times"),
+        ([EndCause.FAILED], "stopped"),
+        ([EndCause.REQUESTED, EndCause.EXITED], "stopped"),
+    ],
+)
+def test_only_a_requested_restart_begins_the_soak_again_and_at_most_twice(forked, causes, error):
+    host = forked("exec {program}")
+    host.services = Restarted(host.services.pid, causes)
+    with pytest.raises(RejectedError, match=error) if error else contextlib.nullcontext():
+        verify(host, _VERSION, on_active=host.services.soak_begins)

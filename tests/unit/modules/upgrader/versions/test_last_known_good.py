@@ -12,16 +12,19 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.config import Duration
+from beehive.errors import UnavailableError
 from modules.upgrader.attempt import inspection
 from modules.upgrader.attempt.operation import Operation
 from modules.upgrader.attempt.phases import Phase
+from modules.upgrader.attempt.request import request_of
 from modules.upgrader.host.backups.backup import Backup, load_backup
 from modules.upgrader.host.backups.rollback_points import rollback_points
 from modules.upgrader.host.health.probes import LEASE, ProbeSpec
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import MANIFEST
-from modules.upgrader.keadm.attempts import run_attempt
+from modules.upgrader.keadm.attempts import run_attempt, run_request
 from modules.upgrader.versions import planning
+from modules.upgrader.versions.workflow import VersionFallbacks
 from tests.support.fakes.edge_host import NEW, OLD, SCRIPT, program, until
 from tests.support.fakes.memory_host import FILE, Killed, MemoryHost
 from tests.support.fakes.peers import alone
@@ -84,10 +87,12 @@ def test_stopped_version_is_tried_first_and_counts_once_it_comes_up(tmp_path):
     assert (host.layout.database.read_text(), points(host)) == ("newer data", [OLD, OLDER])
 
 
-@pytest.mark.parametrize("fault", ["never healthy", "broken since", "damaged backup"])
+@pytest.mark.parametrize("fault", ["never healthy", "stopped and broken since", "damaged backup"])
 def test_rollback_that_does_not_come_up_is_followed_by_the_last_healthy_backup(tmp_path, monkeypatch, fault):
     host = with_older(tmp_path, f"{OLD} crash" if fault == "never healthy" else f"{OLD} good")
-    host.memory.in_vain = [OLD] if fault == "broken since" else []
+    if fault == "stopped and broken since":
+        host.memory.stop(host.service)
+        host.memory.in_vain = [OLD]
     if fault == "damaged backup":
         boot, saved = host.memory.boot, host.layout.backup(OLD) / "edgecore.yaml"
         monkeypatch.setattr(host.memory, "boot", lambda: (saved.write_text("damage"), boot()))
@@ -109,14 +114,60 @@ def test_program_that_has_just_failed_is_not_its_own_rollback(tmp_path):
 
 def test_host_on_which_no_backup_comes_up_keeps_the_newest_version_and_data(tmp_path):
     host = with_older(tmp_path)
+    host.memory.stop(host.service)
     host.memory.in_vain = [OLD, OLDER, OLD]
     result = run_attempt(host, host.plan())
     assert (result.code, result.to_version, host.memory.starts) == ("RollbackFailed", OLD, [NEW, OLD, OLDER, OLD])
+    assert (host.layout.database.read_text(), points(host)) == ("newer data", [OLDER])
+
+
+def lose_dependency(host, monkeypatch):
+    """Have the probe fail from the next start on, with every version but the oldest."""
+    prober, starts = host.prober, len(host.memory.starts)
+
+    def fail(_probe):
+        raise UnavailableError("the database is away")
+
+    def is_away():
+        return len(host.memory.starts) > starts and host.memory.running != OLDER
+
+    monkeypatch.setattr(host, "prober", lambda status: fail if is_away() else prober(status))
+
+
+def test_version_that_was_healthy_before_the_stop_is_not_replaced_by_an_older_one(tmp_path, monkeypatch):
+    host = with_older(tmp_path, new=f"{NEW} good")
+    lose_dependency(host, monkeypatch)
+    result = run_attempt(host, host.plan())
+    assert (result.code, host.memory.starts, host.memory.running) == ("RollbackFailed", [NEW, OLD], OLD)
     assert (host.layout.database.read_text(), points(host)) == ("newer data", [OLD, OLDER])
+
+
+@pytest.mark.parametrize("is_record_lost", [False, True])
+def test_rollback_that_the_cloud_requests_tries_nothing_older_either(tmp_path, is_record_lost):
+    host = with_older(tmp_path, new=f"{NEW} good")
+    plan = host.plan()
+    assert run_attempt(host, plan).step == "Upgrade"
+    if is_record_lost:
+        shutil.rmtree(host.layout.records)
+    host.memory.in_vain = [OLD]
+    result = run_request(host, replace(request_of(plan, host.config), undo=True, revert=True))
+    assert (result.code, host.memory.starts) == ("RollbackFailed", [NEW, OLD])
+    assert host.layout.database.read_text() == "newer data"
+
+
+def test_revert_of_a_requested_rollback_tries_nothing_older_either(tmp_path, monkeypatch):
+    host = with_older(tmp_path, new=f"{NEW} good")
+    assert run_attempt(host, host.plan()).step == "Upgrade"
+    host.layout.database.write_text("data of months")
+    lose_dependency(host, monkeypatch)
+    result = run_attempt(host, planning.rollback(host, "0a", NEW, OLD))
+    assert (result.code, host.memory.running) == ("RollbackFailed", NEW)
+    assert host.layout.database.read_text() == "data of months"
 
 
 def test_version_that_only_cannot_reach_the_cloud_is_kept(tmp_path, monkeypatch):
     host = with_older(tmp_path)
+    monkeypatch.setattr(VersionFallbacks, "restores_healthy_version", lambda _: False)  # That rule would decide first.
     local, lease = host.prober(None), ProbeSpec("cloudcore", LEASE, (str(tmp_path / "none"), "edge-1"))
     real = super(MemoryHost, host).prober(host.services.status(host.service))
     monkeypatch.setattr(host, "probes", lambda _: (lease,))

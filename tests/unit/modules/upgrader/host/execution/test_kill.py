@@ -59,9 +59,9 @@ def test_shell_does_not_continue_after_its_child_is_killed(monkeypatch: pytest.M
     """A shell whose `cp` was killed first would go on to install a partial binary."""
     send, sent = kill._send, []
 
-    def slowly(pid: int, key: str, what: signal.Signals) -> None:
+    def slowly(process, what: signal.Signals) -> None:
         sent.append(what)
-        send(pid, key, what)
+        send(process, what)
         time.sleep(0.05)
 
     monkeypatch.setattr(kill, "_send", slowly)
@@ -73,7 +73,7 @@ def test_shell_does_not_continue_after_its_child_is_killed(monkeypatch: pytest.M
 
 
 def test_error_names_the_surviving_pid(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(kill, "_send", lambda _pid, _key, _signal: None)
+    monkeypatch.setattr(kill, "_send", lambda _process, _signal: None)
     with sleeper(f"{RUN}-three-0") as stuck:
         with pytest.raises(RejectedError, match=rf"cannot be killed: pid {stuck.pid}; stop them"):
             kill_leftovers(f"{RUN}-three-0", 0.1)

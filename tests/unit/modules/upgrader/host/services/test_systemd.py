@@ -70,3 +70,9 @@ def test_lost_stop_is_retried_without_sigkill(losing: Callable[..., SystemdServi
     manager.stop(EDGECORE)
     assert not manager.status(EDGECORE).active
     assert "kill" not in asked(tmp_path)
+
+
+@pytest.mark.parametrize("state", ["active", "reloading", "refreshing"])
+def test_service_that_reloads_or_refreshes_its_mounts_is_running(state):
+    status = systemd.read_status(f"ActiveState={state}\nMainPID=4021\n")
+    assert (status.active, status.pid) == (True, 4021)
