@@ -5,7 +5,10 @@ import subprocess
 from pathlib import Path
 
 from beehive.errors import BeehiveError, RejectedError
-from modules.installer.layout import Layout
+from modules.installer.layout import RECOVER, RECOVER_AGAIN, TOOL, Layout
+from modules.upgrader.host.services import systemd
+
+WAIT = "Wait for it, then run this again. Nothing was changed."
 
 
 class UpgradingError(BeehiveError):
@@ -29,12 +32,15 @@ def has_running_systemd(layout: Layout) -> bool:
 
 
 def require_idle() -> None:
-    """Raise UpgradingError while a unit of keadm is running."""
-    listed = systemctl("list-units", "--plain", "--no-legend", "--state=active,activating", "beehive-tool@*").split()
-    if listed:
-        raise UpgradingError(
-            f"{listed[0]} is upgrading this host. Wait for it, then run this again. Nothing was changed."
-        )
+    """Raise UpgradingError while keadm or its recovery is running in a unit, or is queued to."""
+    # Without `--all`, the list has the units that are active, have failed, or have a job.
+    patterns = (TOOL.replace("@", "@*"), RECOVER, RECOVER_AGAIN)
+    for line in systemctl("list-units", "--plain", "--full", "--no-legend", *patterns).splitlines():
+        unit = next(word for word in line.split() if word.endswith(".service"))
+        status = systemd.read_status(systemctl("show", "--property=ActiveState,SubState,Job", "--", unit))
+        if status.active or status.starting:
+            activity = "recovering an upgrade of" if unit in (RECOVER, RECOVER_AGAIN) else "upgrading"
+            raise UpgradingError(f"{unit} is {activity} this host. {WAIT}")
 
 
 def systemctl(*arguments: str, check: bool = True) -> str:

@@ -1,28 +1,61 @@
 """Removes Beehive from a host. Its backups always stay, and its settings and identity stay unless they are purged."""
 
 import contextlib
+import os
+import time
+from collections.abc import Iterator
 from pathlib import Path
 
 from modules.installer import file_contexts, host, versions
 from modules.installer.layout import AGENT, COMMANDS, PROGRAM, RECOVER, RECOVER_AGAIN, TOOL, Layout, link_text
+from modules.upgrader.attempt.record import open_records
+from modules.upgrader.config import Config
 from modules.upgrader.host.files import Files
+from modules.upgrader.host.layout import Layout as UpgraderLayout
+from modules.upgrader.host.lock import Busy, Holder, take_lock
+from modules.upgrader.host.services.boot_order import own_drop_ins
 
 
 def uninstall(layout: Layout, *, purge: bool) -> None:
     """Stop the agent and remove its units and program. Raises UpgradingError, another BeehiveError, or OSError."""
-    files, live = Files(), host.has_running_systemd(layout)
+    live = host.has_running_systemd(layout)
     if live:
         host.require_idle()
+    with _without_upgrades(layout) if live else contextlib.nullcontext():
+        _uninstall(layout, live=live, purge=purge)
+
+
+@contextlib.contextmanager
+def _without_upgrades(layout: Layout) -> Iterator[None]:
+    """Hold the host lock, so that no keadm begins. Raises UpgradingError if one is running or has not finished."""
+    upgrader = UpgraderLayout(Config(root=str(layout.root)))
+    with contextlib.ExitStack() as stack:
+        try:
+            if upgrader.etc.is_dir():  # Otherwise keadm has never run.
+                holder = Holder(step="Uninstall", pid=os.getpid(), since=time.time())
+                stack.enter_context(take_lock(upgrader.lock, holder))
+        except Busy as error:
+            raise host.UpgradingError(f"keadm is running: {error.holder.describe(time.time())}. {host.WAIT}") from None
+        unfinished = [str(upgrader.record(key)) for key in open_records(upgrader)]
+        if unfinished:
+            raise host.UpgradingError(
+                f"An upgrade is unfinished ({unfinished[0]}), and its service may be stopped. "
+                "Run `beehive keadm recover edge`, then run this again. Nothing was changed."
+            )
+        yield
+
+
+def _uninstall(layout: Layout, *, live: bool, purge: bool) -> None:
+    files = Files()
+    if live:
         for unit in (AGENT, RECOVER, RECOVER_AGAIN):
             host.systemctl("disable", "--now", "--quiet", unit, check=False)
     drop_ins = layout.units / f"{RECOVER}.d"
     for unit in (AGENT, RECOVER, RECOVER_AGAIN, TOOL):
         for path in (layout.units / unit, layout.units / "multi-user.target.wants" / unit):
             files.remove(path)
-    for path in drop_ins.glob("before-*.conf"):
-        lines = [line for line in path.read_text(errors="replace").splitlines() if not line.endswith(".mount")]
-        if lines == ["[Unit]", f"Before={path.stem.removeprefix('before-')}.service"]:  # As keadm writes it.
-            files.remove(path)
+    for drop_in in own_drop_ins(drop_ins):
+        files.remove(drop_in.path)
     with contextlib.suppress(OSError):  # The administrator's own drop-ins stay.
         drop_ins.rmdir()
     if live:

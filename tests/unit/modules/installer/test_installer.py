@@ -5,20 +5,26 @@ tests/integration/packaging and tests/e2e/hosts/test_tarball.py run it on whole 
 
 import os
 import re
+from fnmatch import fnmatch
 from pathlib import Path
 
 import pytest
 
 from beehive.errors import RejectedError
+from modules.installer import host as installer_host
 from modules.installer import versions
 from modules.installer.install import place_files
 from modules.installer.layout import Layout
 from modules.installer.package import Package, own_package
 from modules.installer.uninstall import uninstall
 from modules.installer.units import adapted, systemd_version
+from modules.upgrader.attempt.inspection import lock_host
+from modules.upgrader.attempt.record import save_record
 from modules.upgrader.host.files import Files
+from modules.upgrader.keadm.attempts import run_attempt
 from shipping.packing import checksums
 from tests import TOP
+from tests.support.fakes.memory_host import MemoryHost
 from tests.support.upgrader.broker import put
 
 TARGET = "/usr/local/lib/beehive/current/beehive"
@@ -168,3 +174,35 @@ def test_units_are_installed_for_the_systemd_below_the_root(
     place_files(Files(), layout, package(tmp_path / "one"))
     last = (layout.units / "beehive-edge.service").read_text().splitlines()[-1]
     assert last == ("# Needs systemd 245: ProtectClock=yes" if version == 239 else "ProtectClock=yes")
+
+
+def test_uninstall_changes_nothing_while_an_upgrade_is_running_or_unfinished(tmp_path, layout, monkeypatch):
+    place_files(Files(), layout, package(tmp_path / "one"))
+    units = {}
+
+    def systemctl(verb, *arguments, **_):
+        if verb == "list-units":
+            return "".join(f"{name} loaded\n" for name in units if any(fnmatch(name, word) for word in arguments))
+        return units[arguments[-1]] if verb == "show" else ""
+
+    monkeypatch.setattr(installer_host, "has_running_systemd", lambda _: True)
+    monkeypatch.setattr(installer_host, "systemctl", systemctl)
+    for name, state in (
+        ("beehive-recover.service", "ActiveState=activating"),
+        ("beehive-recover-again.service", "ActiveState=activating\nSubState=auto-restart"),
+        ("beehive-tool@6b1f-0.service", "ActiveState=inactive\nJob=17"),
+    ):
+        units[name] = state
+        with pytest.raises(installer_host.UpgradingError, match=name):
+            uninstall(layout, purge=False)
+        units[name] = "ActiveState=failed"
+    edge = MemoryHost(layout.root)
+    with lock_host(edge, "Recover"), pytest.raises(installer_host.UpgradingError, match="step Recover"):
+        uninstall(layout, purge=False)
+    save_record(edge.files, edge.layout, "6b1f-0", edge.record())
+    with pytest.raises(installer_host.UpgradingError, match="beehive keadm recover edge"):
+        uninstall(layout, purge=False)
+    assert layout.program.exists()
+    run_attempt(edge, edge.plan())
+    uninstall(layout, purge=False)
+    assert not layout.program.exists()
