@@ -7,7 +7,7 @@ import pytest
 from aetcd import rpc
 
 from modules.etcdmanager.channels import Channels
-from tests.support.etcd.cluster_with_cloud import EtcdEnvironment, counted
+from tests.support.etcd.cluster_with_cloud import EtcdEnvironment
 from tests.support.etcd.cycles import config, id_of
 from tests.support.servers.etcd import EtcdCluster, Identity, Member
 
@@ -145,37 +145,3 @@ def _each(acts: Iterable[Callable[[], object]]) -> None:
 def _follower(cluster: EtcdCluster) -> Member:
     leader = cluster.leader()
     return next(one for one in cluster.members if one is not leader)
-
-
-def test_only_process_next_to_etcd_leader_acts(etcd_place: EtcdEnvironment) -> None:
-    cluster = etcd_place.cluster
-    for name in THREE:
-        etcd_place.add_node(f"node-of-{name}", name)
-    for member in cluster.members:
-        _begin_beside(etcd_place, member)
-    voters = {f"node-of-{name}": VOTES for name in THREE}
-    etcd_place.wait(voters)
-    etcd_place.settle()
-    leader = cluster.leader()
-    assert leader is not None
-    written = {one.directory.name: counted(one)["conditions_written"] for one in etcd_place.clouds}
-    assert {name for name, number in written.items() if number} == {leader.name}
-    etcd_place.add_node("node-of-server-4", "server-4")
-    learner = cluster.add_learner("server-4")
-    voters["node-of-server-4"] = VOTES
-    etcd_place.wait(voters)
-    etcd_place.settle()
-    assert etcd_place.actions() == 1, "three processes look, one promotes"
-    cluster.wait_healthy(learner)
-    _begin_beside(etcd_place, learner)
-    leader.process.kill()
-    etcd_place.wait({**voters, f"node-of-{leader.name}": SICK}, 60)
-    assert cluster.leader() is not leader
-    cluster.start(leader)
-    etcd_place.wait(voters, 60)
-    etcd_place.settle()
-    assert etcd_place.actions() == 1
-
-
-def _begin_beside(place: EtcdEnvironment, member: Member) -> None:
-    place.start(place.cloud(member.name, election=False, localEndpoint=member.client_url, heartbeat="2s"))

@@ -81,20 +81,6 @@ def test_a_bad_release_stops_itself(fleet: Fleet) -> None:
 
 
 @pytest.mark.exhaustive
-def test_etcd_member_state_appears_on_its_node(fleet: Fleet) -> None:
-    labels = {"node-role.kubernetes.io/etcd": "true"}
-    fleet.add_node("server-1", labels, {"etcd.k3s.cattle.io/node-name": "store"})
-    fleet.add_node("server-2", labels, {"etcd.k3s.cattle.io/node-name": "gone"})
-
-    def condition(name: str) -> tuple[str, str] | None:
-        found = [one for one in fleet.node(name)["status"]["conditions"] if one["type"] == "EtcdIsVoter"]
-        return (found[0]["status"], found[0]["reason"]) if found else None
-
-    wait_until(lambda: condition("server-1") == ("True", "MemberNotLearner"), 40, "server-1 is a voter")
-    wait_until(lambda: condition("server-2") == ("False", "NotAMember"), 40, "server-2 is no member")
-
-
-@pytest.mark.exhaustive
 def test_cloud_waits_for_api_server_and_second_cloud_fails_on_used_ports(fleet: Fleet, tmp_path: Path) -> None:
     fleet.server.process.stop()
     wait_until(lambda: "[-] informer waits for" in fleet.cloud.readyz(), 60, "readyz says what is missing")

@@ -156,6 +156,11 @@ class EtcdCluster:
         joining = (f"--initial-cluster={peers},{name}={peer}", "--initial-cluster-state=existing")
         return self._launch(name, client, port, *joining, known_as=peer)
 
+    def add_unstarted_learner(self, name: str) -> None:
+        """Add a learner whose process never starts."""
+        peer = f"https://127.0.0.1:{free_ports(1)[0]}"
+        wait_until(lambda: self._added(name, peer), 30, f"{name} is added as a learner")
+
     def _added(self, name: str, peer: str) -> bool:
         try:
             self.ctl("member", "add", name, "--learner", f"--peer-urls={peer}")
