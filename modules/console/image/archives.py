@@ -16,8 +16,8 @@ from modules.upgrader.staging.images.request import Limits
 
 _SUFFIXES = (".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tar.xz", ".zip")
 _ERRORS = (OSError, EOFError, KeyError, RuntimeError, tarfile.TarError, zipfile.BadZipFile, zlib.error, lzma.LZMAError)
-_Member = tuple[str, int, int, IO[bytes] | str]
-"""A file's name, mode and size, and its content or the text of its symlink."""
+_Member = tuple[str, int, int, IO[bytes] | str | None]
+"""An entry's name, mode and size, and a file's content, the text of a symlink, or None for a directory."""
 
 
 def is_archive(file: Path) -> bool:
@@ -35,8 +35,10 @@ def unpack(archive: Path, directory: Path) -> Path:
                 raise RejectedError(f"{archive} has an entry that leads out of it: {name!r}.")
             if (total := total + size) > Limits().unpacked:
                 raise RejectedError(f"{archive} holds more than the {Limits().unpacked:,} bytes that a host accepts.")
-            (directory / name).parent.mkdir(parents=True, exist_ok=True)
-            if isinstance(content, str):
+            _make_directories(directory / name if content is None else (directory / name).parent)
+            if content is None:
+                (directory / name).chmod(_mode_for(mode or 0o755, is_program=True))
+            elif isinstance(content, str):
                 links[directory / name] = content
             else:
                 _write(directory / name, mode, content)
@@ -50,10 +52,20 @@ def unpack(archive: Path, directory: Path) -> Path:
     return first if is_wrapped else directory
 
 
+def _make_directories(directory: Path) -> None:
+    """Create a directory and its parents with mode 0755, whatever the umask is."""
+    if not directory.is_dir():
+        _make_directories(directory.parent)
+        directory.mkdir()
+        directory.chmod(0o755)
+
+
 def _tar_members(archive: Path) -> Iterator[_Member]:
     with tarfile.open(archive) as opened:
         for member in opened:
-            if content := member.linkname if member.issym() else opened.extractfile(member):
+            if member.isdir():
+                yield member.name, member.mode, 0, None
+            elif content := member.linkname if member.issym() else opened.extractfile(member):
                 yield member.name, member.mode, member.size, content
 
 
@@ -61,7 +73,11 @@ def _zip_members(archive: Path) -> Iterator[_Member]:
     with zipfile.ZipFile(archive) as opened:
         for member in opened.infolist():
             name, mode = member.filename.replace("\\", "/"), member.external_attr >> 16
-            if not (name.endswith("/") or name.startswith("__MACOSX/")):
+            if name.startswith("__MACOSX/"):
+                continue
+            if name.endswith("/"):
+                yield name, mode, 0, None
+            else:
                 with opened.open(member) as content:
                     yield (
                         name,
@@ -75,7 +91,32 @@ def _write(path: Path, mode: int, content: IO[bytes]) -> None:
     with path.open("wb") as file:
         file.write(head := content.read(4))
         shutil.copyfileobj(content, file)
-    path.chmod(0o755 if mode & 0o111 or head.startswith((b"\x7fELF", b"#!")) else 0o644)  # A zip may have no modes.
+    is_program = mode & 0o111 or head.startswith((b"\x7fELF", b"#!"))
+    path.chmod(_mode_for(mode or 0o644, is_program=bool(is_program)))  # A zip may have no modes.
+
+
+def _mode_for(mode: int, *, is_program: bool) -> int:
+    """Return 0755 or 0644, without the access of the group or of others if `mode` does not let them read."""
+    hidden = (0 if mode & stat.S_IRGRP else stat.S_IRWXG) | (0 if mode & stat.S_IROTH else stat.S_IRWXO)
+    return (0o755 if is_program else 0o644) & ~hidden
+
+
+def modes_in(top: Path) -> dict[Path, int]:
+    """Return the files below `top` in a stable order, each with its mode in an image. Raises RejectedError.
+
+    A file stays private if it is so, or if a directory above it is. If all files are private, that shows only the umask
+    of whoever made the release, and none stays so.
+    """
+    modes = {}
+    for file in files_in(top):
+        mode = file.stat().st_mode
+        access = mode
+        for directory in file.relative_to(top).parents[:-1]:
+            access &= (top / directory).stat().st_mode
+        modes[file] = _mode_for(access, is_program=bool(mode & 0o111))
+    if any(mode & stat.S_IROTH for mode in modes.values()):
+        return modes
+    return {file: 0o755 if mode & 0o111 else 0o644 for file, mode in modes.items()}
 
 
 def files_in(top: Path, directory: Path | None = None, above: tuple[Path, ...] = ()) -> Iterator[Path]:

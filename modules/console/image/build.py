@@ -11,7 +11,8 @@ import msgspec
 
 from beehive.errors import RejectedError
 from modules import oci
-from modules.console.image.archives import files_in
+from modules.console.image.acceptance import check_accepted
+from modules.console.image.archives import modes_in
 from modules.console.image.repository import Writer, describe
 from modules.oci.manifest import read_document
 from modules.oci.model import Descriptor, Index
@@ -32,7 +33,7 @@ async def publish(
     """
     name, _, variant = architecture.partition("/")
     platform = {"architecture": name, "os": "linux", **({"variant": variant} if variant else {})}
-    layers = [await anyio.to_thread.run_sync(_layer, path, files) for path in sorted(files)]
+    layers = await anyio.to_thread.run_sync(_accepted_layers, files)
     config = msgspec.json.encode({**platform, "rootfs": {"type": "layers", "diff_ids": [one for _, one in layers]}})
     blobs = [(describe(oci.CONFIG, config), config), *((describe(oci.GZIP_LAYER, data), data) for data, _ in layers)]
     parts = [_reference(blob) for blob, _ in blobs]
@@ -72,19 +73,36 @@ async def _read_entries(images: Images, tag: str, *, replace: bool) -> dict[str,
     return entries
 
 
-def _layer(path: str, placed: Mapping[str, Path]) -> tuple[bytes, str]:
-    """Return a compressed layer with the file or directory at this path, and the digest of its uncompressed form.
+def _accepted_layers(placed: Mapping[str, Path]) -> list[tuple[bytes, str]]:
+    """Return a compressed layer for each path, with the digest of its uncompressed form. Raises RejectedError.
 
     A layer for each file lets a host download only what its target needs, and gives each program its own delta.
     """
-    source, plain = placed[path], io.BytesIO()
-    directories = {name: one.resolve() for name, one in placed.items() if one.is_dir()}
+    directories = {path: source.resolve() for path, source in placed.items() if source.is_dir()}
+    layers = []
+    image_paths: list[str] = []
+    for path, source in sorted(placed.items()):
+        modes = modes_in(source) if path in directories else {source: _mode_of(source, beside_tree=bool(directories))}
+        members = {Path(path, file.relative_to(source)): (file.resolve(), mode) for file, mode in modes.items()}
+        layers.append(_layer(members, directories))
+        image_paths += map(str, members)
+    check_accepted([data for data, _ in layers], directories, image_paths)
+    return layers
+
+
+def _mode_of(file: Path, *, beside_tree: bool) -> int:
+    """A single file that was downloaded is not executable yet. One from a release's directory keeps what it is."""
+    is_plain = not file.stat().st_mode & 0o111 if beside_tree else file.suffix in (".deb", ".rpm")
+    return 0o644 if is_plain else 0o755
+
+
+def _layer(members: Mapping[Path, tuple[Path, int]], directories: Mapping[str, Path]) -> tuple[bytes, str]:
+    """Pack files with their modes under their paths in the image. A file that `directories` also hold is a symlink."""
+    plain = io.BytesIO()
     with tarfile.open(fileobj=plain, mode="w") as archive:
-        for file in files_in(source) if path in directories else (source,):
-            name, real = Path(path, file.relative_to(source)), file.resolve()
+        for name, (real, mode) in members.items():
             member = tarfile.TarInfo(str(name).lstrip("/"))
-            is_plain = not real.stat().st_mode & 0o111 if directories else file.suffix in (".deb", ".rpm")
-            member.mode = 0o644 if is_plain else 0o755
+            member.mode = mode
             within = (Path(at, real.relative_to(top)) for at, top in directories.items() if real.is_relative_to(top))
             if (original := next(within, name)) != name:
                 member.type, member.linkname = tarfile.SYMTYPE, str(original)

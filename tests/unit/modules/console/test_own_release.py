@@ -7,9 +7,11 @@ import tarfile
 import pytest
 
 from beehive.errors import RejectedError
+from modules.console.image import acceptance
 from modules.upgrader.config import Config, Images, NamedTarget
 from modules.upgrader.host.host import Host
 from modules.upgrader.staging import stager
+from modules.upgrader.staging.images.request import Limits
 from modules.upgrader.targets import Targets
 from tests.support.upgrader.broker import put
 from tests.support.upgrader.delivery import ARCHITECTURE, image_command
@@ -55,6 +57,51 @@ def test_archive_gives_one_image_for_every_kind_of_target(tmp_path, capsys, form
     assert stage(tmp_path, companions=("/opt/a/web",)) == {"node_exporter", "web/index.html"}
     whole = stage(tmp_path, "/opt/b/current/bin/exporter-linux", link="/opt/b/current")
     assert whole == {"b/bin/exporter-linux", "b/web/index.html"}
+
+
+def modes_in_image(top):
+    blobs = [path for path in (top / "layout/blobs/sha256").iterdir() if tarfile.is_tarfile(path)]
+    modes = {}
+    for blob in blobs:
+        with tarfile.open(blob) as layer:
+            modes |= {member.name: member.mode for member in layer if member.isfile()}
+    return modes
+
+
+@pytest.mark.parametrize("form", ["gztar", "zip"])
+def test_private_modes_of_an_archive_are_kept(tmp_path, form):
+    modes = {"run": 0o775, "README": 0o664, "key": 0o600, "group.conf": 0o640, "admin": 0o700, "secrets/pin": 0o644}
+    for name, mode in modes.items():
+        put(tmp_path / "a" / name, PROGRAM if name == "run" else "text").chmod(mode)
+    (tmp_path / "a/secrets").chmod(0o700)
+    assert build(tmp_path, shutil.make_archive(str(tmp_path / "a"), form, tmp_path, "a")) == 0
+    expected = modes | {"run": 0o755, "README": 0o644, "secrets/pin": 0o600}
+    assert modes_in_image(tmp_path) == {f"release/{name}": mode for name, mode in expected.items()}
+
+
+def test_release_that_is_private_throughout_shows_only_a_umask(tmp_path):
+    put(tmp_path / "a/run", PROGRAM).chmod(0o700)
+    put(tmp_path / "a/README").chmod(0o600)
+    assert build(tmp_path, tmp_path / "a") == 0
+    assert modes_in_image(tmp_path) == {"release/run": 0o755, "release/README": 0o644}
+
+
+@pytest.mark.parametrize(
+    ("limit", "name", "problem"),
+    [
+        ({"files": 1}, "b", "more than the 1 files"),
+        ({"file": 100}, "b", "more than the 100 that are allowed"),
+        ({"download": 100}, "b", "Its download has"),
+        ({}, ".wh.b", "The image has no /release/.wh.b"),
+    ],
+)
+def test_release_that_hosts_would_refuse_is_not_published(tmp_path, capsys, monkeypatch, limit, name, problem):
+    monkeypatch.setattr(acceptance, "HOST_LIMITS", Limits(**limit))
+    put(tmp_path / "a/run", PROGRAM).chmod(0o755)
+    put(tmp_path / "a" / name, "x" * 101)
+    assert build(tmp_path, tmp_path / "a") == 1
+    assert problem in capsys.readouterr().err
+    assert not list((tmp_path / "layout").glob("blobs/*/*"))
 
 
 def test_preset_takes_its_program_from_an_archive(tmp_path, capsys):
