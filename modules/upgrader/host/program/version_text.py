@@ -1,5 +1,6 @@
 """Finds a program's own version in what it prints, among addresses, paths and the versions of its libraries."""
 
+import itertools
 import re
 
 from beehive.api.version import is_any_version, normalised
@@ -22,6 +23,39 @@ _COMPLAINT = re.compile(
 )
 _LEGAL = re.compile(r"(?i)copyright|licen[cs]e")
 _MAX_LINE = 500
+APPLICATION_SERVERS = (
+    "gunicorn",
+    "uvicorn",
+    "hypercorn",
+    "daphne",
+    "granian",
+    "waitress-serve",
+    "uwsgi",
+    "flask",
+    "celery",
+)
+"""Programs that load an application which their command names. Their version is not the application's."""
+_RUNTIMES = (
+    *(
+        "node\\.js",
+        "c?python",
+        "pypy",
+        "openjdk",
+        "java",
+        "ruby",
+        "this is perl",
+        "php",
+        "gnu bash",
+        "werkzeug",
+        "puma",
+    ),
+    *APPLICATION_SERVERS,
+)
+_OF_A_RUNTIME = re.compile(
+    rf"(?i)(?:^|\b(?:starting|running) )\W{{0,8}}(?:{'|'.join(_RUNTIMES)})"
+    r'[ :("]{1,4}(?:version[ :"]{1,4})?v?[0-9]'
+)
+_CRASH = re.compile(r"Traceback \(|^panic:|^Exception in thread|^\s+at \S|^[\w.]*(?:Error|Exception)\b[: ]")
 
 
 def version_in(output: str) -> str:
@@ -33,14 +67,17 @@ def version_in(output: str) -> str:
 def any_version_in(output: str, *, failed: bool = False) -> str:
     """Return the version, which has two to four numbers, or an empty string.
 
-    It is on the first line that has one and is no complaint. If the program has `failed`, any number may occur in its
-    output, so less is accepted.
+    It is on the first line that has one, and that is neither a complaint nor about an interpreter or an application
+    server. If the program has `failed`, any number may occur in its output. Less is then accepted, and nothing from a
+    crash report.
     """
-    text = _PATH.sub("", output)
-    for line in text.splitlines():
-        if found := _on_line(line[:_MAX_LINE], failed=failed):
-            return found
-    return "" if failed else version_in(text)
+    lines = [line for line in _PATH.sub("", output).splitlines() if not _OF_A_RUNTIME.search(line[:_MAX_LINE])]
+    if failed:
+        lines = list(itertools.takewhile(lambda line: not _CRASH.search(line[:_MAX_LINE]), lines))
+    for line in lines:
+        if version := _on_line(line[:_MAX_LINE], failed=failed):
+            return version
+    return "" if failed else version_in("\n".join(line for line in lines if not _CRASH.search(line[:_MAX_LINE])))
 
 
 def _on_line(line: str, *, failed: bool) -> str:

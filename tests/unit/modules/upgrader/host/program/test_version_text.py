@@ -24,6 +24,8 @@ from modules.upgrader.host.program.version_probe import NoVersionError, Printed,
         ("warning: TLS 1.1 is old\ndial 10.0.0.1: permission denied\nApache License 2.0\nbroker 7.1", "v7.1"),
         ("(0.796 - 384 Mo) starting\n(0.851 - 384 Mo) Broker Version 1.2026.2", "v1.2026.2"),
         ("fail2ban 1.1", "v1.1"),
+        ("Node-RED v4.1.0\nNode.js v20.20.2\nLinux 6.1.0", "v4.1.0"),
+        ("Python 3.11.2\nbroker 1.4 (with Java 17.0.9)", "v1.4"),
         ("error-pages version 2.27", "v2.27"),
     ],
 )
@@ -43,6 +45,35 @@ def test_failure_is_quoted_and_gives_no_version(output, quoted):
     with pytest.raises(NoVersionError) as raised:
         Question().answer("broker", 1, Printed(output, 1))
     assert raised.value.reason.endswith(f'{quoted}"')
+
+
+NODE_CRASH = """node:internal/modules/cjs/loader:1143
+  throw err;
+  ^
+
+Error: Cannot find module 'express'
+    at Module._resolveFilename (node:internal/modules/cjs/loader:1140:15)
+
+Node.js v20.20.2
+"""
+
+
+@pytest.mark.parametrize(
+    ("output", "code"),
+    [
+        (NODE_CRASH, 1),
+        ("panic: no license\n\ngoroutine 1:\nexample.org/broker v1.2.3", 2),
+        ("gunicorn (version 23.0.0)", 0),
+        ("[2026-01-01 10:00:00 +0000] [7] [INFO] Starting gunicorn 23.0.0", None),
+        ("Running uvicorn 0.30.1 with CPython 3.11.2 on Linux", 0),
+        ("Python 3.11.2\nFlask 3.1.0\nWerkzeug 3.1.3", 0),
+        ('openjdk version "17.0.9" 2023-10-17', 0),
+        ("PHP 8.2.7 (cli)", 0),
+    ],
+)
+def test_interpreter_server_or_crash_gives_no_version(output, code):
+    with pytest.raises(NoVersionError):
+        Question().answer("broker", 1, Printed(output, code))
 
 
 def test_guess_that_ends_in_an_error_counts_only_if_it_asks_for_the_version():
