@@ -28,6 +28,14 @@ MODULES: dict[str, str] = {
     "beehive.messages.wire.reading": "beehive.messages.wire.decode",
     "beehive.messages.wire.writing": "beehive.messages.wire.encode",
     "beehive.messages.wire.posts": "beehive.messages.wire.http_reports",
+    "modules.console": "beehive_cli.console",
+    "modules.demo": "beehive_cli.demo",
+    "modules.installer": "beehive_cli.installer",
+    "modules.ui": "beehive_cli.ui",
+    "modules.kube": "modules.clients.kube",
+    "modules.kube.config": "modules.clients.kube.config",
+    "modules.net": "modules.clients.net",
+    "modules.oci": "modules.clients.oci",
 }
 """Old module -> current module."""
 

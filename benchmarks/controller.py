@@ -26,8 +26,8 @@ from benchmarks import fleet, large_run
 from benchmarks.large_run import note
 from benchmarks.measure import write
 from benchmarks.wave import cpu_of, peak_of, watching
-from modules.kube import kinds
-from modules.kube.client import MERGE_PATCH
+from modules.clients.kube import kinds
+from modules.clients.kube.client import MERGE_PATCH
 from modules.rollout.plan.jobs import JOB_SIZE, build_job
 from tests.support.fakes.edges import names
 from tests.support.fakes.jobs import NEW, an_entry

@@ -21,7 +21,7 @@ from benchmarks.measure import Case, interleaved, spread, table, write
 from modules.admission.conversion import convert_object
 from modules.admission.review import evaluate
 from modules.admission.review_types import decode_review
-from modules.kube.kinds import NODES, page_of
+from modules.clients.kube.kinds import NODES, page_of
 
 ROUNDS = 5
 LIMITS = {

@@ -24,8 +24,8 @@ from typing import Any
 
 import uvloop
 
+from beehive_cli.demo.children import wait_until
 from benchmarks.measure import table, write
-from modules.demo.children import wait_until
 from modules.edgehub import identity
 from modules.edgehub.join import join
 from tests.support.fleet import Fleet

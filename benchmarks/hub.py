@@ -38,7 +38,7 @@ from picows import WSMsgType, WSTransport
 from benchmarks.hub_nodes import Fleet, connect
 from benchmarks.hub_servers import ON_UVLOOP
 from benchmarks.measure import Spread, spread, table, write
-from modules.net.transports import abort
+from modules.clients.net.transports import abort
 
 PEERS, LIMIT = ("websockets", "aiohttp"), "picows alone"
 KINDS = ("hub", *PEERS, *(peer + ON_UVLOOP for peer in PEERS), LIMIT)

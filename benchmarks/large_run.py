@@ -15,10 +15,10 @@ from urllib.parse import urlencode
 
 from beehive.api.nodeupgradejob import FAILURE, UNKNOWN
 from beehive.api.reasons import ReasonCode
+from beehive_cli.demo.cloud import Cloud, reserved_port
 from benchmarks.measure import table
 from benchmarks.wave import WORK, outcome, requests
-from modules.demo.cloud import Cloud, reserved_port
-from modules.kube import kinds
+from modules.clients.kube import kinds
 from tests import TOP
 from tests.support.fakes.edges import Records
 from tests.support.hub.processes import add_controller, metric

@@ -20,9 +20,9 @@ from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, Inventory, TargetI
 from beehive.api.limits import MAX_NODES
 from beehive.api.node import EDGE_LABEL
 from beehive.api.nodeupgradejob import API_VERSION, KIND
+from beehive_cli.console.job.client import JOBS, NODES
+from beehive_cli.demo.children import COMMAND
 from benchmarks.measure import Goal, ratio, spread, table, write
-from modules.console.job.client import JOBS, NODES
-from modules.demo.children import COMMAND
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import KUBECTL, build
 

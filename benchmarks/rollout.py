@@ -23,10 +23,10 @@ from typing import Any
 from beehive.api.noderollout import COMPLETED, NodeRollout
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.size import MAX_OBJECT_SIZE
+from beehive_cli.demo.cloud import Cloud
 from benchmarks.measure import spread, table, write
 from benchmarks.wave import WORK, cpu_of, outcome, peak_of, requests, until_quiet
-from modules.demo.cloud import Cloud
-from modules.kube import kinds
+from modules.clients.kube import kinds
 from tests.support.fakes.edges import names
 from tests.support.noderollouts import REST, ROLLOUTS, manifest
 from tests.support.rollout import RolloutEnvironment

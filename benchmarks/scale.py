@@ -24,12 +24,12 @@ from contextlib import ExitStack
 from pathlib import Path
 from typing import NamedTuple
 
+from beehive_cli.demo.cloud import Cloud
 from benchmarks import fleet, large_run
 from benchmarks.large_run import PER_HUB, note, start, start_hosts
 from benchmarks.measure import write
 from benchmarks.rollout import until_settled
 from benchmarks.wave import cpu_of, peak_of, requests
-from modules.demo.cloud import Cloud
 from tests.support.fakes.edges import Records, issue, names
 from tests.support.hub.processes import add_controller, add_hub, busiest_member, metric
 from tests.support.noderollouts import REST, ROLLOUTS, manifest

@@ -15,9 +15,9 @@ from typing import Any
 
 from playwright.sync_api import Browser, Page, expect
 
+from beehive_cli.console.job.client import JOBS, NODES
 from benchmarks.measure import Goal, ratio, spread, table, write
 from benchmarks.nodes import COUNT, fill
-from modules.console.job.client import JOBS, NODES
 from tests.compat.released import RELEASES, Released
 from tests.support.browser import Ui, chromium, opened
 from tests.support.servers.apiserver import ApiServer

@@ -32,10 +32,10 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from beehive.api.limits import MAX_NODES
+from beehive_cli.demo.cloud import Cloud, reserved_port
 from benchmarks.measure import spread, table, write
 from benchmarks.wave_floor import CLIENT_CPU, PATCHES, floor
-from modules.demo.cloud import Cloud, reserved_port
-from modules.kube import kinds
+from modules.clients.kube import kinds
 from tests.support.fakes.edges import names
 from tests.support.rollout import JOBS, TOP, RolloutEnvironment, job_for
 from tests.support.servers.apiserver import ApiServer

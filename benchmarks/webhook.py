@@ -18,7 +18,7 @@ from modules.admission.cert_source import context
 from modules.admission.certificates import make_ca, make_server
 from modules.admission.cluster_poller import ClusterPoller
 from modules.admission.server import Webhook, bind_port
-from modules.net.transports import abort
+from modules.clients.net.transports import abort
 
 AT_ONCE, TURNS = 200, 5
 

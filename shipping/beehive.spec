@@ -12,9 +12,9 @@ analysis = Analysis(  # noqa: F821
     [order["entry"]],
     hiddenimports=order["roots"],
     excludes=order["excluded"],
-    datas=[*copy_metadata("beehive"), *(collect_data_files("modules.ui") if "modules.ui" in order["roots"] else ())],
+    datas=[*copy_metadata("beehive"), *(collect_data_files("beehive_cli.ui") if "beehive_cli.ui" in order["roots"] else ())],
     # The CRD's descriptions are the docstrings of fields, which only the source has.
-    module_collection_mode={"beehive.api": "pyz+py"} if "modules.ui" in order["roots"] else {},
+    module_collection_mode={"beehive.api": "pyz+py"} if "beehive_cli.ui" in order["roots"] else {},
 )
 modules, path = list(analysis.pure), os.environ["PATH"]
 result = {"modules": [source for _, source, _ in modules], "executables": {}}

@@ -9,7 +9,7 @@ _UNUSED = (
     "tkinter", "pip", "setuptools", "pkg_resources", "lib2to3", "idlelib", "curses", "readline",
     # The CEL package's command line and its dependencies, which other libraries import if they are installed.
     "cel.cli", "typer", "prompt_toolkit", "wcwidth", "pydantic", "pydantic_core",
-    # modules/kube/credentials.py loads only this library's reader of kubeconfigs.
+    # modules/clients/kube/credentials.py loads only this library's reader of kubeconfigs.
     "kubernetes_asyncio.client.api", "kubernetes_asyncio.client.models",
     # The variant of zstandard for PyPy.
     "zstandard._cffi", "zstandard.backend_cffi",
@@ -26,11 +26,9 @@ _CLOUD_MODULES = tuple(
 """A host needs only what their settings import, because one file may configure both modes."""
 _OPERATORS = ("ca", "demo", "doctor", "etcd", "image", "job", "node", "revocation", "rollout", "token", "ui")
 _CLOUD_CODE = (
-    "modules.demo",
-    "modules.ui",
     "modules.taskmanager.cloud",
     *(f"{name}.module" for name in _CLOUD_MODULES),
-    *(f"modules.console.{name}" for name in ("etcd", "image", "job", "kube_client", "node", "rollout", "tokens")),
+    *(f"beehive_cli.console.{name}" for name in ("etcd", "image", "job", "kube_client", "node", "rollout", "tokens")),
     "modules.bridge.access",
     "modules.bridge.controller_side",
     "modules.bridge.hub_side",
@@ -68,7 +66,10 @@ IMPORTED_BY_NAME = (
 
 def roots(program: str, ours: list[str]) -> list[str]:
     """Return the modules from which the build follows imports. `ours` lists all of Beehive's modules."""
-    skipped = (*EXCLUDED[program], *((*_CLOUD_MODULES, "modules.console", "modules.kube") if program == EDGE else ()))
+    skipped = (
+        *EXCLUDED[program],
+        *((*_CLOUD_MODULES, "beehive_cli.console", "modules.clients.kube") if program == EDGE else ()),
+    )
     return sorted(name for name in (*ours, *IMPORTED_BY_NAME) if not _is_within(name, skipped))
 
 

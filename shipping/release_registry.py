@@ -11,8 +11,8 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from beehive.errors import RejectedError
-from modules.console.image.logins import docker_key, find_login
-from modules.oci.reference import parse_repository, without_tag
+from beehive_cli.console.image.logins import docker_key, find_login
+from modules.clients.oci.reference import parse_repository, without_tag
 from shipping.commands import run
 
 

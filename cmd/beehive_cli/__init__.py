@@ -4,7 +4,8 @@
 `keadm` is the tool that upgrades a host. `kubectl-beehive` and `kubectl-nuj` are kubectl plugins, and `kubectl nuj`
 means `beehive job`. kubectl runs `kubectl_complete-nuj` for tab completion.
 
-This package only parses arguments and sets exit codes. The logic is in `modules`.
+The files of this package only parse arguments and set exit codes. The logic is in `console`, `ui`, `installer` and
+`demo`.
 """
 
 import atexit

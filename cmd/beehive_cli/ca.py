@@ -7,11 +7,11 @@ from typing import BinaryIO
 import click
 
 from beehive.errors import EXIT_OK, EXIT_USAGE, RejectedError
+from beehive_cli.console.node.client import list_nodes
+from beehive_cli.console.node.lockout import lockout_lines
+from beehive_cli.console.tokens import read_backup
 from beehive_cli.job_options import Cluster, confirmed, lines, now, where, yes
 from beehive_cli.token import with_pki_admin
-from modules.console.node.client import list_nodes
-from modules.console.node.lockout import lockout_lines
-from modules.console.tokens import read_backup
 
 
 @click.group()

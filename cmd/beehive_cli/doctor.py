@@ -6,10 +6,10 @@ from pathlib import Path
 import click
 
 from beehive_cli import doctor_output
+from beehive_cli.console.doctor.cluster import Cluster as Examined
+from beehive_cli.console.doctor.examine import collect, examine
 from beehive_cli.job_options import Cluster, now, where
-from modules.console.doctor.cluster import Cluster as Examined
-from modules.console.doctor.examine import collect, examine
-from modules.kube.client import Client
+from modules.clients.kube.client import Client
 
 
 @click.command()

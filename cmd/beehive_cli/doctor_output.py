@@ -7,8 +7,8 @@ from typing import Any
 import click
 
 from beehive.errors import EXIT_FAILED, EXIT_OK
-from modules.console.doctor.findings import Finding, lines, report_of
-from modules.console.output import columns, serialized
+from beehive_cli.console.doctor.findings import Finding, lines, report_of
+from beehive_cli.console.output import columns, serialized
 
 
 def options(command: Any) -> Any:
@@ -25,7 +25,7 @@ def finish(findings: Sequence[Finding], output: str | None, bundle: Path | None,
     report = report_of(findings)
     click.echo(serialized(report, output) if output else "\n".join(lines(findings, columns())))
     if bundle:
-        from modules.console.doctor.bundle import write  # noqa: PLC0415
+        from beehive_cli.console.doctor.bundle import write  # noqa: PLC0415
 
         write(bundle, {"findings.json": report, **parts})
         click.echo(f"Saved {bundle}. It names hosts and addresses, so look through it before you share it.", err=True)

@@ -8,8 +8,8 @@ from beehive.config import load
 from beehive.errors import ConfigError
 from beehive.runtime import sections
 from beehive_cli import doctor_output, edge_local
+from beehive_cli.console.doctor.findings import Check
 from beehive_cli.serve import read, warnings
-from modules.console.doctor.findings import Check
 from modules.registry import MODULES
 
 
@@ -21,7 +21,7 @@ def doctor(file: str | None, output: str | None, bundle: Path | None) -> int:
 
     It changes nothing. It exits with 1 if a finding is an error.
     """
-    from modules.console.doctor.host import HostDoctor  # noqa: PLC0415 - only this command needs it
+    from beehive_cli.console.doctor.host import HostDoctor  # noqa: PLC0415 - only this command needs it
 
     file, check = edge_local.settings_file(file), Check("settings")
     try:

@@ -10,13 +10,13 @@ import click
 
 from beehive.errors import EXIT_BUSY, EXIT_FAILED, BeehiveError
 from beehive_cli import edge_join
+from beehive_cli.installer import host
+from beehive_cli.installer.install import Cloud
+from beehive_cli.installer.install import install as install_on
+from beehive_cli.installer.layout import Layout
+from beehive_cli.installer.package import own_package
+from beehive_cli.installer.uninstall import uninstall as uninstall_from
 from modules.edgehub.config import Config as Uplink
-from modules.installer import host
-from modules.installer.install import Cloud
-from modules.installer.install import install as install_on
-from modules.installer.layout import Layout
-from modules.installer.package import own_package
-from modules.installer.uninstall import uninstall as uninstall_from
 
 _HOST = r"\[[0-9a-fA-F:]*\]|[A-Za-z0-9.-]+"
 _URL = re.compile(rf"https://({_HOST})(:[0-9]{{1,5}})?/*")
@@ -124,7 +124,7 @@ def uninstall(purge: bool, root: str | None) -> None:
 @click.option("--node", required=True, help="The Node to which the Pod is bound.")
 def install_from_pod(directory: Path, result: Path, node: str) -> None:
     """Make this host what the chart's DaemonSet asks for. Its Pod runs this command in a unit of the host."""
-    from modules.installer.pod.run import run  # noqa: PLC0415
+    from beehive_cli.installer.pod.run import run  # noqa: PLC0415
 
     with _exit_codes():
         host.require_root()

@@ -13,9 +13,9 @@ from beehive.errors import RejectedError, UnavailableError
 from beehive.journal import Journal
 from beehive.messages.host import ConfirmationResult, GiveConfirmation
 from beehive.runtime import sections
+from beehive_cli.console.output import columns, serialized, wrapped
 from beehive_cli.serve import read
 from modules import control, edgehub, taskmanager, upgrader
-from modules.console.output import columns, serialized, wrapped
 from modules.control.client import call
 from modules.control.requests import ControlRequest, ControlResponse, Decide, Logs, Status
 from modules.registry import MODULES
@@ -67,7 +67,7 @@ class AgentAddress(NamedTuple):
 
 def status(file: str | None, socket: Path | None, output: str | None) -> None:
     """Print the host's status from the agent or, if it is not running, from its records on disk."""
-    from modules.console.host import NAME, HostStatus, lines  # noqa: PLC0415 - only this command needs it
+    from beehive_cli.console.host import NAME, HostStatus, lines  # noqa: PLC0415 - only this command needs it
 
     agent, now = AgentAddress.of(file, socket), time.time()
     try:

@@ -8,7 +8,8 @@ import click
 
 def has(module: str) -> bool:
     """Return whether this program contains a module of `beehive_cli`."""
-    return importlib.util.find_spec(f"beehive_cli.{module}") is not None
+    top = module.partition(".")[0]  # A package is left out as a whole.
+    return importlib.util.find_spec(f"beehive_cli.{top}") is not None
 
 
 def has_cloud() -> bool:

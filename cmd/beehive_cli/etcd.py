@@ -8,9 +8,9 @@ import msgspec
 
 from beehive.environment import Environment
 from beehive.errors import EXIT_FAILED, EXIT_OK, UnavailableError
+from beehive_cli.console.etcd import fetch, healthy, lines, probe, stale
+from beehive_cli.console.output import columns
 from beehive_cli.job_options import Cluster, show, where
-from modules.console.etcd import fetch, healthy, lines, probe, stale
-from modules.console.output import columns
 from modules.etcdmanager.config import Config
 from modules.etcdmanager.report import Report
 

@@ -10,7 +10,7 @@ _OWN = (
     "modules.upgrader.tool",
     "modules.upgrader.host.patch_child",
     "modules.upgrader.host.program.in_place",
-    "modules.demo.apiserver",
+    "beehive_cli.demo.apiserver",
 )
 _SUPERVISOR = "modules.upgrader.host.process_supervisor"
 

@@ -13,13 +13,13 @@ from beehive.api.target_names import name_advice
 from beehive.api.validate import is_text
 from beehive.api.version import canonical, is_version_for
 from beehive.errors import RejectedError
-from modules.console.image.build import publish
-from modules.console.image.delta import DeltaMaker, StoredPatch
-from modules.console.image.own_release import Release
-from modules.console.image.release import place
-from modules.console.image.repository import Location, create_layout, opened
-from modules.console.output import columns, serialized, table
-from modules.oci.reference import parse_repository, tag_of, without_tag
+from beehive_cli.console.image.build import publish
+from beehive_cli.console.image.delta import DeltaMaker, StoredPatch
+from beehive_cli.console.image.own_release import Release
+from beehive_cli.console.image.release import place
+from beehive_cli.console.image.repository import Location, create_layout, opened
+from beehive_cli.console.output import columns, serialized, table
+from modules.clients.oci.reference import parse_repository, tag_of, without_tag
 
 _FILE = click.Path(exists=True, dir_okay=False, path_type=Path)
 

@@ -14,10 +14,10 @@ from beehive.config import Duration, former_paths, load
 from beehive.errors import ConfigError
 from beehive.runtime import sections
 from beehive_cli import edition
+from beehive_cli.console.output import serialized
+from beehive_cli.console.routes import mermaid, table
 from beehive_cli.serve import read, warnings
-from modules.console.output import serialized
-from modules.console.routes import mermaid, table
-from modules.net.proxy import without_credentials
+from modules.clients.net.proxy import without_credentials
 from modules.registry import MODULES
 
 

@@ -9,6 +9,13 @@ from beehive.api.limits import ON_OFFLINE
 from beehive.api.node import Node
 from beehive.api.warnings import selector_warnings, spec_warnings
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE
+from beehive_cli.console.job import actions, build, render
+from beehive_cli.console.job import logs as job_logs
+from beehive_cli.console.job import plan as job_plan
+from beehive_cli.console.job import rollback as job_rollback
+from beehive_cli.console.job.client import Found, Jobs
+from beehive_cli.console.list_watch import Update
+from beehive_cli.console.output import columns, wrapped
 from beehive_cli.job_options import (
     Cluster,
     JobCommand,
@@ -32,14 +39,7 @@ from beehive_cli.job_spec_options import duration, joined, manifests_of, moment,
 from beehive_cli.job_validate import validate
 from beehive_cli.list_options import ListOptions, list_options, show_each, watch_objects
 from beehive_cli.verbs import GroupWithSynonyms
-from modules.console.job import actions, build, render
-from modules.console.job import logs as job_logs
-from modules.console.job import plan as job_plan
-from modules.console.job import rollback as job_rollback
-from modules.console.job.client import Found, Jobs
-from modules.console.list_watch import Update
-from modules.console.output import columns, wrapped
-from modules.kube.client import Client
+from modules.clients.kube.client import Client
 
 
 @click.group(

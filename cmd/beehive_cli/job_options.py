@@ -15,14 +15,14 @@ from beehive.config import load
 from beehive.environment import Environment
 from beehive.errors import BeehiveError
 from beehive.runtime import sections
+from beehive_cli.console.installation import NotInstalledError, locate
+from beehive_cli.console.job import render
+from beehive_cli.console.job.client import Found, Jobs
+from beehive_cli.console.kube_client import reached
+from beehive_cli.console.output import columns, serialized
 from beehive_cli.serve import read
-from modules.console.installation import NotInstalledError, locate
-from modules.console.job import render
-from modules.console.job.client import Found, Jobs
-from modules.console.kube_client import reached
-from modules.console.output import columns, serialized
-from modules.kube.client import Client
-from modules.kube.config import Config as ApiConfig
+from modules.clients.kube.client import Client
+from modules.clients.kube.config import Config as ApiConfig
 from modules.registry import MODULES
 from modules.taskmanager.codes import one_line
 

@@ -11,9 +11,9 @@ from beehive.api.work import ALWAYS, IF_NOT_PRESENT
 from beehive.config import Duration
 from beehive.documents import DocumentError, read_text
 from beehive.errors import RejectedError
+from beehive_cli.console.job import build, nodes_file
+from beehive_cli.console.job.client import Jobs
 from beehive_cli.job_options import Cluster, lines
-from modules.console.job import build, nodes_file
-from modules.console.job.client import Jobs
 
 _YEARS = range(2000, 3000)
 

@@ -7,7 +7,7 @@ import click
 
 from beehive.documents import DocumentError, read_text
 from beehive.errors import EXIT_FAILED
-from modules.console.manifests import Problem, Validation, validate_text
+from beehive_cli.console.manifests import Problem, Validation, validate_text
 
 
 @click.command()

@@ -7,12 +7,12 @@ from typing import Any, NamedTuple, TypeVar
 
 import click
 
+from beehive_cli.console.list_watch import Update, watch_lists
+from beehive_cli.console.output import GrowingTable, columns
+from beehive_cli.console.resource import Kind
 from beehive_cli.job_options import Decorator, show
 from beehive_cli.job_spec_options import joined
-from modules.console.list_watch import Update, watch_lists
-from modules.console.output import GrowingTable, columns
-from modules.console.resource import Kind
-from modules.kube.client import Client
+from modules.clients.kube.client import Client
 
 T = TypeVar("T")
 _POLL_SECONDS = 2.0

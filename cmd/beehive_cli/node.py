@@ -9,21 +9,21 @@ import msgspec
 from beehive.api.kinds import REBOOTS
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive_cli.console.job import build
+from beehive_cli.console.job.client import JOB_KIND, NODE_KIND
+from beehive_cli.console.list_watch import Update
+from beehive_cli.console.node import hold as holds
+from beehive_cli.console.node import render
+from beehive_cli.console.node.client import change_node, get_node, list_jobs, list_nodes
+from beehive_cli.console.node.summary import NodeSummary, entries_by_node, summary
+from beehive_cli.console.node.watch import SummaryChanges
+from beehive_cli.console.output import columns
+from beehive_cli.console.resource import Patch
 from beehive_cli.job import create_jobs
 from beehive_cli.job_options import Cluster, JobCommand, client_dry_run, dry_run, now, output, show, where, yes
 from beehive_cli.job_spec_options import given_flags, spec_options
 from beehive_cli.list_options import ListOptions, list_options, show_each, watch_objects
-from modules.console.job import build
-from modules.console.job.client import JOB_KIND, NODE_KIND
-from modules.console.list_watch import Update
-from modules.console.node import hold as holds
-from modules.console.node import render
-from modules.console.node.client import change_node, get_node, list_jobs, list_nodes
-from modules.console.node.summary import NodeSummary, entries_by_node, summary
-from modules.console.node.watch import SummaryChanges
-from modules.console.output import columns
-from modules.console.resource import Patch
-from modules.kube.client import Client
+from modules.clients.kube.client import Client
 
 T = TypeVar("T")
 

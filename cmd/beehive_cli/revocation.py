@@ -5,11 +5,11 @@ from collections.abc import Sequence
 import click
 
 from beehive.environment import rfc3339
+from beehive_cli.console.output import until
 from beehive_cli.job_options import Cluster, now, show, where
 from beehive_cli.list_options import ListOptions, list_options, poll, show_each
 from beehive_cli.token import with_pki_admin
 from modules.cloudhub.revocations import Revocation
-from modules.console.output import until
 
 
 @click.command()

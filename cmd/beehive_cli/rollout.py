@@ -9,6 +9,11 @@ from beehive.api.noderollout import PASSED, RESUMED, NodeRollout
 from beehive.api.noderollout_validate import rollout_warnings
 from beehive.errors import EXIT_FAILED, EXIT_OK, EXIT_USAGE
 from beehive_cli import rollout_checks
+from beehive_cli.console.list_watch import Update
+from beehive_cli.console.output import columns, wrapped
+from beehive_cli.console.rollout import actions, build, render
+from beehive_cli.console.rollout import plan as rollout_plan
+from beehive_cli.console.rollout.client import Found, Rollouts
 from beehive_cli.job_options import (
     Cluster,
     JobCommand,
@@ -27,12 +32,7 @@ from beehive_cli.job_spec_options import duration
 from beehive_cli.list_options import ListOptions, list_options, show_each, watch_objects
 from beehive_cli.rollout_options import do, manifest_of, name, print_result, printed, spec_options
 from beehive_cli.verbs import GroupWithSynonyms
-from modules.console.list_watch import Update
-from modules.console.output import columns, wrapped
-from modules.console.rollout import actions, build, render
-from modules.console.rollout import plan as rollout_plan
-from modules.console.rollout.client import Found, Rollouts
-from modules.kube.client import Client
+from modules.clients.kube.client import Client
 from modules.rollout.plan.jobs import owned_jobs
 
 
@@ -134,7 +134,7 @@ def describe(name: str, output: str | None, everything: bool, where: Cluster) ->
 @click.option("--timeout", default="", callback=duration, metavar="T", help="Stop watching after this time.")
 def watch(name: str, timeout: float | None, where: Cluster) -> int:
     """Watch a rollout until it ends. Exit with 0 if it is Completed, and with 1 otherwise."""
-    from modules.console.rollout import watch as rollout_watch  # noqa: PLC0415 - only the live view needs rich
+    from beehive_cli.console.rollout import watch as rollout_watch  # noqa: PLC0415 - only the live view needs rich
 
     return EXIT_OK if do(where, lambda rollouts: rollout_watch.watch(rollouts, name, timeout)) else EXIT_FAILED
 

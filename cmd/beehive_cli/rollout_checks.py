@@ -8,10 +8,10 @@ import msgspec
 from msgspec.structs import replace
 
 from beehive.api.noderollout import NodeRolloutSpec
+from beehive_cli.console import check_preview
+from beehive_cli.console.check_preview import CheckPreview
+from beehive_cli.console.output import columns, wrapped
 from beehive_cli.job_options import Cluster, Decorator
-from modules.console import check_preview
-from modules.console.check_preview import CheckPreview
-from modules.console.output import columns, wrapped
 
 prometheus: Decorator = click.option(
     "--prometheus", default="", metavar="URL", help="Run the checks there; default rollout.prometheus of --config."

@@ -10,11 +10,11 @@ from beehive.api.noderollout import GROUP, KIND
 from beehive.api.noderollout_validate import ON_FAILURE
 from beehive.errors import BeehiveError
 from beehive_cli import job_spec_options
+from beehive_cli.console.job.build import Manifest
+from beehive_cli.console.output import columns
+from beehive_cli.console.rollout import build, render
+from beehive_cli.console.rollout.client import Found, Rollouts
 from beehive_cli.job_options import Cluster, Decorator, lines, now, print_warnings, show
-from modules.console.job.build import Manifest
-from modules.console.output import columns
-from modules.console.rollout import build, render
-from modules.console.rollout.client import Found, Rollouts
 
 T = TypeVar("T")
 _COMPLETION_TIMEOUT = 3.0

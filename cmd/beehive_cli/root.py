@@ -12,13 +12,13 @@ from beehive_cli import edition
 from beehive_cli.errors import run_command
 
 COMMANDS = {
-    "demo": ("demo", "Upgrade five simulated hosts on this machine, without a cluster or root."),
+    "demo": ("demo.command", "Upgrade five simulated hosts on this machine, without a cluster or root."),
     "doctor": ("doctor", "Check an installation or a cluster, and say how to fix what is wrong."),
     "job": ("job", "Create, watch and stop node upgrade jobs."),
     "node": ("node", "Show which nodes are connected, and what they run."),
     "rollout": ("rollout", "Bring nodes to a version in stages, and keep them there."),
     "image": ("image", "Publish a release as an image, and compute deltas."),
-    "ui": ("ui", "Serve a page that shows the fleet, its rollouts and jobs, and etcd."),
+    "ui": ("ui.command", "Serve a page that shows the fleet, its rollouts and jobs, and etcd."),
     "token": ("token", "Manage the tokens with which edge hosts join."),
     "edge": ("edge", "Install, join, inspect and control this edge host, or revoke a host's certificates."),
     "etcd": ("etcd", "Show the etcd members and whether a node may go down."),

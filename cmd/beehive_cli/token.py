@@ -7,12 +7,12 @@ import click
 
 from beehive.config import Duration
 from beehive.environment import Environment, rfc3339
+from beehive_cli.console.output import until
+from beehive_cli.console.tokens import PkiAdmin, pki_admin
 from beehive_cli.job_options import Cluster, now, show, where
 from beehive_cli.list_options import ListOptions, list_options, poll, show_each
+from modules.clients.kube.client import Client
 from modules.cloudhub.tokens import Token
-from modules.console.output import until
-from modules.console.tokens import PkiAdmin, pki_admin
-from modules.kube.client import Client
 
 T = TypeVar("T")
 

@@ -15,6 +15,12 @@ from modules.admission.config import Config
 
 __all__ = ["Config", "make"]
 
+OFFERED_PARTS = (
+    # The doctor compares the webhooks with the expected ones.
+    "registration",
+)
+"""The further files of this package that the console, the page and the installer may import."""
+
 
 def make(config: Config, world: Environment, journal: Journal) -> Module:
     """Create the module. Every replica serves the webhook, whether or not it is the leader. The journal is unused."""

@@ -15,7 +15,7 @@ from nats.errors import UnexpectedEOF
 
 from beehive.backoff import doubling
 from modules.bridge.config import Config
-from modules.net import trust
+from modules.clients.net import trust
 
 log = logging.getLogger(__name__)
 # asyncio's streams cause this warning whenever a connection ends that was upgraded to TLS, as those to NATS are.

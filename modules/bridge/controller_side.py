@@ -42,7 +42,7 @@ from modules.bridge.connection import Connection
 from modules.bridge.directory import Directory
 from modules.bridge.link import MAX_BACKLOG, SUSPECT_AFTER, TICK, Link, Side, deliver
 from modules.bridge.roster import Roster
-from modules.net.fleet_return import FleetReturn
+from modules.clients.net.fleet_return import FleetReturn
 
 log = logging.getLogger(__name__)
 

@@ -22,6 +22,17 @@ from modules.cloudhub.config import Config
 
 __all__ = ["Config", "make", "make_lookups", "make_separate"]
 
+OFFERED_PARTS = (
+    # The commands for tokens, the CA and revocations read and write the hub's Secrets.
+    "identity",
+    "pki",
+    "revocations",
+    "secret_store",
+    "tokens",
+    "trust",
+)
+"""The further files of this package that the console, the page and the installer may import."""
+
 
 def make(config: Config, world: Environment, journal: Journal) -> Module:
     """Create the hub. Its journal stores only the highest reserved session epoch."""

@@ -9,7 +9,7 @@ from msgspec import Struct
 from beehive.api.limits import REGISTRY_HOST
 from beehive.config import Duration, Port, Settings
 from beehive.errors import RejectedError
-from modules.oci.reference import parse_tagged
+from modules.clients.oci.reference import parse_tagged
 
 
 class Listen(Struct, frozen=True, kw_only=True, rename="camel"):

@@ -12,11 +12,11 @@ from starlette.applications import Starlette
 from uvicorn.protocols.http.h11_impl import H11Protocol
 from uvicorn.server import ServerState
 
+from modules.clients.net import transports
 from modules.cloudhub.fair_queue import Capacity
 from modules.cloudhub.handshake import Failed, received
 from modules.cloudhub.routes import MAX_HEADER_BYTES
 from modules.cloudhub.tls import Contexts
-from modules.net import transports
 
 CAPACITY = Capacity(places=1000, places_each=128)
 """The limits on concurrent connections. A slow client holds one of its own address's slots for at most a minute."""

@@ -40,6 +40,7 @@ from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
 from beehive.module_metrics import CERTIFICATE_EXPIRY, ModuleMetrics
 from beehive.router import Kinds
+from modules.clients.net.fleet_return import FleetReturn
 from modules.cloudhub import metrics
 from modules.cloudhub.cert_store import CertStore
 from modules.cloudhub.config import Config
@@ -62,7 +63,6 @@ from modules.cloudhub.secret_store import SecretStore
 from modules.cloudhub.secret_watcher import SecretWatcher
 from modules.cloudhub.sessions import BLOCK, Sessions, first_epoch
 from modules.cloudhub.trust_monitor import TrustMonitor
-from modules.net.fleet_return import FleetReturn
 
 log = logging.getLogger(__name__)
 

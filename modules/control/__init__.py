@@ -13,6 +13,13 @@ from modules.control.config import Config, place_of, socket_path
 
 __all__ = ["Config", "make", "place_of", "socket_path"]
 
+OFFERED_PARTS = (
+    # The installer asks the running agent through its socket.
+    "client",
+    "requests",
+)
+"""The further files of this package that the console, the page and the installer may import."""
+
 
 def make(config: Config, world: Environment, journal: Journal) -> Module:
     """Create the stateless control module. Its socket is in the data directory unless configured otherwise."""

@@ -21,6 +21,7 @@ from beehive.messages.host import ConfirmationResult, GetHostState, GiveConfirma
 from beehive.messages.uplink import LinkState
 from beehive.module import Endpoint
 from beehive.unix_socket import listen, peer_of
+from modules.clients.net import transports
 from modules.control.access import group_id, is_authorized
 from modules.control.config import Config
 from modules.control.requests import (
@@ -36,7 +37,6 @@ from modules.control.requests import (
     encode,
 )
 from modules.control.web import ConfirmationServer
-from modules.net import transports
 
 _log = logging.getLogger(__name__)
 _KEEP_FILE: dict[str, Any] = {"cleanup_socket": False} if sys.version_info >= (3, 13) else {}

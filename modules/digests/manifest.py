@@ -5,13 +5,13 @@ from msgspec import Struct
 
 from beehive.api.limits import MAX_ARCHITECTURES
 from beehive.messages.images import Digests, DigestsResult, NoDigests
-from modules.oci import INDEX, INDEX_TYPES, MANIFEST, MANIFEST_TYPES
-from modules.oci.model import (
+from modules.clients.oci import INDEX, INDEX_TYPES, MANIFEST, MANIFEST_TYPES
+from modules.clients.oci.model import (
     Outline,
     PartialPlatform,
     PlatformEntry,
 )
-from modules.oci.reference import content_digest
+from modules.clients.oci.reference import content_digest
 
 _DEFAULT_ARCHITECTURES = ("amd64", "arm64")
 """The architectures pinned for a single manifest, which names no platform. v1alpha1's `value` pins the same ones."""

@@ -12,12 +12,12 @@ from beehive.message import Envelope
 from beehive.messages.images import DigestsResult, LookUpDigests, NoDigests
 from beehive.module import Endpoint
 from beehive.router import Kinds
+from modules.clients.oci.layout import Layout
+from modules.clients.oci.reference import parse_repository
+from modules.clients.oci.registry import ImageNotFoundError
 from modules.digests.config import Config, checked
 from modules.digests.manifest import RegistryResponse, address, parse_response, repository
 from modules.digests.registry import fetch_manifest
-from modules.oci.layout import Layout
-from modules.oci.reference import parse_repository
-from modules.oci.registry import ImageNotFoundError
 
 _MAX_CONCURRENT_LOOKUPS = 8
 

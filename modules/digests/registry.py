@@ -6,11 +6,11 @@ from pathlib import Path
 import anyio
 
 from beehive.errors import RejectedError, UnavailableError
-from modules import oci
+from modules.clients import oci
+from modules.clients.oci import registry
+from modules.clients.oci.credentials import canonical, credentials_for
 from modules.digests.config import Config
 from modules.digests.manifest import RegistryResponse
-from modules.oci import registry
-from modules.oci.credentials import canonical, credentials_for
 
 _CONNECT_SHARE = 0.45
 """The share of the timeout for TCP connect, and again for TLS. httpx leaks connections cancelled mid-handshake."""

@@ -14,6 +14,16 @@ from modules.edgehub.config import Config
 
 __all__ = ["Config", "link_in", "make"]
 
+OFFERED_PARTS = (
+    # The installer joins a host, and the doctor examines its identity and its clock.
+    "clock",
+    "identity",
+    "join",
+    "renewal",
+    "untrusted",
+)
+"""The further files of this package that the console, the page and the installer may import."""
+
 
 def make(config: Config, world: Environment, journal: Journal) -> Module:
     """Create the edgehub module. Its journal stores the reports that the cloud has not acknowledged."""

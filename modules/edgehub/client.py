@@ -22,9 +22,9 @@ from beehive.errors import UnavailableError
 from beehive.messages import wire
 from beehive.messages.tasks import FEATURES
 from beehive.text import shortened
+from modules.clients.net import transports, trust
+from modules.clients.net.proxy import for_hub
 from modules.edgehub import untrusted
-from modules.net import transports, trust
-from modules.net.proxy import for_hub
 
 _QUIET = logging.Logger("websockets.edge", level=logging.CRITICAL)
 """A silent logger for the websockets library. Failures are raised as UnavailableError and logged by the caller."""

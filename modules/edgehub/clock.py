@@ -5,9 +5,9 @@ from email.utils import parsedate_to_datetime
 
 from beehive.environment import rfc3339
 from beehive.errors import RejectedError, UnavailableError
+from modules.clients.net import http, trust
+from modules.clients.net.proxy import for_hub
 from modules.edgehub import untrusted
-from modules.net import http, trust
-from modules.net.proxy import for_hub
 
 _TIMEOUT = 5.0
 _MAX_AHEAD = 3600.0

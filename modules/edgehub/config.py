@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from typing import ClassVar
 
 from beehive.config import Duration, Settings
-from modules.net.proxy import parse, without_credentials
+from modules.clients.net.proxy import parse, without_credentials
 
 NO_SOCKS = "the environment names a SOCKS proxy, and only HTTP proxies are supported; unset it, or set edgehub.proxy"
 """The first release's error message for a SOCKS proxy, kept for programs that import it."""

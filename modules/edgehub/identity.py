@@ -13,7 +13,7 @@ from msgspec import Struct
 from beehive.errors import UnavailableError
 from beehive.files import Files
 from beehive.journal import write_durably
-from modules.net import trust
+from modules.clients.net import trust
 
 CA, PAIR, ABOUT = "ca.crt", "node.pem", "identity.json"
 

@@ -28,9 +28,9 @@ from beehive.files import Files
 from beehive.journal import write_durably
 from beehive.messages import wire
 from beehive.text import shortened
+from modules.clients.net import http, trust
+from modules.clients.net.proxy import for_hub
 from modules.edgehub import clock, identity, untrusted
-from modules.net import http, trust
-from modules.net.proxy import for_hub
 
 if TYPE_CHECKING:
     import httpx

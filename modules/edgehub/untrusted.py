@@ -6,8 +6,8 @@ import time
 from typing import Any
 
 from beehive.text import shortened
-from modules.net import http
-from modules.net.proxy import for_hub
+from modules.clients.net import http
+from modules.clients.net.proxy import for_hub
 
 PASSTHROUGH = "if an ingress, a load balancer or a proxy ends TLS there, set it to TLS passthrough"
 _UNKNOWN_ISSUER = (18, 19, 20, 21)

@@ -12,6 +12,18 @@ from modules.etcdmanager.reader import ReportReader
 
 __all__ = ["Config", "make"]
 
+OFFERED_PARTS = (
+    # `beehive etcd` and the page read and judge the members as this module does.
+    "conditions",
+    "direct",
+    "errors",
+    "findings",
+    "reader",
+    "report",
+    "verdict",
+)
+"""The further files of this package that the console, the page and the installer may import."""
+
 
 def make(config: Config, world: Environment, journal: Journal) -> Module:
     """Create the module. Without endpoints it only reads the stored report. The journal is unused."""

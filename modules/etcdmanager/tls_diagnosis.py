@@ -13,8 +13,8 @@ from urllib.parse import SplitResult, urlsplit
 import anyio
 
 from beehive.errors import RejectedError
+from modules.clients.net import trust
 from modules.etcdmanager.config import Config
-from modules.net import trust
 
 OPEN_AND_SILENT = "it accepts connections but does not respond: it is starting, receiving a snapshot or hung"
 

@@ -2,7 +2,7 @@
 
 It lists and watches objects, applies guarded patches, writes Events, holds the Lease and accesses Beehive's Secrets.
 The pure logic is in `lease.py` (leader election) and `events.py` (Event aggregation).
-The client itself is the library `modules.kube`.
+The client itself is the library `modules.clients.kube`.
 """
 
 from collections.abc import Sequence
@@ -13,6 +13,13 @@ from beehive.module import Module
 from modules.informer.config import Config
 
 __all__ = ["Config", "make"]
+
+OFFERED_PARTS = (
+    # The doctor looks for other controllers of the same objects.
+    "cloudcore",
+    "foreign_writers",
+)
+"""The further files of this package that the console, the page and the installer may import."""
 
 
 def make(config: Config, world: Environment, journal: Journal, *, secrets: Sequence[str] = ()) -> Module:

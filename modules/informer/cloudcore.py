@@ -8,8 +8,8 @@ from collections.abc import Callable
 import anyio
 
 from beehive.errors import UnavailableError
-from modules.kube.client import Client
-from modules.kube.responses import succeeded
+from modules.clients.kube.client import Client
+from modules.clients.kube.responses import succeeded
 
 GROUP = "/apis/reliablesyncs.kubeedge.io"
 _INTERVAL = 30.0

@@ -7,7 +7,7 @@ from msgspec import Struct
 
 from beehive.config import Duration
 from beehive.config import checked as validated
-from modules.kube.config import Config as ApiConfig
+from modules.clients.kube.config import Config as ApiConfig
 
 
 class Lease(Struct, frozen=True, kw_only=True, rename="camel"):

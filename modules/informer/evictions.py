@@ -8,10 +8,10 @@ from msgspec import Struct
 from beehive.errors import UnavailableError
 from beehive.messages.drain import Evicted, EvictPod, ListNodePods, NodePods
 from beehive.messages.kubernetes import Rejected, Unreachable
-from modules.kube.client import Client
-from modules.kube.deadline import LeaderUntil
-from modules.kube.pods import Pod, summary
-from modules.kube.responses import budget_cause, error_message, is_missing, succeeded
+from modules.clients.kube.client import Client
+from modules.clients.kube.deadline import LeaderUntil
+from modules.clients.kube.pods import Pod, summary
+from modules.clients.kube.responses import budget_cause, error_message, is_missing, succeeded
 
 _NO_ACCESS = Rejected("Beehive may not list and evict Pods; set the chart value allowDrain=true", may_pass=True)
 _ACCESS_REVIEWS = "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews"

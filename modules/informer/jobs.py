@@ -14,15 +14,15 @@ from beehive.api.kinds import KINDS, OPTIONAL_KINDS, UPGRADES, JobKind
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
+from modules.clients.kube.cache import Change
+from modules.clients.kube.client import Client
+from modules.clients.kube.deadline import LeaderUntil
+from modules.clients.kube.kinds import jobs_of
+from modules.clients.kube.optional import OptionalKind
+from modules.clients.kube.reflector import Reflector
 from modules.informer.config import Config
 from modules.informer.foreign_writers import ForeignWriters
 from modules.informer.patcher import Patcher
-from modules.kube.cache import Change
-from modules.kube.client import Client
-from modules.kube.deadline import LeaderUntil
-from modules.kube.kinds import jobs_of
-from modules.kube.optional import OptionalKind
-from modules.kube.reflector import Reflector
 
 OnChanges = Callable[[list[Change[NodeUpgradeJob]]], None]
 

@@ -13,10 +13,10 @@ import msgspec
 from beehive.api.lease import Lease
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
+from modules.clients.kube.client import Client
+from modules.clients.kube.responses import Reply, error_message, succeeded
 from modules.informer import lease as election
 from modules.informer.config import Config
-from modules.kube.client import Client
-from modules.kube.responses import Reply, error_message, succeeded
 
 _THIS_PROCESS = f"{socket.gethostname()}_{uuid.uuid4()}"
 _log = logging.getLogger("beehive.informer")

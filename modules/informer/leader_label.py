@@ -13,9 +13,9 @@ from msgspec import Struct
 
 from beehive.api.meta import ObjectMeta
 from beehive.errors import UnavailableError
-from modules.kube.client import MERGE_PATCH, Client
-from modules.kube.deadline import LeaderUntil
-from modules.kube.responses import Reply, error_message, succeeded
+from modules.clients.kube.client import MERGE_PATCH, Client
+from modules.clients.kube.deadline import LeaderUntil
+from modules.clients.kube.responses import Reply, error_message, succeeded
 
 LABEL, LEADER = "beehive/role", "leader"
 _RETRY_DELAY = 2.0

@@ -48,6 +48,13 @@ from beehive.messages.rollouts import AnnotateRollout, CreateJob, ListRollouts, 
 from beehive.messages.runtime import Draining
 from beehive.module import Endpoint
 from beehive.module_metrics import ModuleMetrics
+from modules.clients.kube.cache import Change, Gone
+from modules.clients.kube.client import Client
+from modules.clients.kube.connection import Connection
+from modules.clients.kube.kinds import NODES, SecretDigest, secrets_in
+from modules.clients.kube.reflector import Reflector
+from modules.clients.kube.server_version import get_server_version
+from modules.clients.kube.uncached import UncachedObjects
 from modules.informer import metrics as declared
 from modules.informer.cloudcore import CloudCoreDetector
 from modules.informer.config import Config, checked
@@ -64,13 +71,6 @@ from modules.informer.pull_secrets import read_logins
 from modules.informer.recorder import Recorder
 from modules.informer.rollouts import RolloutStore, create_job
 from modules.informer.token_review import review_pod_token
-from modules.kube.cache import Change, Gone
-from modules.kube.client import Client
-from modules.kube.connection import Connection
-from modules.kube.kinds import NODES, SecretDigest, secrets_in
-from modules.kube.reflector import Reflector
-from modules.kube.server_version import get_server_version
-from modules.kube.uncached import UncachedObjects
 
 _WRITE_DRAIN_TIMEOUT = 5.0
 _EVENT_FLUSH_TIMEOUT = 1.0

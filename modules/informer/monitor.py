@@ -8,11 +8,11 @@ from beehive.api.nodeupgradejob import KIND, NodeUpgradeJob
 from beehive.environment import Environment
 from beehive.messages.kubernetes import RecordEvent
 from beehive.module_metrics import Metric, ModuleMetrics, Values
+from modules.clients.kube.cache import Change, Gone
+from modules.clients.kube.client import Client
 from modules.informer import metrics as declared
 from modules.informer.foreign_writers import ANOTHER_CONTROLLER, ForeignWriters, warning
 from modules.informer.recorder import Recorder
-from modules.kube.cache import Change, Gone
-from modules.kube.client import Client
 
 log = logging.getLogger("beehive.informer")
 

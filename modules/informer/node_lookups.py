@@ -8,9 +8,9 @@ from msgspec import Struct
 from beehive.api.meta import ObjectMeta
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import GetNodeLease, ListPods, Pods, Rejected, Unreachable
-from modules.kube.client import Client
-from modules.kube.kinds import header
-from modules.kube.responses import error_message, is_missing, succeeded
+from modules.clients.kube.client import Client
+from modules.clients.kube.kinds import header
+from modules.clients.kube.responses import error_message, is_missing, succeeded
 
 _LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 _NO_LEASE_ACCESS = "Beehive may not get Leases in kube-node-lease; upgrade the chart or apply configs/rbac.yaml"

@@ -8,7 +8,7 @@ from beehive.api.health import health_of
 from beehive.api.inventory import inventory_of, running_version
 from beehive.api.node import Node, is_edge, version_of
 from beehive.module_metrics import Labels
-from modules.kube.cache import Change, Gone
+from modules.clients.kube.cache import Change, Gone
 
 MAX_SERIES = 100
 

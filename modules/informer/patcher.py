@@ -29,13 +29,13 @@ from beehive.messages.kubernetes import (
     Unreachable,
     WriteResult,
 )
-from modules.kube.cache import Cache, Change
-from modules.kube.client import JSON_PATCH, STRATEGIC_PATCH, Client
-from modules.kube.crd_check import FOREIGN_CRD, STRICT, check_operations, crd_path, foreign_crd
-from modules.kube.deadline import LeaderUntil
-from modules.kube.kinds import Kind
-from modules.kube.reflector import Reflector
-from modules.kube.responses import Reply, error_message, is_missing, succeeded, write_failure
+from modules.clients.kube.cache import Cache, Change
+from modules.clients.kube.client import JSON_PATCH, STRATEGIC_PATCH, Client
+from modules.clients.kube.crd_check import FOREIGN_CRD, STRICT, check_operations, crd_path, foreign_crd
+from modules.clients.kube.deadline import LeaderUntil
+from modules.clients.kube.kinds import Kind
+from modules.clients.kube.reflector import Reflector
+from modules.clients.kube.responses import Reply, error_message, is_missing, succeeded, write_failure
 
 T = TypeVar("T", NodeUpgradeJob, Node)
 Guarded = PatchJobStatus | PatchJob | PatchNode

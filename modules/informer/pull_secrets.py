@@ -13,11 +13,11 @@ from msgspec import Struct
 from beehive.api.meta import ObjectMeta
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.logins import Logins, ReadLogins, RegistryLogin
-from modules.kube.client import Client
-from modules.kube.responses import error_message, is_missing, succeeded
-from modules.oci import credentials
-from modules.oci.credentials import Credentials
-from modules.oci.reference import Repository, parse_repository
+from modules.clients.kube.client import Client
+from modules.clients.kube.responses import error_message, is_missing, succeeded
+from modules.clients.oci import credentials
+from modules.clients.oci.credentials import Credentials
+from modules.clients.oci.reference import Repository, parse_repository
 
 LABEL = "beehive/pull-secret"
 _TYPE, _LEGACY_TYPE = "kubernetes.io/dockerconfigjson", "kubernetes.io/dockercfg"

@@ -18,10 +18,10 @@ from beehive.backoff import doubling
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import RecordEvent
+from modules.clients.kube.client import MERGE_PATCH, Client
+from modules.clients.kube.deadline import LeaderUntil
+from modules.clients.kube.responses import Reply, error_message, succeeded
 from modules.informer.events import NAMESPACE, AggregatedEvent, EventAggregator, repeat_patch
-from modules.kube.client import MERGE_PATCH, Client
-from modules.kube.deadline import LeaderUntil
-from modules.kube.responses import Reply, error_message, succeeded
 
 _PATH = f"/api/v1/namespaces/{NAMESPACE}/events"
 _MAX_QUEUED = 24_000

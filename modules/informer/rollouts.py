@@ -16,16 +16,16 @@ from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import Conflict, Patched, PatchOperation, Rejected, Unreachable, WriteResult
 from beehive.messages.rollouts import AnnotateRollout, CreateJob, ListRollouts, PutRolloutStatus, Rollouts
+from modules.clients.kube.cache import Change
+from modules.clients.kube.client import JSON_PATCH, Client
+from modules.clients.kube.crd_check import STRICT_ERROR
+from modules.clients.kube.deadline import LeaderUntil
+from modules.clients.kube.kinds import JOBS, ROLLOUTS
+from modules.clients.kube.optional import OptionalKind
+from modules.clients.kube.reflector import Reflector
+from modules.clients.kube.responses import succeeded, write_failure
 from modules.informer.config import Config
 from modules.informer.patcher import guarded
-from modules.kube.cache import Change
-from modules.kube.client import JSON_PATCH, Client
-from modules.kube.crd_check import STRICT_ERROR
-from modules.kube.deadline import LeaderUntil
-from modules.kube.kinds import JOBS, ROLLOUTS
-from modules.kube.optional import OptionalKind
-from modules.kube.reflector import Reflector
-from modules.kube.responses import succeeded, write_failure
 
 _OUTDATED_CRD = Rejected(
     "the installed CRD is that of an earlier Beehive; "

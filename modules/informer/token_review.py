@@ -13,8 +13,8 @@ from beehive.api.meta import ObjectMeta
 from beehive.errors import UnavailableError
 from beehive.messages.accounts import BoundPod, ReviewPodToken
 from beehive.messages.kubernetes import Rejected, Unreachable
-from modules.kube.client import Client
-from modules.kube.responses import Reply, error_message, is_missing, succeeded
+from modules.clients.kube.client import Client
+from modules.clients.kube.responses import Reply, error_message, is_missing, succeeded
 
 _REVIEWS = "/apis/authentication.k8s.io/v1/tokenreviews"
 _POD_NAME, _POD_UID = "authentication.kubernetes.io/pod-name", "authentication.kubernetes.io/pod-uid"

@@ -11,6 +11,13 @@ from modules.rollout.config import Config
 
 __all__ = ["Config", "make"]
 
+OFFERED_PARTS = (
+    # Previews use the pure rules, and try the stages' queries.
+    "plan.*",
+    "prometheus",
+)
+"""The further files of this package that the console, the page and the installer may import."""
+
 
 def make(config: Config, world: Environment, journal: Journal) -> Module:
     """Create the module. Its state is in the API server, so the journal is not used."""

@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import UnavailableError
-from modules.net import http, proxy
+from modules.clients.net import http, proxy
 from modules.rollout import prometheus_access
 from modules.rollout.config import Prometheus
 

@@ -10,7 +10,7 @@ from pathlib import Path
 
 from beehive.documents import DocumentError, read_text
 from beehive.errors import UnavailableError
-from modules.net import trust
+from modules.clients.net import trust
 from modules.rollout.config import Prometheus
 
 _HEADER = re.compile(r"([-!#$%&'*+.^_`|~0-9A-Za-z]+):[ \t]*([!-~][ -~]*)")

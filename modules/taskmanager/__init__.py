@@ -15,6 +15,17 @@ from modules.taskmanager.config import Config
 
 __all__ = ["Config", "make_cloud", "make_edge", "remembered_in", "summarize_in"]
 
+OFFERED_PARTS = (
+    # Previews and tables use the pure planner and the reason codes.
+    "cloud.plan",
+    "cloud.plan.*",
+    "cloud.rules.*",
+    "cloud.features.*.rules",
+    "cloud.features.etcd.version",
+    "codes",
+)
+"""The further files of this package that the console, the page and the installer may import."""
+
 
 def make_cloud(config: Config, world: Environment, journal: Journal) -> Module:
     """Create the controller. All its state is stored in job statuses and on Nodes, so the journal is unused."""

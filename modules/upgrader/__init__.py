@@ -14,6 +14,23 @@ from modules.upgrader.config import Config
 
 __all__ = ["Config", "decide_on", "logs_on", "make", "state_on"]
 
+OFFERED_PARTS = (
+    # The installer and the doctor must see a host as the agent does.
+    "attempt.hosts",
+    "attempt.record",
+    "host.*",
+    "kinds.configuration.location",
+    "presets",
+    "redaction",
+    "targets",
+    # `beehive image` must read images as a host does.
+    "staging.images",
+    "staging.images.*",
+    "staging.signing",
+    "staging.stager",
+)
+"""The further files of this package that the console, the page and the installer may import."""
+
 
 def make(config: Config, world: Environment, journal: Journal, *, invalid: tuple[InvalidDropIn, ...] = ()) -> Module:
     """Create the upgrader module. Its state is kept in keadm's records, so the journal is not used."""

@@ -14,7 +14,7 @@ from beehive.api import limits
 from beehive.api.target_names import name_advice
 from beehive.config import Duration, Settings, Source, text_of
 from beehive.errors import RejectedError
-from modules.oci.reference import parse_tagged
+from modules.clients.oci.reference import parse_tagged
 
 PRESET_NAMES = limits.PRESET_NAMES
 _TARGET_NAME = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")

@@ -1,7 +1,7 @@
 package main
 
 // The launcher without its package is also the process of the DaemonSet's Pod, because it is static and small. It has
-// the host run the installer (modules/installer/pod), and then only watches the agent.
+// the host run the installer (cmd/beehive_cli/installer/pod), and then only watches the agent.
 
 import (
 	"errors"

@@ -35,7 +35,7 @@ const (
 	maxMessage = 3000 // A termination message has at most 4096 bytes.
 )
 
-// result is `Result` in modules/installer/pod/run.py.
+// result is `Result` in cmd/beehive_cli/installer/pod/run.py.
 type result struct {
 	Outcome string
 	Socket  string

@@ -1,8 +1,8 @@
 """Project-wide rules for names and locations. A failing test lists the files that break the rule."""
 
 import ast
+import configparser
 import re
-import tomllib
 from importlib.metadata import distributions
 from pathlib import Path
 
@@ -57,8 +57,9 @@ def test_no_shell_commands() -> None:
 
 
 def test_import_contract_covers_all_core_files() -> None:
-    contracts = tomllib.loads((TOP / "pyproject.toml").read_text())["tool"]["importlinter"]["contracts"]
-    listed = next(one["source_modules"] for one in contracts if one["name"].startswith("The core imports neither"))
+    contracts = configparser.ConfigParser()
+    contracts.read(TOP / ".importlinter")
+    listed = contracts["importlinter:contract:core"]["source_modules"].split()
     assert set(listed) == {f"beehive.{path.stem}" for path in (TOP / "beehive").glob("*.py") if path.stem != "__init__"}
 
 
@@ -67,7 +68,7 @@ ALLOWED_BREADTH = {
     "modules/upgrader/attempt/executor.py": "keadm",
     "cmd/beehive_cli/errors.py": "the CLI prints a message instead of a traceback",
     "modules/cloudhub": "error boundaries around one request or message",
-    "modules/demo": "the demo's server has an error boundary per request",
+    "cmd/beehive_cli/demo": "the demo's server has an error boundary per request",
 }
 """The paths where `except Exception` is allowed. Other code uses `beehive.error_boundary`."""
 
@@ -131,7 +132,7 @@ def test_unused_vector_is_detected() -> None:
 def test_transports_are_aborted_in_one_place() -> None:
     """On Debian 12's Python, `abort` raises for a TLS transport that is closed already."""
     callers = [relative(path) for path in PYTHON if "transport.abort(" in path.read_text(encoding="utf-8")]
-    assert callers == ["modules/net/transports.py"]
+    assert callers == ["modules/clients/net/transports.py"]
 
 
 def test_python_children_are_started_in_one_place() -> None:

@@ -32,6 +32,9 @@ MOVED: dict[str, str] = {
     "modules.upgrader.host.backup:Backup": "modules.upgrader.host.backups.backup:Backup",
     "modules.upgrader.host.kubeadm:Begun": "modules.upgrader.host.kubernetes.kubeadm:Begun",
     "modules.upgrader.tool.cli:_parser": "modules.upgrader.keadm.cli:_parser",
+    "modules.installer.pod.request:Request": "beehive_cli.installer.pod.request:Request",
+    "modules.installer.pod.trial:_Saved": "beehive_cli.installer.pod.trial:_Saved",
+    "modules.installer.pod.trial:_Refusal": "beehive_cli.installer.pod.trial:_Refusal",
 }
 """`module:name` in a released source -> where it went next. Add a line here when you move or rename an internal."""
 

@@ -13,7 +13,6 @@ from pathlib import Path
 
 import pytest
 
-from modules.demo.cluster import Cluster
 from tests.support.hosts.machine import Machine
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import KUBECTL
@@ -78,6 +77,10 @@ def _record(monkeypatch, tmp_path):
     before(Machine, "power_on", lambda machine: copy_files(machine.mount(), "boot"))
     before(Machine, "remove", lambda machine: copy_files(machine.root, "end"))
     before(ApiServer, "remove", lambda server: copy_jobs(server.kubeconfig))
+    try:
+        from beehive_cli.demo.cluster import Cluster  # noqa: PLC0415
+    except ImportError:  # Releases up to 0.5.0 have it there.
+        from modules.demo.cluster import Cluster  # noqa: PLC0415
     before(Cluster, "end", lambda cluster: copy_jobs(cluster.directory / "kubeconfig"))
     yield
     for state in sorted(tmp_path.rglob("var/lib/beehive")):

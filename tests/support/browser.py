@@ -6,7 +6,7 @@ import shutil
 
 from playwright.sync_api import expect, sync_playwright
 
-from modules.demo.children import COMMAND, Child, wait_until
+from beehive_cli.demo.children import COMMAND, Child, wait_until
 
 TIMEOUT_MILLISECONDS = 120_000
 LAPTOP, PHONE = {"width": 1280, "height": 800}, {"width": 390, "height": 800}

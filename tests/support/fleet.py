@@ -9,9 +9,9 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from modules.demo.children import COMMAND, wait_until
-from modules.demo.cloud import Cloud
-from modules.demo.hosts import Host
+from beehive_cli.demo.children import COMMAND, wait_until
+from beehive_cli.demo.cloud import Cloud
+from beehive_cli.demo.hosts import Host
 from tests import TOP
 from tests.support import versions
 from tests.support.servers.apiserver import ApiServer

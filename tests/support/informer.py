@@ -10,8 +10,8 @@ from beehive.messages.kubernetes import (
     PatchNode,
     RecordEvent,
 )
+from modules.clients.kube.client import MERGE_PATCH, Client
 from modules.informer import Config
-from modules.kube.client import MERGE_PATCH, Client
 from tests.support.contracts.api_fixture import Object
 from tests.support.contracts.informer import guards, op
 

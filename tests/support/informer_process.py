@@ -15,10 +15,10 @@ from msgspec import Struct
 
 from beehive.environment import Environment
 from beehive.messages.kubernetes import ListJobs, ListNodes
+from modules.clients.kube.client import Client
+from modules.clients.kube.connection import Connection
 from modules.informer import Config
 from modules.informer.module import Informer
-from modules.kube.client import Client
-from modules.kube.connection import Connection
 from tests.support.fakes.peers import alone
 
 PAGE = 500

@@ -12,10 +12,10 @@ import subprocess
 import msgspec
 import yaml
 
-from modules.console.installation import variables_of
-from modules.demo.children import COMMAND, Child, http_get, wait_until
-from modules.demo.cloud import Cloud
-from modules.demo.hosts import Host, program
+from beehive_cli.console.installation import variables_of
+from beehive_cli.demo.children import COMMAND, Child, http_get, wait_until
+from beehive_cli.demo.cloud import Cloud
+from beehive_cli.demo.hosts import Host, program
 from shipping.manifests import CHART, render
 from tests import TOP
 from tests.support.fleet import NEW, OLD, beehive

@@ -21,12 +21,12 @@ from beehive.api.crd import crd
 from beehive.api.inventory import is_connected
 from beehive.api.node import Node
 from beehive.errors import RuntimeFailedError
+from beehive_cli.demo.children import wait_until
+from beehive_cli.demo.cloud import Cloud
+from modules.clients.kube.client import Client
+from modules.clients.kube.connection import Connection
 from modules.cloudhub import pki
-from modules.demo.children import wait_until
-from modules.demo.cloud import Cloud
 from modules.informer.config import Config
-from modules.kube.client import Client
-from modules.kube.connection import Connection
 from tests import TOP
 from tests.support.fakes.edges import Records, Settings, edge_node, issue
 from tests.support.fakes.jobs import NEW

@@ -19,7 +19,7 @@ from beehive.api.inventory import inventory_of
 from beehive.api.nodeupgradejob import DisruptionBudget, Rollback
 from beehive.api.version import is_newer
 from beehive.errors import RejectedError
-from modules.console.rollout import actions
+from beehive_cli.console.rollout import actions
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.noderollouts import REST
 from tests.support.rollout_hosts import BROKER, BY_HAND, BY_ROLLOUT, BY_UNDO, CURRENT, SECOND

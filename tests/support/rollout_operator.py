@@ -2,7 +2,7 @@
 
 import subprocess
 
-from modules.demo.children import COMMAND
+from beehive_cli.demo.children import COMMAND
 from tests.support.noderollouts import ROLLOUTS, decoded
 from tests.support.rollout import JOBS
 from tests.support.servers.processes import wait_until

@@ -6,7 +6,7 @@ from pathlib import Path
 
 from playwright.sync_api import expect
 
-from modules.demo.children import COMMAND, Child, wait_until
+from beehive_cli.demo.children import COMMAND, Child, wait_until
 from tests import TOP
 from tests.support.browser import chromium, opened
 

@@ -10,6 +10,8 @@ from starlette.requests import Request
 from starlette.responses import JSONResponse, Response
 
 from beehive.errors import RejectedError, UnavailableError
+from modules.clients.oci.documents import Document
+from modules.clients.oci.registry import REASON_HEADER, ImageNotFoundError
 from modules.cloudhub import identity
 from modules.cloudhub.cert_store import CertStore
 from modules.cloudhub.fair_queue import origin
@@ -17,8 +19,6 @@ from modules.cloudhub.mirror.connections import Connection
 from modules.cloudhub.mirror.errors import DeniedError
 from modules.cloudhub.mirror.service import Mirror, Wanted
 from modules.cloudhub.mirror.transfer import BlobResponse
-from modules.oci.documents import Document
-from modules.oci.registry import REASON_HEADER, ImageNotFoundError
 
 _TIMEOUT = 20.0
 """Seconds after which a request is answered with 503 while the work for it continues. Hosts wait for 30."""

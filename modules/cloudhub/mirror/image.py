@@ -6,13 +6,13 @@ from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 
 from beehive.errors import BeehiveError, RejectedError
+from modules.clients.oci import documents
+from modules.clients.oci.documents import Document
+from modules.clients.oci.registry import ImageNotFoundError
 from modules.cloudhub.mirror.blob import Blob
 from modules.cloudhub.mirror.permissions import Grant
 from modules.cloudhub.mirror.shared_calls import ERROR_LIFETIME, SharedCalls
 from modules.cloudhub.mirror.sources import Source, Sources
-from modules.oci import documents
-from modules.oci.documents import Document
-from modules.oci.registry import ImageNotFoundError
 
 _ATTACHED_TAG = re.compile(r"sha256-([0-9a-f]{64})(?:\.[A-Za-z0-9._-]{1,56})?")
 _USUAL_SUFFIXES = ("", ".sig", ".delta")

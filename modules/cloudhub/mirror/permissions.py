@@ -9,7 +9,14 @@ from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING,
 from beehive.api.rollout_records import release_of
 from beehive.api.work import Pull, work_of
 from beehive.errors import RejectedError
-from modules.oci.reference import Repository, check_digest, parse_pod_image, parse_repository, parse_tagged, tag_of
+from modules.clients.oci.reference import (
+    Repository,
+    check_digest,
+    parse_pod_image,
+    parse_repository,
+    parse_tagged,
+    tag_of,
+)
 
 
 class Grant(Struct, frozen=True):

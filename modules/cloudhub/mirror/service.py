@@ -7,6 +7,7 @@ from msgspec import Struct
 
 from beehive.errors import BeehiveError, UnavailableError
 from beehive.messages.hubs import ListGrants
+from modules.clients.oci.documents import Document
 from modules.cloudhub.config import Mirror as Config
 from modules.cloudhub.metrics import MirrorUsage
 from modules.cloudhub.mirror.blob import Blob
@@ -19,7 +20,6 @@ from modules.cloudhub.mirror.permissions import Grant
 from modules.cloudhub.mirror.shared_calls import CLOSED, SharedCalls
 from modules.cloudhub.mirror.sources import Sources
 from modules.cloudhub.mirror.transfer import Pacer
-from modules.oci.documents import Document
 
 
 class Wanted(Struct, frozen=True):

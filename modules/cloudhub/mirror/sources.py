@@ -7,18 +7,18 @@ from pathlib import Path
 from typing import Protocol
 
 from beehive.errors import RejectedError, UnavailableError
-from modules import oci
+from modules.clients import oci
+from modules.clients.oci import credentials, documents, registry
+from modules.clients.oci.layout import Layout
+from modules.clients.oci.reference import Repository, matches
+from modules.clients.oci.referrers import referrers_index
+from modules.clients.oci.registry import ImageNotFoundError
 from modules.cloudhub.config import Mirror
 from modules.cloudhub.mirror.blob import Blob, is_intact
 from modules.cloudhub.mirror.cache import BlobCache
 from modules.cloudhub.mirror.errors import DeniedError
 from modules.cloudhub.mirror.permissions import Grant
 from modules.cloudhub.mirror.shared_calls import SharedCalls
-from modules.oci import credentials, documents, registry
-from modules.oci.layout import Layout
-from modules.oci.reference import Repository, matches
-from modules.oci.referrers import referrers_index
-from modules.oci.registry import ImageNotFoundError
 
 _ATTEMPTS = 4
 """How often in a row a blob's download may fail without progress."""

@@ -14,9 +14,9 @@ from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
 from beehive.errors import BeehiveError
+from modules.clients.net.allowance import Allowance
 from modules.cloudhub.metrics import MirrorUsage
 from modules.cloudhub.mirror.blob import Blob
-from modules.net.allowance import Allowance
 
 _MIN_PIECE, _MAX_PIECE = 256, 64 * 1024
 _MAX_CREDIT = 0.1

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from beehive.config import describe_problem
 from beehive.errors import ConfigError, RejectedError
-from modules.oci.reference import matches, parse_repository
+from modules.clients.oci.reference import matches, parse_repository
 from modules.upgrader import presets
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.config import Config, Images, NamedTarget, Target

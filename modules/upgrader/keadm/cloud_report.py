@@ -17,7 +17,7 @@ from msgspec import Struct
 
 from beehive.errors import UnavailableError
 from beehive.messages.host import AttemptResult
-from modules.net import http, proxy, trust
+from modules.clients.net import http, proxy, trust
 from modules.upgrader.attempt.record import Plan
 from modules.upgrader.config import Cloud
 from modules.upgrader.host.host import Host

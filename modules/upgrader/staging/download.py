@@ -10,7 +10,7 @@ from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import Build
 from beehive.backoff import doubling
-from modules.oci.registry import RegistryUnavailableError
+from modules.clients.oci.registry import RegistryUnavailableError
 from modules.upgrader.host.health.checks import CheckFailure
 from modules.upgrader.host.host import Host
 from modules.upgrader.staging import further_images, stager

@@ -15,7 +15,7 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.oci.reference import DEFAULT_HOST, Tagged, parse_tagged, tag_of
+from modules.clients.oci.reference import DEFAULT_HOST, Tagged, parse_tagged, tag_of
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.health import resources
 from modules.upgrader.host.health.checks import CheckFailure, DiskSpace, check_disk_space

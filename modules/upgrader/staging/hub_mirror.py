@@ -10,8 +10,8 @@ import msgspec
 
 from beehive.files import Files
 from beehive.messages.uplink import HubMirror
-from modules.oci.reference import Repository
-from modules.oci.registry import Tls
+from modules.clients.oci.reference import Repository
+from modules.clients.oci.registry import Tls
 from modules.upgrader.config import Config
 from modules.upgrader.host.files import read_json
 from modules.upgrader.host.layout import Layout

@@ -6,8 +6,8 @@ The key files are read for each check, so a key can be replaced without restarti
 from pathlib import Path
 
 from beehive.errors import RejectedError
-from modules.oci.credentials import canonical
-from modules.oci.reference import Repository, matches, parse_repository
+from modules.clients.oci.credentials import canonical
+from modules.clients.oci.reference import Repository, matches, parse_repository
 from modules.upgrader.config import Images
 from modules.upgrader.staging.images.signatures import Signers, read_keys
 

@@ -10,7 +10,7 @@ import subprocess
 
 import pytest
 
-from modules.demo.children import COMMAND
+from beehive_cli.demo.children import COMMAND
 from tests import TOP
 from tests.support.guides import fenced, type_guide
 from tests.support.hosts.cloud import await_target, cloud_at, register

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from modules.demo.cluster import Cluster
+from beehive_cli.demo.cluster import Cluster
 from tests.support.docs import blocks
 from tests.support.hosts.cloud import cloud_at
 from tests.support.hosts.edge import NEW, OLD

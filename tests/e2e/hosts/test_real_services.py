@@ -9,7 +9,7 @@ import tarfile
 
 import pytest
 
-from modules.demo.children import COMMAND
+from beehive_cli.demo.children import COMMAND
 from tests import TOP
 from tests.support.hosts.cloud import await_target, cloud_at, register
 from tests.support.hosts.machine import wait_until

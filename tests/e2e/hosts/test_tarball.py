@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from modules.demo.cluster import Cluster, running
+from beehive_cli.demo.cluster import Cluster, running
 from tests.support.hosts.edge import EDGECORE, NEW, OLD
 from tests.support.hosts.forge import HostFactory
 from tests.support.hosts.machine import wait_until

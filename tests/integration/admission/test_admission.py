@@ -10,8 +10,8 @@ import anyio
 import pytest
 
 from beehive.environment import Environment
+from beehive_cli.demo.children import COMMAND
 from modules.admission.certificates import make_ca
-from modules.demo.children import COMMAND
 from tests.support.admission.serving import Secrets, until
 from tests.support.admission.webhook import (
     DEFINITION,

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 import yaml
 
+from beehive_cli.demo.cloud import Cloud, reserved_port
 from modules.admission.config import Register
 from modules.admission.registration import patches
-from modules.demo.cloud import Cloud, reserved_port
 from tests.support.admission.webhook import DEFINITION, JOBS, MERGE, job
 from tests.support.fleet import TOP
 from tests.support.kubeedge_jobs import OLD_JOBS, kubeedges_crd, leave

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from beehive.api.crd import crd
-from modules.kube.client import MERGE_PATCH
+from modules.clients.kube.client import MERGE_PATCH
 from tests.support.fakes.edges import names
 from tests.support.kubeedge_jobs import kubeedges_crd
 from tests.support.rollout import JOBS, RolloutEnvironment

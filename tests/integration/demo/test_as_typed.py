@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from modules.demo.children import COMMAND, Child, wait_until
+from beehive_cli.demo.children import COMMAND, Child, wait_until
 from tests import TOP
 from tests.support.contracts.v1alpha1 import SAMPLE, apply_sample
 from tests.support.fleet import beehive

@@ -8,9 +8,9 @@ import subprocess
 import httpx
 import pytest
 
-from modules.demo.children import COMMAND, wait_until
-from modules.demo.cloud import Cloud, reserved_port
-from modules.demo.cluster import running
+from beehive_cli.demo.children import COMMAND, wait_until
+from beehive_cli.demo.cloud import Cloud, reserved_port
+from beehive_cli.demo.cluster import running
 from tests.support.servers.build import ETCD, PACKAGED_ETCD, build
 
 DEMO = (*COMMAND, "demo", "--scenario", "etcd")

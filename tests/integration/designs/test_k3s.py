@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 
 from beehive.environment import from_rfc3339
-from modules.demo.children import wait_until
+from beehive_cli.demo.children import wait_until
 from modules.etcdmanager.config import Config
 from tests.support.etcd.cluster_with_cloud import EtcdEnvironment, counted
 from tests.support.servers.apiserver import ApiServer, remove_directory

@@ -14,8 +14,8 @@ import httpx
 import pytest
 import yaml
 
-from modules.demo.children import COMMAND, wait_until
-from modules.demo.hosts import CONFIG, EXECUTABLE, SETTINGS, STATE, program
+from beehive_cli.demo.children import COMMAND, wait_until
+from beehive_cli.demo.hosts import CONFIG, EXECUTABLE, SETTINGS, STATE, program
 from modules.upgrader.attempt.inspection import lock_host
 from tests import TOP
 from tests.support.contracts.v1alpha1 import DOCUMENTED_ANNOTATIONS, DOCUMENTED_STATUS, PAGE, RESOURCE, apply_sample

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from modules.demo.children import wait_until
+from beehive_cli.demo.children import wait_until
 from tests.support.etcd.cluster_with_cloud import EtcdEnvironment, memory
 
 

@@ -7,7 +7,7 @@ import uuid
 import pytest
 import yaml
 
-from modules.demo.children import wait_until
+from beehive_cli.demo.children import wait_until
 from tests import TOP
 from tests.support.etcd.shared import DEPLOYMENTS, NAMES, Servers, apiserver_on
 from tests.support.fleet import NEW, REPOSITORY, beehive

@@ -10,8 +10,8 @@ from contextlib import contextmanager
 import pytest
 
 from beehive.api.inventory import INVENTORY
-from modules.demo.children import wait_until
-from modules.demo.hosts import CONFIG
+from beehive_cli.demo.children import wait_until
+from beehive_cli.demo.hosts import CONFIG
 from tests import TOP
 from tests.support.fleet import NEW, OLD, assert_runs
 from tests.support.guides import type_guide

@@ -20,8 +20,8 @@ from beehive.messages import wire
 from beehive.messages.fleet import NodeMessage, NodeOffline, NodeOnline
 from beehive.messages.kubernetes import SecretChanged
 from beehive.messages.uplink import CloudReached, LinkState
+from beehive_cli.demo.children import COMMAND
 from modules.cloudhub import metrics, pki
-from modules.demo.children import COMMAND
 from modules.edgehub import identity
 from modules.edgehub.join import Through, renew
 from tests.support.hub.certificates import certificate, client, csr

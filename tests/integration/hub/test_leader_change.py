@@ -17,8 +17,8 @@ from pathlib import Path
 import httpx
 import pytest
 
-from modules.demo.children import http_get
-from modules.demo.cloud import Cloud
+from beehive_cli.demo.children import http_get
+from beehive_cli.demo.cloud import Cloud
 from tests.support.fakes.edges import names
 from tests.support.rollout import RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer

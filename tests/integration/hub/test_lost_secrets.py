@@ -6,7 +6,7 @@ import httpx
 import pytest
 
 from beehive.api.inventory import INVENTORY
-from modules.demo.children import COMMAND, wait_until
+from beehive_cli.demo.children import COMMAND, wait_until
 from tests import TOP
 from tests.support import versions
 from tests.support.fleet import beehive

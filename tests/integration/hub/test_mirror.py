@@ -12,11 +12,11 @@ import pytest
 
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.uplink import CloudReached
+from modules.clients.net.transports import abort
 from modules.cloudhub import metrics
 from modules.cloudhub.https_server import CAPACITY
 from modules.cloudhub.mirror.connections import PER_NODE
 from modules.edgehub import identity
-from modules.net.transports import abort
 from tests.support.hub.channel import always_on_both_topologies, anyio_backend, in_one_process
 from tests.support.hub.loopback import edge, hub, until
 from tests.support.hub.mirror import PROGRAM, VERSION, download, job, mirror_hub

@@ -7,8 +7,8 @@ import shutil
 
 import pytest
 
-from modules.demo.children import http_get, wait_until
-from modules.demo.cloud import reserved_port
+from beehive_cli.demo.children import http_get, wait_until
+from beehive_cli.demo.cloud import reserved_port
 from tests.support.fleet import NEW, OLD, REPOSITORY, assert_runs
 from tests.support.servers.images import installation_package
 

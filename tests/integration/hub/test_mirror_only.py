@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from beehive.errors import RejectedError
 from beehive.messages.uplink import CloudReached
-from modules.oci.registry import RegistryUnavailableError
+from modules.clients.oci.registry import RegistryUnavailableError
 from modules.upgrader.host.host import Host
 from modules.upgrader.staging import further_images, hub_mirror
 from modules.upgrader.staging.download import Download

@@ -1,6 +1,6 @@
 """A hub uses as many files as it may, and refuses nodes before it runs out of them."""
 
-from modules.demo.children import COMMAND, Child
+from beehive_cli.demo.children import COMMAND, Child
 from tests.support.fakes.edges import names
 from tests.support.hub.processes import metric
 from tests.support.rollout import EdgeProcess, RolloutEnvironment

@@ -15,8 +15,8 @@ from websockets.sync.client import ClientConnection, connect
 
 from beehive.api.inventory import INVENTORY, Inventory, encoded
 from beehive.messages import wire
-from modules.demo.children import COMMAND
-from modules.demo.cloud import Cloud
+from beehive_cli.demo.children import COMMAND
+from beehive_cli.demo.cloud import Cloud
 from modules.edgehub import identity
 from tests import TOP
 from tests.support.hub.certificates import csr

@@ -25,9 +25,9 @@ from websockets.exceptions import ConnectionClosed, InvalidHandshake, InvalidSta
 from beehive.config import Duration
 from beehive.messages import wire
 from beehive.messages.fleet import NodeMessage, NodeOnline
+from modules.clients.net.transports import abort
 from modules.cloudhub import metrics, pki
 from modules.edgehub import identity
-from modules.net.transports import abort
 from tests.support.hub.channel import anyio_backend, closed
 from tests.support.hub.loopback import Hub, hub, raw, report, until
 from tests.support.hub.peers import connected, echo

@@ -13,8 +13,8 @@ from beehive.messages.kubernetes import RecordEvent
 from beehive.messages.runtime import Draining
 from beehive.messages.tasks import FEATURES, CancelTask, LeaseRequest, ReportAck, RollBackTask, StartTask, TaskReport
 from beehive.messages.uplink import CloudLost, CloudReached, LinkState, SendToCloud
+from modules.clients.net.transports import abort
 from modules.cloudhub import duplicates
-from modules.net.transports import abort
 from tests.support.hub.channel import always_on_both_topologies, anyio_backend, closed, in_one_process, on_both_loops
 from tests.support.hub.loopback import TASK, UID, Secrets, edge, hub, raw, report, until
 from tests.vectors import KUBEEDGE

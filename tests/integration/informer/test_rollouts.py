@@ -8,7 +8,7 @@ from beehive.api.meta import ObjectMeta
 from beehive.api.noderollout import RolloutStatus
 from beehive.messages.kubernetes import Conflict, ListJobs, NotFound, Patched
 from beehive.messages.rollouts import CreateJob, ListRollouts, PutRolloutStatus
-from modules.kube import optional
+from modules.clients.kube import optional
 from tests.support.contracts.api_fixture import ApiFixture
 from tests.support.contracts.informer import leading
 from tests.support.fakes.jobs import a_job

@@ -12,7 +12,7 @@ from urllib.request import urlopen
 
 import pytest
 
-from modules.kube.watch import Delays
+from modules.clients.kube.watch import Delays
 from tests.support.fakes.edges import names
 from tests.support.rollout import QUICK, RolloutEnvironment
 from tests.support.servers.apiserver import ApiServer

@@ -10,9 +10,9 @@ import subprocess
 import pytest
 
 from beehive.errors import BeehiveError
-from modules.kube.client import Client
-from modules.kube.config import Config
-from modules.kube.connection import Connection
+from modules.clients.kube.client import Client
+from modules.clients.kube.config import Config
+from modules.clients.kube.connection import Connection
 from tests.support.servers.build import KUBECTL
 
 PROGRAM = KUBECTL.path()

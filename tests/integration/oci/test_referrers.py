@@ -8,10 +8,10 @@ import httpx
 import pytest
 
 from beehive.errors import RejectedError, UnavailableError
-from modules import oci
-from modules.oci import registry
-from modules.oci.reference import content_digest
-from modules.oci.referrers import referrers_index
+from modules.clients import oci
+from modules.clients.oci import registry
+from modules.clients.oci.reference import content_digest
+from modules.clients.oci.referrers import referrers_index
 from tests.support.fakes.edge_host import NEW
 from tests.support.hub.channel import anyio_backend
 from tests.support.hub.mirror import job, mirror_hub

@@ -10,8 +10,8 @@ import pytest
 
 from beehive.api.crd import NAME as CRD
 from beehive.api.crd import crd
-from modules.demo.children import wait_until
-from modules.demo.cloud import Cloud
+from beehive_cli.demo.children import wait_until
+from beehive_cli.demo.cloud import Cloud
 from tests import TOP
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.build import KUBECTL

@@ -14,8 +14,8 @@ from cryptography import x509
 from beehive.api.crd import crd
 from beehive.config import Source, load
 from beehive.runtime import sections
+from beehive_cli.demo.cloud import Cloud
 from modules.cloudhub.config import Mirror
-from modules.demo.cloud import Cloud
 from modules.etcdmanager.config import effective
 from modules.etcdmanager.distributions import DISTRIBUTIONS
 from modules.informer.leader_label import LABEL, LEADER

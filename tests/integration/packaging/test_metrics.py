@@ -19,9 +19,9 @@ import yaml
 
 from beehive.metrics import CORE_METRICS
 from beehive.module_metrics import Metric
-from modules.demo.cluster import running
-from modules.demo.runner import ScenarioRunner
-from modules.demo.scenarios import NEWEST_SCHEMA, OLD, HostPlan, Scenario
+from beehive_cli.demo.cluster import running
+from beehive_cli.demo.runner import ScenarioRunner
+from beehive_cli.demo.scenarios import NEWEST_SCHEMA, OLD, HostPlan, Scenario
 from modules.registry import MODULES
 from tests import TOP
 from tests.support.docgen.pages import declared, names

@@ -15,11 +15,11 @@ import httpx
 import pytest
 
 from beehive.api.nodeupgradejob import DEFAULT_IMAGE
+from beehive_cli.demo.children import wait_until
+from beehive_cli.demo.cloud import reserved_port
+from beehive_cli.demo.hosts import CONFIG, EXECUTABLE, Host
+from beehive_cli.demo.images import write_layout
 from beehive_cli.root import run
-from modules.demo.children import wait_until
-from modules.demo.cloud import reserved_port
-from modules.demo.hosts import CONFIG, EXECUTABLE, Host
-from modules.demo.images import write_layout
 from tests import TOP
 from tests.support.fleet import NEW, OLD, Fleet
 

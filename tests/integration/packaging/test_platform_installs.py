@@ -10,7 +10,7 @@ import subprocess
 import pytest
 import yaml
 
-from modules.demo.children import http_get, wait_until
+from beehive_cli.demo.children import http_get, wait_until
 from shipping.manifests import CHART, POLICIES
 from tests import TOP
 from tests.support.fleet import NEW, OLD

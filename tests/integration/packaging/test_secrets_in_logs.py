@@ -11,10 +11,10 @@ from typing import Any
 import httpx
 import pytest
 
-from modules.demo.children import COMMAND, command, wait_until
-from modules.demo.cluster import NAMESPACE, Cluster, running
-from modules.demo.runner import ScenarioRunner
-from modules.demo.scenarios import SCENARIOS
+from beehive_cli.demo.children import COMMAND, command, wait_until
+from beehive_cli.demo.cluster import NAMESPACE, Cluster, running
+from beehive_cli.demo.runner import ScenarioRunner
+from beehive_cli.demo.scenarios import SCENARIOS
 from tests.support.servers.secret_leaks import leaked_secrets, secrets
 
 

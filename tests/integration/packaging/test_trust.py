@@ -8,7 +8,7 @@ from typing import NamedTuple
 import pytest
 
 from beehive_cli.root import run
-from modules.kube.client import JSON, JSON_PATCH, MERGE_PATCH
+from modules.clients.kube.client import JSON, JSON_PATCH, MERGE_PATCH
 from tests import TOP
 from tests.support.installed_chart import OWN, add_pod, helm_install
 from tests.support.servers.apiserver import ApiServer

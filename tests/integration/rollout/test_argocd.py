@@ -7,7 +7,7 @@ import msgspec
 import yaml
 
 from beehive.api.noderollout import GROUP, KIND
-from modules.console.rollout import actions
+from beehive_cli.console.rollout import actions
 from tests import TOP
 from tests.support.noderollouts import REST
 from tests.support.rollout_simulation import Simulation

@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from modules.demo.children import COMMAND
+from beehive_cli.demo.children import COMMAND
 from tests import TOP
 from tests.support.mixed_versions import run
 from tests.support.promql import QUERIES

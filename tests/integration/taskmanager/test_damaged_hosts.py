@@ -7,7 +7,7 @@ import subprocess
 
 import pytest
 
-from modules.demo.children import http_get, wait_until
+from beehive_cli.demo.children import http_get, wait_until
 from tests.support.fleet import NEW, OLD, REPOSITORY, assert_runs
 from tests.support.servers.images import installation_package
 from tests.support.servers.standins import Variant

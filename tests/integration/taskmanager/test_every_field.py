@@ -20,10 +20,10 @@ import yaml
 from beehive.api.crd import crd
 from beehive.config import Source, load
 from beehive.environment import rfc3339
-from modules.demo.children import COMMAND, Child, command, wait_until
-from modules.demo.cloud import reserved_port
-from modules.demo.hosts import EXECUTABLE
-from modules.demo.hosts import Host as DemoHost
+from beehive_cli.demo.children import COMMAND, Child, command, wait_until
+from beehive_cli.demo.cloud import reserved_port
+from beehive_cli.demo.hosts import EXECUTABLE
+from beehive_cli.demo.hosts import Host as DemoHost
 from modules.upgrader.attempt.hosts import Hosts
 from modules.upgrader.config import Config as UpgraderConfig
 from shipping.manifests import render

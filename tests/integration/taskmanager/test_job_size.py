@@ -8,8 +8,8 @@ from beehive.api.limits import MAX_NODES
 from beehive.api.nodeupgradejob import API_VERSION, KIND
 from beehive.api.size import MAX_OBJECT_SIZE
 from beehive.messages.tasks import TaskReport
-from modules.kube.client import JSON_PATCH
-from modules.kube.kinds import JOBS
+from modules.clients.kube.client import JSON_PATCH
+from modules.clients.kube.kinds import JOBS
 from modules.taskmanager.cloud.plan.status_patch import status_patch
 from tests.support.fakes.edges import names
 from tests.support.fakes.jobs import NEW, a_node, a_report, rolled_back

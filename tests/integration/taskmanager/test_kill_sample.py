@@ -12,9 +12,9 @@ import pytest
 from aiohttp import web
 
 from beehive.environment import Environment
+from modules.clients.kube.client import MERGE_PATCH, Client
+from modules.clients.kube.connection import Connection
 from modules.informer.config import Config
-from modules.kube.client import MERGE_PATCH, Client
-from modules.kube.connection import Connection
 from tests.support.contracts.api_fixture import JOBS, NODES
 from tests.support.contracts.faults import Proxy, breaks
 from tests.support.fakes.killable_cloud import CloudHarness, EffectLog, Timing

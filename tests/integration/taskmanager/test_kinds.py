@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from modules.demo.children import wait_until
+from beehive_cli.demo.children import wait_until
 from tests.support.fleet import beehive
 from tests.support.servers.apiserver import KubectlError
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from modules.demo.children import wait_until
+from beehive_cli.demo.children import wait_until
 from tests.support.fleet import HISTORY, NEW, OLD, Fleet, assert_runs, beehive
 from tests.support.servers.standins import Variant
 

@@ -4,9 +4,9 @@ import json
 
 import pytest
 
-from modules.demo.children import COMMAND, wait_until
-from modules.demo.cloud import Cloud
-from modules.demo.hosts import SETTINGS, program
+from beehive_cli.demo.children import COMMAND, wait_until
+from beehive_cli.demo.cloud import Cloud
+from beehive_cli.demo.hosts import SETTINGS, program
 from tests import TOP
 from tests.support.fleet import NEW, OLD, assert_runs
 from tests.support.mixed_versions import MixedFleet

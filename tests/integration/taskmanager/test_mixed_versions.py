@@ -9,8 +9,8 @@ from pathlib import Path
 
 import pytest
 
-from modules.demo.children import COMMAND as TODAY
-from modules.demo.children import wait_until
+from beehive_cli.demo.children import COMMAND as TODAY
+from beehive_cli.demo.children import wait_until
 from tests.compat.released import FIRST, LATER, RELEASES, Released
 from tests.support.fakes.edge_host import NEW, OLD
 from tests.support.mixed_versions import MixedFleet, run

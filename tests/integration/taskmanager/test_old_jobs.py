@@ -2,7 +2,7 @@
 
 import sys
 
-from modules.demo.children import Child
+from beehive_cli.demo.children import Child
 from tests.support.kubeedge_jobs import leave, leave_jobs_of_kubeedge
 from tests.support.rollout import JOBS, RolloutEnvironment
 from tests.vectors import vector

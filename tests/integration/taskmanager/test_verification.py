@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from modules.demo.children import wait_until
+from beehive_cli.demo.children import wait_until
 from tests.support.fleet import HISTORY, NEW, OLD, assert_runs
 
 pytestmark = pytest.mark.timeout(240)

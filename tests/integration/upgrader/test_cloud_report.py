@@ -2,7 +2,7 @@
 
 import pytest
 
-from modules.demo.children import wait_until
+from beehive_cli.demo.children import wait_until
 from tests.support.fleet import HISTORY, NEW, OLD, Fleet, assert_runs
 
 RECORDS = "var/lib/beehive/upgrader/records"

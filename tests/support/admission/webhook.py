@@ -12,7 +12,7 @@ from beehive.messages.drain import CheckDrainAccess
 from beehive.messages.kubernetes import Jobs, Nodes, NotFound, Patched, PatchObject, Rejected, WriteResult
 from modules.admission.config import Config, Register
 from modules.admission.module import Admission
-from modules.kube.client import STRATEGIC_PATCH
+from modules.clients.kube.client import STRATEGIC_PATCH
 from tests import TOP
 from tests.support.admission.serving import Secrets, answering, listens, until
 from tests.support.fakes.peers import alone

@@ -9,12 +9,12 @@ import msgspec
 
 from beehive.config import Duration
 from beehive.environment import Environment
+from modules.clients.kube.client import MERGE_PATCH, STRATEGIC_PATCH, Client
+from modules.clients.kube.connection import Connection
+from modules.clients.kube.responses import Reply
 from modules.informer import Config
 from modules.informer.config import Lease
 from modules.informer.module import Informer
-from modules.kube.client import MERGE_PATCH, STRATEGIC_PATCH, Client
-from modules.kube.connection import Connection
-from modules.kube.responses import Reply
 
 Object = dict[str, Any]
 NODES = "/api/v1/nodes"

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 import aiohttp
 from aiohttp import web
 
-from modules.net.transports import abort
+from modules.clients.net.transports import abort
 
 Fits = Callable[[web.Request], bool]
 Act = Callable[[web.Request], Awaitable[web.StreamResponse]]

@@ -10,8 +10,8 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
-from modules.demo.children import COMMAND, Child, http_get, wait_until
-from modules.demo.cloud import Cloud
+from beehive_cli.demo.children import COMMAND, Child, http_get, wait_until
+from beehive_cli.demo.cloud import Cloud
 from tests import TOP
 from tests.support.servers.apiserver import ApiServer
 from tests.support.servers.etcd import EtcdCluster, Identity

@@ -18,9 +18,9 @@ from urllib.parse import urlsplit
 
 import yaml
 
-from modules.demo.children import COMMAND, Child, wait_until
-from modules.demo.cloud import Cloud, reserved_port
-from modules.demo.hosts import STATE, Host
+from beehive_cli.demo.children import COMMAND, Child, wait_until
+from beehive_cli.demo.cloud import Cloud, reserved_port
+from beehive_cli.demo.hosts import STATE, Host
 from shipping.manifests import render
 from tests import TOP
 from tests.support.fleet import OLD, REPOSITORY, Build, Fleet, beehive

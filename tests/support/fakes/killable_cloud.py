@@ -18,13 +18,13 @@ from beehive.environment import Environment
 from beehive.messages import wire
 from beehive.messages.fleet import SendToNode
 from beehive.messages.tasks import CancelTask, ReportAck, StartTask, TaskReport
-from modules.demo.apiserver import builtin
-from modules.demo.apiserver.application import Application
-from modules.demo.apiserver.kinds import from_crd
+from beehive_cli.demo.apiserver import builtin
+from beehive_cli.demo.apiserver.application import Application
+from beehive_cli.demo.apiserver.kinds import from_crd
+from modules.clients.kube.client import Client
+from modules.clients.kube.connection import Connection
 from modules.informer.config import Config, Lease
 from modules.informer.module import Informer
-from modules.kube.client import Client
-from modules.kube.connection import Connection
 from modules.taskmanager.cloud.module import CloudTaskManager
 from modules.taskmanager.config import CloudConfig
 from tests.support.contracts.api_fixture import JOBS, NODES, Object

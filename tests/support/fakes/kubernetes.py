@@ -44,7 +44,7 @@ from beehive.messages.kubernetes import (
     WriteResult,
 )  # fmt: skip
 from beehive.module import Endpoint
-from modules.demo.apiserver import patch_json
+from beehive_cli.demo.apiserver import patch_json
 
 Object = NodeUpgradeJob | Node
 Patch = PatchJobStatus | PatchJob | PatchNode

@@ -6,7 +6,7 @@ import ssl
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 
-from modules.net.transports import abort
+from modules.clients.net.transports import abort
 
 
 @asynccontextmanager

@@ -8,8 +8,8 @@ from urllib.parse import urlencode
 import aiohttp
 from starlette.applications import Starlette
 
-from modules.kube.client import Client
-from modules.kube.connection import Connection
+from modules.clients.kube.client import Client
+from modules.clients.kube.connection import Connection
 
 Guard = Callable[[str, str, Callable[[], Awaitable[None]]], Awaitable[None]]
 """A hook that gets a request's method, its path and a function that performs it. Its exceptions reach the caller."""

@@ -4,7 +4,7 @@ import contextlib
 import json
 import subprocess
 
-from modules.demo.cluster import Cluster
+from beehive_cli.demo.cluster import Cluster
 from tests.support.hosts.machine import wait_until
 from tests.support.servers.build import KUBECTL, build
 

@@ -10,7 +10,7 @@ import uuid
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
-from modules.demo.children import pause_after_poll
+from beehive_cli.demo.children import pause_after_poll
 from tests.support.hosts import groups, remains
 from tests.support.hosts.network import Network
 from tests.support.hosts.root import HostsError

@@ -13,12 +13,12 @@ import msgspec
 import modules.cloudhub
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.messages.kubernetes import Jobs, ListJobs
+from modules.clients.net import trust
+from modules.clients.oci.reference import parse_repository
+from modules.clients.oci.registry import Tls
 from modules.cloudhub import metrics
 from modules.cloudhub.config import Mirror
 from modules.edgehub import identity
-from modules.net import trust
-from modules.oci.reference import parse_repository
-from modules.oci.registry import Tls
 from modules.upgrader.staging.images import Access, ImageRequest, RegistrySource, WantedFile, fetch
 from tests.support.hub.loopback import Hub, Secrets, hub
 

@@ -20,7 +20,7 @@ from modules.admission import review
 from modules.admission.mutation import mutated
 from modules.admission.review_types import Reply, ReviewResponse, decode_review, encode_response
 from modules.admission.server import KUBEEDGE_MUTATE, KUBEEDGE_VALIDATE
-from modules.oci.reference import parse_repository
+from modules.clients.oci.reference import parse_repository
 from modules.taskmanager.cloud.plan import PendingUpdates, plan
 from tests import TOP
 from tests.support.fakes.jobs import START, a_job, an_entry, fleet, nodes, with_status

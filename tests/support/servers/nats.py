@@ -14,9 +14,9 @@ from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
+from beehive_cli.demo.children import http_get
+from beehive_cli.demo.cloud import reserved_port
 from modules.bridge.config import Config
-from modules.demo.children import http_get
-from modules.demo.cloud import reserved_port
 from tests import TOP
 from tests.support.servers.build import NATS, build
 from tests.support.servers.processes import Daemon

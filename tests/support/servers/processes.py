@@ -9,8 +9,8 @@ from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import TypeVar
 
-from modules.demo.children import pause_after_poll
-from modules.demo.cloud import reserved_port
+from beehive_cli.demo.children import pause_after_poll
+from beehive_cli.demo.cloud import reserved_port
 
 T = TypeVar("T")
 

@@ -11,9 +11,9 @@ from urllib.parse import parse_qs
 
 import msgspec
 
-from modules import oci
-from modules.oci import documents
-from modules.oci.layout import NAMES
+from modules.clients import oci
+from modules.clients.oci import documents
+from modules.clients.oci.layout import NAMES
 from tests.support.fakes.listener import listening
 from tests.support.upgrader.image_builder import REPOSITORY
 

@@ -6,9 +6,9 @@ from hypothesis import strategies as st
 
 from beehive.api.nodeupgradejob import NodeEntry
 from beehive.text import shortened, utf8_size
+from modules.clients.kube import responses
 from modules.etcdmanager.errors import describe_error
 from modules.informer import events
-from modules.kube import responses
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.plan.size import fitted
 from modules.upgrader import redaction

@@ -6,9 +6,9 @@ import pytest
 from click.testing import CliRunner
 
 from beehive.errors import RejectedError
+from beehive_cli.console.output import table
 from beehive_cli.job import job
 from beehive_cli.rollout import rollout
-from modules.console.output import table
 
 
 def create(*words, stdin=None):

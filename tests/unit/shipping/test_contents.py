@@ -10,11 +10,12 @@ _WITHOUT_THE_EXCLUDED = """
 import importlib, pkgutil, sys
 from shipping.contents import EDGE, EXCLUDED
 sys.modules.update(dict.fromkeys(EXCLUDED[EDGE]))
-for name in ("control", "edgehub", "net", "oci", "upgrader", "taskmanager.edge", "installer"):
-    for module in pkgutil.walk_packages(importlib.import_module(f"modules.{name}").__path__, f"modules.{name}."):
+on_hosts = ("control", "edgehub", "clients.net", "clients.oci", "upgrader", "taskmanager.edge")
+for package in (*(f"modules.{name}" for name in on_hosts), "beehive_cli.installer"):
+    for module in pkgutil.walk_packages(importlib.import_module(package).__path__, f"{package}."):
         if not module.name.endswith("__main__"):
             importlib.import_module(module.name)
-import modules.console.host
+import beehive_cli.console.host
 from beehive_cli.root import run
 commands = ("routes", "config show", "edge --help", "ready --help", "--mode cloud", "job list -o json", "edge revoke a")
 print([run(command.split()) for command in commands])
@@ -30,6 +31,6 @@ def test_hosts_code_runs_without_the_excluded_modules() -> None:
 
 
 def test_new_modules_are_included_unless_they_are_excluded() -> None:
-    ours = ["modules.upgrader.new", "modules.ui.app", "modules.uix"]
-    assert set(ours) & set(roots(EDGE, ours)) == {"modules.upgrader.new", "modules.uix"}
+    ours = ["modules.upgrader.new", "beehive_cli.ui.app", "beehive_cli.uix"]
+    assert set(ours) & set(roots(EDGE, ours)) == {"modules.upgrader.new", "beehive_cli.uix"}
     assert set(ours) <= set(roots(FULL, ours))

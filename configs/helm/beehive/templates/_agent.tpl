@@ -45,7 +45,7 @@ app.kubernetes.io/component: agent
 {{- toJson $config -}}
 {{- end -}}
 
-{{- /* `Request` in modules/installer/pod/request.py. */ -}}
+{{- /* `Request` in cmd/beehive_cli/installer/pod/request.py. */ -}}
 {{- define "beehive.agent.request" -}}
 {{- if .Values.agent.uninstall -}}
 {"uninstall":true}

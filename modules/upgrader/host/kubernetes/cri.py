@@ -19,8 +19,8 @@ from pure_protobuf.message import BaseMessage
 
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.logins import RegistryLogin
-from modules.oci.model import PartialPlatform
-from modules.oci.reference import parse_repository
+from modules.clients.oci.model import PartialPlatform
+from modules.clients.oci.reference import parse_repository
 
 PIN_LABEL = "io.cri-containerd.pinned"
 _IMAGES = "/runtime.v1.ImageService"

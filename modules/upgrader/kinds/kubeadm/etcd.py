@@ -12,7 +12,7 @@ from typing import IO
 from urllib.parse import urlsplit
 
 from beehive.errors import RejectedError
-from modules.net import trust
+from modules.clients.net import trust
 from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.kubernetes.rancher import flag
 from modules.upgrader.host.layout import Layout

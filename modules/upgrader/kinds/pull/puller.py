@@ -19,8 +19,8 @@ from beehive.backoff import doubling
 from beehive.errors import RejectedError, UnavailableError
 from beehive.messages.logins import RegistryLogin
 from beehive.text import shortened
-from modules.oci.manifest import architecture_of, can_run
-from modules.oci.reference import PodImage, parse_pod_image
+from modules.clients.oci.manifest import architecture_of, can_run
+from modules.clients.oci.reference import PodImage, parse_pod_image
 from modules.upgrader.config import Config
 from modules.upgrader.host.kubernetes.cri import Cri, UnsupportedError
 from modules.upgrader.kinds.pull import through_hub

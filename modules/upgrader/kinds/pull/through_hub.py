@@ -11,7 +11,7 @@ import anyio.to_thread
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError
-from modules.oci.reference import PodImage
+from modules.clients.oci.reference import PodImage
 from modules.upgrader.config import Config
 from modules.upgrader.host.health import resources
 from modules.upgrader.host.health.checks import DiskSpace, require_disk_space

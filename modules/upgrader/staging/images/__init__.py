@@ -7,8 +7,8 @@
 keeps the partial download. httpx and zstandard are imported on first use, not with this package.
 """
 
-from modules.oci.manifest import architecture_of
-from modules.oci.reference import check_digest, in_full, parse_repository, tag_of
+from modules.clients.oci.manifest import architecture_of
+from modules.clients.oci.reference import check_digest, in_full, parse_repository, tag_of
 from modules.upgrader.staging.images.elf import host_architecture
 from modules.upgrader.staging.images.fetch import fetch, resolve
 from modules.upgrader.staging.images.policy import KUBEEDGE_ONLY, check_image

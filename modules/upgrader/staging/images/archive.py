@@ -11,11 +11,11 @@ import anyio.to_thread
 import msgspec
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.oci import DOCKER_CONFIG, DOCKER_LAYER, DOCKER_MANIFEST
-from modules.oci.manifest import CONFIG, decode
-from modules.oci.model import Descriptor
-from modules.oci.reference import Repository, content_digest, parse_repository
-from modules.oci.registry import ImageNotFoundError
+from modules.clients.oci import DOCKER_CONFIG, DOCKER_LAYER, DOCKER_MANIFEST
+from modules.clients.oci.manifest import CONFIG, decode
+from modules.clients.oci.model import Descriptor
+from modules.clients.oci.reference import Repository, content_digest, parse_repository
+from modules.clients.oci.registry import ImageNotFoundError
 from modules.upgrader.staging.images.images import Images
 from modules.upgrader.staging.images.layout import LayoutImages, read_all
 from modules.upgrader.staging.images.request import Limits

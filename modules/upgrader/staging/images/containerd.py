@@ -5,9 +5,9 @@ import subprocess
 from collections.abc import Iterator
 from pathlib import Path
 
-from modules.oci.model import Descriptor
-from modules.oci.reference import Repository, Tagged
-from modules.oci.registry import ImageNotFoundError
+from modules.clients.oci.model import Descriptor
+from modules.clients.oci.reference import Repository, Tagged
+from modules.clients.oci.registry import ImageNotFoundError
 from modules.upgrader.staging.images.layout import DirectoryFiles, LayoutImages
 from modules.upgrader.staging.images.request import Limits
 from modules.upgrader.staging.images.runtime import containerd_config, rancher

@@ -11,10 +11,10 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError
-from modules import oci
-from modules.oci.manifest import decode
-from modules.oci.model import Descriptor
-from modules.oci.reference import check_digest
+from modules.clients import oci
+from modules.clients.oci.manifest import decode
+from modules.clients.oci.model import Descriptor
+from modules.clients.oci.reference import check_digest
 
 ARTIFACT_TYPE: Final = "application/vnd.beehive.delta.v1+json"
 PATCH_TYPE: Final = "application/vnd.beehive.delta.patch.v1.hdiff"

@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from beehive.errors import RejectedError
-from modules.oci.manifest import architecture_of
+from modules.clients.oci.manifest import architecture_of
 
 HEADER_SIZE: Final = 20
 _MAGIC: Final = b"\x7fELF"

@@ -13,10 +13,10 @@ from pathlib import Path
 
 import msgspec
 
-from modules import oci
-from modules.oci.layout import NAMES
-from modules.oci.manifest import read_document
-from modules.oci.reference import content_digest
+from modules.clients import oci
+from modules.clients.oci.layout import NAMES
+from modules.clients.oci.manifest import read_document
+from modules.clients.oci.reference import content_digest
 from modules.upgrader.staging.images.decompress import CHUNK
 from modules.upgrader.staging.images.unpack import Layer, open_extent
 

@@ -12,8 +12,8 @@ import msgspec
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.oci.reference import Repository, check_digest, parse_repository
-from modules.oci.registry import RegistryUnavailableError, RegistryUnreachableError
+from modules.clients.oci.reference import Repository, check_digest, parse_repository
+from modules.clients.oci.registry import RegistryUnavailableError, RegistryUnreachableError
 from modules.upgrader.staging.images import partial, registry
 from modules.upgrader.staging.images.archive import read_archive
 from modules.upgrader.staging.images.containerd import StoreImages

@@ -11,8 +11,8 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError
-from modules.oci import MAX_MANIFEST_BYTES
-from modules.oci.reference import parse_tagged
+from modules.clients.oci import MAX_MANIFEST_BYTES
+from modules.clients.oci.reference import parse_tagged
 
 _ZSTD = (".tar.zst", ".tzst")
 _SUFFIXES = (".tar", ".tar.gz", ".tgz", ".tar.bz2", ".tbz", *_ZSTD)

@@ -3,7 +3,7 @@
 from pathlib import Path
 from typing import Protocol
 
-from modules.oci.model import Descriptor
+from modules.clients.oci.model import Descriptor
 from modules.upgrader.staging.images.unpack import Extent
 
 

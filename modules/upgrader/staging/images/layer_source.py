@@ -10,8 +10,8 @@ import anyio.from_thread
 import anyio.to_thread
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.oci.model import Descriptor
-from modules.oci.registry import ImageNotFoundError, RegistryUnavailableError
+from modules.clients.oci.model import Descriptor
+from modules.clients.oci.registry import ImageNotFoundError, RegistryUnavailableError
 from modules.upgrader.host.files import digest_of
 from modules.upgrader.staging.images import partial, patcher
 from modules.upgrader.staging.images.containerd import StoreImages

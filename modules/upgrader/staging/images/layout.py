@@ -7,11 +7,11 @@ import anyio.from_thread
 import anyio.to_thread
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.oci.layout import NAMES, fit
-from modules.oci.manifest import read_document
-from modules.oci.model import Descriptor, Index
-from modules.oci.reference import Repository, check_digest, content_digest
-from modules.oci.registry import ImageNotFoundError
+from modules.clients.oci.layout import NAMES, fit
+from modules.clients.oci.manifest import read_document
+from modules.clients.oci.model import Descriptor, Index
+from modules.clients.oci.reference import Repository, check_digest, content_digest
+from modules.clients.oci.registry import ImageNotFoundError
 from modules.upgrader.staging.images.decompress import CHUNK, Measured
 from modules.upgrader.staging.images.request import Limits
 from modules.upgrader.staging.images.unpack import Extent, open_extent

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 import anyio
 
-from modules.net.allowance import Allowance
+from modules.clients.net.allowance import Allowance
 
 if TYPE_CHECKING:
     import httpx

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Final
 
 from beehive.errors import RejectedError
-from modules.oci.model import Descriptor
+from modules.clients.oci.model import Descriptor
 from modules.upgrader.staging.images.install import make_directories
 from modules.upgrader.staging.images.unpack import Extent
 

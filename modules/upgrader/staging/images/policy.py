@@ -6,7 +6,7 @@ Permission to create jobs must not imply permission to run any image as root on 
 from collections.abc import Sequence
 
 from beehive.errors import RejectedError
-from modules.oci.reference import Repository, matches, parse_repository
+from modules.clients.oci.reference import Repository, matches, parse_repository
 
 KUBEEDGE_ONLY = ("docker.io/kubeedge/installation-package",)
 """The repositories that are allowed by default."""

@@ -11,13 +11,13 @@ import anyio.to_thread
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.oci import ACCEPT, CONFIG_TYPES, registry
-from modules.oci.credentials import Credentials, credentials_for
-from modules.oci.manifest import read_document
-from modules.oci.model import Descriptor, Index
-from modules.oci.reference import Repository, content_digest
-from modules.oci.referrers import referrers_index
-from modules.oci.registry import Endpoint, RegistryUnavailableError
+from modules.clients.oci import ACCEPT, CONFIG_TYPES, registry
+from modules.clients.oci.credentials import Credentials, credentials_for
+from modules.clients.oci.manifest import read_document
+from modules.clients.oci.model import Descriptor, Index
+from modules.clients.oci.reference import Repository, content_digest
+from modules.clients.oci.referrers import referrers_index
+from modules.clients.oci.registry import Endpoint, RegistryUnavailableError
 from modules.upgrader.staging.images.partial import Partial
 from modules.upgrader.staging.images.request import MIB, Limits
 from modules.upgrader.staging.images.sources import Access, RegistrySource

@@ -6,8 +6,8 @@ from typing import Literal
 import msgspec
 
 from beehive.errors import RejectedError
-from modules.oci import MAX_MANIFEST_BYTES
-from modules.oci.reference import tag_of
+from modules.clients.oci import MAX_MANIFEST_BYTES
+from modules.clients.oci.reference import tag_of
 
 MIB = 1024 * 1024
 

@@ -5,10 +5,10 @@ import contextlib
 import msgspec
 
 from beehive.errors import RejectedError
-from modules.oci.manifest import check_manifest, choose, read_config, read_document
-from modules.oci.model import Config, Descriptor, Index, Manifest
-from modules.oci.reference import check_digest, content_digest, parse_repository
-from modules.oci.registry import ImageNotFoundError
+from modules.clients.oci.manifest import check_manifest, choose, read_config, read_document
+from modules.clients.oci.model import Config, Descriptor, Index, Manifest
+from modules.clients.oci.reference import check_digest, content_digest, parse_repository
+from modules.clients.oci.registry import ImageNotFoundError
 from modules.upgrader.staging.images.images import Images
 from modules.upgrader.staging.images.request import ImageRequest, Limits, Resolved
 

@@ -15,11 +15,11 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.oci import MANIFEST_TYPES
-from modules.oci.manifest import decode, read_document
-from modules.oci.model import Descriptor, Index
-from modules.oci.reference import check_digest, content_digest
-from modules.oci.registry import ImageNotFoundError
+from modules.clients.oci import MANIFEST_TYPES
+from modules.clients.oci.manifest import decode, read_document
+from modules.clients.oci.model import Descriptor, Index
+from modules.clients.oci.reference import check_digest, content_digest
+from modules.clients.oci.registry import ImageNotFoundError
 from modules.upgrader.staging.images.containerd import StoreImages
 from modules.upgrader.staging.images.images import Images
 from modules.upgrader.staging.images.request import Evidence, ImageRequest, Signature

@@ -12,9 +12,9 @@ import msgspec
 from msgspec import Struct
 
 from beehive.errors import RejectedError
-from modules.oci.manifest import read_document
-from modules.oci.model import Index
-from modules.oci.reference import content_digest
+from modules.clients.oci.manifest import read_document
+from modules.clients.oci.model import Index
+from modules.clients.oci.reference import content_digest
 from modules.upgrader.staging.images import ed25519ph
 from modules.upgrader.staging.images.request import Evidence, Signature
 

@@ -8,8 +8,8 @@ from pathlib import Path
 
 import msgspec
 
-from modules.oci.credentials import Credentials
-from modules.oci.registry import Tls
+from modules.clients.oci.credentials import Credentials
+from modules.clients.oci.registry import Tls
 from modules.upgrader.staging.images.pace import Pace
 from modules.upgrader.staging.images.request import DeltaUse
 

@@ -7,7 +7,7 @@ import pytest
 from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
 from beehive.api.validate import problems
 from beehive.api.version import is_newer
-from modules.oci.reference import tag_of
+from modules.clients.oci.reference import tag_of
 
 ASCENDING = ("v0.0.0+1a2b", "1.9", "1.9.789", "1.9.789.5", "v1.9.789.46", "2.9", "2.10", "2.90-rc.1", "2.90", "2.90.1")
 

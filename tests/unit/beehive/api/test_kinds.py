@@ -10,7 +10,7 @@ from beehive.api.immutability import change_problems
 from beehive.api.kind_crd import kind_crd
 from beehive.api.kinds import CONFIG_UPDATES, OPTIONAL_KINDS, PULLS, decode_job, decode_spec, nest_spec
 from beehive.api.validate import problems
-from modules.console.manifests import validate_text
+from beehive_cli.console.manifests import validate_text
 from tests import TOP
 
 TEMPLATE = "spec.imagePrePullTemplate"

@@ -17,7 +17,7 @@ from modules.admission import conversion, review
 from modules.admission.module import Admission
 from modules.admission.review_types import MAX_BYTES
 from modules.admission.server import Webhook
-from modules.net.transports import abort
+from modules.clients.net.transports import abort
 from tests.support.admission.reviews import UID, job, request
 from tests.support.admission.reviews import review as asked
 from tests.support.admission.serving import (

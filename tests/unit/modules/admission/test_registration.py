@@ -26,7 +26,7 @@ from modules.admission.certificates import Pair, is_valid, make_ca, make_server
 from modules.admission.config import Config, Files, Register
 from modules.admission.module import Admission
 from modules.admission.registration import patches, service_names, shipped
-from modules.net.transports import abort
+from modules.clients.net.transports import abort
 from tests import TOP
 from tests.support.admission.reviews import job, request
 from tests.support.admission.reviews import review as asked

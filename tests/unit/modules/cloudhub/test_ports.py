@@ -13,12 +13,12 @@ from cryptography import x509
 from beehive.environment import Environment
 from beehive.errors import RuntimeFailedError
 from beehive.journal import Journal
+from modules.clients.net.transports import abort
 from modules.cloudhub import pki
 from modules.cloudhub.config import Config, Https, Websocket
 from modules.cloudhub.fair_queue import Capacity
 from modules.cloudhub.listener import Listener
 from modules.cloudhub.module import CloudHub
-from modules.net.transports import abort
 from tests.support.fakes.peers import alone
 from tests.support.hub.certificates import certificate, client, csr
 from tests.support.hub.loopback import hub, until

@@ -12,9 +12,9 @@ import pytest
 from beehive.messages import wire
 from beehive.messages.fleet import NodeMessage, PostResult
 from beehive.messages.kubernetes import ListNodes, Nodes
+from modules.clients.net.transports import abort
 from modules.cloudhub import pending_posts, routes
 from modules.edgehub import identity
-from modules.net.transports import abort
 from tests.support.fakes.jobs import a_node
 from tests.support.hub.certificates import client
 from tests.support.hub.loopback import UID, hub, until

@@ -8,8 +8,8 @@ from pathlib import Path
 import pytest
 from websockets.exceptions import InvalidStatus
 
+from modules.clients.net.transports import abort
 from modules.cloudhub.connection import NodeConnection
-from modules.net.transports import abort
 from tests.support.hub.loopback import hub, raw, until
 
 

@@ -13,10 +13,10 @@ from beehive.api.inventory import INVENTORY, Inventory, encoded
 from beehive.environment import Environment
 from beehive.errors import RejectedError
 from beehive.messages.kubernetes import GetSecret, ListNodes, Nodes, PutSecret, RecordEvent, SecretChanged, Unreachable
+from beehive_cli.console.tokens import PkiAdmin, read_backup
 from modules.cloudhub import pki, trust, trust_monitor
 from modules.cloudhub.config import Secrets as Names
 from modules.cloudhub.secret_store import RESTORED, SecretStore
-from modules.console.tokens import PkiAdmin, read_backup
 from tests.support.fakes.jobs import a_node
 from tests.support.hub.loopback import Secrets, hub, raw, until
 

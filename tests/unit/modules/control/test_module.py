@@ -24,12 +24,12 @@ from beehive.messages.uplink import Link, LinkState
 from beehive.module import Endpoint
 from beehive.router import Declaration
 from beehive.unix_socket import Peer, ask, listen
+from modules.clients.net.transports import abort
 from modules.control.access import is_authorized
 from modules.control.client import call
 from modules.control.config import Config
 from modules.control.module import Control
 from modules.control.requests import ControlRequest, Decide, Hello, Logs, Status
-from modules.net.transports import abort
 from tests.support.fakes.peers import Peers, alone
 from tests.support.servers.processes import free_ports
 

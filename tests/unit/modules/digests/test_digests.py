@@ -16,10 +16,10 @@ from beehive.config import Duration
 from beehive.environment import Environment
 from beehive.errors import ConfigError
 from beehive.messages.images import Digests, DigestsResult, LookUpDigests, NoDigests
+from modules.clients.oci import INDEX_TYPES, MANIFEST_TYPES, MAX_MANIFEST_BYTES
 from modules.digests.config import Config
 from modules.digests.manifest import address, repository
 from modules.digests.module import DigestsModule
-from modules.oci import INDEX_TYPES, MANIFEST_TYPES, MAX_MANIFEST_BYTES
 from tests.support.fakes.listener import listening
 from tests.support.fakes.peers import alone
 from tests.vectors import vector

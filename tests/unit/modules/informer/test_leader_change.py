@@ -9,9 +9,9 @@ import pytest
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
 from beehive.messages.kubernetes import LeadershipChanged
+from modules.clients.kube.client import MERGE_PATCH
 from modules.informer.config import Lease
 from modules.informer.module import Informer
-from modules.kube.client import MERGE_PATCH
 from tests.support.fakes.killable_cloud import CloudHarness
 from tests.support.fakes.memory_api import MemoryClient
 from tests.support.fakes.peers import alone

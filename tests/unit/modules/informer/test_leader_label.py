@@ -6,11 +6,11 @@ import math
 from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any
 
-from modules.demo.apiserver.server import Server
+from beehive_cli.demo.apiserver.server import Server
+from modules.clients.kube.client import Client
+from modules.clients.kube.connection import Connection
 from modules.informer.config import Config
 from modules.informer.leader_label import LeaderLabel
-from modules.kube.client import Client
-from modules.kube.connection import Connection
 from tests.support.informer import Pods
 
 

@@ -9,11 +9,11 @@ import pytest
 
 from beehive.api.lease import Lease
 from beehive.environment import Environment
-from modules.demo.apiserver import builtin
-from modules.demo.apiserver.application import Application
+from beehive_cli.demo.apiserver import builtin
+from beehive_cli.demo.apiserver.application import Application
+from modules.clients.kube.connection import Connection
 from modules.informer.config import Config
 from modules.informer.leader_election import LeaderElector
-from modules.kube.connection import Connection
 from tests.support.fakes.memory_api import MemoryClient
 
 pytestmark = pytest.mark.virtual_time

@@ -5,15 +5,15 @@ import itertools
 from beehive.api.nodeupgradejob import ActionResult, Drain, JobStatus, NodeEntry, Window
 from beehive.environment import Environment, rfc3339
 from beehive.module_metrics import ModuleMetrics
+from modules.clients.kube.cache import Changed, Gone
+from modules.clients.kube.client import Client
+from modules.clients.kube.connection import Connection
+from modules.clients.kube.kinds import JOBS
 from modules.informer import Config, metrics
 from modules.informer.foreign_writers import ForeignWriters, warning
 from modules.informer.monitor import JobMonitor
 from modules.informer.node_metrics import MAX_SERIES, VersionCount
 from modules.informer.recorder import Recorder
-from modules.kube.cache import Changed, Gone
-from modules.kube.client import Client
-from modules.kube.connection import Connection
-from modules.kube.kinds import JOBS
 from tests.support.fakes.jobs import START, a_job, a_node, with_spec, with_status
 
 

@@ -12,10 +12,10 @@ from msgspec.structs import replace
 
 from beehive.environment import Environment
 from beehive.errors import UnavailableError
+from modules.clients.kube.client import Client
+from modules.clients.kube.responses import Reply
 from modules.informer import recorder as recorder_module
 from modules.informer.recorder import Recorder
-from modules.kube.client import Client
-from modules.kube.responses import Reply
 from tests.support.informer import numbered_event
 
 pytestmark = pytest.mark.virtual_time

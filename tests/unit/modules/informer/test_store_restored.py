@@ -8,8 +8,8 @@ import pytest
 
 from beehive.environment import Environment
 from beehive.messages.kubernetes import JobChanged, ListJobs, ListNodes, NodeChanged, StoreRestored
+from modules.clients.kube.client import MERGE_PATCH
 from modules.informer.module import Informer
-from modules.kube.client import MERGE_PATCH
 from tests.support.contracts.api_fixture import JOBS, NODES
 from tests.support.fakes.killable_cloud import CloudHarness, EffectLog
 from tests.support.fakes.peers import alone

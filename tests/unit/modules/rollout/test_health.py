@@ -4,7 +4,7 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import LabelSelector
-from modules.console.rollout import actions, render
+from beehive_cli.console.rollout import actions, render
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.noderollouts import CANARY, REST
 from tests.support.rollout_hosts import BROKER, CURRENT, EXIT, SECOND

@@ -7,10 +7,10 @@ from beehive.api import noderollout as api
 from beehive.api.nodeupgradejob import DisruptionBudget, Rollback, Window
 from beehive.api.rollout_records import INSTALLATION
 from beehive.errors import RejectedError
-from modules.console.job import actions as job_actions
-from modules.console.job import explain
-from modules.console.job import rollback as job_rollback
-from modules.console.rollout import actions
+from beehive_cli.console.job import actions as job_actions
+from beehive_cli.console.job import explain
+from beehive_cli.console.job import rollback as job_rollback
+from beehive_cli.console.rollout import actions
 from modules.rollout.plan.model import CheckResult
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.noderollouts import CANARY, REST

@@ -3,7 +3,7 @@
 import pytest
 
 from beehive.api.noderollout import PREFETCH_LABEL
-from modules.console.rollout import actions
+from beehive_cli.console.rollout import actions
 from tests.support.fakes.jobs import NEW
 from tests.support.noderollouts import REST
 from tests.support.rollout_simulation import Simulation, job_size

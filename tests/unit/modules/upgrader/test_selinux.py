@@ -4,9 +4,9 @@ import os
 
 import pytest
 
-from modules.console.doctor.findings import Check
-from modules.console.doctor.host_selinux import labels_and_denials
-from modules.installer import versions
+from beehive_cli.console.doctor.findings import Check
+from beehive_cli.console.doctor.host_selinux import labels_and_denials
+from beehive_cli.installer import versions
 from modules.upgrader.config import Config
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout

@@ -5,7 +5,7 @@ The files are read for each download, and with the meaning that the runtime give
 
 from pathlib import Path
 
-from modules.oci.reference import Repository
+from modules.clients.oci.reference import Repository
 from modules.upgrader.staging.images.runtime import containerd_config, rancher
 from modules.upgrader.staging.images.runtime.files import RuntimeFiles
 from modules.upgrader.staging.images.runtime.routes import Route, origin_of

@@ -8,7 +8,7 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from modules.oci.reference import Repository
+from modules.clients.oci.reference import Repository
 from modules.upgrader.staging.images.runtime import hosts_directory
 from modules.upgrader.staging.images.runtime.files import RuntimeFiles, load_toml
 from modules.upgrader.staging.images.runtime.routes import (

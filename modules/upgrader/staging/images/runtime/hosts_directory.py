@@ -11,8 +11,8 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from modules.oci.reference import Repository
-from modules.oci.registry import Tls
+from modules.clients.oci.reference import Repository
+from modules.clients.oci.registry import Tls
 from modules.upgrader.staging.images.runtime.files import InvalidError, RuntimeFiles, load_toml
 from modules.upgrader.staging.images.runtime.rewrite import rewritten
 from modules.upgrader.staging.images.runtime.routes import Registries, Route, origin_of, source_at, split

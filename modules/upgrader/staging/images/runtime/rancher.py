@@ -6,7 +6,7 @@ from typing import Any
 import msgspec
 from msgspec.structs import replace
 
-from modules.oci.reference import Repository
+from modules.clients.oci.reference import Repository
 from modules.upgrader.host.kubernetes.rancher import BOOLEANS, Options, is_true
 from modules.upgrader.staging.images.runtime import containerd_config
 from modules.upgrader.staging.images.runtime.files import RuntimeFiles, load_yaml

@@ -8,9 +8,9 @@ from urllib.parse import SplitResult, urlsplit
 from msgspec import Struct
 from msgspec.structs import replace
 
-from modules.oci.credentials import Credentials, Login, canonical
-from modules.oci.reference import Repository, address_of
-from modules.oci.registry import Tls
+from modules.clients.oci.credentials import Credentials, Login, canonical
+from modules.clients.oci.reference import Repository, address_of
+from modules.clients.oci.registry import Tls
 from modules.upgrader.staging.images.runtime.files import InvalidError, RuntimeFiles
 from modules.upgrader.staging.images.sources import RegistrySource
 

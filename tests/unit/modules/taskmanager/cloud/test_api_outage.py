@@ -9,7 +9,7 @@ import pytest
 
 from beehive.environment import Environment
 from beehive.messages.kubernetes import ListJobs, PatchJob, PatchJobStatus, PatchNode, Rejected, Unreachable
-from modules.kube.responses import Reply, write_failure
+from modules.clients.kube.responses import Reply, write_failure
 from modules.taskmanager.cloud.job_state import JobState
 from modules.taskmanager.config import CloudConfig
 from tests.support.fakes.jobs import a_report, phases, success

@@ -8,8 +8,8 @@ from beehive.api.meta import condition
 from beehive.api.nodeupgradejob import FINALIZER, JobStatus, NodeUpgradeJobSpec
 from beehive.environment import rfc3339
 from beehive.messages.kubernetes import Jobs, PatchJob, PatchNode, RecordEvent
-from modules.console.job import actions
-from modules.console.job.explain import reasons
+from beehive_cli.console.job import actions
+from beehive_cli.console.job.explain import reasons
 from tests.support.fakes.jobs import phases
 from tests.support.taskmanager.controller import Cluster, unreachable
 from tests.vectors import vector

@@ -9,7 +9,7 @@ from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.environment import Environment
 from beehive.messages.kubernetes import Jobs, ListJobs, PatchJob, PatchJobStatus, Rejected
 from beehive.messages.tasks import LeaseRequest
-from modules.kube.crd_check import FOREIGN_CRD
+from modules.clients.kube.crd_check import FOREIGN_CRD
 from tests.support.fakes.jobs import a_report, success
 from tests.support.taskmanager.controller import Cluster
 

@@ -3,8 +3,8 @@
 import pytest
 
 from beehive.api.remarks import IGNORED_PROBES
-from modules.console.job import logs, render, watch
-from modules.console.view import message_of
+from beehive_cli.console.job import logs, render, watch
+from beehive_cli.console.view import message_of
 from tests.support.fakes.jobs import OLD, START, a_job, a_node, result, success
 from tests.support.taskmanager.planning import settled
 

@@ -10,10 +10,10 @@ from beehive.api.nodeupgradejob import DisruptionBudget, Rollback, Verification
 from beehive.api.remarks import IGNORED_PROBES, UNVERIFIED_TARGETS
 from beehive.messages.fleet import InventoryReported
 from beehive.messages.tasks import FEATURES, RollBackTask, WatchHealth
-from modules.console.job import render, watch
-from modules.console.node import render as node_render
-from modules.console.node.summary import summary
-from modules.console.output import table
+from beehive_cli.console.job import render, watch
+from beehive_cli.console.node import render as node_render
+from beehive_cli.console.node.summary import summary
+from beehive_cli.console.output import table
 from modules.informer.node_metrics import health_states
 from tests.support.fakes.jobs import NEW, START, a_job, a_node, fleet, phases, result, rolled_back, success
 from tests.support.health import CHANGING, CRASHED, DEGRADED, EXIT, WELL, inventory

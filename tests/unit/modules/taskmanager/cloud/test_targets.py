@@ -9,8 +9,8 @@ from beehive.api.nodeupgradejob import Drain, LabelSelector
 from beehive.messages.drain import CheckDrainAccess
 from beehive.messages.etcd import QuorumEvaluated
 from beehive.messages.tasks import FEATURES, VERSIONS_FEATURE
-from modules.console.job.plan import lines, preview
-from modules.console.job.plan_etcd import with_verdict
+from beehive_cli.console.job.plan import lines, preview
+from beehive_cli.console.job.plan_etcd import with_verdict
 from tests.support.fakes.jobs import NEW, OLD, START, a_job, a_node, fleet, phases, success
 from tests.support.taskmanager.controller import Cluster
 from tests.support.taskmanager.planning import begun

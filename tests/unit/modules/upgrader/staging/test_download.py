@@ -11,7 +11,7 @@ import pytest
 from msgspec.structs import replace
 
 from beehive.errors import RejectedError, UnavailableError
-from modules.oci.registry import RegistryUnavailableError
+from modules.clients.oci.registry import RegistryUnavailableError
 from modules.upgrader.host.host import Host
 from modules.upgrader.staging import stager
 from modules.upgrader.staging.download import Download

@@ -8,7 +8,7 @@ from google.protobuf.empty_pb2 import Empty
 from google.protobuf.unknown_fields import UnknownFieldSet
 
 from beehive.errors import RejectedError
-from modules.oci.reference import parse_pod_image
+from modules.clients.oci.reference import parse_pod_image
 from modules.upgrader.host.kubernetes.cri import Cri
 from modules.upgrader.host.services.process import ProcessServices
 from modules.upgrader.host.services.service import Status

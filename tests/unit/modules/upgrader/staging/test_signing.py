@@ -14,7 +14,7 @@ from msgspec.structs import replace
 
 from beehive import config as configuration
 from beehive.errors import ConfigError, RejectedError
-from modules.oci.registry import Tls
+from modules.clients.oci.registry import Tls
 from modules.upgrader.config import Config, Images, Provider, from_json, to_json
 from modules.upgrader.keadm import main
 from modules.upgrader.staging import signing

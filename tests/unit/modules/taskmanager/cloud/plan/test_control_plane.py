@@ -9,8 +9,8 @@ from beehive.api.node import CONTROL_PLANE_LABEL, NodeCondition
 from beehive.api.nodeupgradejob import Drain, Rollback, Verification
 from beehive.api.warnings import host_warnings
 from beehive.messages.tasks import FEATURES
-from modules.console.job import rollback
-from modules.console.job.plan import lines, preview
+from beehive_cli.console.job import rollback
+from beehive_cli.console.job.plan import lines, preview
 from modules.taskmanager.cloud.features.drain.rules import check_access
 from modules.taskmanager.cloud.plan import plan
 from modules.taskmanager.cloud.rules.result import OK, Failed

@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from modules.console.job.plan import preview
-from modules.console.job.plan_etcd import with_verdict
+from beehive_cli.console.job.plan import preview
+from beehive_cli.console.job.plan_etcd import with_verdict
 from modules.etcdmanager.verdict import verdict
 from tests.support.console.etcd import report_of
 from tests.support.etcd.members import THREE, WELL

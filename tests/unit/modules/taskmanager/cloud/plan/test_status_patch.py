@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from beehive.api.meta import Condition
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry
 from beehive.messages.kubernetes import PatchOperation
-from modules.demo.apiserver.patch_json import apply
+from beehive_cli.demo.apiserver.patch_json import apply
 from modules.taskmanager.cloud.plan.status_patch import status_patch
 from tests.support.fakes.jobs import an_entry, result
 

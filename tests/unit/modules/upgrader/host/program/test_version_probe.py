@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from beehive.errors import RejectedError
-from modules.oci import manifest
+from modules.clients.oci import manifest
 from modules.upgrader.config import Target
 from modules.upgrader.host.execution import kill
 from modules.upgrader.host.program import version_probe

@@ -6,7 +6,7 @@ import json
 import pytest
 
 from beehive.errors import BeehiveError
-from modules.oci.credentials import Credentials
+from modules.clients.oci.credentials import Credentials
 from modules.upgrader.staging.images import Access, RegistrySource, resolve
 from tests.support.upgrader.fake_registry import FakeRegistry, FakeResponse
 from tests.support.upgrader.image_builder import request

@@ -1,0 +1,81 @@
+"""The checks that ask the API server's admission by dry runs, because no object shows all that it does."""
+
+from collections.abc import AsyncIterator
+
+import msgspec
+
+from beehive.api import crd
+from beehive.api.node import Node
+from beehive.errors import RejectedError
+from beehive_cli.console.doctor.cluster import Cluster, Object, at
+from beehive_cli.console.doctor.findings import Check, Finding
+from beehive_cli.console.doctor.installation import DEFINITIONS, NODES, WEBHOOKS
+from modules.clients.kube.client import MERGE_PATCH
+from modules.clients.kube.responses import Reply, error_message, succeeded
+
+_WORKLOADS = (
+    ("deployments", "beehive"),
+    ("deployments", "beehive-hub"),
+    ("statefulsets", "beehive-nats"),
+    ("daemonsets", "beehive-agent"),
+    ("daemonsets", "beehive-etcd"),
+)
+_LABEL = b'{"metadata": {"labels": {"beehive/doctor": "dry-run"}}}'
+
+
+async def pods(cluster: Cluster, check: Check) -> list[Finding]:
+    """Check that a Pod of each of the chart's workloads would be admitted."""
+    found, admitted = [], []
+    for plural, name in _WORKLOADS:
+        if not (workload := await cluster.workload(plural, name)):
+            continue
+        template = workload["spec"]["template"]
+        pod = {"metadata": {**template["metadata"], "generateName": f"{name}-"}, "spec": template["spec"]}
+        reply = await cluster.client.create(f"{cluster.path('pods')}?dryRun=All", msgspec.json.encode(pod))
+        why = "" if succeeded(reply) else error_message(reply)
+        if not why:
+            admitted.append(name)
+        elif "cannot create resource" in why:
+            raise RejectedError(why)
+        elif "exceeded quota" in why:
+            found.append(check.warning(f"no further Pod of {name} fits: {why}", cluster.kubectl("describe quota")))
+        else:
+            found.append(check.error(f"the Pods of {name} are rejected: {why}", _remedy(cluster, plural, name, why)))
+    return [check.ok(f"the API server admits the Pods of {', '.join(admitted)}"), *found] if admitted else found
+
+
+def _remedy(cluster: Cluster, plural: str, name: str, why: str) -> str:
+    if "PodSecurity" in why and plural == "daemonsets":
+        return f"kubectl label --overwrite namespace {cluster.namespace} pod-security.kubernetes.io/enforce=privileged"
+    return cluster.kubectl(f"describe {plural} {name}")
+
+
+async def try_limits(cluster: Cluster, user: str) -> dict[str, bool]:
+    """Return whether each policy's forbidden change is refused to the user. One without an object to try is left out.
+
+    Raise RejectedError if that cannot be tried, for example because the caller may not impersonate the user.
+    """
+    refused = {}
+    async for policy, reply in _forbidden_changes(cluster, user):
+        why = "" if succeeded(reply) else error_message(reply)
+        if why and (reply.status not in (400, 403, 422) or "cannot impersonate" in why):
+            raise RejectedError(why)
+        refused[policy] = bool(why)
+    return refused
+
+
+async def _forbidden_changes(cluster: Cluster, user: str) -> AsyncIterator[tuple[str, Reply]]:
+    client = cluster.client.impersonating(user)
+    secret = msgspec.json.encode({"metadata": {"generateName": "doctor-"}})
+    yield "beehive-secrets", await client.create(f"{cluster.path('secrets')}?dryRun=All", secret)
+    pod: Object | None = next(await cluster.pods("cloud"), None)
+    node = next(await cluster.items(NODES, Node), None)
+    paths = {
+        "beehive-pods": cluster.path("pods", at(pod, "metadata", "name")) if pod else "",
+        "beehive-nodes": f"{NODES}/{node.metadata.name}" if node else "",
+        "beehive-webhooks": f"{WEBHOOKS[0]}/beehive",
+        "beehive-crds": f"{DEFINITIONS}/{crd.NAME}",
+    }
+    for policy, path in paths.items():
+        if path and (reply := await client.patch(path, _LABEL, MERGE_PATCH, query={"dryRun": "All"})).status != 404:
+            yield policy, reply

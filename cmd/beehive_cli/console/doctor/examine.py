@@ -1,0 +1,135 @@
+"""Runs the checks of a cluster, and collects the parts of its bundle."""
+
+import contextlib
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+import msgspec
+import yaml
+
+from beehive.api.node import Node
+from beehive.config import Source, load
+from beehive.errors import BeehiveError, ConfigError, UnavailableError
+from beehive.runtime import sections
+from beehive_cli.console.doctor import dry_runs, fleet, hub, installation, kubeedge, permissions
+from beehive_cli.console.doctor.cluster import Cluster, Object, at
+from beehive_cli.console.doctor.findings import Check, Finding
+from beehive_cli.console.installation import variables_of
+from modules.clients.kube.responses import error_message, succeeded
+from modules.registry import MODULES
+
+Examination = Callable[[Cluster, Check], Awaitable[list[Finding]]]
+
+_CHECKS: tuple[tuple[str, Examination, bool], ...] = (
+    ("kubernetes", installation.kubernetes, False),
+    ("crds", installation.crds, False),
+    ("cloud", installation.cloud, False),
+    ("pods", dry_runs.pods, True),
+    ("permissions", permissions.permissions, False),
+    ("limits", permissions.limits, True),
+    ("leader", installation.leader, True),
+    ("webhooks", installation.webhooks, True),
+    ("hub", hub.hub, True),
+    ("certificates", hub.certificates, True),
+    ("trust", hub.hosts_trust, True),
+    ("kubeedge", kubeedge.kubeedge, False),
+    ("installer", fleet.installer, False),
+    ("agents", fleet.agents, False),
+    ("work", fleet.work, True),
+    ("etcd", fleet.etcd, True),
+)
+"""Each check's name, its function, and whether it needs an installation."""
+_MAX_PODS, _LOG_LINES = 10, 2000
+
+
+async def examine(cluster: Cluster, *, has_settings: bool) -> list[Finding]:
+    """Run all checks. Unless `has_settings`, the cloud side's settings are taken from the chart's ConfigMap.
+
+    Raises UnavailableError if the API server does not respond, and RejectedError if it refuses the user.
+    """
+    await cluster.get("/apis")
+    cluster.has_settings = has_settings
+    checks = _CHECKS if has_settings else (("settings", _adopt_settings, False), *_CHECKS)
+    found: list[Finding] = []
+    for name, function, needs_installation in checks:
+        check = Check(name)
+        try:
+            if not needs_installation or await cluster.is_installed():
+                found += await function(cluster, check)
+        except UnavailableError as error:  # Scripts must not take a cluster that was not examined for a healthy one.
+            return [*found, check.error(f"the examination ended here: {error}", "kubectl get --raw /readyz")]
+        except (BeehiveError, msgspec.MsgspecError, ValueError) as error:
+            found.append(check.unknown(f"this cannot be checked: {error}"))
+    return found
+
+
+async def _own_settings(cluster: Cluster) -> str:
+    return str(at(await cluster.get(cluster.path("configmaps", "beehive-config")), "data", "cloud.yaml") or "")
+
+
+async def _adopt_settings(cluster: Cluster, check: Check) -> list[Finding]:
+    if text := await _own_settings(cluster):
+        variables = variables_of(await cluster.workload("deployments", "beehive"))
+        try:
+            cluster.settings = load(sections(MODULES), Source("the ConfigMap beehive-config", text, variables))
+            cluster.has_settings = True
+        except ConfigError as error:
+            return [check.error(str(error), f"correct the chart value config, then: {cluster.helm()}")]
+    return []
+
+
+async def collect(cluster: Cluster) -> dict[str, object]:
+    """Return the objects and logs for the bundle. It has no Secret, and none of the files that hosts are sent."""
+    parts: dict[str, object] = {}
+    sources: dict[str, Callable[[], Awaitable[object]]] = {
+        "version": lambda: cluster.get("/version"),
+        "settings": lambda: _settings_of(cluster),
+        "deployment": lambda: cluster.workload("deployments", "beehive"),
+        "daemonset-agent": lambda: cluster.workload("daemonsets", "beehive-agent"),
+        "daemonset-etcd": lambda: cluster.workload("daemonsets", "beehive-etcd"),
+        "service": lambda: cluster.get(cluster.path("services", "beehive-hub")),
+        "etcd": lambda: cluster.get(cluster.path("configmaps", "beehive-etcd")),
+        "lease": cluster.lease,
+        "nodes": lambda: _listed(cluster, installation.NODES, Node),
+        "jobs": lambda: _listed(cluster, fleet.JOBS, Object),
+        "rollouts": lambda: _listed(cluster, fleet.ROLLOUTS, Object),
+        "events": lambda: _listed(cluster, "/api/v1/namespaces/default/events?fieldSelector=source%3Dbeehive", Object),
+        "pods": lambda: _pods(cluster, parts),
+    }
+    for name, source in sources.items():
+        try:
+            parts[f"{name}.json"] = _without_request(await source())
+        except (BeehiveError, msgspec.MsgspecError, yaml.YAMLError) as error:
+            parts[f"{name}.txt"] = f"cannot be read: {error}\n"
+    return parts
+
+
+async def _listed(cluster: Cluster, path: str, item: type[Any]) -> list[Any]:
+    return list(await cluster.items(path, item))
+
+
+async def _settings_of(cluster: Cluster) -> Object:
+    return {
+        "cloud": yaml.safe_load(await _own_settings(cluster)),
+        "agent": (await cluster.agent_request()).get("config"),
+    }
+
+
+async def _pods(cluster: Cluster, parts: dict[str, object]) -> list[Object]:
+    """Return some Pods of each component, those that are not Ready first, and add their logs to `parts`."""
+    chosen: list[Object] = []
+    for component in ("cloud", "hub", "nats", "etcd", "agent"):
+        chosen += sorted(await cluster.pods(component), key=lambda pod: not installation.why_not_ready(pod))[:_MAX_PODS]
+    for name in (pod["metadata"]["name"] for pod in chosen):
+        text = "the API server did not respond\n"
+        with contextlib.suppress(BeehiveError):
+            reply = await cluster.client.get(f"{cluster.path('pods', name)}/log?tailLines={_LOG_LINES}", timeout=5)
+            text = reply.body.decode(errors="replace") if succeeded(reply) else f"{error_message(reply)}\n"
+        parts[f"logs/{name}.log"] = text
+    return chosen
+
+
+def _without_request(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {key: _without_request(inner) for key, inner in value.items() if key != "beehive/request"}
+    return [_without_request(inner) for inner in value] if isinstance(value, list) else value

@@ -1,0 +1,75 @@
+"""What a check finds, and how that is printed."""
+
+from collections.abc import Iterable, Iterator, Sequence
+from typing import Literal
+
+from msgspec import Struct
+
+from beehive_cli.console.output import hanging_indent
+from modules.upgrader.redaction import one_line, without_secrets
+
+Level = Literal["ok", "unknown", "warning", "error"]
+"""`unknown` is for a check that could not be made. Only `error` makes the command fail."""
+
+
+class Finding(Struct, frozen=True):
+    """One result of a check."""
+
+    check: str
+    level: Level
+    message: str
+    fix: str = ""
+    """The command that fixes it or shows more, or else what to change."""
+
+
+class Check:
+    """Makes the findings of one check. Their text may come from hosts and servers, so it is cleaned here."""
+
+    def __init__(self, name: str) -> None:
+        self.name = name
+
+    def ok(self, message: str, fix: str = "") -> Finding:
+        return self._finding("ok", message, fix)
+
+    def unknown(self, message: str, fix: str = "") -> Finding:
+        return self._finding("unknown", message, fix)
+
+    def warning(self, message: str, fix: str) -> Finding:
+        return self._finding("warning", message, fix)
+
+    def error(self, message: str, fix: str) -> Finding:
+        return self._finding("error", message, fix)
+
+    def or_ok(self, findings: Iterable[Finding], message: str) -> list[Finding]:
+        """Return the findings, or one that says that all is well if there are none."""
+        return list(findings) or [self.ok(message)]
+
+    def _finding(self, level: Level, message: str, fix: str) -> Finding:
+        return Finding(self.name, level, without_secrets(one_line(message)), one_line(fix))
+
+
+class Report(Struct, frozen=True):
+    """The output of `-o json`."""
+
+    healthy: bool
+    """Whether no finding is an error."""
+    findings: Sequence[Finding]
+
+
+def report_of(findings: Sequence[Finding]) -> Report:
+    """Return the findings with their verdict."""
+    return Report(all(one.level != "error" for one in findings), findings)
+
+
+def lines(findings: Sequence[Finding], screen: int | None) -> Iterator[str]:
+    """Yield the findings as text. A fix is never wrapped, so that it can be copied."""
+    width = max((len(one.check) for one in findings), default=0) + 2
+    for one in findings:
+        start = f"{one.level.upper() if one.level in ('warning', 'error') else one.level:<9}{one.check:<{width}}"
+        yield from hanging_indent(start, one.message, screen) if screen else [start + one.message]
+        if one.fix:
+            yield f"{'':<{len(start)}}-> {one.fix}"
+    errors, warnings, unknown = (
+        sum(one.level == level for one in findings) for level in ("error", "warning", "unknown")
+    )
+    yield f"Errors: {errors}. Warnings: {warnings}. Not checked: {unknown}."

@@ -1,0 +1,225 @@
+"""The checks of the agents, their installer's Pods, unfinished work, and etcd's observers."""
+
+import re
+from collections.abc import Iterator
+
+import msgspec
+
+from beehive.api import noderollout
+from beehive.api.inventory import connection_of, inventory_of, is_connected
+from beehive.api.meta import condition
+from beehive.api.node import Node
+from beehive.api.noderollout import NodeRollout
+from beehive.api.nodeupgradejob import API_VERSION, COMPLETED, FAILURE, NEW, PLURAL, NodeUpgradeJob
+from beehive.api.version import is_newer
+from beehive.errors import RejectedError
+from beehive.text import shortened, some
+from beehive_cli.console import etcd as etcd_report
+from beehive_cli.console.doctor.cluster import Cluster, Object, at
+from beehive_cli.console.doctor.findings import Check, Finding
+from beehive_cli.console.doctor.installation import EDGE_LABEL, NODES, why_not_ready
+from beehive_cli.console.output import format_duration, parse_time
+from modules.etcdmanager.findings import COUNTING
+from modules.etcdmanager.report import Report
+from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended
+from modules.taskmanager.codes import clean_version
+
+JOBS = f"/apis/{API_VERSION}/{PLURAL}"
+ROLLOUTS = f"/apis/{noderollout.API_VERSION}/{noderollout.PLURAL}"
+_UNSEEN, _STALLED = 60.0, 3600.0
+"""Seconds after which a job without a status is reported, and one in which no node has changed."""
+_MAX_REASONS = 5
+_RENEW = "on each server, run: kubeadm certs renew all, or restart K3s or RKE2"
+_ETCD_STATUS = "beehive etcd status"
+_ETCD_LABEL = "node-role.kubernetes.io/etcd"
+
+
+async def agents(cluster: Cluster, check: Check) -> list[Finding]:
+    """Check that the edge Nodes have a connected, current agent. Hosts may be offline, so this only warns."""
+    nodes = [
+        one
+        for one in await cluster.items(NODES, Node)
+        if EDGE_LABEL in (one.metadata.labels or {}) or connection_of(one)
+    ]
+    if not nodes:
+        return [
+            check.warning(
+                "no Node is labelled as an edge node or has an agent", f"kubectl label node NAME {EDGE_LABEL}="
+            )
+        ]
+    if not await cluster.is_installed():
+        return [check.ok(f"edge Nodes: {len(nodes)}")]
+    found, connected = [], [one for one in nodes if is_connected(one)]
+    has_installer = await cluster.workload("daemonsets", "beehive-agent")
+    install = (
+        cluster.kubectl("get pods -o wide -l app.kubernetes.io/component=agent")
+        if has_installer
+        else cluster.helm("agent.enabled=true")
+    )
+    if never := [one.metadata.name for one in nodes if not connection_of(one)]:
+        found.append(check.warning(f"no agent has ever connected for {some(never)}", install))
+    if away := [one.metadata.name for one in nodes if connection_of(one) and not is_connected(one)]:
+        found.append(check.warning(f"the agent is not connected on {some(away)}", f"beehive node describe {away[0]}"))
+    found += await _outdated_agents(cluster, check, connected, install)
+    return [check.ok(f"{len(connected)} of {len(nodes)} agents are connected"), *found] if connected else found
+
+
+async def _outdated_agents(cluster: Cluster, check: Check, connected: list[Node], install: str) -> list[Finding]:
+    """Warn of agents that are older than the cloud side. `install` is the fix for those that no job can upgrade."""
+    too_old, old = [], []
+    for node in connected:
+        inventory = inventory_of(node)
+        if inventory is None:
+            too_old.append(node.metadata.name)
+        elif inventory.agent_version and is_newer(cluster.version, clean_version(inventory.agent_version)):
+            old.append(node.metadata.name)
+    found = []
+    if too_old:
+        message = f"no job can upgrade the old agent on {some(too_old)}; the installer's Pod replaces it"
+        found.append(check.warning(message, install))
+    if old:
+        allowed = at(await cluster.agent_request(), "config", "upgrader", "targets", "beehive", "allow")
+        image = allowed[0] if allowed else "REPOSITORY"
+        job = f"--target beehive --version v{cluster.version} --image {image} --selector {EDGE_LABEL}"
+        fix = f"beehive job create agents {job}"
+        found.append(check.warning(f"the agent is older than {cluster.version} on {some(old)}", fix))
+    return found
+
+
+async def installer(cluster: Cluster, check: Check) -> list[Finding]:
+    """Check that the namespace admits the installer's Pods, and say why any is not Ready."""
+    daemon_set = await cluster.workload("daemonsets", "beehive-agent")
+    if daemon_set is None and await cluster.is_installed():
+        return []
+    key = "pod-security.kubernetes.io/enforce"
+    level = at(await cluster.get(f"/api/v1/namespaces/{cluster.namespace}"), "metadata", "labels", key)
+    if level in ("baseline", "restricted"):
+        text = f"the namespace enforces the {level} Pod Security Standard, which rejects the Pods of agent.enabled"
+        return [
+            (check.error if daemon_set else check.warning)(
+                text, f"kubectl label --overwrite namespace {cluster.namespace} {key}=privileged"
+            )
+        ]
+    if daemon_set is None:
+        return []
+    found = list(_unready(cluster, check, await cluster.pods("agent")))
+    wanted, started = (
+        at(daemon_set, "status", key) or 0 for key in ("desiredNumberScheduled", "updatedNumberScheduled")
+    )
+    if started < wanted:
+        text = (
+            f"{started} of {wanted} hosts have a Pod with the current values; Pods that are not Ready hold up the rest"
+        )
+        found.append(check.warning(text, cluster.kubectl("describe daemonset beehive-agent")))
+    return check.or_ok(found, f"the installer's Pods are Ready on all {wanted} selected Nodes")
+
+
+def _unready(cluster: Cluster, check: Check, pods: Iterator[Object]) -> Iterator[Finding]:
+    """Yield one finding for each of the most common reasons."""
+    by_reason: dict[tuple[bool, str], list[Object]] = {}
+    for pod in pods:
+        if why := why_not_ready(pod):
+            name, node = pod["metadata"]["name"], pod["spec"].get("nodeName") or "NODE"
+            general = re.sub(rf"(?<![\w.-]){re.escape(node)}(?![\w-])", "NODE", why.rpartition("beehive: ")[2])
+            has_failed = "beehive: " in why  # The installer wrote it.
+            by_reason.setdefault((has_failed, shortened(general, 500)), []).append({"name": name, "node": node})
+    for (has_failed, why), same in sorted(by_reason.items(), key=lambda one: (not one[0][0], -len(one[1])))[
+        :_MAX_REASONS
+    ]:
+        where, pod_name = some([one["node"] for one in same]), same[0]["name"]
+        if has_failed:
+            yield check.error(f"the installer failed on {where}: {why}", cluster.kubectl(f"logs {pod_name}"))
+        else:
+            yield check.warning(f"the Pod is not Ready on {where}: {why}", cluster.kubectl(f"describe pod {pod_name}"))
+
+
+async def work(cluster: Cluster, check: Check) -> list[Finding]:
+    """Check for jobs and rollouts that do not advance by themselves."""
+    found = [one for job in await cluster.items(JOBS, NodeUpgradeJob) if (one := _of_job(check, job, cluster.now))]
+    for rollout in await cluster.items(ROLLOUTS, NodeRollout):
+        name, status = rollout.metadata.name, rollout.status
+        stalled = condition(status.conditions or (), noderollout.STALLED)
+        if stalled and stalled.status == "True":
+            text = f"rollout {name} is {status.phase}: {status.waiting or status.reason}"
+            found.append(check.warning(text, f"beehive rollout describe {name}"))
+        elif status.phase == noderollout.AWAITING_APPROVAL:
+            found.append(
+                check.warning(f"rollout {name} awaits approval", f"beehive rollout approve {name} {status.stage}")
+            )
+        elif status.phase == noderollout.SUSPENDED:
+            found.append(check.warning(f"rollout {name} is suspended", f"beehive rollout resume {name}"))
+    return check.or_ok(found, "no job or rollout is held or stalled")
+
+
+def _of_job(check: Check, job: NodeUpgradeJob, now: float) -> Finding | None:
+    name, status = job.metadata.name, job.status
+    times = (job.metadata.creation_timestamp, *(entry.since for entry in status.node_status or ()))
+    idle = now - (parse_time(max(filter(None, times), default=None)) or now)
+    if status.phase in (COMPLETED, FAILURE):
+        return None
+    if is_auto_suspended(job):
+        return check.warning(f"job {name} is held, as it is old or was restored", f"beehive job resume {name}")
+    if status.phase == NEW and idle > _UNSEEN:
+        return check.error(f"job {name} has had no status for {format_duration(idle)}", f"beehive job describe {name}")
+    if job.spec.suspend:
+        is_own = noderollout.ROLLOUT_LABEL not in (job.metadata.labels or {})
+        return check.warning(f"job {name} is suspended", f"beehive job resume {name}") if is_own else None
+    if idle > _STALLED and not job.spec.windows:
+        text = f"no node of job {name} has changed for {format_duration(idle)}: {status.waiting}"
+        return check.warning(text, f"beehive job describe {name}")
+    return None
+
+
+async def etcd(cluster: Cluster, check: Check) -> list[Finding]:
+    """Check that the etcd Nodes have observers, and that their report is current and healthy.
+
+    Observers may run as processes on the servers, of which the cluster shows nothing but their report.
+    """
+    config = cluster.settings["etcdmanager"]
+    has_pods = await cluster.workload("daemonsets", "beehive-etcd") is not None
+    if has_pods:
+        fix = cluster.kubectl("describe pods -l app.kubernetes.io/component=etcd")
+    elif config.endpoints:
+        fix = cluster.kubectl("logs deploy/beehive")
+    else:
+        fix = f"start Beehive's observer on each server, or: {cluster.helm('etcd.distribution=k3s')}"
+    findings = [
+        check.warning(f"the observer on {pod['spec'].get('nodeName')} is not Ready: {why}", fix)
+        for pod in await cluster.pods("etcd")
+        if (why := why_not_ready(pod))
+    ]
+    namespace, _, name = config.report.partition("/")
+    stored = await cluster.get(f"/api/v1/namespaces/{namespace}/configmaps/{name}") if name else None
+    try:
+        report = etcd_report.read(msgspec.json.encode(stored or {}), config.report)
+    except RejectedError as error:
+        if isinstance(error, etcd_report.NoObserverError) and not (has_pods or config.endpoints):
+            return [await _without_observers(cluster, check)]
+        return [*findings, check.error(error.reason, fix)]
+    if stale := etcd_report.stale(report, cluster.now):
+        return [*findings, check.error(stale, fix)]
+    return [*findings, *_of_report(check, report)]
+
+
+async def _without_observers(cluster: Cluster, check: Check) -> Finding:
+    nodes = await cluster.items(NODES, Node)
+    names = [node.metadata.name for node in nodes if (node.metadata.labels or {}).get(_ETCD_LABEL) == "true"]
+    if not names:
+        return check.ok("no Node is labelled as an etcd member, and nothing observes etcd")
+    text = f"nothing observes etcd, so no job can upgrade {some(names)}; name k3s, rke2 or kubeadm"
+    return check.warning(text, cluster.helm("etcd.distribution=k3s"))
+
+
+def _of_report(check: Check, report: Report) -> Iterator[Finding]:
+    """Yield the findings of a current report."""
+    yield from (check.warning(warning, _RENEW) for warning in report.warnings)
+    yield from (check.warning(warning, _ETCD_STATUS) for warning in report.unobserved)
+    if report.unknown == COUNTING:
+        yield check.unknown(report.unknown, _ETCD_STATUS)
+    elif report.unknown:
+        yield check.error(f"the state of etcd is unknown: {report.unknown}", _ETCD_STATUS)
+    else:
+        text = f"{report.responding} of {report.voters} voters respond, according to {report.observer}"
+        text += "".join(f"; {line.member}: {line.why}" for line in report.members if line.is_doubtful)
+        text += "".join(f"; {line.node} is not a member" for line in report.members if line.is_unjoined_node())
+        yield check.ok(text) if report.healthy else check.error(f"etcd is not healthy: {text}", _ETCD_STATUS)

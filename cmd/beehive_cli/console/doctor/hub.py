@@ -1,0 +1,175 @@
+"""The checks of the hub's addresses, and of the certificates of the hub, the webhook and the hosts."""
+
+import asyncio
+import base64
+import re
+import ssl
+from collections.abc import Iterator
+from urllib.parse import urlsplit
+
+import anyio
+from cryptography import x509
+
+from beehive.api.inventory import inventory_of
+from beehive.api.node import Node
+from beehive.errors import RejectedError, UnavailableError
+from beehive.text import some
+from beehive_cli.console.doctor.cluster import Cluster, at
+from beehive_cli.console.doctor.findings import Check, Finding
+from beehive_cli.console.doctor.installation import NODES
+from beehive_cli.console.output import parse_time, until
+from modules.clients.net import transports, trust
+from modules.cloudhub import pki
+from modules.cloudhub.trust import problems
+from modules.edgehub import untrusted
+from modules.edgehub.clock import hub_time
+
+_SOON = 30 * 86400
+"""Seconds before its end from which a certificate is reported. With the default lifetimes, it is overdue by then."""
+
+
+async def _stored(cluster: Cluster, secret: str, key: str) -> bytes:
+    return base64.b64decode(at(await cluster.get(cluster.path("secrets", secret)), "data", key) or "")
+
+
+async def hub(cluster: Cluster, check: Check) -> list[Finding]:
+    """Check that the addresses which hosts use are in the hub's certificate, and respond to this machine."""
+    config = cluster.known_settings("cloudhub")
+    if not config.advertise:
+        return [check.error("the hub advertises no address, so no host trusts it", _advertise(cluster, "ADDRESS"))]
+    ca = await _stored(cluster, config.secrets.ca, "cadata")
+    server = await _stored(cluster, config.secrets.server, "cloudcoredata")
+    if not (ca and server):
+        return [check.error("the hub has not created its certificates", cluster.kubectl("logs deploy/beehive"))]
+    extension = x509.load_der_x509_certificate(server).extensions.get_extension_for_class(x509.SubjectAlternativeName)
+    certified = [str(one.value) for one in extension.value]
+    service = await cluster.get(cluster.path("services", "beehive-hub"))
+    urls, servers = await _host_addresses(cluster, service)
+    names = dict.fromkeys(urlsplit(one).hostname or "" for one in (*urls, *(f"//{one}" for one in servers)))
+    found = [
+        check.error(
+            f"hosts connect to {name}, but the hub's certificate is for {some(certified)}", _advertise(cluster, name)
+        )
+        for name in names
+        if not {name, re.sub(r"^[^.]+", "*", name)} & {one.lower() for one in certified}
+    ]
+    if at(service, "spec", "type") == "LoadBalancer" and not at(service, "status", "loadBalancer", "ingress"):
+        found.append(
+            check.warning("the Service beehive-hub has no load balancer", cluster.helm("hub.service.type=NodePort"))
+        )
+    if any(one.level == "error" for one in found):
+        return found
+    tried = await asyncio.gather(
+        *(_https(cluster, check, url, ca) for url in urls), *(_port(cluster, check, one, ca) for one in servers)
+    )
+    return [*found, *tried]
+
+
+async def _host_addresses(cluster: Cluster, service: object) -> tuple[list[str], list[str]]:
+    """Return the HTTPS URLs and the websocket addresses at which hosts reach the hub's Service."""
+    config = cluster.settings["cloudhub"]
+    is_node_port = at(service, "spec", "type") == "NodePort"
+    ports = {one["name"]: one["nodePort" if is_node_port else "port"] for one in at(service, "spec", "ports") or ()}
+    hosts = [f"[{name}]" if ":" in name else name for name in config.advertise if not name.startswith("*")]
+    given = at(await cluster.agent_request(), "config", "edgehub") or {}
+    urls = [given["cloud"]] if given else [f"https://{one}:{ports.get('https', config.https.port)}" for one in hosts]
+    servers = given.get("servers") or [f"{one}:{ports.get('websocket', config.websocket.port)}" for one in hosts]
+    return urls, servers
+
+
+def _advertise(cluster: Cluster, name: str) -> str:
+    return cluster.helm(
+        f"'hub.advertise={{{','.join(dict.fromkeys((*cluster.settings['cloudhub'].advertise, name)))}}}'"
+    )
+
+
+def _trusting(ca: bytes) -> ssl.SSLContext:
+    context = trust.client_context()
+    context.load_verify_locations(cadata=ca)
+    return context
+
+
+async def _https(cluster: Cluster, check: Check, url: str, ca: bytes) -> Finding:
+    try:
+        await hub_time(url, _trusting(ca))
+    except RejectedError as error:
+        return _other_server(cluster, check, url, str(error))
+    except UnavailableError as error:
+        return _unreachable(cluster, check, url, error)
+    return check.ok(f"{url} responds with the hub's certificate")
+
+
+async def _port(cluster: Cluster, check: Check, server: str, ca: bytes) -> Finding:
+    try:
+        address = urlsplit(f"//{server}")
+        with anyio.fail_after(5):
+            _, writer = await asyncio.open_connection(address.hostname, address.port or 443, ssl=_trusting(ca))
+    except ssl.SSLCertVerificationError as error:
+        whose = await untrusted.explanation(error, f"https://{server}", "")
+        return _other_server(cluster, check, server, error.verify_message + whose)
+    except (OSError, ValueError) as error:
+        return _unreachable(cluster, check, server, error)
+    transports.abort(writer.transport)
+    return check.ok(f"{server} accepts connections with the hub's certificate")
+
+
+def _other_server(cluster: Cluster, check: Check, address: str, why: str) -> Finding:
+    text = f"another server than this hub responds at {address}: {why}"
+    return check.error(text, cluster.kubectl("get services,ingresses"))
+
+
+def _unreachable(cluster: Cluster, check: Check, address: str, error: Exception) -> Finding:
+    text = f"this machine cannot reach {address}, though the hosts may: {str(error) or 'no response'}"
+    return check.warning(text, cluster.kubectl("describe service beehive-hub"))
+
+
+async def hosts_trust(cluster: Cluster, check: Check) -> list[Finding]:
+    """Check that neither the CA nor a revocation has been lost."""
+    names, stored = cluster.settings["cloudhub"].secrets, {}
+    for name in (names.server, names.ca, names.revoked):
+        data = at(await cluster.get(cluster.path("secrets", name)), "data") or {}
+        stored[name] = {key: base64.b64decode(value) for key, value in data.items()}
+    found = [
+        (check.error if problem.is_error else check.warning)(problem.message, problem.remedy)
+        for problem in problems(names, stored, await cluster.items(NODES, Node), cluster.now)
+    ]
+    return check.or_ok(found, "no Node shows a CA that the hub lacks") if stored[names.ca] else found
+
+
+async def certificates(cluster: Cluster, check: Check) -> list[Finding]:
+    """Check when the certificates expire."""
+    secrets, restart = cluster.settings["cloudhub"].secrets, cluster.kubectl("rollout restart deploy/beehive")
+    stored = (
+        ("the hub's CA", secrets.ca, "cadata", "beehive ca rotate"),
+        ("the hub's certificate", secrets.server, "cloudcoredata", restart),
+        ("the webhook's certificate", cluster.settings["admission"].secret, "tls.crt", restart),
+    )
+    found = list(_of_nodes(cluster, check, await cluster.items(NODES, Node)))
+    for what, secret, key, fix in stored:
+        if data := await _stored(cluster, secret, key):
+            is_pem = data.startswith(b"-----")
+            end = x509.load_pem_x509_certificate(data).not_valid_after_utc.timestamp() if is_pem else pki.end_of(data)
+            if end < cluster.now:
+                found.append(check.error(f"{what} expired {until(end, cluster.now)}", fix))
+            elif end < cluster.now + _SOON:
+                found.append(check.warning(f"{what} expires {until(end, cluster.now)}", fix))
+    return check.or_ok(found, "no certificate expires within 30 days")
+
+
+def _of_nodes(cluster: Cluster, check: Check, nodes: Iterator[Node]) -> Iterator[Finding]:
+    """Report the hosts that are in the last tenth of their certificate's life, in which it should have been renewed."""
+    soon = cluster.now + cluster.settings["cloudhub"].certificate_lifetime / 10
+    ends = {
+        node.metadata.name: parse_time(inventory.certificate_ends) or soon
+        for node in nodes
+        if (inventory := inventory_of(node))
+    }
+    if expired := [name for name, end in ends.items() if end < cluster.now]:
+        text = (
+            f"the certificates of {some(expired)} have expired, and the installer's Pod or a token must join them again"
+        )
+        yield check.warning(text, f"beehive token create --node {expired[0]}")
+    if overdue := [name for name, end in ends.items() if cluster.now <= end < soon]:
+        yield check.warning(
+            f"{some(overdue)} did not renew their certificates in time", f"beehive node describe {overdue[0]}"
+        )

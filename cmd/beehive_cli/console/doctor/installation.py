@@ -1,0 +1,238 @@
+"""The checks of what the chart installs: CRDs, the cloud side's Pods, the leader and the webhooks."""
+
+import re
+from collections.abc import Iterator
+from typing import Any
+
+import anyio
+import msgspec
+
+from beehive.api import crd, noderollout_crd
+from beehive.api.kind_crd import kind_crd
+from beehive.api.kinds import OPTIONAL_KINDS, JobKind
+from beehive.api.node import Node
+from beehive.api.nodeupgradejob import GROUP, KIND, PLURAL
+from beehive.api.version import numbers
+from beehive.errors import RejectedError, UnavailableError
+from beehive_cli.console.doctor.cluster import CHART, Cluster, Object, at, has_condition
+from beehive_cli.console.doctor.findings import Check, Finding
+from beehive_cli.console.output import format_duration, parse_time
+from modules.admission import registration
+from modules.clients.kube.responses import Reply, error_message, succeeded
+
+EDGE_LABEL = "node-role.kubernetes.io/edge"
+NODES = "/api/v1/nodes"
+DEFINITIONS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+WEBHOOKS = tuple(
+    f"/apis/admissionregistration.k8s.io/v1/{one}webhookconfigurations" for one in ("validating", "mutating")
+)
+_KUBELET_PORT = 10250
+_WEBHOOK_TIMEOUT = 10
+_OLDEST = (1, 27, 0)
+_NEWEST_TESTED = (1, 37)
+
+
+async def kubernetes(cluster: Cluster, check: Check) -> list[Finding]:
+    """Check the API server's version."""
+    version = at(await cluster.get("/version"), "gitVersion") or ""
+    if (numbers(version) or _OLDEST) < _OLDEST:
+        return [check.error(f"Kubernetes {version} is too old", "upgrade the control plane to 1.27 or later")]
+    if (numbers(version) or _OLDEST)[:2] > _NEWEST_TESTED:
+        text = f"Kubernetes {version} is newer than 1.{_NEWEST_TESTED[1]}, the newest that this release was run with"
+        return [check.warning(text, "upgrade Beehive, or try each kind of job on one node first")]
+    return [check.ok(f"Kubernetes {version}")]
+
+
+async def crds(cluster: Cluster, check: Check) -> list[Finding]:
+    """Check that the CRDs have all the versions and fields of this program's."""
+    found = []
+    shipped: tuple[tuple[Any, str], ...] = ((crd.crd(), ""), (noderollout_crd.rollout_crd(), " noderollouts"))
+    for wanted, argument in shipped:
+        name = wanted["metadata"]["name"]
+        fix = f"beehive crd{argument} | kubectl apply --server-side --force-conflicts -f -"
+        installed = await cluster.get(f"{DEFINITIONS}/{name}")
+        if installed is None and await _is_built_in(cluster, wanted):
+            found += [check.ok(f"{name} is built into this API server")]
+        elif installed is None:
+            is_needed = await cluster.is_installed()
+            found += [
+                check.error(f"the CRD {name} is missing", fix) if is_needed else check.ok(f"Helm will install {name}")
+            ]
+        elif missing := sorted(_fields(wanted) - _fields(installed), key=lambda one: (one.count("."), one)):
+            found += [check.error(f"the CRD {name} is KubeEdge's or an older one: it lacks {missing[0]}", fix)]
+        elif not has_condition(installed, "Established"):
+            found += [check.error(f"the CRD {name} is not established", f"kubectl describe crd {name}")]
+        else:
+            served = " and ".join(one["name"] for one in installed["spec"]["versions"] if one["served"])
+            found += [check.ok(f"{name} serves {served}")]
+    return [*found, *[finding for kind in OPTIONAL_KINDS for finding in await _optional_crd(cluster, check, kind)]]
+
+
+async def _is_built_in(cluster: Cluster, definition: Object) -> bool:
+    """Return whether an API server that has no CRDs at all, such as the demo's, serves this kind."""
+    if await cluster.get(DEFINITIONS.rpartition("/")[0]):
+        return False
+    spec = definition["spec"]
+    version = next(one["name"] for one in spec["versions"] if one["storage"])
+    served = at(await cluster.get(f"/apis/{spec['group']}/{version}"), "resources") or ()
+    return any(one["name"] == spec["names"]["plural"] for one in served)
+
+
+async def _optional_crd(cluster: Cluster, check: Check, kind: JobKind) -> list[Finding]:
+    """Warn if the jobs of this kind can be created, but will not run."""
+    installed = await cluster.get(f"{DEFINITIONS}/{kind.crd_name}")
+    if installed is None or _fields(kind_crd(kind)) <= _fields(installed):
+        return []
+    fix = f"{kind.crd_command} | kubectl apply --server-side --force-conflicts -f -"
+    return [check.warning(f"{kind.name}s do not run, because their CRD is KubeEdge's or an older one", fix)]
+
+
+def _fields(definition: Object) -> set[str]:
+    def below(schema: Any, path: str) -> Iterator[str]:
+        yield path
+        for name, inner in (at(schema, "properties") or at(schema, "items", "properties") or {}).items():
+            yield from below(inner, f"{path}.{name}")
+
+    served = (one for one in definition["spec"]["versions"] if one["served"])
+    return {field for one in served for field in below(at(one, "schema", "openAPIV3Schema"), one["name"])}
+
+
+async def cloud(cluster: Cluster, check: Check) -> list[Finding]:
+    """Check the cloud side's Pods or, before an installation, that a Node can run them."""
+    deployment = await cluster.workload("deployments", "beehive")
+    if deployment is None:
+        return (
+            [check.ok("the cloud side runs outside the chart")]
+            if await cluster.is_installed()
+            else await _room(cluster, check)
+        )
+    wanted, ready = deployment["spec"]["replicas"], at(deployment, "status", "readyReplicas") or 0
+    version = at(deployment, "metadata", "labels", "app.kubernetes.io/version")
+    found = [check.ok(f"{ready} of {wanted} replicas of {version} are ready")]
+    if not wanted:
+        found = [check.error("the cloud side is scaled to 0", cluster.kubectl("scale deploy/beehive --replicas=2"))]
+    elif ready < wanted:
+        why = next(filter(None, map(why_not_ready, await cluster.pods("cloud"))), "Pods are missing")
+        fix = cluster.kubectl("describe pods -l app.kubernetes.io/component=cloud")
+        found = [(check.warning if ready else check.error)(f"{ready} of {wanted} replicas are ready: {why}", fix)]
+    if version and version != cluster.version:
+        text = f"this program is {cluster.version} and the cloud side is {version}, so some findings may not apply"
+        found.append(check.warning(text, cluster.helm()))
+    return [*found, *await _separate_hubs(cluster, check)]
+
+
+async def _separate_hubs(cluster: Cluster, check: Check) -> list[Finding]:
+    """Check the Pods of the hubs and of NATS, if the chart runs them."""
+    found = []
+    for plural, component, what in (("deployments", "hub", "hubs"), ("statefulsets", "nats", "NATS servers")):
+        if workload := await cluster.workload(plural, f"beehive-{component}"):
+            wanted, ready = workload["spec"]["replicas"], at(workload, "status", "readyReplicas") or 0
+            text = f"{ready} of {wanted} {what} are ready"
+            if 0 < wanted <= ready:
+                found.append(check.ok(text))
+                continue
+            why = next(filter(None, map(why_not_ready, await cluster.pods(component))), "Pods are missing")
+            fix = cluster.kubectl(f"logs -l app.kubernetes.io/component={component}")
+            found.append((check.warning if ready else check.error)(f"{text}: {why}", fix))
+    return found
+
+
+async def _room(cluster: Cluster, check: Check) -> list[Finding]:
+    install = f"helm upgrade --install beehive {CHART} -n {cluster.namespace} --create-namespace"
+    found = [
+        check.ok(
+            f"Beehive is not installed in the namespace {cluster.namespace}",
+            f"{install} --set 'hub.advertise={{ADDRESS}}'",
+        )
+    ]
+    nodes = await cluster.items(NODES, Node)
+    if not any(EDGE_LABEL not in (one.metadata.labels or {}) and not one.spec.unschedulable for one in nodes):
+        text = "no schedulable Node is without the edge label, so the cloud side's Pods would stay Pending"
+        found.append(check.warning(text, f"{install} --set allowEdgeNodes=true"))
+    return found
+
+
+def why_not_ready(pod: Object) -> str:
+    """Return the most specific reason in a Pod's status, or an empty string if the Pod is Ready."""
+    if has_condition(pod, "Ready"):
+        return ""
+    reasons = []
+    for one in at(pod, "status", "containerStatuses") or ():
+        reasons += [at(one, state, "terminated", "message") for state in ("state", "lastState")]
+        reasons += [at(one, "state", "waiting", key) for key in ("message", "reason")]
+    reasons += [one.get("message") for one in at(pod, "status", "conditions") or () if one["type"] == "PodScheduled"]
+    return next(filter(None, reasons), f"the Pod is {at(pod, 'status', 'phase') or 'Pending'} and not Ready")
+
+
+async def leader(cluster: Cluster, check: Check) -> list[Finding]:
+    """Check that the Lease is being renewed, and that the hub's Service selects one Pod."""
+    if not cluster.settings["informer"].leader_election:
+        return [check.ok("leader election is off")]
+    lease, logs = at(await cluster.lease(), "spec") or {}, cluster.kubectl("logs deploy/beehive")
+    holder, age = lease.get("holderIdentity"), cluster.now - (parse_time(lease.get("renewTime")) or 0)
+    if not holder:
+        return [check.error("no replica leads, so no job advances and no host can connect", logs)]
+    if age > 2 * lease.get("leaseDurationSeconds", 0):
+        return [
+            check.error(f"{holder} last renewed the Lease {format_duration(age)} ago, by this machine's clock", logs)
+        ]
+    if await cluster.workload("deployments", "beehive"):
+        count = sum(at(pod, "metadata", "labels", "beehive/role") == "leader" for pod in await cluster.pods("cloud"))
+        if count != 1:
+            text = f"{count} Pods have the label beehive/role=leader, by which the hub's Service finds the leader"
+            return [check.error(text, cluster.kubectl("rollout restart deploy/beehive"))]
+    return [check.ok(f"{holder} leads")]
+
+
+async def webhooks(cluster: Cluster, check: Check) -> list[Finding]:
+    """Check the registrations, and have the API server call the webhook for a job that it does not store."""
+    register = cluster.known_settings("admission").register
+    if not (register.service or register.url):
+        resources = at(await cluster.get(f"/apis/{GROUP}/v1alpha1"), "resources") or ()
+        is_served = any(resource["name"] == PLURAL for resource in resources)
+        remark = "" if is_served else ", and v1alpha1 is not served"
+        return [check.ok(f"the webhooks are off, so only the CRD validates jobs{remark}")]
+    found, logs = [], cluster.kubectl("logs deploy/beehive")
+    for path in WEBHOOKS:
+        name, registered = f"{path.rpartition('/')[2]}/{register.name}", await cluster.get(f"{path}/{register.name}")
+        if registered is None:
+            found.append(check.error(f"{name} is missing", cluster.helm()))
+        elif not all(at(one, "clientConfig", "caBundle") for one in registered.get("webhooks") or [{}]):
+            found.append(check.error(f"{name} has no CA, which a running replica fills in", logs))
+        elif missing := sorted(
+            _resources(registration.webhooks(registered["kind"], {})) - _resources(registered["webhooks"])
+        ):
+            found.append(check.warning(f"{name} is outdated, and omits {', '.join(missing)}", cluster.helm()))
+    reply = await _create_through_webhook(cluster)
+    if reply.status >= 500:
+        why, port = error_message(reply), cluster.settings["admission"].port
+        fix = cluster.kubectl(f"describe service {register.service}") if register.service else logs
+        if register.service and (reply.status == 504 or re.search(r"(?<!\?)timeout|deadline exceeded", why.lower())):
+            why += f". A firewall must let the control plane reach port {port} of the Pods"
+            if port != _KUBELET_PORT:
+                why += f"; most allow {_KUBELET_PORT}"
+                fix = cluster.helm(f"webhook.securePort={_KUBELET_PORT}")
+        found.append(check.error(f"the API server cannot call the webhook: {why}", fix))
+    elif not (succeeded(reply) or found):
+        raise RejectedError(error_message(reply))
+    return check.or_ok(found, "the API server reaches the webhook")
+
+
+async def _create_through_webhook(cluster: Cluster) -> Reply:
+    """Create a job as a dry run. At its timeout, the API server either responds with 504 or closes the connection."""
+    spec = {"version": "v1.0.0", "nodeNames": ["beehive-doctor"]}
+    job = {"apiVersion": f"{GROUP}/v1alpha1", "kind": KIND, "metadata": {"generateName": "doctor-"}, "spec": spec}
+    # The API server gives up after `timeout`, and otherwise would wait longer for a conversion than this command.
+    path = f"/apis/{GROUP}/v1alpha1/{PLURAL}?dryRun=All&timeout={_WEBHOOK_TIMEOUT}s"
+    began = anyio.current_time()
+    try:
+        return await cluster.client.create(path, msgspec.json.encode(job))
+    except UnavailableError:
+        if anyio.current_time() - began < 0.9 * _WEBHOOK_TIMEOUT:
+            raise
+        await cluster.client.get("/version")  # This raises if the API server itself is gone.
+        return Reply(504, b'{"message": "the request timed out"}')
+
+
+def _resources(hooks: list[Object]) -> set[str]:
+    return {name for hook in hooks for rule in hook.get("rules", ()) for name in rule["resources"]}

@@ -1,0 +1,63 @@
+"""The check of KubeEdge's three parts that also control NodeUpgradeJobs."""
+
+import msgspec
+import yaml
+
+from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive_cli.console.doctor.cluster import Cluster, Object, at
+from beehive_cli.console.doctor.findings import Check, Finding
+from beehive_cli.console.doctor.fleet import JOBS
+from modules.informer import cloudcore
+from modules.informer.foreign_writers import RECENT, foreign, warning
+
+_NAMESPACE = "kubeedge"
+"""KubeEdge's programs work in no other."""
+
+
+async def kubeedge(cluster: Cluster, check: Check) -> list[Finding]:
+    """Check that no other controller is enabled, and that none has written a job lately."""
+    found = await _writers(cluster, check)
+    if await cluster.get(cloudcore.GROUP) is None:
+        return check.or_ok(found, "KubeEdge is not installed")
+    found += [await _task_manager(cluster, check), await _controller_manager(cluster, check)]
+    if cluster.settings["taskmanager"].cloud.init_phase == "always":
+        text = "jobs are stored in phase Init, which makes CloudCore's memory grow"
+        found.append(check.warning(text, cluster.helm("config.taskmanager.cloud.initPhase=auto")))
+    text = "EdgeCore's task manager shows only on its host; it gets no task while CloudCore's is off"
+    return [*found, check.unknown(text, "beehive edge doctor")]
+
+
+async def _task_manager(cluster: Cluster, check: Check) -> Finding:
+    text = at(await cluster.get(f"/api/v1/namespaces/{_NAMESPACE}/configmaps/cloudcore"), "data", "cloudcore.yaml")
+    try:
+        settings = yaml.safe_load(text or "")
+    except yaml.YAMLError:
+        settings = None
+    if not settings:
+        text = f"CloudCore's settings are not in the ConfigMap {_NAMESPACE}/cloudcore"
+        return check.unknown(text, "make sure that its cloudcore.yaml has modules.taskManager.enable: false")
+    if at(settings, "modules", "taskManager", "enable"):
+        kubectl = f"kubectl -n {_NAMESPACE}"
+        fix = f"{kubectl} edit configmap cloudcore && {kubectl} rollout restart deploy/cloudcore"
+        return check.error("CloudCore's task manager is on; set modules.taskManager.enable to false", fix)
+    return check.ok("CloudCore's task manager is off")
+
+
+async def _controller_manager(cluster: Cluster, check: Check) -> Finding:
+    for deployment in await cluster.items(f"/apis/apps/v1/namespaces/{_NAMESPACE}/deployments", Object):
+        name, images = deployment["metadata"]["name"], deployment["spec"]["template"]["spec"]["containers"]
+        is_it = name == "kubeedge-controller-manager" or any(
+            "kubeedge/controller-manager" in one["image"] for one in images
+        )
+        if is_it and deployment["spec"]["replicas"]:
+            fix = f"kubectl -n {_NAMESPACE} scale deploy/{name} --replicas=0"
+            return check.error("KubeEdge's controller manager runs, and would start nodes too", fix)
+    return check.ok("KubeEdge's controller manager does not run")
+
+
+async def _writers(cluster: Cluster, check: Check) -> list[Finding]:
+    recent = {}
+    for raw in await cluster.items(JOBS, msgspec.Raw):
+        if (writer := foreign(raw)) and cluster.now - writer.at < RECENT:
+            recent[msgspec.json.decode(raw, type=NodeUpgradeJob).metadata.name] = writer.manager
+    return [check.error(warning(recent), f"beehive job describe {min(recent)}")] if recent else []

@@ -1,0 +1,202 @@
+"""`beehive etcd status`: show the report that etcdmanager stored in its ConfigMap, or ask etcd directly."""
+
+import re
+
+import msgspec
+from msgspec import Struct
+
+from beehive.environment import from_rfc3339
+from beehive.errors import RejectedError, UnavailableError
+from beehive.messages.etcd import QuorumEvaluated
+from beehive_cli.console.kube_client import reached
+from beehive_cli.console.output import table, wrapped
+from modules.clients.kube.client import Client
+from modules.clients.kube.config import Config as ApiConfig
+from modules.clients.kube.responses import error_message, succeeded
+from modules.etcdmanager.config import Config, effective
+from modules.etcdmanager.errors import RefusedError
+from modules.etcdmanager.reader import NOBODY_PROBES
+from modules.etcdmanager.report import MemberLine, Report
+from modules.etcdmanager.verdict import decode, lifetime, no_verdict, verdict
+
+HEADER = ("NODE", "MEMBER", "ROLE", "VOTER", "LAG", "DB", "WHY")
+_PROBE = re.compile(r"failed to check etcd member status: https?://\S+ ")
+
+
+class NoObserverError(RejectedError):
+    """No observer has stored a report."""
+
+
+class _ConfigMap(Struct, frozen=True):
+    data: dict[str, str] | None = None
+
+
+async def fetch(api: ApiConfig, where: str) -> Report:
+    """Read the report from the ConfigMap NAMESPACE/NAME. Raise RejectedError or UnavailableError on failure."""
+    _must_be_set(where)
+    async with reached(api) as client:
+        return await stored_report(client, where)
+
+
+async def stored_report(client: Client, where: str) -> Report:
+    """Read the report with an open client, and raise as `fetch` does."""
+    _must_be_set(where)
+    reply = await client.get(_path(where))
+    if reply.status == 404:
+        raise NoObserverError(f"there is no ConfigMap {where}; kubectl apply -f configs/rbac.yaml creates it")
+    if not succeeded(reply):
+        raise UnavailableError(f"ConfigMap {where}: {error_message(reply)}")
+    return read(reply.body, where)
+
+
+def _must_be_set(where: str) -> None:
+    if not where:
+        raise RejectedError(
+            "etcdmanager.report is empty, so no report is stored; set it to a ConfigMap's NAMESPACE/NAME"
+        )
+
+
+def _path(where: str) -> str:
+    namespace, _, name = where.partition("/")
+    return f"/api/v1/namespaces/{namespace}/configmaps/{name}"
+
+
+def read(body: bytes, where: str) -> Report:
+    """Decode the report from a ConfigMap's JSON. Raise RejectedError if it is missing or invalid."""
+    report = _decoded(body, where)
+    if report is None:
+        raise NoObserverError(
+            f"ConfigMap {where} has no report yet; set the chart value etcd.distribution, or run the cloud with "
+            "etcdmanager.endpoints set. Of the demo's scenarios, only etcd has members"
+        )
+    return report
+
+
+def _decoded(body: bytes, where: str) -> Report | None:
+    try:
+        return decode(msgspec.json.decode(body, type=_ConfigMap).data or {}, where)
+    except msgspec.MsgspecError as error:
+        raise RejectedError(f"ConfigMap {where} contains no valid etcd report: {error}") from None
+
+
+async def stored_verdict(client: Client, config: Config, now: float) -> QuorumEvaluated:
+    """Return the verdict that the controller would derive from the stored report, for `beehive job plan`."""
+    selector, where = effective(config).node_selector, config.report
+    reply = await client.get(_path(where)) if where else None
+    if reply is None or reply.status == 404:
+        return no_verdict(NOBODY_PROBES, selector, ())
+    if not succeeded(reply):
+        return no_verdict(f"this command cannot read ConfigMap {where}: {error_message(reply)}", selector, ())
+    try:
+        report = _decoded(reply.body, where)
+    except RejectedError as error:
+        return no_verdict(error.reason, selector, ())
+    if report is None:
+        return no_verdict(NOBODY_PROBES, selector, ())
+    found = verdict(report, selector, now)
+    is_fresh = now < (found.valid_until or 0)  # a plan for a later time assumes that the observers keep running
+    return msgspec.structs.replace(found, valid_until=None) if is_fresh else found
+
+
+async def probe(config: Config, now: float) -> Report:
+    """Ask etcd itself. Raise RejectedError if it is not known how, or UnavailableError if no endpoint responds."""
+    from modules.etcdmanager import direct  # noqa: PLC0415 - grpc is imported only when it is needed
+
+    try:
+        return await direct.probe_once(direct.with_local_defaults(config), now)
+    except RefusedError as error:
+        raise UnavailableError(f"{error.reason}. Give --cert and --key of an etcd user with the role root.") from None
+    except UnavailableError as error:
+        raise UnavailableError(
+            f"No etcd member responds: {error.reason}. Run the command on another server, or list more members with "
+            "--endpoints."
+        ) from None
+
+
+def age(report: Report, now: float) -> float:
+    """Return the report's age in seconds, or 0 if its timestamp is in the future."""
+    return _since(report.as_of, now)
+
+
+def _since(timestamp: str, now: float) -> float:
+    try:
+        return max(0.0, now - from_rfc3339(timestamp))
+    except ValueError:
+        return float("inf")
+
+
+def stale(report: Report, now: float) -> str:
+    """Return a warning if the report is too old to be trusted, otherwise an empty string."""
+    limit = report.heartbeat + 3 * report.period if report.nodes is None else lifetime(report)
+    if age(report, now) <= limit:
+        return ""
+    return (
+        f"ObserverStale: this report is {format_age(age(report, now))} old; check that the cloud is running and can "
+        "reach etcd"
+    )
+
+
+def healthy(report: Report, now: float) -> bool:
+    """Return whether the report is healthy and current. This determines the exit code."""
+    return report.healthy and not stale(report, now)
+
+
+def lines(report: Report, now: float, screen: int | None = None) -> list[str]:
+    """Format the report as text. `screen` is the terminal's width, or None without a terminal."""
+    rows = [HEADER, *(_row(one, now) for one in report.members)]
+    members = table([[_plain(text) for text in row] for row in rows], screen=screen, gap=2) if report.members else []
+    notes = [f"Alarm: {one}" for one in report.alarms]
+    notes += [f"Error: {one}" for one in report.problems]
+    notes += [f"Warning: {one}" for one in (*report.warnings, *report.unobserved)]
+    if report.observing:
+        notes.append(f"Beehive only observes: {report.observing}.")
+    go_down, add = report.may_go_down, "Yes." if report.may_add == "yes" else f"No: {report.may_add}."
+    if report.unknown and report.unknown == report.may_add:
+        add = go_down
+    if why := stale(report, now):
+        notes.append(why)
+        go_down = add = "Unknown, because the report is stale."
+    notes += [f"May a node go down now?  {go_down}", f"May a member be added?   {add}"]
+    summary = wrapped([_plain(_summary(report, now))], screen, 10)
+    return [*summary, *members, *wrapped([_plain(one) for one in notes], screen)]
+
+
+def _plain(text: str) -> str:
+    """Replace unprintable characters, so that text from etcd members cannot control the terminal."""
+    return "".join(one if one.isprintable() else "?" for one in text)
+
+
+def _summary(report: Report, now: float) -> str:
+    as_of = f"as of {format_age(age(report, now))} ago (observer {report.observer})"
+    if not report.members:
+        return f"CLUSTER   unknown   {as_of}"
+    members = f"{report.voters} voter{'s' * (report.voters != 1)}"
+    if report.learners:
+        members += f", {report.learners} learner{'s' * (report.learners != 1)}"
+    leads = f"leader {report.leader}" if report.leader else "no leader"
+    return f"CLUSTER   {members}   quorum {report.needed} of {report.voters}   {leads}   term {report.term}   {as_of}"
+
+
+def _row(one: MemberLine, now: float) -> tuple[str, ...]:
+    why = _PROBE.sub("", one.why)
+    if one.last_seen:
+        why += f"; last seen {format_age(_since(one.last_seen, now))} ago"
+    if one.reason not in ("", "MemberNotLearner", "MemberIsLearner"):
+        why = f"{one.reason}: {why}"
+    lag = "-" if one.lag is None else f"{one.lag:,}"
+    return (one.node, one.member, one.role, one.status, lag, _size(one.db_size), why)
+
+
+def _size(size: int | None) -> str:
+    if size is None:
+        return "-"
+    return f"{size / 1e6:.0f} MB" if size >= 1e6 else f"{size / 1e3:.0f} kB"
+
+
+def format_age(seconds: float) -> str:
+    """Format a duration such as `3 s`, `2m` or `5h`."""
+    if seconds < 120:
+        return f"{seconds:.0f} s"
+    if seconds < 7200:
+        return f"{seconds / 60:.0f}m"
+    return f"{seconds / 3600:.0f}h" if seconds < float("inf") else "a long time"

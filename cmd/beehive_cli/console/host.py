@@ -1,0 +1,144 @@
+"""Format the output of `beehive edge status` from the agent's response or its records on disk."""
+
+from collections.abc import Iterator
+
+from msgspec import Struct
+
+from beehive.api.nodeupgradejob import UPGRADE
+from beehive.environment import rfc3339
+from beehive.messages.attempts import Attempts, CurrentAttempt
+from beehive.messages.host import HostState, LastAttempt
+from beehive.messages.uplink import Link
+from beehive_cli.console.output import format_duration
+
+NAME, _STATE = 12, 16
+_DAY = 86400
+
+
+class HostStatus(Struct, frozen=True, kw_only=True):
+    """The status of one host. `-o json` prints this structure."""
+
+    agent: str
+    """The agent's version, or an empty string if no agent responded."""
+    trouble: str
+    """Why no agent responded, or which information the agent could not provide."""
+    node: HostState | None
+    attempts: Attempts | None
+    link: Link | None
+
+
+def lines(status: HostStatus, now: float) -> Iterator[str]:
+    """Yield the lines of the status table."""
+    if not status.agent:
+        yield _row("agent", "not running", f"{status.trouble}; showing its records on disk")
+    elif status.trouble:
+        yield _row("agent", status.agent, status.trouble)
+    if status.link:
+        yield _row("node", status.link.node or "has not joined", _certificate(status.link, now))
+        yield _row("cloud", *_cloud(status.link, now))
+    if status.node:
+        yield from _targets(status.node)
+    yield from _upgrade(status, now)
+    if status.node and status.node.last:
+        yield _row("last", _last(status.node.last))
+    if status.link:
+        yield _row("reports", f"{status.link.waiting} waiting")
+    if status.attempts and status.attempts.fault:
+        yield _row("journal", status.attempts.fault)
+
+
+def _row(name: str, state: str, more: str = "") -> str:
+    return f"{name:<{NAME}}{state:<{_STATE if more else 0}}{more}".rstrip()
+
+
+def _certificate(link: Link, now: float) -> str:
+    if not link.node:
+        return "beehive edge join --cloud https://… --token-file FILE"
+    if link.clock_is_ahead:
+        return "this host's clock is ahead of the hub's; set it: timedatectl set-ntp true"
+    joined = f"joined {_days(now - link.joined)} ago" if 0 < link.joined <= now else ""
+    if not link.certificate_ends:
+        return joined
+    left = link.certificate_ends - now
+    if left <= 0:
+        advice = "join again with a token: beehive edge join"
+        return f"certificate expired {_days(-left)} ago; {advice}, if the clock is right ({rfc3339(now)})"
+    validity = (
+        f"certificate valid for {_days(left)}" if left >= _DAY else f"certificate expires in {format_duration(left)}"
+    )
+    return f"{joined}, {validity}" if joined else validity
+
+
+def _days(seconds: float) -> str:
+    days = int(seconds // _DAY)
+    return f"{days} day{'s' if days > 1 else ''}" if days else format_duration(seconds)
+
+
+def _cloud(link: Link, now: float) -> tuple[str, str]:
+    if link.connected:
+        latency = f", {max(1, round(link.latency * 1000))} ms" if link.latency else ""
+        return "connected", f"{link.url}, for {format_duration(now - link.since)}{latency}"
+    since = f" (for {format_duration(now - link.since)})" if link.since else ""
+    return "not connected", f"{link.trouble}{since}"
+
+
+def _targets(node: HostState) -> Iterator[str]:
+    """Yield a row for the default target, unless the host has only others, and one for each further target."""
+    others = [one for one in node.targets if one.service != node.service]
+    if not others or len(others) < len(node.targets):
+        yield _row("version", node.version or "no answer", _service(node))
+    for one in others:
+        runs = f"active, pid {one.pid}" if one.active else "not active"
+        yield _row("target", f"{one.name} ", f"{one.version or 'no answer'}, {one.service}.service {runs}")
+
+
+def _service(node: HostState) -> str:
+    runs = f"active, pid {node.pid}" if node.active else "not active"
+    digest = node.digest.removeprefix("sha256:")
+    known = f", digest sha256:{digest[:4]}…{digest[-4:]}" if digest else ""
+    return f"{node.service}.service {runs}{known}"
+
+
+def _upgrade(status: HostStatus, now: float) -> Iterator[str]:
+    in_hand, waiting = status.attempts and status.attempts.in_hand, status.node and status.node.waiting
+    label = "task" if in_hand and in_hand.work else "upgrade"
+    if waiting:
+        expires = f", expires in {format_duration(in_hand.owner_left)}" if in_hand and in_hand.owner_left else ""
+        asked = f"asked {format_duration(now - waiting.since)} ago{expires}"
+        yield _row(
+            label, f"waiting for you: job {waiting.job} wants {_named(waiting.target)}{waiting.version} ({asked})"
+        )
+        yield _row(
+            "", f'beehive edge confirm {waiting.job}      or      beehive edge reject {waiting.job} --reason "…"'
+        )
+    elif in_hand:
+        yield _row(label, _current_attempt(in_hand))
+    elif status.node and status.node.holder:
+        yield _row("upgrade", f"in progress: {status.node.holder}")
+    else:
+        yield _row("upgrade", "none")
+
+
+def _current_attempt(one: CurrentAttempt) -> str:
+    step = f"{'in' if one.begun else 'before'} {one.step}"
+    if one.work and one.step == UPGRADE:  # The step that does the work has this name in every kind.
+        step = "in progress" if one.begun else "about to begin"
+    before = f"{one.from_version} → " if one.from_version else ""
+    what, reason = one.work or f"{before}{one.version}", f"; {one.reason}" if one.reason else ""
+    return f"job {one.job}, attempt {one.attempt}: {_named(one.target)}{what}, {step}{reason}"
+
+
+def _named(target: str) -> str:
+    return f"{target} " if target else ""
+
+
+def _last(last: LastAttempt) -> str:
+    when = rfc3339(last.at)
+    reason = f": {last.reason}" if last.reason else ""
+    what = {"ConfigUpdate": "configuration", "Reboot": "reboot"}.get(
+        last.event, f"{last.from_version} → {last.to_version}"
+    )
+    return (
+        f"{_named(last.target)}{what}, {last.result}, {when[:10]} {when[11:16]} UTC, "
+        f"{format_duration(last.seconds)}{reason}"
+    )

@@ -1,0 +1,121 @@
+"""Builds the image of one architecture from files, and adds it to the index that has the version as its tag."""
+
+import gzip
+import io
+import tarfile
+from collections.abc import Mapping
+from pathlib import Path
+
+import anyio.to_thread
+import msgspec
+
+from beehive.errors import RejectedError
+from beehive_cli.console.image.acceptance import check_accepted
+from beehive_cli.console.image.archives import modes_in
+from beehive_cli.console.image.repository import Writer, describe
+from modules.clients import oci
+from modules.clients.oci.manifest import read_document
+from modules.clients.oci.model import Descriptor, Index
+from modules.clients.oci.reference import content_digest
+from modules.clients.oci.registry import ImageNotFoundError
+from modules.upgrader.staging.images.images import Images
+
+Json = dict[str, object]
+
+
+async def publish(
+    images: Images, writer: Writer, tag: str, architecture: str, files: Mapping[str, Path], *, replace: bool
+) -> tuple[str, list[str]]:
+    """Store the image beside the tag's other architectures. Return the index's digest and all its architectures.
+
+    The same files always give the same digest. Raise RejectedError if the tag already has other content for this
+    architecture, unless `replace` is set, because some hosts may have installed it.
+    """
+    name, _, variant = architecture.partition("/")
+    platform = {"architecture": name, "os": "linux", **({"variant": variant} if variant else {})}
+    layers = await anyio.to_thread.run_sync(_accepted_layers, files)
+    config = msgspec.json.encode({**platform, "rootfs": {"type": "layers", "diff_ids": [one for _, one in layers]}})
+    blobs = [(describe(oci.CONFIG, config), config), *((describe(oci.GZIP_LAYER, data), data) for data, _ in layers)]
+    parts = [_reference(blob) for blob, _ in blobs]
+    manifest = _document(oci.MANIFEST, config=parts[0], layers=parts[1:])
+    entry = {**_reference(describe(oci.MANIFEST, manifest)), "platform": platform}
+    entries = await _read_entries(images, tag, replace=replace)
+    if architecture in entries and entries[architecture]["digest"] != entry["digest"] and not replace:
+        raise RejectedError(f"The tag {tag} already has another image for {architecture}. {_REPLACE}")
+    entries = dict(sorted({**entries, architecture: entry}.items()))
+    for blob, data in blobs:
+        await writer.put_blob(blob, data)
+    await writer.put_manifest("", manifest)
+    index = _document(oci.INDEX, manifests=list(entries.values()))
+    await writer.put_manifest(tag, index, oci.INDEX)
+    return content_digest(index), list(entries)
+
+
+_REPLACE = "Publish a new version, or pass --replace if no host has installed this one."
+
+
+async def _read_entries(images: Images, tag: str, *, replace: bool) -> dict[str, Json]:
+    """Return the entries of the tag's index by architecture."""
+    try:
+        document = read_document(*await images.document(tag))
+    except ImageNotFoundError:
+        return {}
+    if not isinstance(document, Index):
+        if replace:
+            return {}
+        raise RejectedError(f"The tag {tag} already has an image that was built in another way. {_REPLACE}")
+    entries: dict[str, Json] = {}
+    for one in document.manifests:
+        if (found := one.platform) and found.os == "linux":
+            platform = {key: value for key, value in msgspec.to_builtins(found).items() if value}
+            name = f"{found.architecture}/{found.variant}".rstrip("/").replace("arm64/v8", "arm64")
+            entries[name] = {**_reference(one), "platform": platform}
+    return entries
+
+
+def _accepted_layers(placed: Mapping[str, Path]) -> list[tuple[bytes, str]]:
+    """Return a compressed layer for each path, with the digest of its uncompressed form. Raises RejectedError.
+
+    A layer for each file lets a host download only what its target needs, and gives each program its own delta.
+    """
+    directories = {path: source.resolve() for path, source in placed.items() if source.is_dir()}
+    layers = []
+    image_paths: list[str] = []
+    for path, source in sorted(placed.items()):
+        modes = modes_in(source) if path in directories else {source: _mode_of(source, beside_tree=bool(directories))}
+        members = {Path(path, file.relative_to(source)): (file.resolve(), mode) for file, mode in modes.items()}
+        layers.append(_layer(members, directories))
+        image_paths += map(str, members)
+    check_accepted([data for data, _ in layers], directories, image_paths)
+    return layers
+
+
+def _mode_of(file: Path, *, beside_tree: bool) -> int:
+    """A single file that was downloaded is not executable yet. One from a release's directory keeps what it is."""
+    is_plain = not file.stat().st_mode & 0o111 if beside_tree else file.suffix in (".deb", ".rpm")
+    return 0o644 if is_plain else 0o755
+
+
+def _layer(members: Mapping[Path, tuple[Path, int]], directories: Mapping[str, Path]) -> tuple[bytes, str]:
+    """Pack files with their modes under their paths in the image. A file that `directories` also hold is a symlink."""
+    plain = io.BytesIO()
+    with tarfile.open(fileobj=plain, mode="w") as archive:
+        for name, (real, mode) in members.items():
+            member = tarfile.TarInfo(str(name).lstrip("/"))
+            member.mode = mode
+            within = (Path(at, real.relative_to(top)) for at, top in directories.items() if real.is_relative_to(top))
+            if (original := next(within, name)) != name:
+                member.type, member.linkname = tarfile.SYMTYPE, str(original)
+            else:
+                member.size = real.stat().st_size
+            with real.open("rb") as content:
+                archive.addfile(member, content)
+    return gzip.compress(plain.getvalue(), compresslevel=6, mtime=0), content_digest(plain.getvalue())
+
+
+def _reference(blob: Descriptor) -> Json:
+    return {"mediaType": blob.media_type, "digest": blob.digest, "size": blob.size}
+
+
+def _document(media_type: str, **fields: object) -> bytes:
+    return msgspec.json.encode({"schemaVersion": 2, "mediaType": media_type, **fields}, order="sorted")

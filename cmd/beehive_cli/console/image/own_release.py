@@ -1,0 +1,170 @@
+"""Checks the release of a user's own service, and says what a host's target needs in order to install it."""
+
+import contextlib
+import mmap
+import shutil
+import sys
+import zipfile
+import zlib
+from collections.abc import Callable, Sequence
+from pathlib import Path
+
+from msgspec import Struct
+
+from beehive.api.target_names import valid_name
+from beehive.api.version import same
+from beehive.errors import RejectedError
+from beehive.text import some
+from beehive_cli.console.image.archives import files_in
+from modules.upgrader.host.program.version_probe import USUAL_ARGUMENTS, guess_arguments, version_of
+from modules.upgrader.presets import PROGRAMS_IN_IMAGE, RELEASE_IN_IMAGE
+from modules.upgrader.staging.images.elf import HEADER_SIZE, architecture_in, host_architecture
+
+TIMEOUT = 30.0
+_INTERPRETED = (".jar", ".war", ".pyz", ".py", ".sh", ".js", ".mjs", ".rb", ".pl", ".php", ".dll")
+
+
+class Release(Struct, frozen=True, kw_only=True):
+    """What the files are said to be."""
+
+    target: str
+    version: str
+    architecture: str
+    say: Callable[[str], None]
+    work: Path
+    """A temporary directory that lasts until the image is stored."""
+    is_unversioned: bool = False
+    """Whether the files do not show their version, which is then not checked."""
+
+    def check_architecture(self, file: Path) -> None:
+        """Raise RejectedError if the file is a binary for another architecture."""
+        if (found := architecture_in(header_of(file))) not in (None, self.architecture.partition("/")[0]):
+            raise RejectedError(
+                f"{self.shown(file)} is built for {found}, not for {self.architecture}. Correct --arch, or the file."
+            )
+
+    def check_reported(self, file: Path, reported: str) -> None:
+        """Raise RejectedError if the program has reported another version."""
+        if reported and not same(reported, self.version):
+            raise RejectedError(
+                f"{self.shown(file)} reports the version {reported}, not {self.version}. "
+                "Correct --version, or the file."
+            )
+
+    def is_named_in(self, file: Path) -> bool:
+        """Return whether the file, or anything inside a Java archive, contains the version as text."""
+        text = self.version.removeprefix("v").encode()
+        with (
+            contextlib.suppress(zipfile.BadZipFile, RuntimeError, zlib.error, OSError),
+            zipfile.ZipFile(file) as archive,
+        ):
+            if any(text in archive.read(member) for member in archive.infolist()):
+                return True
+        if not file.stat().st_size:
+            return False
+        with file.open("rb") as opened, mmap.mmap(opened.fileno(), 0, access=mmap.ACCESS_READ) as content:
+            return content.find(text) >= 0
+
+    def shown(self, file: Path) -> str:
+        """Return the file's name for a message, without the directory into which it was unpacked."""
+        return file.name if file.is_relative_to(self.work) else str(file)
+
+
+def header_of(file: Path) -> bytes:
+    """Return the first bytes of a file."""
+    with file.open("rb") as opened:
+        return opened.read(HEADER_SIZE)
+
+
+def is_executable(file: Path) -> bool:
+    """Return whether Linux runs this file itself."""
+    return bool(architecture_in(header := header_of(file))) or header.startswith(b"#!")
+
+
+def runs_here(file: Path) -> bool:
+    """Return whether this machine can run an executable."""
+    return sys.platform == "linux" and architecture_in(header_of(file)) in (None, host_architecture().partition("/")[0])
+
+
+def place_files(files: Sequence[Path], release: Release) -> dict[str, Path]:
+    """Place single files. One file is the program, whatever its name. Several keep their names."""
+    programs = [file for file in files if is_executable(file) or file.suffix in _INTERPRETED]
+    if not programs:
+        raise RejectedError(
+            f"{files[0]} is neither a Linux program nor a script. If it is an archive, unpack it first."
+        )
+    main = _main_of(programs, release.target) or programs[0]
+    others = [file for file in files if file != main]
+    for file in programs:
+        release.check_architecture(file)
+    _check_main(main, files, release)
+    for file in others:
+        if architecture_in(header_of(file)) and not release.is_unversioned:
+            release.check_reported(file, _ask(file, release)[1])
+    _advise_companions(others, release)
+    return {f"{PROGRAMS_IN_IMAGE}/{file.name if others else release.target}": file for file in files}
+
+
+def place_directory(top: Path, release: Release) -> dict[str, Path]:
+    """Place a whole directory. Hosts take from it what their targets name."""
+    files = list(files_in(top))
+    near = [file for file in files if file.parent == top or file.parent.name in ("bin", "sbin")]
+    programs = [file for file in near if is_executable(file) or file.suffix in _INTERPRETED]
+    if not programs:
+        raise RejectedError("The release has no Linux program or script, either at its top or in a directory bin.")
+    for file in programs:
+        release.check_architecture(file)
+    main = _main_of(programs, release.target)
+    _check_main(main, files, release)
+    _advise_companions([file for file in programs if file != main], release)
+    if any(file.parent != top for file in files):
+        release.say("A target with `link` installs the whole release. Any other takes its program and `companions`.")
+    # The program can then have another name on the hosts, as when the makers put the architecture into it.
+    return {RELEASE_IN_IMAGE: top} | ({f"{PROGRAMS_IN_IMAGE}/{release.target}": main} if main else {})
+
+
+def _main_of(programs: Sequence[Path], target: str) -> Path | None:
+    """Return the program that is named like the target, or else the only one."""
+    named = [file for file in programs if target in (valid_name(file.name), valid_name(file.stem))]
+    return named[0] if named else programs[0] if len(programs) == 1 else None
+
+
+def _check_main(main: Path | None, files: Sequence[Path], release: Release) -> None:
+    needs = ["`format: any`"] if main and not architecture_in(header_of(main)) else []
+    if release.is_unversioned:
+        needs.append("`versionArgs: []`")
+    else:
+        arguments, reported, why = _ask(main, release) if main else ((), "", "no program is named like the target")
+        if main and reported:
+            release.check_reported(main, reported)
+            needs += [f"`versionArgs: [{arguments[0]}]`"] if arguments != USUAL_ARGUMENTS[0] else []
+        elif any(map(release.is_named_in, files)):
+            release.say(f"The release contains the text {release.version}, which is all that was checked: {why}.")
+        else:
+            raise RejectedError(
+                f"The release does not contain the version {release.version}, and {why}. Correct --version, or pass "
+                "--unversioned if the program shows none."
+            )
+    if needs:
+        release.say(f"The target {release.target} needs {' and '.join(needs)}.")
+
+
+def _ask(file: Path, release: Release) -> tuple[tuple[str, ...], str, str]:
+    """Return the arguments for which the program prints a version, and that, or else why it prints none."""
+    if not (is_executable(file) and runs_here(file)):
+        return (), "", f"this machine cannot run {file.name} as its hosts do"
+    if file.stat().st_mode & 0o005 != 0o005:  # A download is not executable.
+        (release.work / "copies").mkdir(exist_ok=True)
+        (file := shutil.copyfile(file, release.work / "copies" / file.name)).chmod(0o755)
+    try:
+        return *guess_arguments(lambda question: version_of(file.absolute(), TIMEOUT, question)), ""
+    except RejectedError as error:
+        return (), "", error.reason.rstrip(".")
+
+
+def _advise_companions(others: Sequence[Path], release: Release) -> None:
+    if others:
+        release.say(
+            f"A host installs {some([file.name for file in others])} only if its target names the file, as "
+            f"in `companions: [{PROGRAMS_IN_IMAGE}/{others[0].name}]`."
+        )

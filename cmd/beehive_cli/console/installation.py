@@ -1,0 +1,130 @@
+"""Finds the namespace in which Beehive is installed, and the names that its settings give to its objects."""
+
+import re
+from typing import Any
+from urllib.parse import quote
+
+import msgspec
+from msgspec import Struct
+from msgspec.structs import asdict, replace
+
+from beehive import documents
+from beehive.errors import RejectedError, UnavailableError
+from modules.clients.kube.client import Client
+from modules.clients.kube.responses import Reply, error_message, succeeded
+from modules.cloudhub.config import Secrets
+from modules.etcdmanager.config import Config as EtcdConfig
+
+_SETTINGS = "beehive-config"
+_REFERENCE = re.compile(r"\$\((\w++)\)")
+_FORBIDDEN, _NOT_FOUND = 403, 404
+
+
+class NotInstalledError(RejectedError):
+    """No installation was found."""
+
+
+class _Metadata(Struct):
+    namespace: str = ""
+
+
+class _Object(Struct):
+    metadata: _Metadata
+    data: dict[str, str] | None = None
+
+
+class _List(Struct):
+    items: list[_Object] | None = None
+
+
+class _Section(Struct):
+    secrets: Secrets = Secrets()
+    report: str = ""
+
+
+class _Names(Struct):
+    """The part of the cloud side's settings that names objects. The rest may be that of another release."""
+
+    cloudhub: _Section = msgspec.field(default_factory=_Section)
+    etcdmanager: _Section = msgspec.field(default_factory=_Section)
+
+
+async def locate(client: Client, settings: dict[str, Any], *, search: bool) -> dict[str, Any]:
+    """Return the settings with the installation's namespace and names. Without `search`, their namespace is binding.
+
+    An installation is known by the chart's ConfigMap, or else by its Lease or its hub's certificate. A CA alone proves
+    nothing, because commands of earlier releases created one wherever they looked.
+    Raise NotInstalledError if there is none, and RejectedError if there are several.
+    """
+    namespace, hub, etcd = settings["informer"].namespace, settings["cloudhub"], settings["etcdmanager"]
+    found = await _find(client, "/api/v1", "configmaps", _SETTINGS, namespace, search) or await _find(
+        client, "/apis/coordination.k8s.io/v1", "leases", settings["informer"].lease.name, namespace, search
+    )
+    if len(found) > 1:
+        namespaces = " and ".join(sorted(one.metadata.namespace for one in found))
+        raise RejectedError(f"Beehive's objects are in the namespaces {namespaces}. Choose one with --namespace NAME.")
+    if not found:
+        secret = await _get(client, f"/api/v1/namespaces/{namespace}/secrets/{quote(hub.secrets.server, safe='')}")
+        if secret.status != _NOT_FOUND:  # A user who may not read it may have rights to single objects there.
+            return settings
+        where = "any namespace that you may read" if search else f"the namespace {namespace}"
+        raise NotInstalledError(
+            f"Beehive was not found in {where}, so nothing was changed. "
+            "Give its namespace with --namespace NAME, or the cloud side's settings with --config FILE."
+        )
+    namespace, names = found[0].metadata.namespace, _names_in(found[0])
+    reply = await _get(client, f"/apis/apps/v1/namespaces/{namespace}/deployments/beehive")
+    variables = variables_of(msgspec.json.decode(reply.body) if succeeded(reply) else None)
+    if hub.secrets == Secrets():
+        secrets = asdict(names.cloudhub.secrets)
+        renamed = {key: variables.get(f"BEEHIVE_CLOUDHUB_SECRETS_{key.upper()}", secrets[key]) for key in secrets}
+        hub = replace(hub, secrets=Secrets(**renamed))
+    if etcd.report == EtcdConfig().report:
+        report = variables.get("BEEHIVE_ETCDMANAGER_REPORT", names.etcdmanager.report)
+        etcd = replace(etcd, report=report or etcd.report)
+    informer = replace(settings["informer"], namespace=namespace)
+    return {**settings, "informer": informer, "cloudhub": hub, "etcdmanager": etcd}
+
+
+async def _find(client: Client, group: str, plural: str, name: str, namespace: str, search: bool) -> list[_Object]:
+    """Return the objects of this name in all namespaces, or in the one if the user may not list them all."""
+    name = quote(name, safe="")
+    try:
+        if search and succeeded(reply := await _get(client, f"{group}/{plural}?fieldSelector=metadata.name%3D{name}")):
+            return msgspec.json.decode(reply.body, type=_List).items or []
+        reply = await _get(client, f"{group}/namespaces/{namespace}/{plural}/{name}")
+        return [msgspec.json.decode(reply.body, type=_Object)] if succeeded(reply) else []
+    except msgspec.MsgspecError as error:
+        raise UnavailableError(f"the API server's {plural} cannot be read: {error}") from None
+
+
+def variables_of(deployment: dict[str, Any] | None) -> dict[str, str]:
+    """Return the environment of the cloud side, which outranks its ConfigMap, as far as its Deployment shows it."""
+    found: dict[str, str] = {}
+    if deployment is None:
+        return found
+    for container in deployment["spec"]["template"]["spec"]["containers"]:
+        for entry in container.get("env", ()) if container["name"] == "beehive" else ():
+            if "value" in entry:
+                found[entry["name"]] = _REFERENCE.sub(lambda name: found.get(name[1], name[0]), entry["value"])
+            elif entry.get("valueFrom", {}).get("fieldRef", {}).get("fieldPath") == "metadata.namespace":
+                found[entry["name"]] = deployment["metadata"]["namespace"]
+    return found
+
+
+async def _get(client: Client, path: str) -> Reply:
+    reply = await client.get(path)
+    if not succeeded(reply) and reply.status not in (_FORBIDDEN, _NOT_FOUND):
+        raise (RejectedError if reply.status == 401 else UnavailableError)(error_message(reply))
+    return reply
+
+
+def _names_in(found: _Object) -> _Names:
+    try:
+        parsed = documents.parse((found.data or {}).get("cloud.yaml", ""))
+        return msgspec.convert(documents.value_of(parsed[0]) if parsed else {}, _Names)
+    except (documents.DocumentError, msgspec.MsgspecError, ValueError) as error:
+        raise NotInstalledError(
+            f"The ConfigMap {found.metadata.namespace}/{_SETTINGS} cannot be read: {error}. "
+            "Correct it, or give the cloud side's settings with --config FILE."
+        ) from None

@@ -1,0 +1,192 @@
+"""Build a job manifest from command-line options or from the text of a file."""
+
+import re
+from collections.abc import Iterator
+from typing import Any
+
+import msgspec
+
+from beehive.api import window_spelling
+from beehive.api.immutability import creation_problems
+from beehive.api.kinds import KINDS, UPGRADES, JobKind, decode_spec, nest_spec, own_fields
+from beehive.api.meta import ObjectMeta
+from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJob
+from beehive.api.validate import NO_SELECTOR, TWO_SELECTORS
+from beehive.api.version import image_tag
+from beehive.errors import RejectedError
+from beehive_cli.console.job.errors import problems_text
+from beehive_cli.console.manifests import read, with_version_hint
+
+Manifest = dict[str, Any]
+_TERM = re.compile(
+    r"\s*(?P<key>[^\s=!,()]+)\s*+(?:(?P<op>==?|!=)\s*+(?P<value>[^\s,()=!]*)"
+    r"|(?P<set>in|notin)\s*\((?P<values>[^()]*)\))?\s*"
+)
+_WINDOW = re.compile(r"(?P<days>[^0-9]*)(?P<start>[0-9][^\s–-]*)\s*[–-]\s*(?P<end>\S++)\s*+(?P<zone>.*)")
+_MAX_STEM_LENGTH = 50
+_PLAIN_PROBLEMS = {
+    NO_SELECTOR: "it selects no nodes; give --nodes or --selector",
+    TWO_SELECTORS: "give only one of --nodes and --selector",
+}
+"""What a command says instead of the messages that the webhook shares with KubeEdge's."""
+
+
+def manifest(name: str, spec: dict[str, Any], kind: JobKind = UPGRADES) -> Manifest:
+    """Return the manifest for these spec fields. Without a name, the API server generates one.
+
+    Raise RejectedError for a field that the kind does not have.
+    """
+    if kind.work and (unknown := [field for field in spec if field not in (*kind.shared, *own_fields(kind))]):
+        raise RejectedError(f"{kind.name} has no field {' or '.join(unknown)}; leave out the option that sets it.")
+    version = re.sub(r"[^a-z0-9.-]", "-", image_tag(str(spec.get("version", ""))).lower())[:_MAX_STEM_LENGTH]
+    named = {"name": name} if name else {"generateName": f"{kind.verb}-" if kind.work else f"to-{version}-"}
+    return {"apiVersion": kind.api_version, "kind": kind.name, "metadata": named, "spec": nest_spec(kind, spec)}
+
+
+def from_text(text: str, source: str) -> tuple[list[Manifest], list[str]]:
+    """Return the jobs in a YAML or JSON text, and notes about what was skipped. Raise RejectedError if any is
+    invalid.
+    """
+    validation, jobs = read(text)
+    if validation.problems:
+        problems = (f"* {one.describe()}" for one in validation.problems)
+        raise RejectedError("\n".join((f"{source} is invalid:", *problems)))
+    return jobs, [f"{source}: {one.describe()}" for one in validation.skipped]
+
+
+def job_of(result: Manifest) -> NodeUpgradeJob:
+    """Validate the manifest for creation and return the job. Raise RejectedError, listing all problems."""
+    name = str(result["metadata"].get("name", ""))
+    try:
+        kept = {key: result["metadata"].get(key) for key in ("labels", "annotations")}
+        kind, meta = KINDS[result.get("kind", UPGRADES.name)], msgspec.convert({"name": name, **kept}, ObjectMeta)
+        job = NodeUpgradeJob(metadata=meta, spec=decode_spec(kind, result["spec"]), kind=kind.name)
+    except msgspec.ValidationError as error:
+        text, _, place = str(error).partition(" - at `$")
+        raise RejectedError(problems_text(name, [f"spec{place.strip('`')}: {text}"])) from None
+    problems = [_PLAIN_PROBLEMS.get(one) or with_version_hint(one, job.spec) for one in creation_problems(job.spec)]
+    if problems:
+        raise RejectedError(problems_text(name, problems))
+    return job
+
+
+def selector(text: str) -> dict[str, Any]:
+    """Parse `region=north,tier!=test,gpu,!old,zone in (a,b)` into a labelSelector. Raise ValueError if invalid."""
+    labels: dict[str, str] = {}
+    expressions: list[dict[str, Any]] = []
+    for term in _terms(text):
+        negated, found = term.startswith("!"), _TERM.fullmatch(term.removeprefix("!"))
+        if not found or (negated and (found["op"] or found["set"])):
+            raise ValueError(
+                f'"{term}" is not a valid requirement; write key=value, key!=value, key, !key or key in (a,b)'
+            )
+        key = found["key"]
+        if found["op"] in ("=", "==") and labels.setdefault(key, found["value"]) == found["value"]:
+            continue
+        expressions.append({"key": key, **_expression(found, negated)})
+    result: dict[str, Any] = {"matchLabels": labels} if labels else {}
+    if expressions:
+        result["matchExpressions"] = expressions
+    msgspec.convert(result, LabelSelector)
+    return result
+
+
+def _terms(text: str) -> Iterator[str]:
+    """Split a selector at the commas outside parentheses."""
+    for term in re.findall(r"((?>(?:\([^()]*\)|[^,])*))(?:,|\Z)", f"{text},")[:-1]:
+        if not term.strip():
+            raise ValueError("an empty requirement; write key=value")
+        yield term.strip()
+
+
+def _expression(found: re.Match[str], negated: bool) -> dict[str, Any]:
+    if found["set"]:
+        values = [value.strip() for value in found["values"].split(",")]
+        return {"operator": "In" if found["set"] == "in" else "NotIn", "values": values}
+    if found["op"]:
+        return {"operator": "NotIn" if found["op"] == "!=" else "In", "values": [found["value"]]}
+    return {"operator": "DoesNotExist" if negated else "Exists"}
+
+
+def window(text: str) -> dict[str, Any]:
+    """Parse `Sat,Sun 22:00-04:00 Europe/Berlin`, whose days and zone are optional. Raise ValueError if invalid."""
+    found = _WINDOW.fullmatch(text.strip())
+    if not found:
+        example = "Sat,Sun 22:00-04:00 Europe/Berlin"
+        raise ValueError(f'"{text}" is not a window, because it has no start and end; write one like "{example}"')
+    days = re.sub(r" ?[–-] ?", "-", " ".join(found["days"].split())).replace(",", " ").split()
+    result = {"days": days, "start": found["start"], "end": found["end"], "timeZone": found["zone"]}
+    return window_spelling.in_window({key: value for key, value in result.items() if value})
+
+
+_FIELDS = {
+    "selector": "labelSelector",
+    "concurrency": "concurrency",
+    "tolerate": "failureTolerate",
+    "image": "image",
+    "timeout": "timeoutSeconds",
+    "on_offline": "onOffline",
+    "confirm": "requireConfirmation",
+    "suspend": "suspend",
+    "allow_downgrade": "allowDowngrade",
+    "allow_not_ready": "allowNotReady",
+    "ttl": "ttlSecondsAfterFinished",
+    "target": "target",
+    "allow_version_skew": "allowVersionSkew",
+    "allow_quorum_loss": "allowQuorumLoss",
+    "window": "windows",
+    "pull": "images",
+    "pull_secret": "imageSecrets",
+    "pull_policy": "pullPolicy",
+    "pin": "pin",
+    "pull_retries": "retryTimes",
+    "set": "updateFields",
+    "skip_drain": "skipDrain",
+    "if_required": "ifRequired",
+}
+_LISTS = {"nodes": "nodeNames", "check": "checkItems"}
+_NESTED = {
+    "verify": ("verify", "node"),
+    "verify_timeout": ("verify", "timeoutSeconds"),
+    "min_ready": ("verify", "minReadySeconds"),
+    "verify_pods": ("verify", "pods"),
+    "group_by": ("disruptionBudget", "groupBy"),
+    "max_unavailable": ("disruptionBudget", "maxUnavailable"),
+    "drain_timeout": ("drain", "timeoutSeconds"),
+    "drain_delete_emptydir_data": ("drain", "deleteEmptyDirData"),
+    "drain_force": ("drain", "force"),
+    "prefetch": ("prefetch", "concurrency"),
+}
+
+
+def spec(version: str, flags: dict[str, Any]) -> dict[str, Any]:
+    """Return the spec for the command-line options that the user gave."""
+    return {"version": version, **fields(flags)}
+
+
+def fields(flags: dict[str, Any]) -> dict[str, Any]:
+    """Return the spec fields that correspond to these options. Durations are rounded to whole seconds."""
+    result: dict[str, Any] = {}
+    for flag, given in flags.items():
+        value = round(given) if isinstance(given, float) else given
+        if flag in _LISTS:
+            result[_LISTS[flag]] = split_list(given)
+        elif flag in _NESTED:
+            parent, field = _NESTED[flag]
+            result.setdefault(parent, {})[field] = split_list(given) if flag == "group_by" else value
+        elif flag == "drain":
+            result.setdefault("drain", {})
+        else:
+            result[_FIELDS[flag]] = value
+    return result
+
+
+def field_of(flag: str) -> str:
+    """Return the top-level spec field that an option sets, or an empty string."""
+    nested = _NESTED[flag][0] if flag in _NESTED else ""
+    return nested or {**_FIELDS, **_LISTS, "drain": "drain"}.get(flag, "")
+
+
+def split_list(text: str) -> list[str]:
+    """Split a comma-separated option into its non-empty items."""
+    return [one.strip() for one in text.split(",") if one.strip()]

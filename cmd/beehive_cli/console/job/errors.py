@@ -1,0 +1,48 @@
+"""Turn the API server's error responses into messages that tell an operator what to do."""
+
+from beehive.api.kinds import UPGRADES, JobKind
+from beehive.errors import BeehiveError, RejectedError, UnavailableError
+from modules.clients.kube.responses import Reply, error_message, status_of
+
+
+def error_for(reply: Reply, verb: str, what: str, where: str, kind: JobKind = UPGRADES) -> BeehiveError:
+    """Return the error for a failed request. `what` is the job's name or the kind that was listed."""
+    status = status_of(reply.body)
+    if reply.status == 401:
+        return RejectedError(f"{where} rejected these credentials. Log in again, or use others with --kubeconfig FILE.")
+    if reply.status == 403 and "forbidden" in error_message(reply):
+        return RejectedError(
+            f"{_capital(error_message(reply))}. Ask the cluster administrator for this permission, "
+            "or try --context NAME."
+        )
+    if reply.status == 404 and (status.reason != "NotFound" or verb == "create"):
+        return RejectedError(
+            f"{where} has no {kind.name}s{'' if kind.work else ': Beehive is not installed there'}. "
+            f"To install the CRD, run: {kind.crd_command} | kubectl apply -f -"
+        )
+    if reply.status == 404:
+        return RejectedError(f"There is no job {what}. To list the jobs, run: beehive job list")
+    if reply.status == 409 and verb == "create":
+        return RejectedError(f"Job {what} already exists. To inspect it, run: beehive job describe {what}")
+    if reply.status in (429, 503, 504):
+        return UnavailableError(f"{where} is too busy to respond ({error_message(reply)}). Try again in a moment.")
+    return RejectedError(_invalid(reply, what) or f"{where} refused to {verb} {what}: {error_message(reply)}")
+
+
+def _invalid(reply: Reply, what: str) -> str:
+    """List the causes of a 422 response, one per line. Return an empty string if there are none."""
+    details = status_of(reply.body).details
+    causes = details.causes if details else None
+    if reply.status != 422 or not causes:
+        return ""
+    lines = (f"* {one.field}: {one.message}" if one.field else f"* {one.message}" for one in causes)
+    return "\n".join((f"Job {what or '(new)'} is invalid:", *lines))
+
+
+def problems_text(what: str, problems: list[str]) -> str:
+    """Format problems from local validation in the same way as the API server's."""
+    return "\n".join((f"Job {what or '(new)'} is invalid:", *(f"* {problem}" for problem in problems)))
+
+
+def _capital(text: str) -> str:
+    return text[:1].upper() + text[1:]

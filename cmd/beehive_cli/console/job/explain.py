@@ -1,0 +1,254 @@
+"""Explain a job's state in sentences. No I/O is performed."""
+
+from collections import Counter
+from collections.abc import Iterator, Sequence
+
+from beehive.api.kinds import kind_of, reference
+from beehive.api.kubeadm import KUBERNETES_TARGET
+from beehive.api.meta import condition
+from beehive.api.noderollout import PREFETCH_LABEL, STOPPED_LABEL, owner_of, retry_command
+from beehive.api.nodeupgradejob import (
+    CHECK,
+    COMPLETED,
+    DEFAULT_TIMEOUT,
+    FAILURE,
+    IN_PROGRESS,
+    SUCCESSFUL,
+    UNKNOWN,
+    WAITING_CONFIRMATION,
+    NodeEntry,
+    NodeUpgradeJob,
+    NodeUpgradeJobSpec,
+)
+from beehive.api.reasons import REASONS, ReasonCode
+from beehive.api.tolerance import tolerance
+from beehive.api.work import summary_of, work_of
+from beehive.text import some
+from beehive_cli.console.output import format_duration, parse_time, relative
+from beehive_cli.console.view import outcome_of
+from modules.taskmanager import codes
+from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended, suspension_message
+from modules.taskmanager.cloud.rules.summary import VERIFY, step_of
+from modules.taskmanager.codes import nodes
+
+_MAX_REMEDIES = 3
+_IGNORED_AFTER = 30.0
+"""Seconds after which a job without a status suggests that no controller is running."""
+
+
+def headline(job: NodeUpgradeJob, now: float) -> str:
+    """Format `north   v1.22.0 → v1.23.0   InProgress for 4m   7/10 done, 1 failed, 2 in progress, about 3m to go`."""
+    return "   ".join((title(job, now), ", ".join(_counts(job, now))))
+
+
+def title(job: NodeUpgradeJob, now: float) -> str:
+    """Format `north   v1.22.0 → v1.23.0   InProgress for 4m`."""
+    change = f"{job.spec.target} {_versions(job)}" if job.spec.target else _versions(job)
+    return "   ".join((reference(job), change, _phase(job, now)))
+
+
+def _versions(job: NodeUpgradeJob) -> str:
+    if work_of(job.spec):
+        return summary_of(job.spec) + (" (rollback)" if job.spec.rollback else "")
+    olds = {entry.historic_version for entry in job.status.node_status or () if entry.historic_version}
+    before = olds.pop() if len(olds) == 1 else f"{len(olds)} versions" if olds else ""
+    if job.spec.rollback is None:
+        return f"{before} → {job.spec.version}".strip()
+    return (
+        f"{before} → {'previous versions' if job.spec.rollback.node_versions else job.spec.version} (rollback)".strip()
+    )
+
+
+def _phase(job: NodeUpgradeJob, now: float) -> str:
+    status = job.status
+    start, end = parse_time(status.start_time), parse_time(status.completion_time)
+    if not status.phase or start is None:
+        return status.phase or "new"
+    if ended(job) and end is not None:
+        return f"{status.phase} after {format_duration(end - start)}, {format_duration(now - end)} ago"
+    return f"{status.phase} for {format_duration(now - start)}"
+
+
+def _counts(job: NodeUpgradeJob, now: float) -> Iterator[str]:
+    status = job.status
+    yield f"{status.done or '0/0'} done"
+    failed = status.failed + status.unknown
+    if failed:
+        yield f"{failed:,} failed"
+    if status.skipped:
+        yield f"{status.skipped:,} skipped"
+    if status.in_progress:
+        yield f"{status.in_progress:,} in progress"
+    if status.prefetched is not None and status.pending:
+        yield f"{status.prefetched:,} prefetched"
+    left = remaining(job, now)
+    if left is not None:
+        yield f"about {format_duration(left)} to go"
+
+
+def ended(job: NodeUpgradeJob) -> bool:
+    """Return whether the job is in a terminal phase, which only a retry can leave."""
+    return job.status.phase in (COMPLETED, FAILURE)
+
+
+def remaining(job: NodeUpgradeJob, now: float) -> float | None:
+    """Estimate the remaining seconds from the rate so far. Return None if no node has finished or is running."""
+    status, start = job.status, parse_time(job.status.start_time)
+    tried = status.successful + status.failed + status.unknown
+    open_ = status.pending + status.in_progress
+    if start is None or not tried or not open_ or ended(job) or not status.in_progress:
+        return None
+    return max(1.0, (now - start) / tried * open_)
+
+
+def reasons(job: NodeUpgradeJob, now: float) -> list[str]:
+    """Explain what the job is waiting for or how it ended, and what the operator can do."""
+    if ended(job):
+        return [*_end(job), *_remedies(job)]
+    if stage := (job.metadata.labels or {}).get(PREFETCH_LABEL):
+        return [f"It only prefetches the image for stage {stage} of its rollout, which deletes it when that starts."]
+    if is_auto_suspended(job) and not (job.spec.abort or job.metadata.deletion_timestamp):
+        return [
+            f"It is {suspension_message(job)}",
+            f"If it is no longer wanted, run: beehive job abort {reference(job)}",
+        ]
+    return [*_waiting(job, now), budget(job), *_remedies(job)] if job.status.phase else list(_unreconciled(job, now))
+
+
+def state(job: NodeUpgradeJob, now: float) -> list[str]:
+    """Return the `reasons` without the advice on failed nodes, for a view that lists the failures itself."""
+    advice = {*_remedies(job), _fix_advice(job)}
+    return [line for line in reasons(job, now) if line not in advice]
+
+
+def _fix_advice(job: NodeUpgradeJob) -> str:
+    failed = nodes(job.status.failed + job.status.unknown)
+    return f"Fix {failed} (the table gives the reasons), then run: {retry_command(job.metadata, reference(job))}"
+
+
+def _remedies(job: NodeUpgradeJob) -> Iterator[str]:
+    """Yield the remedies for the most frequent failure reasons, in order of frequency."""
+    failed = [entry for entry in job.status.node_status or () if entry.phase in (FAILURE, UNKNOWN)]
+    for code, count in Counter(entry.reason_code for entry in failed).most_common(_MAX_REMEDIES):
+        if code in REASONS:
+            node = next(entry.node_name for entry in failed if entry.reason_code == code)
+            yield f"{code} ({count:,}): {remedy(job, code, node)}"
+
+
+def remedy(job: NodeUpgradeJob, code: str, node: str) -> str:
+    """Return what to do about a node with this reason code, or an empty string if the code is not known."""
+    text = REASONS[code].remedy.format(job=reference(job), node=node) if code in REASONS else ""
+    return text.replace(f"beehive job retry {reference(job)}", retry_command(job.metadata, reference(job)))
+
+
+def _unreconciled(job: NodeUpgradeJob, now: float) -> Iterator[str]:
+    created = parse_time(job.metadata.creation_timestamp)
+    if created is not None and now - created > _IGNORED_AFTER:
+        yield (
+            f"No controller has reconciled it for {format_duration(now - created)}. "
+            "Check that the cloud side has a leader: "
+            "kubectl -n kubeedge get lease beehive"
+        )
+    else:
+        yield "It is new, and the controller has not reconciled it yet."
+
+
+def _end(job: NodeUpgradeJob) -> Iterator[str]:
+    status = job.status
+    accepted = condition(status.conditions or (), "Accepted")
+    if accepted and accepted.status == "False":
+        yield f"It is invalid: {accepted.message}. Create a corrected job."
+        return
+    if status.reason == "Aborted" and work_of(job.spec):
+        yield "It was aborted, which is final."
+        return
+    if status.reason == "Aborted":
+        yield "It was aborted, which is final: nodes whose change had begun finished, and the rest are unchanged."
+        return
+    if status.reason == "NothingSelected":
+        yield "No node was selected. Check the labels: kubectl get nodes --show-labels"
+        return
+    if status.reason == "BudgetExceeded":
+        yield f"It exceeded its failure budget. {budget(job)}"
+    failed = status.failed + status.unknown
+    found = {entry.reason_code for entry in status.node_status or () if entry.phase != SUCCESSFUL}
+    if status.phase == COMPLETED and not status.successful:
+        yield f"No node was {'changed' if work_of(job.spec) else outcome_of(job)}."
+    if failed and ReasonCode.CHECK_FAILED not in found:  # that code's remedy says when a retry cannot help
+        yield _fix_advice(job)
+    elif not failed and found & codes.RETRIED:
+        command = retry_command(job.metadata, reference(job))
+        yield f"Skipped: {nodes(status.skipped)}. To retry those that were unavailable, run: {command}"
+
+
+def _waiting(job: NodeUpgradeJob, now: float) -> Iterator[str]:
+    status, spec, name = job.status, job.spec, reference(job)
+    running = [entry for entry in status.node_status or () if entry.phase == IN_PROGRESS]
+    unconfirmed = [entry for entry in running if step_of(entry) == WAITING_CONFIRMATION]
+    yield from _progress(job, running, now)
+    if unconfirmed:
+        names = some(unconfirmed, lambda entry: entry.node_name)
+        yield f"Waiting for confirmation on {names}. On the host, run: beehive edge confirm {name}"
+    has_free_slot = status.pending and not spec.suspend and len(running) < spec.concurrency
+    drains = spec.drain is not None or spec.target == KUBERNETES_TARGET
+    may_be_draining = drains and any(not entry.action_flow for entry in running)
+    is_verifying = any(step_of(entry) == VERIFY for entry in running)
+    if status.waiting and (has_free_slot or may_be_draining or is_verifying):
+        yield f"Waiting: {relative(status.waiting, now)}."
+
+
+def _progress(job: NodeUpgradeJob, running: list[NodeEntry], now: float) -> Iterator[str]:
+    """Say why the job starts no further node, or else how many are in progress."""
+    status, spec, name = job.status, job.spec, reference(job)
+    if job.metadata.deletion_timestamp:
+        yield "It is being deleted: no further node is started, and nodes in progress are cancelled."
+    elif spec.abort:
+        yield f"Aborted: no further node is started; it ends after those in progress ({nodes(len(running))})."
+    elif spec.suspend and STOPPED_LABEL in (job.metadata.labels or {}):
+        yield f"Stopped by its rollout. To see why, run: beehive rollout describe {owner_of(job.metadata)}"
+    elif spec.suspend and status.pending:
+        yield f"Suspended, with {nodes(status.pending)} to start. To continue, run: beehive job resume {name}"
+    elif status.pending and len(running) >= spec.concurrency:
+        slots = "the only slot is" if spec.concurrency == 1 else f"all {spec.concurrency} slots are"
+        behind = slowest(running, spec, now)
+        yield f"Limited by concurrency: it is {spec.concurrency} and {slots} busy; {behind}."
+    elif running:
+        yield f"In progress: {nodes(len(running))}; {slowest(running, spec, now)}."
+
+
+def slowest(running: Sequence[NodeEntry], spec: NodeUpgradeJobSpec, now: float) -> str:
+    """Format `the slowest is edge-8, in Upgrade for 40s (limit 5m)`."""
+    entry = min(running, key=lambda one: parse_time(one.since) or now)
+    elapsed = format_duration(now - (parse_time(entry.since) or now))
+    step = step_of(entry, kind_of(spec)) if entry.action_flow or entry.reason_code else CHECK
+    limit = spec.verification().timeout_seconds if step == VERIFY else spec.timeout_seconds
+    return (
+        f"the slowest is {entry.node_name}, in {step} for {elapsed} (limit {format_duration(limit or DEFAULT_TIMEOUT)})"
+    )
+
+
+def budget(job: NodeUpgradeJob) -> str:
+    """Format `Tolerates 1 failure, stops at the second (1 so far).`"""
+    try:
+        tolerated = tolerance(job.spec.failure_tolerate).max_failures(job.status.total)
+    except ValueError:
+        return f'failureTolerate "{job.spec.failure_tolerate}" cannot be read.'
+    so_far = sum(entry.phase in (FAILURE, UNKNOWN) for entry in job.status.node_status or ())
+    return f"{tolerates(tolerated)} ({so_far:,} so far)."
+
+
+def tolerates(tolerated: int) -> str:
+    """Format `Tolerates 1 failure, stops at the second`."""
+    if tolerated == 0:
+        return "Tolerates no failure, stops at the first"
+    return (
+        f"Tolerates {tolerated:,} {'failure' if tolerated == 1 else 'failures'}, stops at the {ordinal(tolerated + 1)}"
+    )
+
+
+def ordinal(number: int) -> str:
+    """Format an ordinal: `first`, `second`, `third`, `4th` and so on."""
+    words = {1: "first", 2: "second", 3: "third"}
+    ends = {1: "st", 2: "nd", 3: "rd"}
+    teen = number % 100 in (11, 12, 13)
+    return words.get(number) or f"{number:,}{'th' if teen else ends.get(number % 10, 'th')}"

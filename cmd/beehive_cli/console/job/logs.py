@@ -1,0 +1,169 @@
+"""`beehive job logs`: a job's history in time order, built from its status and Beehive's Events."""
+
+import sys
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+import msgspec
+from msgspec import Struct
+
+from beehive.api.kinds import kind_of
+from beehive.api.limits import MAX_LOGS
+from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
+from beehive.errors import BeehiveError, RejectedError
+from beehive.text import some
+from beehive_cli.console.job.client import Jobs
+from beehive_cli.console.job.explain import ended
+from beehive_cli.console.output import parse_time
+from beehive_cli.console.view import message_of
+from modules.informer.foreign_writers import ANOTHER_CONTROLLER, RECENT
+from modules.taskmanager.codes import one_line
+
+_CLOSED = ("Successful", "Failure", "Unknown", "Skipped")
+
+
+class Options(NamedTuple):
+    """The options of `beehive job logs`."""
+
+    node: str = ""
+    """The only node to show. If empty, all nodes and the job itself are shown."""
+    follow: bool = False
+    as_json: bool = False
+
+
+class ObjectReference(Struct, frozen=True, rename="camel"):
+    kind: str = ""
+    name: str = ""
+    uid: str = ""
+
+
+class Event(Struct, frozen=True, rename="camel"):
+    """A Kubernetes Event that Beehive wrote."""
+
+    involved_object: ObjectReference = ObjectReference()
+    reason: str = ""
+    message: str = ""
+    type: str = "Normal"
+    count: int = 1
+    last_timestamp: str | None = ""
+
+
+class Line(NamedTuple):
+    """One line of the history."""
+
+    time: str
+    level: str
+    who: str
+    """The name of a node or of the job."""
+    what: str
+
+    def text(self) -> str:
+        """Format the line as text."""
+        return f"{self.time or '-':<20}  {self.level:<4}  {self.who}  {self.what}"
+
+    def json(self) -> str:
+        """Format the line as JSON."""
+        return msgspec.json.encode(self._asdict()).decode()
+
+
+def lines(job: NodeUpgradeJob, events: Iterable[Event], node: str = "") -> list[Line]:
+    """Return the job's history in time order. `events` may include Beehive's Events about other jobs."""
+    found = [*_of_events(job, events), *_of_entries(job)]
+    wanted = [one for one in found if not node or one.who == node]
+    return [*sorted(wanted, key=lambda one: parse_time(one.time) or 0.0), *_of_log(job, node)]
+
+
+def _of_log(job: NodeUpgradeJob, node: str) -> Iterator[Line]:
+    """Yield the log of a node that failed, with the time of the failure. The lines are numbered, as some may repeat."""
+    at = next((entry.since for entry in job.status.node_status or () if entry.node_name == node), "")
+    for log in job.status.logs or ():
+        if log.node_name == node:
+            yield from (
+                Line(at, "LOG", node, f"{index:>2}| {one_line(text)}") for index, text in enumerate(log.lines, 1)
+            )
+
+
+def missing_log_note(job: NodeUpgradeJob, node: str) -> str:
+    """Say where the logs of failed nodes are, unless `lines` has shown what there is to show."""
+    kept = [log.node_name for log in job.status.logs or ()]
+    if not node:
+        return f"For the log of a failed node, add --node: {some(kept)}" if kept else ""
+    failed = any(one.node_name == node and _level(one) == "WARN" for one in job.status.node_status or ())
+    if node in kept or not failed:
+        return ""
+    return (
+        f"The job has no log of {node}. It keeps those of the first {MAX_LOGS} nodes whose program was rolled back, "
+        "if their agents send one. On the host, run: beehive edge logs"
+    )
+
+
+def _of_events(job: NodeUpgradeJob, events: Iterable[Event]) -> Iterator[Line]:
+    """Yield the job's Events and its nodes' start Events. The nodes' results come from the status instead."""
+    meta, prefix, started = job.metadata, f"job {job.metadata.name}: ", f"{kind_of(job).change}Started"
+    for event in events:
+        subject = event.involved_object
+        level = "WARN" if event.type == "Warning" else "INFO"
+        again = f" (x{event.count})" if event.count > 1 else ""
+        if subject.uid == meta.uid:
+            is_restored = job.spec.rollback is not None and event.reason == f"Nodes{kind_of(job).done.title()}"
+            reason = "NodesRolledBack" if is_restored else event.reason
+            yield Line(event.last_timestamp or "", level, meta.name, f"{reason}: {event.message}{again}")
+        elif subject.kind == "Node" and event.reason == started and event.message.startswith(prefix):
+            what = f"started{again}: {event.message[len(prefix) :]}"
+            if not is_older(event.last_timestamp, meta.creation_timestamp):
+                yield Line(event.last_timestamp or "", level, subject.name, what)
+
+
+def is_older(one: str | None, other: str | None) -> bool:
+    """Return whether `one` is earlier than `other`. A missing or invalid timestamp counts as the epoch."""
+    return (parse_time(one) or 0.0) < (parse_time(other) or 0.0)
+
+
+def _of_entries(job: NodeUpgradeJob) -> Iterator[Line]:
+    for entry in job.status.node_status or ():
+        for step in entry.action_flow or ():
+            good = step.status == "True"
+            what = f"{step.action} done" if good else f"{step.action} failed: {step.reason or 'no reason was given'}"
+            yield Line(step.time, "INFO" if good else "WARN", entry.node_name, what)
+            if good and step.reason:
+                yield Line(step.time, "INFO", entry.node_name, f"{step.action}: {step.reason}")
+        if entry.phase in _CLOSED:
+            yield Line(entry.since, _level(entry), entry.node_name, f"{entry.phase}: {message_of(entry, job)}")
+
+
+def _level(entry: NodeEntry) -> str:
+    return "WARN" if entry.phase in ("Failure", "Unknown") else "INFO"
+
+
+def foreign_writer_warning(job: NodeUpgradeJob, events: Iterable[Event], now: float) -> list[str]:
+    """Return the lines of a warning if another controller recently wrote this job's status."""
+    seen = [one for one in events if one.reason == ANOTHER_CONTROLLER and one.involved_object.uid == job.metadata.uid]
+    recent = [one for one in seen if now - (parse_time(one.last_timestamp) or 0.0) < RECENT]
+    return ["", f"Warning: {recent[-1].message}."] if recent else []
+
+
+async def events_of(jobs: Jobs) -> list[Event]:
+    """List Beehive's Events. Return none if the request fails, because they are only supplementary."""
+    try:
+        return [msgspec.json.decode(raw, type=Event) for raw in await jobs.events()]
+    except BeehiveError:
+        return []
+
+
+async def print_history(jobs: Jobs, name: str, wanted: Options) -> None:
+    """Print the history. With `follow`, continue until the job ends. Raise RejectedError for an unknown node."""
+    seen: set[Line] = set()
+    async for found in jobs.follow(name, lambda text: print(text, file=sys.stderr, flush=True)):
+        nodes = [entry.node_name for entry in found.job.status.node_status or ()]
+        if wanted.node and nodes and wanted.node not in nodes:
+            raise RejectedError(
+                f"Job {name} has no node {wanted.node}. To list its nodes, run: beehive job describe {name} --all"
+            )
+        for line in lines(found.job, await events_of(jobs), wanted.node):
+            if line not in seen:
+                seen.add(line)
+                print(line.json() if wanted.as_json else line.text(), flush=True)
+        if not wanted.follow or ended(found.job):
+            if note := missing_log_note(found.job, wanted.node):
+                print(note, file=sys.stderr)
+            return

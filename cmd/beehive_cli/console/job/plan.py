@@ -1,0 +1,252 @@
+"""`beehive job plan`: preview a job by running the controller's planner locally. No I/O is performed."""
+
+import re
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
+
+import msgspec
+from msgspec import Struct
+
+from beehive.api.copies import is_copy
+from beehive.api.inventory import INVENTORY, encoded, inventory_of
+from beehive.api.kinds import kind_of, reference
+from beehive.api.limits import MAX_CONCURRENCY
+from beehive.api.meta import condition
+from beehive.api.node import ETCD_LABEL, Node, is_ready
+from beehive.api.nodeupgradejob import (
+    COMPLETED,
+    FAILURE,
+    IN_PROGRESS,
+    PENDING,
+    SKIPPED,
+    JobStatus,
+    NodeEntry,
+    NodeUpgradeJob,
+)
+from beehive.api.selection import selected
+from beehive.api.tolerance import tolerance
+from beehive.api.validate import problems
+from beehive.api.warnings import host_warnings, selector_warnings, spec_warnings
+from beehive.api.work import summary_of, work_of
+from beehive.environment import rfc3339
+from beehive.errors import RejectedError
+from beehive.text import some
+from beehive_cli.console.job.explain import tolerates
+from beehive_cli.console.job.plan_fleet import absence, fleet_of
+from beehive_cli.console.job.plan_image import ImageCheck, ImageState
+from beehive_cli.console.job.plan_rules import WindowPreview, rule_remarks, window_preview, with_rules, without_rules
+from beehive_cli.console.output import hanging_indent, wrapped
+from modules.taskmanager.cloud.features.images.rules import DigestFacts
+from modules.taskmanager.cloud.plan import PendingUpdates, plan
+from modules.taskmanager.cloud.rules.jobs import begins
+from modules.taskmanager.cloud.rules.result import Ok
+from modules.taskmanager.cloud.rules.summary import ACCEPTED
+from modules.taskmanager.codes import nodes as count_of_nodes
+
+_UID = "~ planned"
+"""The previewed job's UID. It sorts after every real UID, so the job is the newest within its second."""
+_ABSENT_SINCE = re.compile(r"(?<=not connected) since [0-9T:-]+Z")
+"""The time in a reason, which would put each disconnected node into a group of its own."""
+
+
+class Group(Struct, frozen=True):
+    """Nodes with the same expected outcome."""
+
+    phase: str
+    why: str
+    nodes: tuple[str, ...]
+
+
+class Preview(Struct, frozen=True):
+    """The expected outcome of a job."""
+
+    job: NodeUpgradeJob
+    selected: int
+    groups: tuple[Group, ...]
+    remarks: tuple[str, ...] = ()
+    window: WindowPreview = WindowPreview()
+    image: ImageCheck | None = None
+
+    @property
+    def upgraded(self) -> int:
+        """The number of nodes that would be upgraded."""
+        return sum(len(group.nodes) for group in self.groups if group.phase == IN_PROGRESS)
+
+
+def preview(
+    job: NodeUpgradeJob,
+    others: Sequence[NodeUpgradeJob],
+    nodes: Mapping[str, Node],
+    now: float,
+    api_server: str | None = None,
+) -> Preview:
+    """Run the planner on the job, with what the Nodes say about their agents.
+
+    `api_server` is the API server's version, if known. Raise RejectedError if the planner would reject the job.
+    """
+    other_jobs = [one for one in others if reference(one) != reference(job)]
+    if errors := problems(job.spec):
+        raise RejectedError(f"The job would be rejected: {'; '.join(errors)}")
+    status = _all_at_once(without_rules(job), other_jobs, nodes, now)
+    accepted = condition(status.conditions or (), ACCEPTED)
+    if accepted and accepted.status == "False":
+        raise RejectedError(f"The job would be rejected: {accepted.message}")
+    status = with_rules(status, job, nodes, now, api_server)
+    window = window_preview(job, [nodes.get(entry.node_name) for entry in status.node_status or ()], now)
+    warnings = (
+        *spec_warnings(job.spec),
+        *selector_warnings(job.spec, nodes),
+        *_unknown_nodes(job, nodes),
+        *host_warnings(job.spec, nodes),
+    )
+    remarks = (
+        *rule_remarks(job, status, nodes, window),
+        *_remarks(job, exists=len(other_jobs) < len(others)),
+        *(f"Warning: {one}" for one in warnings),
+    )
+    return Preview(job, status.total, _grouped(status, job, other_jobs, nodes), remarks, window)
+
+
+def _unknown_nodes(job: NodeUpgradeJob, nodes: Mapping[str, Node]) -> list[str]:
+    unknown = [name for name in dict.fromkeys(job.spec.node_names or ()) if name not in nodes]
+    return [f"spec.nodeNames: there is no Node {some(unknown, limit=20)}"] if unknown else []
+
+
+def _all_at_once(
+    job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node], now: float
+) -> JobStatus:
+    """Return the status that the job would reach without a concurrency limit."""
+    meta = msgspec.structs.replace(job.metadata, uid=_UID, creation_timestamp=rfc3339(now))
+    spec = msgspec.structs.replace(job.spec, concurrency=MAX_CONCURRENCY, suspend=False, prefetch=None)
+    jobs = {one.metadata.uid: one for one in (*others, NodeUpgradeJob(metadata=meta, spec=spec, kind=job.kind))}
+    fleet = fleet_of(nodes)
+    updates = PendingUpdates(facts=[DigestFacts({_UID: Ok({})})])  # lookups succeed
+    nodes = {name: _without_order(node) for name, node in nodes.items()}
+    while status := plan(jobs, nodes, fleet, updates, now).statuses.get(_UID):
+        # The selector may use the etcd label, so both are removed once Init has selected the nodes.
+        unselective = msgspec.structs.replace(spec, label_selector=None)
+        jobs[_UID] = msgspec.structs.replace(jobs[_UID], spec=unselective, status=status)
+        nodes = {name: _without_etcd(node) for name, node in nodes.items()}
+    return jobs[_UID].status
+
+
+def _without_order(node: Node) -> Node:
+    """Hide that a control-plane node goes alone, which would leave all other nodes waiting."""
+    inventory = inventory_of(node)
+    if inventory is None or not any(one.control_plane for one in inventory.targets):
+        return node
+    replace = msgspec.structs.replace
+    targets = tuple(replace(one, control_plane=False) for one in inventory.targets)
+    annotations = {**(node.metadata.annotations or {}), INVENTORY: encoded(replace(inventory, targets=targets))}
+    return replace(node, metadata=replace(node.metadata, annotations=annotations))
+
+
+def _without_etcd(node: Node) -> Node:
+    labels = {key: value for key, value in (node.metadata.labels or {}).items() if key != ETCD_LABEL}
+    return msgspec.structs.replace(node, metadata=msgspec.structs.replace(node.metadata, labels=labels))
+
+
+def _remarks(job: NodeUpgradeJob, exists: bool) -> Iterator[str]:
+    if job.spec.suspend:
+        yield "It is suspended: no node starts before it is resumed."
+    if job.spec.prefetch is not None and job.spec.rollback is None:
+        yield f"Nodes download the image before their turn, {job.spec.prefetch.concurrency:,} at a time."
+    if is_copy(job.metadata):
+        yield "It is a saved copy of an earlier job, so it is held until you run beehive job resume."
+    if job.spec.rollback is not None and not work_of(job.spec):
+        yield "It is a rollback: each host restores its local backup, including its configuration and data."
+    if exists:
+        yield f"Job {job.metadata.name} already exists. This is what a new job in its place would do."
+
+
+def _grouped(
+    status: JobStatus, job: NodeUpgradeJob, others: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node]
+) -> tuple[Group, ...]:
+    before = _owners([one for one in others if kind_of(one).disrupts], nodes)
+    groups: dict[tuple[str, str], list[str]] = defaultdict(list)
+    for entry in status.node_status or ():
+        groups[entry.phase, _ABSENT_SINCE.sub("", _why(entry, job, before, nodes))].append(entry.node_name)
+    order = (IN_PROGRESS, PENDING, SKIPPED, FAILURE)
+    listed = sorted(groups.items(), key=lambda item: order.index(item[0][0]))
+    return tuple(Group(phase, why, tuple(names)) for (phase, why), names in listed)
+
+
+def _owners(others: Sequence[NodeUpgradeJob], nodes: Mapping[str, Node]) -> dict[str, str]:
+    """Return the unfinished job that is upgrading or will upgrade each node, by node name."""
+    return {name: job.metadata.name for job in others for name in _open_nodes(job, nodes)}
+
+
+def _open_nodes(job: NodeUpgradeJob, nodes: Mapping[str, Node]) -> Sequence[str]:
+    if begins(job):
+        return selected(job.spec, nodes)
+    entries = () if job.status.phase in (COMPLETED, FAILURE) else job.status.node_status or ()
+    return [entry.node_name for entry in entries if entry.phase in (PENDING, IN_PROGRESS)]
+
+
+def _why(entry: NodeEntry, job: NodeUpgradeJob, before: Mapping[str, str], nodes: Mapping[str, Node]) -> str:
+    if entry.phase == IN_PROGRESS:
+        return ""
+    if entry.phase != PENDING:
+        return entry.reason
+    name = entry.node_name
+    if name in before:
+        return f"job {before[name]} comes first"
+    if name in nodes and (absent := absence(nodes[name])):
+        return f"{absent} (onOffline: {job.spec.on_offline})"
+    if name in nodes and job.spec.target and inventory_of(nodes[name]) is None:
+        return "no agent has reported an inventory for it"
+    ready = name not in nodes or is_ready(nodes[name])
+    return entry.reason if ready else f"NotReady (onOffline: {job.spec.on_offline})"
+
+
+def _outcome(group: Group, expected: Preview) -> str:
+    job = expected.job
+    if group.phase == IN_PROGRESS and expected.image and expected.image.state is ImageState.MISSING:
+        return "will try"
+    started = f"will {kind_of(job).verb}" if work_of(job.spec) else "will be upgraded"
+    return {IN_PROGRESS: started, PENDING: "will wait", SKIPPED: "skipped", FAILURE: "will fail"}[group.phase]
+
+
+def _headline(expected: Preview) -> str:
+    spec = expected.job.spec
+    share = f"{expected.upgraded:,} of {count_of_nodes(expected.selected)} selected"
+    what = f"{spec.target} {summary_of(spec)}" if spec.target else summary_of(spec)
+    change = f"{kind_of(spec).verb} {what} on {share}" if work_of(spec) else f"upgrade {share} to {what}"
+    return f"Would {change}, {spec.concurrency:,} at a time."
+
+
+def lines(expected: Preview, *, everything: bool = False, screen: int | None = None) -> list[str]:
+    """Format the preview as text. `everything` lists all nodes, and `screen` is the terminal's width, if any."""
+    spec = expected.job.spec
+    if not expected.selected:
+        advice = "no node is selected. Check the labels: kubectl get nodes --show-labels"
+        nothing = f"Would {kind_of(spec).verb} nothing: {advice}"
+        return [nothing, *wrapped(expected.remarks, screen)]
+    tolerated = tolerance(spec.failure_tolerate).max_failures(expected.selected)
+    result = [_headline(expected), f"{tolerates(tolerated)}."]
+    for group in expected.groups:
+        why = f": {group.why}" if group.why else ""
+        names = ", ".join(group.nodes) if everything else some(group.nodes)
+        start = f"  {len(group.nodes):>5,}  {_outcome(group, expected):<17}  "
+        result += hanging_indent(start, f"{names}{why}", screen) if screen else [f"{start}{names}{why}"]
+    if any(group.phase == PENDING for group in expected.groups):
+        result.append("The job stays open until the waiting nodes become available, or until it is aborted.")
+    if expected.image:
+        result.append(expected.image.message)
+    return [*wrapped([*result, *expected.remarks], screen)]
+
+
+def plain(expected: Preview) -> dict[str, object]:
+    """Return the preview as built-in types, for JSON or YAML output."""
+    return {
+        **({"kind": expected.job.kind} if work_of(expected.job.spec) else {"version": expected.job.spec.version}),
+        **({"target": expected.job.spec.target} if expected.job.spec.target else {}),
+        "selected": expected.selected,
+        "upgraded": expected.upgraded,
+        "groups": [
+            {"outcome": _outcome(one, expected), "reason": one.why, "nodes": list(one.nodes)} for one in expected.groups
+        ],
+        "remarks": list(expected.remarks),
+        "window": msgspec.structs.asdict(expected.window),
+        **({"image": expected.image._asdict()} if expected.image else {}),
+    }

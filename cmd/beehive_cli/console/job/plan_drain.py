@@ -1,0 +1,65 @@
+"""Find the PodDisruptionBudgets that would make a job's drain fail, for `beehive job plan`."""
+
+from collections.abc import Collection
+from urllib.parse import quote
+
+from msgspec import Struct
+
+from beehive.api.meta import ObjectMeta
+from beehive.api.nodeupgradejob import LabelSelector
+from beehive.api.selection import matches
+from beehive.errors import RejectedError, UnavailableError
+from beehive.text import some
+from beehive_cli.console.job.errors import error_for
+from beehive_cli.console.resource import Kind, list_items
+from modules.clients.kube.client import Client
+from modules.clients.kube.pods import Pod, summary
+from modules.taskmanager.cloud.features.drain.rules import leaves
+
+_BUDGETS = Kind("PodDisruptionBudget", "/apis/policy/v1/poddisruptionbudgets", "", error_for)
+
+
+class _Spec(Struct, frozen=True):
+    selector: LabelSelector | None = None
+
+
+class _Status(Struct, frozen=True, rename="camel"):
+    desired_healthy: int = 0
+    expected_pods: int = 0
+
+
+class _Budget(Struct, frozen=True):
+    metadata: ObjectMeta
+    spec: _Spec = _Spec()
+    status: _Status = _Status()
+
+
+async def budget_warnings(client: Client, drained: Collection[str]) -> list[str]:
+    """Name each budget that covers a Pod on these nodes and allows no eviction even when all its Pods are healthy.
+
+    The counts are those of Kubernetes' disruption controller.
+    """
+    try:
+        budgets = await list_items(client, _BUDGETS, _Budget) if drained else ()
+        strict = [one for one in budgets if 0 < one.status.expected_pods <= one.status.desired_healthy]
+        pods = {name: await _evicted(client, name, drained) for name in {one.metadata.namespace for one in strict}}
+    except (RejectedError, UnavailableError) as error:
+        return [f"PodDisruptionBudgets were not checked. {error.reason}"]
+    warnings = []
+    for budget in strict:
+        meta, selector, status = budget.metadata, budget.spec.selector, budget.status
+        covered = (pod for pod in pods[meta.namespace] if selector and matches(selector, pod.metadata.labels or {}))
+        if nodes := sorted({pod.spec.node_name for pod in covered}):
+            warnings.append(
+                f"Warning: the PodDisruptionBudget {meta.namespace}/{meta.name} needs {status.desired_healthy} of "
+                f"{status.expected_pods} Pods, so the drain of {some(nodes)} would fail. Add a replica, or relax it."
+            )
+    return warnings
+
+
+async def _evicted(client: Client, namespace: str, drained: Collection[str]) -> list[Pod]:
+    """Return the Pods of the namespace whose eviction a budget can refuse."""
+    path = f"/api/v1/namespaces/{quote(namespace, safe='')}/pods?fieldSelector=status.phase%3DRunning"
+    pods = await list_items(client, Kind("Pod", path, "", error_for), Pod)
+    on_nodes = (pod for pod in pods if pod.spec.node_name in drained and not pod.metadata.deletion_timestamp)
+    return [pod for pod in on_nodes if leaves(summary(pod))]

@@ -1,0 +1,164 @@
+"""Format the output of `beehive job list` and `describe`. No I/O is performed."""
+
+from collections import Counter, defaultdict
+from collections.abc import Sequence
+
+from beehive.api.kinds import kind_of, reference
+from beehive.api.nodeupgradejob import (
+    FAILURE,
+    IN_PROGRESS,
+    PENDING,
+    SKIPPED,
+    SUCCESSFUL,
+    UNKNOWN,
+    NodeEntry,
+    NodeUpgradeJob,
+)
+from beehive.api.reasons import ReasonCode
+from beehive.api.remarks import find_remarks
+from beehive.api.work import summary_of, work_of
+from beehive.text import some
+from beehive_cli.console.job.explain import headline, reasons
+from beehive_cli.console.output import relative, since, table, wrapped
+from beehive_cli.console.view import (
+    HEADER,
+    Row,
+    details_of,
+    host_warnings,
+    message_of,
+    narrowed,
+    outcome_of,
+    row,
+    whole,
+)
+
+EMPTY = "No jobs. Create one: beehive job create --version v1.23.0 --selector region=north, or kubectl apply -f FILE"
+SHOWN = 20
+"""The number of nodes that are listed. The remaining nodes are only counted."""
+_MAX_DETAILS = 100
+_RUNS = "runs: "
+"""The start of the remark in which a host says what runs after a failed rollback."""
+_NARROW = 80
+"""On a narrower terminal, the list of jobs omits UPGRADED and SKIPPED."""
+_ORDER = (FAILURE, UNKNOWN, IN_PROGRESS, PENDING, SKIPPED, SUCCESSFUL)
+"""The display order of phases. Those that need an operator's attention come first."""
+
+
+def listing(jobs: Sequence[NodeUpgradeJob], now: float, *, wide: bool = False, screen: int | None = None) -> list[str]:
+    """Format one row per job, newest first. `screen` is the terminal's width, or None without a terminal."""
+    return table(list_rows(jobs, now, wide=wide, screen=screen), screen=screen, gap=2 if screen else 3)
+
+
+def list_rows(jobs: Sequence[NodeUpgradeJob], now: float, *, wide: bool, screen: int | None) -> list[list[str]]:
+    """Return the cells of the list of jobs, beginning with its header."""
+    header = ["NAME", "VERSION", "PHASE", "DONE", "FAILED", "UPGRADED", "SKIPPED", "AGE"]
+    rows = [header + (["REASON", "WAITING"] if wide else [])]
+    for job in sorted(jobs, key=lambda one: (one.metadata.creation_timestamp or "", one.metadata.name), reverse=True):
+        status = job.status
+        line = [
+            reference(job),
+            summary_of(job.spec),
+            _phase(job),
+            status.done or "-",
+            str(status.failed + status.unknown),
+            _successes(job),
+            str(status.skipped),
+            since(job.metadata.creation_timestamp, now),
+        ]
+        rows.append(line + ([status.reason or "-", relative(status.waiting, now) or "-"] if wide else []))
+    if screen and screen < _NARROW:
+        rows = [row[:5] + row[7:] for row in rows]
+    return rows
+
+
+def _successes(job: NodeUpgradeJob) -> str:
+    """Return the cell of the column UPGRADED. A rollback or another kind of job upgrades no node."""
+    outcome = outcome_of(job)
+    return str(job.status.successful) if outcome == "upgraded" else f"0 ({job.status.successful} {outcome})"
+
+
+def _phase(job: NodeUpgradeJob) -> str:
+    phase = job.status.phase or "new"
+    open_ = phase not in ("Completed", FAILURE)
+    states = (
+        ("deleting", job.metadata.deletion_timestamp),
+        ("aborting", job.spec.abort),
+        ("suspended", job.spec.suspend),
+    )
+    return next((f"{phase}, {state}" for state, is_so in states if is_so and open_), phase)
+
+
+def described(job: NodeUpgradeJob, now: float, *, everything: bool = False, screen: int | None = None) -> list[str]:
+    """Format the job's summary, the explanation of its state, and its nodes, with problems first.
+
+    `screen` is the terminal's width. Without a terminal, each node has one line. `everything` lists all nodes.
+    """
+    lines = [*wrapped([headline(job, now), *(f"  {reason}" for reason in reasons(job, now))], screen)]
+    entries = job.status.node_status or ()
+    if not entries:
+        return lines
+    shown = ordered(entries) if everything else chosen(entries, SHOWN)
+    rows = [entry_row(entry, job) for entry in shown]
+    versions = not work_of(job.spec)
+    if screen:
+        lines += ["", *(line.removeprefix(" ") for row in whole(rows, screen + 1, versions=versions) for line in row)]
+    else:
+        lines += ["", *table([HEADER, *rows] if versions else narrowed([HEADER, *rows]))]
+    if len(entries) > len(shown):
+        lines += wrapped([f"{others(entries, shown)}: beehive job describe {reference(job)} --all"], screen)
+    return [*lines, *wrapped([*host_warnings(entries), *_details(entries)], screen)]
+
+
+def _details(entries: Sequence[NodeEntry]) -> list[str]:
+    """List each changed setting and each image's result once, with the nodes to which it applies."""
+    nodes = defaultdict(list)
+    for entry in ordered(entries):
+        for line in details_of(entry):
+            nodes[line].append(entry.node_name)
+    lines = [f"{line} ({some(names)})" for line, names in nodes.items()]
+    more = [f"… and {len(lines) - _MAX_DETAILS:,} more; -o yaml has them all"] if len(lines) > _MAX_DETAILS else []
+    return ["", *lines[:_MAX_DETAILS], *more] if lines else []
+
+
+def ordered(entries: Sequence[NodeEntry]) -> list[NodeEntry]:
+    """Sort entries by the display order of their phases, keeping the job's order within a phase."""
+    rank = {phase: index for index, phase in enumerate(_ORDER)}
+    return sorted(entries, key=lambda entry: rank.get(entry.phase, len(_ORDER)))
+
+
+def chosen(entries: Sequence[NodeEntry], limit: int) -> list[NodeEntry]:
+    """Choose at most `room` entries: the latest failures, then the slowest nodes in flight, then the others."""
+    if len(entries) <= limit:
+        return ordered(entries)
+    groups: dict[str, list[NodeEntry]] = {phase: [] for phase in _ORDER}
+    for entry in entries:
+        groups.get(entry.phase, groups[PENDING]).append(entry)
+    bad = sorted((*groups[FAILURE], *groups[UNKNOWN]), key=lambda one: one.since, reverse=True)
+    running = sorted(groups[IN_PROGRESS], key=lambda one: one.since)
+    bad = bad[: max(limit - len(running), limit // 2)]
+    waiting = sorted(groups[PENDING], key=lambda one: not one.reason_code)
+    good = sorted(groups[SUCCESSFUL], key=lambda one: one.since, reverse=True)
+    return [*bad, *running, *groups[SKIPPED], *waiting, *good][:limit]
+
+
+def others(entries: Sequence[NodeEntry], shown: Sequence[NodeEntry]) -> str:
+    """Summarize the entries that are not shown, as in `… and 980 more (550 Successful, 430 Pending)`."""
+    left = Counter(entry.phase for entry in entries)
+    left.subtract(entry.phase for entry in shown)
+    counts = ", ".join(f"{count:,} {phase}" for phase, count in left.most_common() if count)
+    return f"… and {left.total():,} more ({counts})"
+
+
+def entry_row(entry: NodeEntry, job: NodeUpgradeJob) -> Row:
+    """Return the table row of one node."""
+    return row(entry, _running_version(entry, job), message_of(entry, job), kind_of(job))
+
+
+def _running_version(entry: NodeEntry, job: NodeUpgradeJob) -> str:
+    """Return what runs on the node. After a failed rollback, `currentVersion` is only the version on its disk."""
+    if entry.reason_code == ReasonCode.ROLLBACK_FAILED:
+        remarks = find_remarks(entry.reason, _RUNS)
+        return remarks[-1].removeprefix(_RUNS) if remarks else "unknown"
+    if entry.phase == SUCCESSFUL:
+        return entry.current_version or job.spec.version_for(entry.node_name)
+    return entry.current_version

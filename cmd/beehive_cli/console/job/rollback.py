@@ -1,0 +1,138 @@
+"""`beehive job rollback`: build the job that undoes another job. No I/O is performed."""
+
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
+from typing import Any, NamedTuple
+
+import msgspec
+
+from beehive.api.inventory import history_of
+from beehive.api.kinds import kind_of, reference
+from beehive.api.kubeadm import NO_WAY_BACK, upgrades_control_plane
+from beehive.api.limits import MAX_JOB_NAME_LENGTH
+from beehive.api.node import Node
+from beehive.api.noderollout import owner_of
+from beehive.api.nodeupgradejob import SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
+from beehive.api.validate import printable
+from beehive.api.version import is_version_for, same
+from beehive.api.work import ConfigUpdate, work_of
+from beehive.errors import RejectedError
+from beehive.text import some
+from beehive_cli.console.job.build import Manifest
+from beehive_cli.console.job.explain import ended
+from modules.taskmanager import codes
+
+DATA_WARNING = (
+    "Each host also restores the configuration and data of its backup, so the service loses what it has stored since "
+    "the upgrade. Settings from configuration updates are kept if the old version works with them."
+)
+_INHERITED = (
+    "image", "upgradeTool", "timeoutSeconds", "concurrency", "failureTolerate", "requireConfirmation", "verify",
+    "target", "allowQuorumLoss", "disruptionBudget",
+)  # fmt: skip
+"""The spec fields that a rollback takes over from the job that it undoes. It neither waits for a window nor drains,
+because a broken node must be repaired now and may be unable to stop its Pods.
+"""
+_SUFFIX = "-rollback-"
+_GENERATED_LENGTH = 5
+
+
+class Selection(NamedTuple):
+    """The nodes of a rollback."""
+
+    versions: dict[str, str]
+    """By node, the version to return to."""
+    omitted: dict[str, str]
+    """By node that the job upgraded, why it is left out."""
+
+
+def select(job: NodeUpgradeJob, nodes: Mapping[str, Node], names: Sequence[str] = ()) -> Selection:
+    """Select the named nodes, or by default all that the job upgraded.
+
+    A node that timed out may have been upgraded, so it can be named. Raise RejectedError if the job can still start
+    nodes, if a named node cannot be rolled back, or if there is nothing to roll back.
+    """
+    job_name, work = reference(job), work_of(job.spec)
+    if work and not isinstance(work, ConfigUpdate):
+        raise RejectedError(f"Job {job_name} cannot be rolled back: only upgrades and configuration updates can.")
+    if work and job.spec.rollback:
+        raise RejectedError(f"Job {job_name} is a rollback itself. To set its fields again, create a new job.")
+    if not (ended(job) or job.spec.suspend or job.spec.abort):
+        stop = f"rollout suspend {rollout}" if (rollout := owner_of(job.metadata)) else f"job abort {job_name}"
+        raise RejectedError(f"Job {job_name} is still changing nodes. Stop it first: beehive {stop}")
+    entries = {entry.node_name: entry for entry in job.status.node_status or ()}
+    selection = Selection({}, {})
+    for name in names or [name for name, entry in entries.items() if _was_upgraded(entry)]:
+        version, problem = _previous_version(job, entries.get(name), nodes.get(name))
+        if problem and names:
+            raise RejectedError(f"Node {printable(name)} cannot be rolled back: {problem}.")
+        (selection.omitted if problem else selection.versions)[name] = problem or version
+    if not selection.versions:
+        raise RejectedError("\n".join((f"Job {job_name} has no node to roll back.", *_omissions(selection))))
+    return selection
+
+
+def _was_upgraded(entry: NodeEntry) -> bool:
+    return entry.phase == SUCCESSFUL or entry.reason_code == codes.NODE_UNHEALTHY
+
+
+def _previous_version(job: NodeUpgradeJob, entry: NodeEntry | None, node: Node | None) -> tuple[str, str]:
+    """Return the version that the job replaced on the node, or else why the node cannot return to it."""
+    if entry is None:
+        return "", f"it is not in job {job.metadata.name}"
+    if not _was_upgraded(entry) and entry.phase != UNKNOWN:
+        return "", f"job {job.metadata.name} has not {kind_of(job).done} it ({entry.reason_code or entry.phase})"
+    if node is None:
+        return "", "its Node no longer exists"
+    if upgrades_control_plane(job.spec, node):
+        return "", NO_WAY_BACK
+    if work_of(job.spec):
+        return "the previous configuration", ""
+    installed = job.spec.version_for(entry.node_name)
+    history = history_of(node, job.spec.target)
+    replaced = [old for old, new in history if same(new, installed)]
+    if replaced and entry.phase == SUCCESSFUL and not same(history[-1][1], installed):
+        return "", f"it has changed to {codes.clean_version(history[-1][1])} since"
+    version = entry.historic_version or (replaced[-1] if replaced else "")  # a very large job may lack the field
+    return (version, "") if is_version_for(version, job.spec.target) else ("", "its previous version is not known")
+
+
+def manifest(job: NodeUpgradeJob, selection: Selection, name: str, overrides: Mapping[str, Any]) -> Manifest:
+    """Return the rollback job. Its version is the most common one, so that only the other nodes are listed twice."""
+    kind, work = kind_of(job), work_of(job.spec)
+    fields = msgspec.to_builtins(job.spec)
+    inherited = {key: value for key, value in fields.items() if key in _INHERITED}
+    rollback: dict[str, Any] = {"job": job.metadata.name}
+    change: dict[str, Any]
+    if isinstance(work, ConfigUpdate):
+        change = {"updateFields": work.update_fields}
+    else:
+        change = {"version": Counter(selection.versions.values()).most_common(1)[0][0]}
+        if others := {node: one for node, one in selection.versions.items() if one != change["version"]}:
+            rollback["nodeVersions"] = others
+    spec = {**change, "nodeNames": list(selection.versions), **inherited, **overrides, "rollback": rollback}
+    stem = job.metadata.name[: MAX_JOB_NAME_LENGTH - len(_SUFFIX) - _GENERATED_LENGTH].rstrip(".")
+    metadata = {"name": name} if name else {"generateName": f"{stem}{_SUFFIX}"}
+    return {"apiVersion": kind.api_version, "kind": kind.name, "metadata": metadata, "spec": spec}
+
+
+def describe(job: NodeUpgradeJob, selection: Selection, concurrency: int) -> list[str]:
+    """Describe what the rollback will do, including its effect on the hosts' data."""
+    count = codes.nodes(len(selection.versions))
+    return [
+        f"Rolling back job {job.metadata.name} restores the local backup of {count}, {concurrency:,} at a time.",
+        *(f"  To {version}: {some(names)}" for version, names in _grouped(selection.versions).items()),
+        *_omissions(selection),
+        "Each host keeps its program and its data." if work_of(job.spec) else DATA_WARNING,
+    ]
+
+
+def _omissions(selection: Selection) -> list[str]:
+    return [f"  Left out, because {why}: {some(names)}" for why, names in _grouped(selection.omitted).items()]
+
+
+def _grouped(values: Mapping[str, str]) -> dict[str, list[str]]:
+    groups = defaultdict(list)
+    for name, value in values.items():
+        groups[value].append(name)
+    return groups

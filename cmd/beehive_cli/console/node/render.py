@@ -1,0 +1,164 @@
+"""Format the output of `beehive node list` and `describe`. No I/O is performed."""
+
+from collections.abc import Iterator, Sequence
+
+from beehive.api.inventory import (
+    AGENT_TARGET,
+    HEALTHY,
+    TARGET_HISTORY,
+    UNKNOWN_HEALTH,
+    Inventory,
+    TargetInfo,
+    inventory_of,
+)
+from beehive.api.node import HISTORY, Node
+from beehive.api.version import is_newer, same
+from beehive.api.warnings import ownership_warning
+from beehive_cli.console.node.summary import HealthSummary, JobEntry, NodeSummary
+from beehive_cli.console.output import parse_time, relative, since, table, until
+from modules.taskmanager.codes import one_line
+
+_NONE = "-"
+
+
+def list_rows(nodes: Sequence[NodeSummary], now: float, *, wide: bool = False) -> list[list[str]]:
+    """Return the cells of the list of nodes, beginning with its header. If any is held, a last column says why."""
+    header = ["NAME", "CONNECTED", "READY", "AGENT", "TARGETS", "JOB", "LAST RESULT"]
+    has_holds = any(one.hold is not None for one in nodes)
+    rows = [header + (["ARCH", "CERTIFICATE ENDS", "OS"] if wide else []) + (["HELD"] if has_holds else [])]
+    for one in nodes:
+        names = (name for name in one.targets if name != AGENT_TARGET)
+        targets = ",".join(f"{name}={one.targets[name] or '?'}{_health_mark(one, name)}" for name in names)
+        row = [
+            one.name,
+            _connection(one, now),
+            _readiness(one),
+            (one.agent_version or _NONE) + _health_mark(one, AGENT_TARGET),
+            targets or _NONE,
+            _brief(one.current_job),
+            _brief(one.last_result),
+        ]
+        row += [one.architecture or _NONE, _expiry(one, now), one.os or _NONE] if wide else []
+        rows.append(row + ([_hold(one)] if has_holds else []))
+    return rows
+
+
+def described(node: Node, one: NodeSummary, entries: Sequence[JobEntry], now: float, screen: int | None) -> list[str]:
+    """Format everything that is known about one node."""
+    inventory = inventory_of(node)
+    lines = table(_fact_rows(one, inventory, now), screen=screen, gap=2)
+    if targets := list(_target_rows(node, one)):
+        lines += ["", *table([["TARGET", "VERSION", "HISTORY"], *targets], screen=screen)]
+    if ways := [row for target in (inventory.targets if inventory else ()) if (row := _way_back_row(target))]:
+        lines += ["", *table([["TARGET", "INSTALLED BY", "BACKUPS"], *ways], screen=screen)]
+    if entries:
+        rows = [
+            [
+                each.job,
+                each.target or one.default_target or _NONE,
+                each.version,
+                each.phase,
+                since(each.since, now),
+                relative(each.message, now) or _NONE,
+            ]
+            for each in reversed(entries)
+        ]
+        lines += ["", *table([["JOB", "TARGET", "VERSION", "PHASE", "AGE", "WHY"], *rows], screen=screen)]
+    return lines
+
+
+def _fact_rows(one: NodeSummary, inventory: Inventory | None, now: float) -> list[list[str]]:
+    unknown = "unknown; the agent is too old to report it" if one.connected is not None and not inventory else _NONE
+    return [
+        ["Name:", one.name],
+        ["Connected:", _connection(one, now)],
+        ["Ready:", _readiness(one)],
+        *([] if one.hold is None else [["Held:", _hold(one)]]),
+        *(["Health:", f"{name} is {_health_text(health)}"] for name, health in one.health.items()),
+        ["Agent:", one.agent_version or unknown],
+        ["Platform:", ", ".join(filter(None, (one.os, one.architecture))) or _NONE],
+        *([["Kernel:", one.kernel]] if one.kernel else []),
+        *(["Warning:", one_line(ownership_warning(each.name, each.package))] for each in _packaged(inventory)),
+        ["Certificate ends:", f"{one.certificate_ends} ({_expiry(one, now)})" if one.certificate_ends else _NONE],
+        *(["Trusted CA:", one_line(digest)] for digest in (inventory.trusted_cas if inventory else ())),
+    ]
+
+
+def _health_mark(one: NodeSummary, name: str) -> str:
+    """Return what follows a target's version. That an absent agent's targets are unknown needs no mention."""
+    health = one.health.get(name)
+    if health is None or (health.state == UNKNOWN_HEALTH and not one.connected):
+        return ""
+    return f"({health.state})" if health.state != HEALTHY else "(Recovered)" if health.failure else ""
+
+
+def _health_text(health: HealthSummary) -> str:
+    earlier = (
+        f"; a failure since its last change: {health.failure}" if health.failure not in ("", health.reason) else ""
+    )
+    return ": ".join(filter(None, (health.state, health.reason))) + earlier
+
+
+def _packaged(inventory: Inventory | None) -> list[TargetInfo]:
+    return [one for one in inventory.targets if one.package] if inventory else []
+
+
+def history(node: Node, one: NodeSummary) -> dict[str, list[str]]:
+    """Return the upgrades of each target as `old->new`, oldest first. The default target's name may be unknown."""
+    annotations = node.metadata.annotations or {}
+    texts = {
+        key.removeprefix(TARGET_HISTORY): text for key, text in annotations.items() if key.startswith(TARGET_HISTORY)
+    }
+    if HISTORY in annotations:
+        texts[one.default_target] = annotations[HISTORY]
+    return {name: [one_line(item) for item in text.split(";") if item] for name, text in texts.items()}
+
+
+def _target_rows(node: Node, one: NodeSummary) -> Iterator[list[str]]:
+    upgrades = history(node, one)
+    for name in {**one.targets, **upgrades}:
+        title = f"{name} (default)".strip() if name == one.default_target else name
+        yield [title, one.targets.get(name) or _NONE, ", ".join(upgrades.get(name, ())) or _NONE]
+
+
+def backups(target: TargetInfo) -> list[str]:
+    """Return the versions of the backups. A rollback saves the version that it withdraws too, so that one is marked."""
+    record, withdrawn = target.installation, [target.withdrawn]
+    if record and (record.rollback or is_newer(record.from_version, record.runs)):
+        withdrawn.append(record.from_version)
+    withdrawn = [one for one in withdrawn if not same(one, target.version)]
+    return [f"{one} (withdrawn)" if any(same(one, each) for each in withdrawn) else one for one in target.backups or ()]
+
+
+def _way_back_row(target: TargetInfo) -> list[str]:
+    """Return the rollout that installed the running version and the backups, or nothing if the host has neither."""
+    record = target.installation
+    is_current = record is not None and same(record.runs, target.version)
+    origin = f"rollout {record.rollout}, revision {record.revision}" if record and is_current else _NONE
+    origin += " (rollback)" if record and is_current and record.rollback else ""
+    cells = (target.name, origin, ", ".join(backups(target)) or _NONE)
+    return list(map(one_line, cells)) if is_current or target.backups else []
+
+
+def _hold(one: NodeSummary) -> str:
+    return _NONE if one.hold is None else one.hold or "yes"
+
+
+def _connection(one: NodeSummary, now: float) -> str:
+    if one.connected is None:
+        return "never"
+    return "yes" if one.connected else f"not for {since(one.connected_changed, now)}"
+
+
+def _readiness(one: NodeSummary) -> str:
+    reboot = ", reboot pending" * one.reboot_pending + ", reboot unknown" * one.reboot_unknown
+    return ("yes" if one.ready else "no") + ", cordoned" * one.cordoned + reboot
+
+
+def _expiry(one: NodeSummary, now: float) -> str:
+    at = parse_time(one.certificate_ends)
+    return _NONE if at is None else until(at, now)
+
+
+def _brief(entry: JobEntry | None) -> str:
+    return f"{entry.job}: {entry.reason_code or entry.phase}" if entry else _NONE

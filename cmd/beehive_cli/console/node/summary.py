@@ -1,0 +1,128 @@
+"""Combine each Node's inventory with its part in the jobs. No I/O is performed."""
+
+from collections import defaultdict
+from collections.abc import Container, Iterable, Mapping
+
+from msgspec import Struct
+
+from beehive.api.health import health_of
+from beehive.api.inventory import Inventory, connection_of, inventory_of, running_version
+from beehive.api.kinds import reference
+from beehive.api.node import Node, hold_of, is_ready
+from beehive.api.nodeupgradejob import COMPLETED, FAILURE, IN_PROGRESS, PENDING, NodeUpgradeJob
+from beehive.api.work import summary_of, work_of
+from beehive_cli.console.view import message_of
+from modules.taskmanager.codes import clean_version, one_line
+
+_NO_INVENTORY = Inventory()
+
+
+class JobEntry(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
+    """A node's part in one job."""
+
+    job: str
+    target: str
+    """The job's `spec.target`, or an empty string for the host's default target."""
+    from_version: str
+    version: str
+    phase: str
+    reason_code: str
+    message: str
+    since: str
+
+
+class HealthSummary(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
+    """A target's health, as in `Health`."""
+
+    state: str
+    reason: str
+    failure: str
+
+
+class NodeSummary(Struct, frozen=True, kw_only=True, rename="camel", gc=False):
+    """What `beehive node` shows of one Node. Text from the host is reduced to one printable line."""
+
+    name: str
+    connected: bool | None
+    """Whether the agent is connected, or None if no agent has ever connected."""
+    connected_changed: str | None
+    """Since when `connected` has had its value."""
+    ready: bool
+    cordoned: bool
+    agent_version: str
+    architecture: str
+    os: str
+    targets: dict[str, str]
+    """The running version of each target."""
+    default_target: str
+    certificate_ends: str | None
+    current_job: JobEntry | None
+    """The job that has the node in progress, or else the oldest one in which it is pending."""
+    last_result: JobEntry | None
+    hold: str | None = None
+    """Why the node is held, which may be empty, or None if it is not."""
+    kernel: str = ""
+    reboot_pending: bool = False
+    reboot_unknown: bool = False
+    health: dict[str, HealthSummary] = {}
+    """The health of each target whose agent reports it."""
+
+
+def entries_by_node(jobs: Iterable[NodeUpgradeJob], names: Container[str] | None = None) -> dict[str, list[JobEntry]]:
+    """Return the entries of these nodes or of all, oldest job first, without those that an ended job left open."""
+    found = defaultdict(list)
+    for job in sorted(jobs, key=lambda one: one.metadata.creation_timestamp or ""):
+        ended = job.status.phase in (COMPLETED, FAILURE)
+        for entry in job.status.node_status or ():
+            if (names is None or entry.node_name in names) and not (ended and entry.phase in (PENDING, IN_PROGRESS)):
+                found[entry.node_name].append(
+                    JobEntry(
+                        job=reference(job),
+                        target=job.spec.target or "",
+                        from_version=entry.historic_version,
+                        version=summary_of(job.spec) if work_of(job.spec) else job.spec.version_for(entry.node_name),
+                        phase=entry.phase,
+                        reason_code=entry.reason_code,
+                        message=message_of(entry, job),
+                        since=entry.since,
+                    )
+                )
+    return found
+
+
+def summary(node: Node, entries: Mapping[str, list[JobEntry]]) -> NodeSummary:
+    """Summarize one Node. `entries` is the result of `entries_by_node`."""
+    inventory, connection = inventory_of(node) or _NO_INVENTORY, connection_of(node)
+    own = entries.get(node.metadata.name, ())
+    current = (one for phase in (IN_PROGRESS, PENDING) for one in own if one.phase == phase)
+    finished = (one for one in reversed(own) if one.phase not in (IN_PROGRESS, PENDING))
+    return NodeSummary(
+        name=node.metadata.name,
+        connected=connection.status == "True" if connection else None,
+        connected_changed=connection.last_transition_time if connection else None,
+        ready=is_ready(node),
+        cordoned=node.spec.unschedulable,
+        agent_version=clean_version(inventory.agent_version),
+        architecture=one_line(inventory.architecture or node.status.node_info.architecture),
+        os=one_line(inventory.os),
+        targets={one_line(one.name): clean_version(running_version(node, one.name)) for one in inventory.targets},
+        default_target=one_line(inventory.default_target),
+        certificate_ends=one_line(inventory.certificate_ends) or None,
+        current_job=next(current, None),
+        last_result=max(finished, key=lambda one: one.since, default=None),
+        kernel=one_line(inventory.kernel),
+        reboot_pending=inventory.reboot_pending,
+        reboot_unknown=inventory.reboot_unknown,
+        health=_health_by_target(node, inventory),
+        hold=None if (reason := hold_of(node)) is None else one_line(reason),
+    )
+
+
+def _health_by_target(node: Node, inventory: Inventory) -> dict[str, HealthSummary]:
+    return {
+        one_line(target.name): HealthSummary(
+            state=one.state, reason=one_line(one.reason), failure=one_line(one.failure)
+        )
+        for target in inventory.targets
+        if target.health and (one := health_of(node, target.name))
+    }

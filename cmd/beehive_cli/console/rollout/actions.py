@@ -1,0 +1,176 @@
+"""The patches that `beehive rollout` commands make, and the summaries shown before confirmation.
+
+Only set, suspend and resume edit the spec. The other requests are annotations, so that a GitOps tool can own the spec.
+"""
+
+from collections import defaultdict
+
+import msgspec
+from msgspec.structs import replace
+
+from beehive.api import noderollout as api
+from beehive.api.noderollout import NodeRollout
+from beehive.api.noderollout_validate import stored_problems, unlimited_stages
+from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.validate import printable
+from beehive.api.version import normalised, same
+from beehive.errors import RejectedError
+from beehive.text import some
+from beehive_cli.console.job.rollback import DATA_WARNING
+from beehive_cli.console.resource import Patch
+from beehive_cli.console.rollout.client import invalid
+from modules.rollout.plan.classify import IN_PROGRESS, Snapshot
+from modules.rollout.plan.model import NO_NODE_UPGRADED, ROLLBACK_INCOMPLETE
+from modules.rollout.plan.rollback import find_lasting_obstacle, find_returning
+from modules.taskmanager.codes import clean_version, nodes, one_line
+
+
+def suspend(rollout: NodeRollout) -> Patch:
+    """Return the patch that suspends the rollout."""
+    return {} if rollout.spec.suspend else {"spec": {"suspend": True}}
+
+
+def resume(rollout: NodeRollout) -> Patch:
+    """Return the patch that resumes the rollout, and releases it if it is held."""
+    return ({"spec": {"suspend": False}} if rollout.spec.suspend else {}) | _annotated(rollout, {}, release=True)
+
+
+def set_release(rollout: NodeRollout, version: str, image: str | None, *, allow_downgrade: bool) -> Patch:
+    """Return the patch that sets the template's version. Raise RejectedError if its digests are another release's."""
+    template, name = rollout.spec.template, rollout.metadata.name
+    changes: Patch = {} if same(version, template.version) else {"version": normalised(version)}
+    changes |= {"image": image} if image and image != template.image else {}
+    if changes and template.image_digest_gatter and template.image_digest_gatter.by_architecture():
+        raise RejectedError(
+            f"Rollout {name} pins the digests of {template.version}, which no other release has. "
+            f"Change them together with the version: kubectl edit noderollout {name}"
+        )
+    changes |= {"allowDowngrade": True} if allow_downgrade and not template.allow_downgrade else {}
+    return {"spec": {"template": changes}} if changes else {}
+
+
+def with_release(rollout: NodeRollout, patch: Patch) -> NodeRollout:
+    """Return the rollout as the patch of `set_release` leaves it. Raise RejectedError if it is then invalid."""
+    template = msgspec.to_builtins(rollout.spec.template) | patch.get("spec", {}).get("template", {})
+    spec = replace(rollout.spec, template=msgspec.convert(template, NodeUpgradeJobSpec))
+    if problems := stored_problems(rollout.metadata.name, spec):
+        raise invalid(rollout.metadata.name, problems)
+    return replace(rollout, spec=spec)
+
+
+def approve(rollout: NodeRollout, stage: str, revision: int | None = None) -> Patch:
+    """Return the patch that approves a stage of the current revision, which must be `revision` if that is given."""
+    _must_be_current(rollout, revision)
+    name, status = rollout.metadata.name, rollout.status
+    manual = [one.name for one in rollout.spec.all_stages() if one.approval == api.MANUAL]
+    if stage not in manual:
+        choice = f"These do: {', '.join(manual)}." if manual else "None of its stages has approval: Manual."
+        raise RejectedError(f"Rollout {name} has no stage {printable(stage)} that needs an approval. {choice}")
+    if status.failure is not None:
+        raise RejectedError(f"Rollout {name} has stopped: {status.failure.message}. {advice(rollout)}")
+    return _annotated(rollout, {api.APPROVAL_PREFIX + stage: status.revision_hash})
+
+
+def retry(rollout: NodeRollout, revision: int | None = None) -> Patch:
+    """Return the patch that starts a new attempt. Raise RejectedError if there is nothing to retry."""
+    _must_be_current(rollout, revision)
+    name, status = rollout.metadata.name, rollout.status
+    if status.phase == api.ROLLING_BACK:
+        raise RejectedError(f"Rollout {name} is rolling back. Wait for that with: beehive rollout watch {name}")
+    if status.failure is None and not status.failed and not status.skipped and status.reason != NO_NODE_UPGRADED:
+        raise RejectedError(f"Rollout {name} has nothing to retry: it has not failed, and neither has any node.")
+    return _annotated(rollout, {api.RETRY: api.request_value(status)}, release=True)
+
+
+def undo(rollout: NodeRollout, revision: int | None = None) -> Patch:
+    """Return the patch that stops the revision and rolls its nodes back, or repeats a rollback that left some."""
+    is_plannable = bool(unlimited_stages(rollout.spec)) and not stored_problems(rollout.metadata.name, rollout.spec)
+    _must_be_current(rollout, revision, may_be_invalid=is_plannable)
+    name, status = rollout.metadata.name, rollout.status
+    failure = status.failure
+    is_repeated = failure is not None and failure.roll_back
+    reaches_further = failure is not None and not failure.undone and status.abandoned is not None
+    if is_repeated and (status.phase == api.ROLLING_BACK or (status.phase == api.ROLLED_BACK and not reaches_further)):
+        raise RejectedError(
+            f"Rollout {name} is {status.phase} already. To inspect it, run: beehive rollout describe {name}"
+        )
+    return _annotated(rollout, {api.UNDO: api.request_value(status) + (api.AGAIN if is_repeated else "")}, release=True)
+
+
+def would_retry(rollout: NodeRollout) -> list[str]:
+    """Describe the effect of a retry. Raise RejectedError as `retry` does."""
+    retry(rollout)
+    status, start = rollout.status, f"Rollout {rollout.metadata.name} to {rollout.spec.template.version}"
+    changed = (
+        f"It will also install the version again on {nodes(status.changed_by_hand)} that somebody changed by hand."
+    )
+    again = [f"{changed} To keep one back, run: beehive node hold NODE"] if status.changed_by_hand else []
+    if status.failure is None:
+        return [f"{start} will retry {nodes(status.failed)} that failed, and any whose administrator refused.", *again]
+    resumed = rollout.spec.all_stages()[0].name if status.failure.roll_back else status.failure.stage
+    return [
+        f"{start} stopped: {status.failure.message}.",
+        f"It will continue with {resumed}, and retry the failed nodes.",
+        *again,
+    ]
+
+
+def would_undo(snapshot: Snapshot) -> list[str]:
+    """Describe the effect of an undo. Raise RejectedError as `undo` does."""
+    rollout = snapshot.rollout
+    undo(rollout)
+    returning: dict[str, list[str]] = defaultdict(list)
+    left: dict[str, list[str]] = defaultdict(list)
+    for node, version in find_returning(snapshot, is_undo=True).items():
+        obstacle = find_lasting_obstacle(snapshot, node, version)
+        (left if obstacle else returning)[one_line(obstacle) or clean_version(version)].append(node)
+    count = len({*snapshot.find(IN_PROGRESS), *(node for names in returning.values() for node in names)})
+    return [
+        f"Revision {rollout.status.revision} of rollout {rollout.metadata.name} will stop. Once the nodes in progress "
+        f"have finished, it restores the backups of {nodes(count)}, last first.",
+        *(f"  To {version}: {some(names)}" for version, names in returning.items()),
+        *(f"  Left out: {some(names)}: {why}" for why, names in left.items()),
+        DATA_WARNING,
+    ]
+
+
+def would_delete(rollout: NodeRollout) -> list[str]:
+    """Describe the effect of deleting the rollout."""
+    status, name = rollout.status, rollout.metadata.name
+    return [
+        f"Rollout {name} to {rollout.spec.template.version} will be deleted with its jobs.",
+        "Each node keeps its version.",
+        f"{nodes(status.pending)} will not be started, and {nodes(status.in_progress)} in progress will stop, "
+        "unless they have begun to replace their program.",
+        f"To return the nodes to their previous version first, run: beehive rollout undo {name}",
+    ]
+
+
+def advice(rollout: NodeRollout) -> str:
+    """Say what the operator can do about a rollout that has stopped, or return an empty string."""
+    name, status = rollout.metadata.name, rollout.status
+    if status.reason == ROLLBACK_INCOMPLETE:
+        return f"Once the cause is fixed, return the remaining nodes with: beehive rollout undo {name}"
+    again = f"Set another version or image, or try this release again with: beehive rollout retry {name}"
+    return again if status.phase in (api.FAILED, api.ROLLED_BACK) else ""
+
+
+def _must_be_current(rollout: NodeRollout, revision: int | None, *, may_be_invalid: bool = False) -> None:
+    name = rollout.metadata.name
+    if rollout.status.phase == api.INVALID and not may_be_invalid:
+        raise RejectedError(f"Rollout {name} is invalid: {rollout.status.waiting}")
+    if api.is_revised(rollout):
+        raise RejectedError(
+            f"Beehive has not started the current template of rollout {name} yet. Try again in a moment, "
+            "and check that its cloud side is running."
+        )
+    if revision not in (None, rollout.status.revision):
+        raise RejectedError(
+            f"Rollout {name} is at revision {rollout.status.revision}, not {revision}. Nothing was changed."
+        )
+
+
+def _annotated(rollout: NodeRollout, annotations: dict[str, str], *, release: bool = False) -> Patch:
+    """Return the patch that sets these annotations. With `release`, it also ends the hold of a restored copy."""
+    annotations |= {api.RESUMED: rollout.metadata.uid} if release and rollout.status.held else {}
+    return {"metadata": {"annotations": annotations}} if annotations else {}

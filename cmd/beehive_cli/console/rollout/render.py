@@ -1,0 +1,159 @@
+"""Format the output of `beehive rollout list`, `describe` and `watch`. No I/O is performed."""
+
+from collections.abc import Sequence
+
+from beehive.api import noderollout as api
+from beehive.api.meta import condition
+from beehive.api.noderollout import NodeRollout, Stage, StageStatus
+from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive_cli.console.job import render as job_render
+from beehive_cli.console.output import format_duration, parse_time, relative, since, table, wrapped
+from beehive_cli.console.rollout.actions import advice
+from beehive_cli.console.rollout.plan import gates
+from modules.taskmanager.codes import one_line
+
+EMPTY = "No rollouts. Create one: beehive rollout create north --version v1.23.0 --selector region=north"
+_BAR_WIDTH, _MIN_BAR_WIDTH = 20, 6
+_SHOWN_JOBS = 10
+_MAX_LINE_LENGTH = 1200
+
+
+def listing(rollouts: Sequence[NodeRollout], now: float, *, wide: bool = False, screen: int | None = None) -> list[str]:
+    """Format one row per rollout."""
+    return table(list_rows(rollouts, now, wide=wide), screen=screen, gap=2 if screen else 3)
+
+
+def list_rows(rollouts: Sequence[NodeRollout], now: float, *, wide: bool) -> list[list[str]]:
+    """Return the cells of the list of rollouts, beginning with its header."""
+    rows = [
+        ["NAME", "VERSION", "PHASE", "STAGE", "UPDATED", "FAILED", "AGE", *(["REVISION", "WAITING"] if wide else [])]
+    ]
+    for rollout in rollouts:
+        status = rollout.status
+        row = [
+            rollout.metadata.name,
+            rollout.spec.template.version,
+            status.phase or "new",
+            status.stage or "-",
+            status.done or "-",
+            str(status.failed),
+            since(rollout.metadata.creation_timestamp, now),
+        ]
+        rows.append(row + ([str(status.revision), waiting(rollout, now) or "-"] if wide else []))
+    return rows
+
+
+def headline(rollout: NodeRollout) -> str:
+    """Return one sentence with the phase and the counts."""
+    status, start = rollout.status, f"Rollout {rollout.metadata.name} to {rollout.spec.template.version}"
+    if api.is_revised(rollout) and status.phase != api.INVALID:
+        return f"{start} has not started this template. If that lasts, check that Beehive's cloud side is running."
+    counts = (
+        (status.in_progress, "in progress"),
+        (count_returned(rollout), "rolled back"),
+        (status.pending - count_returned(rollout), "not started" if status.failure else "pending"),
+        (status.failed, "failed"),
+        (status.changed_by_hand, "changed by hand"),
+        (status.held_nodes, "held"),
+        (status.skipped - status.changed_by_hand - status.held_nodes, "skipped"),
+    )
+    more = "".join(f", {count:,} {what}" for count, what in counts if count)
+    attempt = f", attempt {status.attempt}" if status.attempt > 1 else ""
+    updated = f"{status.updated:,} of {status.total:,} updated"
+    return f"{start} (revision {status.revision}{attempt}) is {status.phase}: {updated}{more}."
+
+
+def count_returned(rollout: NodeRollout) -> int:
+    """Count the nodes that the rollout has rolled back. The status has them as pending, because a retry takes them."""
+    status = rollout.status
+    rolled_back = sum(row.rolled_back for row in status.stages or ())
+    return max(0, min(status.pending, rolled_back - status.changed_by_hand))
+
+
+def stage_phase(rollout: NodeRollout, row: StageStatus) -> str:
+    """Return the stage's present state. The stored phase says only how far it once came."""
+    failure = rollout.status.failure
+    if failure is None or row.phase == api.FAILED:
+        return row.phase
+    if row.rolled_back and not row.upgraded:
+        return api.ROLLED_BACK
+    if failure.roll_back and row.upgraded:
+        return api.ROLLING_BACK if rollout.status.phase == api.ROLLING_BACK else "NotRolledBack"
+    return row.phase if row.phase == api.PASSED else "Stopped"
+
+
+def waiting(rollout: NodeRollout, now: float) -> str:
+    """Return what the rollout is waiting for, safe for a terminal."""
+    return relative(one_line(rollout.status.waiting, _MAX_LINE_LENGTH), now)
+
+
+def gaps(rollout: NodeRollout) -> list[str]:
+    """Return a sentence for each stage whose soak could not observe everything."""
+    rows = (row for row in rollout.status.stages or () if row.not_observed)
+    return [one_line(f"Not observed in stage {row.name}: {row.not_observed}.", _MAX_LINE_LENGTH) for row in rows]
+
+
+def overview(rollout: NodeRollout, now: float, screen: int | None) -> list[str]:
+    """Format the headline, what the rollout waits for, and a row per stage. On a terminal, the rows have bars."""
+    conflict = condition(rollout.status.conditions or (), api.CONFLICT)
+    lost = conflict.message if conflict and conflict.message not in rollout.status.waiting else ""
+    notes = (waiting(rollout, now), one_line(lost, _MAX_LINE_LENGTH), *gaps(rollout), advice(rollout))
+    head = wrapped([headline(rollout), *(f"  {note}" for note in notes if note)], screen)
+    return [*head, "", *_stage_table(rollout, now, screen)]
+
+
+def described(
+    rollout: NodeRollout, jobs: Sequence[NodeUpgradeJob], now: float, *, everything: bool, screen: int | None
+) -> list[str]:
+    """Format the overview and the rollout's jobs, which are given oldest first. Only the last few are listed."""
+    shown = jobs if everything else jobs[-_SHOWN_JOBS:]
+    lines = overview(rollout, now, screen)
+    if shown:
+        lines += ["", *job_render.listing(shown, now, screen=screen)]
+    if len(shown) < len(jobs):
+        lines.append(f"… and {len(jobs) - len(shown):,} more: beehive rollout describe {rollout.metadata.name} --all")
+    return lines
+
+
+def _stage_table(rollout: NodeRollout, now: float, screen: int | None) -> list[str]:
+    stored = {row.name: row for row in rollout.status.stages or ()}
+    pairs = [(stage, stored.get(stage.name) or StageStatus(name=stage.name)) for stage in rollout.spec.all_stages()]
+    rows = [["STAGE", "PHASE", "DONE", "FAILED", "SKIPPED", "THEN"]]
+    rows += [
+        [
+            row.name,
+            stage_phase(rollout, row),
+            f"{_done(row):,}/{row.total:,}",
+            f"{row.failed:,}",
+            f"{row.skipped:,}",
+            _then(stage, row, now),
+        ]
+        for stage, row in pairs
+    ]
+    width = min(_BAR_WIDTH, screen - max(map(len, table(rows, gap=2))) - 2) if screen else 0
+    if width >= _MIN_BAR_WIDTH:
+        for cells, bar in zip(rows, ["", *(_bar(row, width) for _, row in pairs)], strict=True):
+            cells.insert(2, bar)
+    return table(rows, screen=screen, gap=2 if screen else 3)
+
+
+def _done(row: StageStatus) -> int:
+    return row.upgraded + row.failed + row.skipped
+
+
+def _bar(row: StageStatus, width: int) -> str:
+    full = width if row.phase == api.PASSED and not row.total else min(width, width * _done(row) // max(1, row.total))
+    return "█" * full + "░" * (width - full)
+
+
+def _then(stage: Stage, row: StageStatus, now: float) -> str:
+    left = (parse_time(row.soak_start_time) or 0.0) + stage.soak_seconds - now
+    parts = (
+        gates(stage),
+        f"({format_duration(left)} left)" if row.phase == api.SOAKING and left >= 1 else "",
+        f"({row.unhealthy:,} unhealthy)" if row.unhealthy else "",
+        f"({row.rolled_back:,} rolled back)" if row.rolled_back else "",
+        f"(approved by {one_line(row.approved_by)})" if row.approved_by else "",
+        f"({row.prefetched:,} prefetched)" if row.prefetched is not None else "",
+    )
+    return " ".join(filter(None, parts))

@@ -1,0 +1,92 @@
+"""`beehive rollout watch`: redraw the stages in place on a terminal, or otherwise print one line per change."""
+
+import contextlib
+import os
+import sys
+import time
+from collections.abc import Callable, Iterator
+
+import anyio
+from rich.console import Console
+from rich.live import Live
+from rich.text import Text
+
+from beehive.api import noderollout as api
+from beehive.api.noderollout import NodeRollout
+from beehive.errors import RejectedError
+from beehive_cli.console.drawing import EscapingConsole
+from beehive_cli.console.rollout import render
+from beehive_cli.console.rollout.client import Rollouts
+
+_FINAL = (api.COMPLETED, api.FAILED, api.ROLLED_BACK, api.INVALID)
+Show = Callable[[NodeRollout], None]
+
+
+def has_settled(rollout: NodeRollout) -> bool:
+    """Return whether the rollout has ended, and no edit or request is about to change that."""
+    status = rollout.status
+    undone = status.failure is not None and status.failure.roll_back
+    requested = (
+        api.is_requested(rollout, status, api.RETRY)
+        or api.is_requested(rollout, status, api.UNDO, api.AGAIN)
+        or (api.is_requested(rollout, status, api.UNDO) and not undone)
+    )
+    is_current = status.observed_generation >= rollout.metadata.generation
+    return is_current and status.phase in _FINAL and (status.phase == api.INVALID or not requested)
+
+
+async def watch(rollouts: Rollouts, name: str, timeout: float | None) -> bool:
+    """Display the rollout until it has settled, and return whether it is Completed. Raise RejectedError on timeout."""
+    try:
+        with anyio.fail_after(timeout):
+            async with contextlib.aclosing(rollouts.follow(name, _warn)) as following:
+                with display(EscapingConsole()) as show:
+                    async for rollout in following:
+                        show(rollout)
+                        if has_settled(rollout):
+                            return rollout.status.phase == api.COMPLETED
+    except TimeoutError:
+        raise RejectedError(
+            f"Rollout {name} has not ended within {timeout:g} s. To see why, run: beehive rollout describe {name}"
+        ) from None
+    return False
+
+
+def display(console: Console) -> contextlib.AbstractContextManager[Show]:
+    """Choose the display. Redraw in place only on a terminal, and not if NO_COLOR, CI or TERM=dumb is set."""
+    plain = any(os.environ.get(name) for name in ("NO_COLOR", "CI")) or os.environ.get("TERM") == "dumb"
+    return _redrawn(console) if console.is_terminal and not plain else _lines(console)
+
+
+@contextlib.contextmanager
+def _redrawn(console: Console) -> Iterator[Show]:
+    latest: list[NodeRollout] = []
+
+    def drawn() -> Text:
+        return Text("\n".join(render.overview(latest[0], time.time(), console.width)) if latest else "")
+
+    def show(rollout: NodeRollout) -> None:
+        latest[:] = [rollout]
+        live.refresh()
+
+    with Live(console=console, refresh_per_second=1, get_renderable=drawn) as live:
+        yield show
+
+
+@contextlib.contextmanager
+def _lines(console: Console) -> Iterator[Show]:
+    printed = [""]
+
+    def show(rollout: NodeRollout) -> None:
+        status = rollout.status
+        parts = (rollout.metadata.name, status.phase or "new", status.done, render.waiting(rollout, time.time()))
+        line = "  ".join(filter(None, parts))
+        if line != printed[0]:
+            printed[0] = line
+            console.print(line, soft_wrap=True, markup=False, emoji=False)
+
+    yield show
+
+
+def _warn(text: str) -> None:
+    print(text, file=sys.stderr, flush=True)

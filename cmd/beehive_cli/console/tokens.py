@@ -1,0 +1,181 @@
+"""Manage join tokens, certificate revocations and the CA in CloudHub's Secrets, using compare-and-swap."""
+
+import secrets
+from collections.abc import Mapping
+from contextlib import suppress
+from typing import Any, BinaryIO
+
+import msgspec
+
+from beehive import documents
+from beehive.environment import Environment
+from beehive.errors import RejectedError, UnavailableError
+from beehive.message import Request
+from beehive.messages.kubernetes import GetSecret, PutSecret
+from modules.clients.kube.client import Client
+from modules.clients.kube.uncached import UncachedObjects
+from modules.cloudhub import identity, pki, revocations, tokens
+from modules.cloudhub.config import Config as HubConfig
+from modules.cloudhub.pki import Authority
+from modules.cloudhub.revocations import Revocation, Revocations
+from modules.cloudhub.secret_store import SecretStore, read_authority, write_authority
+from modules.cloudhub.tokens import Token
+
+
+class PkiAdmin:
+    """The operator's interface for issuing tokens, revoking certificates and rotating the CA.
+
+    Its methods raise UnavailableError or RejectedError on failure.
+    """
+
+    def __init__(self, secret_store: SecretStore, environment: Environment) -> None:
+        self._store, self._environment = secret_store, environment
+
+    async def create(self, node: str, uses: int, lifetime: float) -> str:
+        """Create a token for `uses` nodes (0 for unlimited), or only for `node`, valid for `lifetime` seconds.
+
+        Raise RejectedError if no node could use the token.
+        """
+        if node:
+            identity.common_name(node)
+        if lifetime < 1:
+            raise RejectedError("a token's lifetime must be at least one second, such as 24h")
+        ca = (await self.authority()).ca
+        now = self._environment.now()
+        token = Token(id=self._environment.new_id(), expires=now + lifetime, node=node, uses=uses, made=now)
+        created: list[str] = []
+
+        def change(data: Mapping[str, bytes]) -> dict[str, bytes]:
+            token_list, text = tokens.create(self._token_list(data), token, ca.certificate)
+            created.append(text)
+            return tokens.write(token_list, self._environment.now())
+
+        await self._store.update(self._store.names.tokens, change)
+        return created[-1]
+
+    async def all(self) -> tuple[Token, ...]:
+        """Return the metadata of all tokens. The tokens themselves are not included."""
+        found: list[Token] = []
+
+        def collect(data: Mapping[str, bytes]) -> None:
+            token_list = tokens.read(data)
+            found[:] = token_list.tokens if token_list else ()
+
+        await self._store.update(self._store.names.tokens, collect)
+        return tuple(found)
+
+    async def revoke(self, token_id: str) -> None:
+        """Revoke a token. Raise RejectedError if there is no token with this ID."""
+
+        def change(data: Mapping[str, bytes]) -> dict[str, bytes]:
+            token_list = tokens.read(data)
+            if token_list is None:
+                raise RejectedError("no join token exists; create one with: beehive token create")
+            return tokens.write(tokens.revoke(token_list, token_id), self._environment.now())
+
+        await self._store.update(self._store.names.tokens, change)
+
+    # ---- certificates ------------------------------------------------------------------------------------------
+
+    async def revoke_node(self, node: str, reason: str) -> None:
+        """Revoke the node's current certificates. The node can join again with a new token."""
+        identity.common_name(node)
+
+        def change(data: Mapping[str, bytes]) -> dict[str, bytes]:
+            return revocations.write(revocations.read(data).revoke(node, self._environment.now(), reason))
+
+        listed = revocations.read(await self._store.update(self._store.names.revoked, change))
+        with suppress(UnavailableError, RejectedError):  # The user may lack the right, and a running hub does it too.
+            await self._store.copy_revocations(listed, Revocations())
+
+    async def readmit_node(self, node: str) -> None:
+        """Let the installer's Pod join a revoked node again. Raise RejectedError if the node is not revoked."""
+        await self._store.update(
+            self._store.names.revoked, lambda data: revocations.write(revocations.read(data).readmit(node))
+        )
+
+    async def revoked(self) -> tuple[Revocation, ...]:
+        """Return all certificate revocations."""
+        found = await self._store.revocations()
+        with suppress(UnavailableError):  # The user may have the right to read only the list.
+            found = found.including(revocations.read(await self._store.read(self._store.names.server)))
+        return found.all()
+
+    async def authority(self) -> Authority:
+        """Return the current CA and the earlier ones that are still trusted."""
+        return await self._store.authority(self._environment.now(), may_replace=False)
+
+    async def rotate(self) -> Authority:
+        """Create a new CA. The previous one remains trusted until `retire` is called."""
+        await self.authority()
+        return await self._store.change_authority(lambda one: pki.rotate(one, self._environment.now()))
+
+    async def retire(self) -> Authority:
+        """Stop trusting the earlier CAs. Raise RejectedError if there are none."""
+
+        def change(one: Authority) -> Authority:
+            if not one.trusted:
+                raise RejectedError("there is no earlier CA to retire; beehive ca rotate creates a new one")
+            return pki.retire(one)
+
+        return await self._store.change_authority(change)
+
+    async def restore(self, saved: Authority, revoked: Revocations) -> Authority:
+        """Admit the hosts of a saved CA again, except the revoked ones. The hosts of the current CA stay admitted."""
+        names = self._store.names
+        if revoked:
+            await self._store.update(
+                names.revoked, lambda data: revocations.write(revocations.read(data).including(revoked))
+            )
+
+        def change(data: Mapping[str, bytes]) -> dict[str, bytes] | None:
+            current = read_authority(data, names.ca)
+            if current is None or current.ca.certificate in saved.trusted:
+                return {**data, **write_authority(saved)}
+            if saved.ca.certificate in (current.ca.certificate, *current.trusted):
+                return None
+            return {**data, **write_authority(pki.with_predecessor(current, saved, self._environment.now()))}
+
+        await self._store.update(names.ca, change)
+        return await self.authority()
+
+    @staticmethod
+    def _token_list(data: Mapping[str, bytes]) -> tokens.TokenList:
+        return tokens.read(data) or tokens.TokenList(secrets.token_bytes(tokens.KEY_BYTES))
+
+
+class _Saved(msgspec.Struct):
+    """A Secret, or a List of them."""
+
+    kind: str = ""
+    data: Any = None
+    items: "list[_Saved]" = []
+
+
+def read_backup(file: BinaryIO) -> tuple[Authority, Revocations]:
+    """Return the CA and the revocations in the output of `kubectl get secret -o yaml`. Errors never quote the file."""
+    advice = "Give the output of: kubectl get secret beehive-ca beehive-hub beehive-revoked --ignore-not-found -o yaml"
+    try:
+        parsed = [documents.value_of(document) for document in documents.parse(documents.read_text(file))]
+        objects = [item for document in msgspec.convert(parsed, list[_Saved]) for item in document.items or [document]]
+        saved = [msgspec.convert(item.data or {}, dict[str, bytes]) for item in objects if item.kind == "Secret"]
+    except (documents.DocumentError, msgspec.MsgspecError, ValueError):
+        raise RejectedError(f"{file.name} is not a file of Kubernetes Secrets. {advice}") from None
+    authorities = {found for data in saved if (found := read_authority(data, f"in {file.name}"))}
+    if len(authorities) != 1:
+        raise RejectedError(f"{file.name} has {len(authorities)} CAs, and must have one. {advice}")
+    return authorities.pop(), Revocations(tuple(entry for data in saved for entry in revocations.read(data).all()))
+
+
+def pki_admin(client: Client, namespace: str, hub: HubConfig, environment: Environment) -> PkiAdmin:
+    """Return a PkiAdmin for the installation in this namespace."""
+    objects = UncachedObjects(client, namespace)
+
+    async def ask(request: Request[Any]) -> Any:
+        if isinstance(request, GetSecret):
+            return await objects.get_secret(request)
+        if isinstance(request, PutSecret):
+            return await objects.put_secret(request)
+        raise TypeError(f"PkiAdmin cannot send {type(request).__name__}")
+
+    return PkiAdmin(SecretStore(ask, hub.secrets), environment)

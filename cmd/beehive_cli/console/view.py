@@ -1,0 +1,255 @@
+"""Format a job's node table, each node's message, the progress bar and the final summary. No I/O is performed."""
+
+from collections.abc import Callable, Iterator, Sequence
+from typing import NamedTuple
+
+from beehive.api import nodeupgradejob as api
+from beehive.api.kinds import UPGRADES, JobKind, kind_of
+from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
+from beehive.api.reasons import ReasonCode
+from beehive.api.remarks import (
+    DATA_WARNINGS,
+    IGNORED_PROBES,
+    REPLACED_FILES,
+    UNVERIFIED_TARGETS,
+    find_remarks,
+    find_unverified,
+)
+from beehive.text import some
+from beehive_cli.console.output import aligned, cut, parse_time, relative
+from modules.taskmanager.cloud.rules.summary import step_of
+
+COLOURS = {
+    api.SUCCESSFUL: "green",
+    api.FAILURE: "red",
+    api.UNKNOWN: "red",
+    api.SKIPPED: "yellow",
+    api.IN_PROGRESS: "yellow",
+}
+"""The color of each phase: green for success, yellow for running or skipped, and red for failed or unknown."""
+
+_BAR = 36
+MIN_BAR_WIDTH = 10
+_MIN_NAME_WIDTH = 12
+_MIN_MESSAGE_WIDTH = 30
+"""The minimum width of the WHY column. With less space, FROM and RUNNING are omitted."""
+NARROW = 100
+"""On a narrower terminal, FROM and RUNNING are omitted. The title still shows the versions."""
+
+
+class Row(NamedTuple):
+    """One node's row in the table."""
+
+    node: str
+    phase: str
+    step: str
+    before: str
+    running: str
+    why: str
+
+
+_MAX_REMARKS = 5
+HEADER = Row("NODE", "PHASE", "STEP", "FROM", "RUNNING", "WHY")
+
+
+def row(entry: NodeEntry, running: str, why: str, kind: JobKind = UPGRADES) -> Row:
+    """Return an entry's row, which shows its current or last step.
+
+    `running` is the version that the node is known to run, and `why` is the message to show.
+    """
+    flow = entry.action_flow or ()
+    step = flow[-1].action if flow else "-"
+    if entry.phase == api.IN_PROGRESS:
+        step = step_of(entry, kind) if flow or entry.reason_code else api.CHECK
+    return Row(entry.node_name, entry.phase, step, entry.historic_version or "-", running or "-", why)
+
+
+def lines(rows: Sequence[Row], width: int = 100, *, versions: bool = True) -> list[str]:
+    """Format a borderless table with one line per row, truncating the last column to fit `width`."""
+    rows = [one._replace(node=_abbreviated(one.node, max(_MIN_NAME_WIDTH, width // 3))) for one in rows]
+    table = narrowed([HEADER, *rows]) if width < NARROW or not versions else [HEADER, *rows]
+    return [cut(f"{start}{why}".rstrip(), width) for start, why in _starts(table)]
+
+
+def _abbreviated(name: str, width: int) -> str:
+    """Shorten a name in the middle, because the names in a fleet differ at their start or their end."""
+    end = width // 2
+    return name if len(name) <= width else f"{name[: width - end - 1]}…{name[-end:]}"
+
+
+def narrowed(table: Sequence[Row]) -> list[tuple[str, ...]]:
+    """Return the rows without the FROM and RUNNING columns."""
+    return [(one.node, one.phase, one.step, one.why) for one in table]
+
+
+def whole(rows: Sequence[Row], width: int, *, versions: bool = True) -> list[list[str]]:
+    """Format the table with wrapped instead of truncated messages. Return each row's lines, header first."""
+    table: Sequence[tuple[str, ...]] = [HEADER, *rows]
+    if not versions or width - max(len(start) for start, _ in _starts(table)) < _MIN_MESSAGE_WIDTH:
+        table = narrowed([HEADER, *rows])
+    return aligned(table, width, gap=2, margin=" ")
+
+
+def _starts(table: Sequence[tuple[str, ...]]) -> Iterator[tuple[str, str]]:
+    """Yield each row as its aligned leading columns and its last column."""
+    widths = [max(len(one[column]) for one in table) for column in range(len(table[0]) - 1)]
+    for one in table:
+        yield "".join([" ", *(f"{text:<{size}}  " for text, size in zip(one, widths, strict=False))]), one[-1]
+
+
+def fitted(status: JobStatus, tolerated: int, seconds: float, width: int, more: str = "") -> str:
+    """Format the progress bar, sized to the remaining width and followed by `more`."""
+    left = width - len(bar(status, tolerated, seconds, 0)) - len(more)
+    return bar(status, tolerated, seconds, max(MIN_BAR_WIDTH, min(_BAR, left))) + more
+
+
+def bar(status: JobStatus, tolerated: int, seconds: float, size: int = _BAR) -> str:
+    """Format `████░░ 4/5   1 failed (tolerance 2)   00:09`, where the bar has `size` characters."""
+    closed = status.total - status.pending - status.in_progress
+    full = round(size * closed / status.total) if status.total else 0
+    failed = status.failed + status.unknown
+    minutes, rest = divmod(int(seconds), 60)
+    drawn = "█" * full + "░" * (size - full)
+    counts = f"{closed:,}/{status.total:,}   {failed:,} failed (tolerance {tolerated:,})"
+    return f" {drawn}  {counts}   {minutes:02}:{rest:02}"
+
+
+def summary(job: NodeUpgradeJob, seconds: float) -> str:
+    """Return the final sentence, which counts the nodes by outcome."""
+    status = job.status
+    rolled_back = sum(one.reason_code == ReasonCode.ROLLED_BACK for one in status.node_status or ())
+    rolled_back = rolled_back if job.spec.rollback is None else 0  # A rollback that was reverted has failed.
+    counts = (
+        (status.successful, outcome_of(job)),
+        (rolled_back, "rolled back"),
+        (status.failed - rolled_back, "failed"),
+        (status.unknown, "unknown"),
+        (status.skipped, "skipped"),
+    )
+    parts = ", ".join(f"{count} {what}" for count, what in counts if count)
+    phase = f"{status.phase} ({status.reason})" if status.reason else status.phase
+    return f" Done in {seconds:.1f} s: {parts or 'nothing to do'}. Job {job.metadata.name} is {phase}."
+
+
+_MESSAGES: dict[str, str] = {
+    ReasonCode.ALREADY_AT_VERSION: "already at the version",
+    ReasonCode.DEFERRED: "deferred",
+    ReasonCode.UNCHANGED: "already has these settings",
+    ReasonCode.NEWER: "runs a newer version; allowDowngrade is false",
+    ReasonCode.NOT_FOUND: "the Node does not exist",
+    ReasonCode.NOT_AN_EDGE_NODE: "the Node is not an edge node",
+    ReasonCode.NOT_READY: "the Node is not Ready",
+    ReasonCode.NOT_CONNECTED: "not connected",
+    ReasonCode.BUDGET_EXCEEDED: "not started: too many others failed",
+    ReasonCode.ABORTED: "stopped because the job was aborted",
+    ReasonCode.REJECTED: "the host administrator rejected it",
+    ReasonCode.CONFIRMATION_EXPIRED: "the host administrator did not respond in time",
+    ReasonCode.TIMED_OUT: "no report before the deadline",
+    ReasonCode.ROLLED_BACK: "rolled back",
+    ReasonCode.ROLLBACK_FAILED: "the rollback failed too; this host needs attention",
+    ReasonCode.CORDON_FAILED: "could not be cordoned",
+    ReasonCode.VERIFYING: "verifying its Node",
+    ReasonCode.ROLLBACK_REQUESTED: "rollback requested",
+    ReasonCode.ROLLING_BACK: "rolling back",
+    ReasonCode.NODE_UNHEALTHY: "the Node is not healthy",
+    ReasonCode.WAITING_CONFIRMATION: "waiting for confirmation",
+    ReasonCode.QUORUM_AT_RISK: "waiting, because etcd needs it for its quorum",
+}
+_PREFIXED = (
+    ReasonCode.DEFERRED,
+    ReasonCode.ROLLED_BACK,
+    ReasonCode.VERIFYING,
+    ReasonCode.ROLLBACK_REQUESTED,
+    ReasonCode.ROLLING_BACK,
+)
+"""The codes whose entries hold only a cause or a remark, so that the message must also say what is happening."""
+
+
+def message_of(entry: NodeEntry, job: api.NodeUpgradeJob | None = None) -> str:
+    """Return what happened to the node and why. Durations are measured up to the entry's `since` time."""
+    return relative(_message(entry, job), parse_time(entry.since) or 0.0)
+
+
+def outcome_of(job: api.NodeUpgradeJob) -> str:
+    """Return the word for a Successful node of this job."""
+    return kind_of(job).done if job.spec.rollback is None else "rolled back"
+
+
+def _message(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
+    if entry.phase == api.SUCCESSFUL:
+        return _success_message(entry, job)
+    default = _MESSAGES.get(entry.reason_code, entry.reason_code)
+    if entry.reason_code in _PREFIXED and entry.reason and not entry.reason.startswith(default):
+        return f"{default}: {entry.reason}"
+    if entry.phase == api.IN_PROGRESS and not entry.reason:
+        return default or _current_action(entry, job)
+    if entry.phase == api.PENDING and entry.prefetch == api.PREFETCH_DONE:
+        return entry.reason or default or "has prefetched the image"
+    return entry.reason or default
+
+
+def _success_message(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
+    came_from = f" from {entry.historic_version}" if entry.historic_version else ""
+    message = entry.reason or f"{outcome_of(job) if job else 'upgraded'}{came_from}"
+    return "; ".join((message, *_find_replaced_files(entry)))
+
+
+def _find_replaced_files(entry: NodeEntry) -> list[str]:
+    return find_remarks(entry.action_flow[-1].reason, REPLACED_FILES) if entry.action_flow else []
+
+
+def _current_action(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
+    """Describe the running action, which is the one after the last completed action."""
+    if not entry.action_flow:
+        return "checking"
+    kind = kind_of(job) if job else UPGRADES
+    change = "rolling back" if job and job.spec.rollback is not None else f"{kind.verb.removesuffix('e')}ing"
+    return {api.BACK_UP: "backing up", kind.change: change}.get(step_of(entry, kind), "")
+
+
+def host_warnings(entries: Sequence[NodeEntry]) -> list[str]:
+    """Return lines that say what the hosts did not verify, save or restore."""
+    on_data = _group_remarks(entries, lambda entry: find_remarks(entry.reason, *DATA_WARNINGS))
+    lines = [f"Warning for {some(nodes)}: {remark}." for remark, nodes in on_data.items()]
+    return [*_verification_warnings(entries), *_limited(lines, "The nodes' messages have further warnings.")]
+
+
+def replaced_files(entries: Sequence[NodeEntry]) -> list[str]:
+    """Return lines that say where the hosts keep the files that a rollback has replaced."""
+    lines = [f"On {some(nodes)}, {remark}." for remark, nodes in _group_remarks(entries, _find_replaced_files).items()]
+    return _limited(lines, "The nodes' messages name further directories.")
+
+
+def _group_remarks(entries: Sequence[NodeEntry], find: Callable[[NodeEntry], list[str]]) -> dict[str, list[str]]:
+    nodes: dict[str, list[str]] = {}
+    for entry in entries:
+        for remark in find(entry):
+            nodes.setdefault(remark, []).append(entry.node_name)
+    return nodes
+
+
+def _limited(lines: list[str], more: str) -> list[str]:
+    return lines if len(lines) <= _MAX_REMARKS else [*lines[:_MAX_REMARKS], more]
+
+
+def _verification_warnings(entries: Sequence[NodeEntry]) -> list[str]:
+    """Return lines that name the probes or targets that were not verified, and their nodes."""
+    remarks, lines = {one.node_name: find_unverified(one.reason) for one in entries}, []
+    for prefix, what in (
+        (IGNORED_PROBES, "probes that already failed were left out"),
+        (UNVERIFIED_TARGETS, "targets that were not healthy before were not verified"),
+    ):
+        if found := {node: text.removeprefix(prefix) for node, text in remarks.items() if text.startswith(prefix)}:
+            names = sorted({name for text in found.values() for name in text.split(", ")})
+            lines.append(f"Warning: {what} on {some(list(found))}: {some(names)}.")
+    return lines
+
+
+def details_of(entry: NodeEntry) -> list[str]:
+    """Return a line for each setting that changes on the node, and for each of its images."""
+    words = {"True": "pulled", "False": "failed"}
+    images = (
+        ": ".join(filter(None, (one.image, words.get(one.status, "pulling"), one.reason)))
+        for one in entry.image_status or ()
+    )
+    return [*(entry.changes or ()), *images]

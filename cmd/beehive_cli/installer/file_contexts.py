@@ -1,0 +1,43 @@
+"""The rule in the host's SELinux policy with which the program keeps its label when the file system is relabelled."""
+
+import contextlib
+import subprocess
+
+from beehive_cli.installer.host import say
+from beehive_cli.installer.layout import Layout
+from modules.upgrader.host.program import selinux
+from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
+
+_PROGRAMS = "/usr/local/lib/beehive/[^/]+/beehive"
+_ALIASED = _PROGRAMS.replace("/local", "")
+"""Debian's policy looks up /usr/local/lib as /usr/lib, and refuses a rule for the former."""
+
+
+def add_rule(layout: Layout) -> None:
+    """Add the rule if the host has SELinux and lacks it. A failure is only reported."""
+    if not (layout.is_this_host and selinux.is_enabled()) or _rules(layout):
+        return
+    if not any(_semanage("--add", "--type", selinux.PROGRAM_TYPE, one) for one in (_PROGRAMS, _ALIASED)):
+        say(
+            "the program has its SELinux label, but would lose it if the file system were relabelled. "
+            "To prevent that, install semanage (policycoreutils-python-utils), then run this again"
+        )
+
+
+def remove_rule(layout: Layout) -> None:
+    """Remove the rule, if there is one."""
+    for one in _rules(layout) if layout.is_this_host else ():
+        _semanage("--delete", one)
+
+
+def _rules(layout: Layout) -> set[str]:
+    files = layout.root.glob("etc/selinux/*/contexts/files/file_contexts.local")
+    return {word for file in files for word in file.read_text(errors="replace").split()} & {_PROGRAMS, _ALIASED}
+
+
+def _semanage(*words: str) -> bool:
+    with contextlib.suppress(OSError, subprocess.SubprocessError):
+        command = ("semanage", "fcontext", *words)
+        subprocess.run(command, stdin=subprocess.DEVNULL, capture_output=True, env=COMMAND_ENVIRONMENT, check=True)
+        return True
+    return False

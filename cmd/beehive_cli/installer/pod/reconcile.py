@@ -1,0 +1,211 @@
+"""Brings a host to the state that the Pod asks for, and undoes a change with which the agent does not connect."""
+
+import contextlib
+import hashlib
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from beehive.config import Source, load
+from beehive.errors import BeehiveError, ConfigError, RejectedError, UnavailableError
+from beehive.runtime import sections
+from beehive_cli.installer import host
+from beehive_cli.installer.host import say, systemctl
+from beehive_cli.installer.install import enable_targets, place_files, start_agent
+from beehive_cli.installer.layout import AGENT, Layout, link_text
+from beehive_cli.installer.package import Package
+from beehive_cli.installer.pod import joining, wanted
+from beehive_cli.installer.pod.agent import Agent, Program, program_of, require_accepted
+from beehive_cli.installer.pod.request import Pod
+from beehive_cli.installer.pod.trial import Trial
+from beehive_cli.installer.uninstall import uninstall
+from modules.registry import MODULES
+from modules.upgrader.config import PRESET_NAMES
+from modules.upgrader.host.files import Files
+from modules.upgrader.targets import enabled_file, load_enabled
+
+_GRACE = 10.0
+"""Seconds for which an agent that is not connected may be starting or reconnecting, before its identity is renewed."""
+
+
+def present_agent(layout: Layout) -> Agent:
+    """Return the agent as the host's files describe it now, or as the defaults do if those are invalid."""
+    try:
+        return Agent(load(sections(MODULES), wanted.source(layout, {})))
+    except ConfigError:
+        return Agent(load(sections(MODULES), Source()))
+
+
+def remove(layout: Layout) -> None:
+    """Uninstall the agent, and remove what the cluster has delivered. Raises UpgradingError."""
+    present_agent(layout).require_idle()
+    files = Files()
+    uninstall(layout, purge=False)
+    Trial(files, layout).end()
+    files.remove(layout.drop_in)
+    for path in (*wanted.delivered(layout), layout.delivery_record):
+        files.remove(path)
+    with contextlib.suppress(OSError):  # The administrator's own files stay.
+        files.remove_directory(layout.delivered)
+    if not wanted.differing({layout.settings: wanted.OWN_SETTINGS}):
+        files.remove(layout.settings)
+
+
+def undo_interrupted(layout: Layout) -> None:
+    """Undo a change whose run was ended by a power cut or a kill. It is then tried again."""
+    if Trial(Files(), layout).is_open:
+        present_agent(layout).require_idle()
+        say("the last change was interrupted, so it is undone first")
+        _undo(layout)
+
+
+def _undo(layout: Layout) -> str:
+    """Go back to the state before the trial. Return why the agent does not connect then, if it does not."""
+    files = Files()
+    trial = Trial(files, layout)
+    trial.restore()
+    problem = _restarted(files, layout)
+    trial.end()
+    return problem or present_agent(layout).await_connection()
+
+
+def _restarted(files: Files, layout: Layout, *, changed: bool = True) -> str:
+    """Start the agent, and return why it does not start, if it does not."""
+    try:
+        start_agent(files, layout, changed=changed)
+    except RejectedError as error:
+        return error.reason
+    return ""
+
+
+class Reconciler:
+    """One run. The constructor observes and validates, and changes nothing. Both raise BeehiveError or OSError."""
+
+    def __init__(self, layout: Layout, package: Package, pod: Pod) -> None:
+        self._layout, self._package, self._pod, self._files = layout, package, pod, Files()
+        self._trial, self._before = Trial(self._files, layout), present_agent(layout)
+        self._program = program_of(layout)
+        self._installs = self._program in (Program.MISSING, Program.TOO_OLD)
+        settings, units = wanted.settings(layout, package, pod.request), wanted.units(layout, package)
+        self.agent = Agent(wanted.validated(layout, settings))
+        """The agent as it will be."""
+        self._uplink = self.agent.settings["edgehub"]
+        self._allow: list[str] = []
+        if self._program is Program.WITHOUT_DROP_INS:
+            self._allow = _missing_allowances(self.agent.settings, self._before.settings)
+            self.agent, settings = self._before, {}
+        self._wanted = {**settings, **units}
+        self._changes = wanted.differing(self._wanted)
+
+    def watched(self) -> list[Path]:
+        """Return the files whose change calls for another run."""
+        layout = self._layout
+        return [*self._wanted, layout.settings, layout.drop_in, layout.lib / "current"]
+
+    def run(self) -> None:
+        """Return once the host is as it should be. A hub that is out of reach is an error only for a change."""
+        joining.require_this_cloud(self._pod, self._uplink)
+        is_change = bool(self._installs or self._changes or self._allow)
+        if is_change:
+            if refusal := self._trial.refusal_of(self._key()):
+                raise RejectedError(refusal)
+            self._before.require_idle()
+            if self._program is Program.CURRENT:
+                require_accepted(self._layout, wanted.source(self._layout, self._wanted))
+        rejoined = self._join_if_needed()
+        if is_change:
+            self._change()
+        elif rejoined or self.agent.problem():
+            self.agent.require_idle()
+            if problem := _restarted(self._files, self._layout, changed=rejoined):
+                raise RejectedError(f"the agent is installed, but {problem}")
+        self._report()
+
+    def _key(self) -> str:
+        """Identify a change. It is tried again in a new Pod, or once the host's own settings have changed."""
+        parts = (self._pod.uid, self._wanted, self._allow, wanted.source(self._layout, self._wanted))
+        return hashlib.sha256(repr((*parts, link_text(self._layout.lib / "current"))).encode()).hexdigest()
+
+    def _join_if_needed(self) -> bool:
+        """Join if the host has no identity, or if the agent does not connect with it. Return whether it has joined."""
+        if not joining.has_identity(self._pod, self._uplink):
+            joining.join_when_reachable(self._pod, self._uplink, self.agent.settings["upgrader"].probing.timeout)
+            return True
+        if self._program is not Program.MISSING and not self._before.problem(_GRACE):
+            return False
+        self._before.require_idle()
+        try:  # The certificate may have expired or been revoked, or its CA may have been replaced.
+            joining.join_hub(self._pod, self._uplink)
+        except UnavailableError as error:
+            say(f"the host keeps its certificate, as it cannot get a new one: {error}")
+            return False
+        return True
+
+    def _change(self) -> None:
+        layout = self._layout
+        if self._program is Program.MISSING:  # There is nothing to go back to.
+            self._write()
+            if problem := _restarted(self._files, layout) or self.agent.await_connection():
+                raise RejectedError(f"the agent is installed, but {problem}")
+            return
+        self._before.require_idle()
+        links = (layout.lib / "current", layout.lib / "tool") if self._installs else ()
+        self._trial.begin((*self._changes, *links, enabled_file(self.agent.settings["upgrader"])))
+        systemctl("stop", AGENT, check=False)  # It must not begin an upgrade while its files change.
+        try:
+            host.require_idle()
+        except host.UpgradingError:
+            self._trial.end()
+            systemctl("start", AGENT, check=False)
+            raise
+        try:
+            self._write()
+        except (BeehiveError, OSError):
+            _undo(layout)
+            raise
+        if problem := _restarted(self._files, layout) or self.agent.await_connection():
+            raise self._undone(problem)
+        self._trial.end()
+
+    def _undone(self, problem: str) -> RejectedError:
+        """Undo the change, and return the error that says so. It is to blame only if the agent connects without it."""
+        say(f"the agent does not connect, so the change is undone: {problem}")
+        if still := _undo(self._layout):
+            return RejectedError(f"the agent connects neither with the change nor without it: {still}")
+        reason = (
+            f"the change was undone, because the agent did not connect with it: {problem}. "
+            "Correct the chart's values, or delete this Pod to try again"
+        )
+        self._trial.refuse(self._key(), reason)
+        return RejectedError(reason)
+
+    def _write(self) -> None:
+        layout, files = self._layout, self._files
+        for path, text in self._changes.items():
+            say(f"{'removing' if text is None else 'writing'} {path}")
+            if text is None:
+                files.discard(path)
+            else:
+                files.directory(path.parent)
+                files.replace(path, text.encode(), 0o644 if path.parent == layout.units else 0o600)
+        if self._installs:
+            place_files(files, layout, self._package)
+        enable_targets(layout, self._allow)
+
+    def _report(self) -> None:
+        if self._program is Program.WITHOUT_DROP_INS:
+            say("this agent takes only the presets' allow-lists from agent.config, until a job has upgraded it")
+        elif outranked := wanted.outranked(self._layout, self._pod.request):
+            say(f"{self._layout.settings} outranks these values of agent.config: {', '.join(outranked)}")
+        say(f"agent {link_text(self._layout.lib / 'current')} is installed for {self._pod.node}")
+
+
+def _missing_allowances(settings: Mapping[str, Any], present: Mapping[str, Any]) -> list[str]:
+    """Return the `--allow` values that give the presets' allow-lists to an agent that reads no drop-ins."""
+    enabled = load_enabled(present["upgrader"])
+    return [
+        f"{name}={repository}"
+        for name, target in settings["upgrader"].targets.items()
+        if name in PRESET_NAMES and (name not in enabled or enabled[name].allow != target.allow)
+        for repository in target.allow or ()
+    ]

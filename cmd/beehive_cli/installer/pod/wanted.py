@@ -1,0 +1,139 @@
+"""The files that a host should have according to the Pod, and the settings that result from them."""
+
+import contextlib
+import hashlib
+import json
+import re
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any, TypeAlias
+
+import yaml
+from msgspec.structs import replace
+
+from beehive import documents
+from beehive.config import Source, load, read_source, without_invalid
+from beehive.errors import RejectedError
+from beehive.runtime import sections
+from beehive_cli.installer.install import PLACEHOLDER, unit_files
+from beehive_cli.installer.layout import Layout
+from beehive_cli.installer.package import Package
+from beehive_cli.installer.pod.request import Request
+from modules.registry import MODULES
+from modules.upgrader.config import Images
+from modules.upgrader.host.files import digest_of, read_json
+from modules.upgrader.staging.images.signatures import read_keys
+
+Wanted: TypeAlias = Mapping[Path, str | None]
+"""The text of each file, or None if it should not exist."""
+
+OWN_SETTINGS = """\
+# This host's own settings. They outrank those that the cluster delivers in edge.yaml.d.
+# `beehive config show /etc/beehive/edge.yaml` prints the result.
+runtime:
+  data: /var/lib/beehive
+"""
+_HEAD = "# The chart value agent.config. The Pod of beehive-agent restores this file; edit ../edge.yaml instead.\n"
+_RELEASED = (
+    "abe3c8188ba610855f427de57b30d6a928ace6847e92b3b8e88a491023541ff0",
+    "81aeabc7c757d6b2ba467350fb6f2338e1559bdbba0cb86570758e71f132324d",
+)
+"""The digests of the edge.yaml that each release shipped."""
+_HUB = re.compile(r'(?<=^  servers: \[)"[^"]*"', re.MULTILINE)
+_DEFAULTS = re.compile(r"^(  images:|    allow: .*|    requireDigest: false|  soak: 30s)\n", re.MULTILINE)
+
+
+def units(layout: Layout, package: Package) -> Wanted:
+    """Return Beehive's units. Raises RejectedError if the host's administrator has masked one."""
+    found = unit_files(layout, package)
+    for path in found:
+        if path.resolve() == Path("/dev/null"):
+            raise RejectedError(f"{path.name} is masked on this host. To allow it, run: systemctl unmask {path.name}")
+    return found
+
+
+def settings(layout: Layout, package: Package, request: Request) -> Wanted:
+    """Return the drop-in, the delivered files, and the host's own settings if it has made none."""
+    wanted: dict[Path, str | None] = dict.fromkeys(delivered(layout))
+    wanted |= {layout.delivered / name: text for name, text in request.files.items()}
+    digests = {name: f"sha256:{hashlib.sha256(text.encode()).hexdigest()}" for name, text in request.files.items()}
+    wanted[layout.delivery_record] = json.dumps(digests, sort_keys=True) if digests else None
+    wanted[layout.drop_in] = _HEAD + yaml.safe_dump(request.config, allow_unicode=True)
+    if not layout.settings.exists():
+        wanted[layout.settings] = OWN_SETTINGS
+    elif _is_as_shipped(own := layout.settings.read_text(errors="replace"), package):
+        # The shipped file spells out some defaults. Nobody chose them, so they must not outrank the cluster's values.
+        own = _DEFAULTS.sub("", own)
+        wanted[layout.settings] = re.sub(rf"(?m)^  servers: \[{PLACEHOLDER}.*\n", "", own)
+    return wanted
+
+
+def delivered(layout: Layout) -> list[Path]:
+    """Return the files that a Pod has delivered, and that nobody has changed since."""
+    digests = read_json(layout.delivery_record, dict[str, str]) or {}
+    recorded = (path for path in sorted(layout.delivered.glob("*")) if path.name in digests and not path.is_symlink())
+    return [path for path in recorded if digest_of(path) == digests[path.name]]
+
+
+def _is_as_shipped(text: str, package: Package) -> bool:
+    shipped = _HUB.sub(PLACEHOLDER, text)
+    digest = hashlib.sha256(shipped.encode()).hexdigest()
+    return digest in _RELEASED or shipped == (package.directory / "edge.yaml").read_text()
+
+
+def differing(wanted: Wanted) -> Wanted:
+    """Return the files that are not as they should be."""
+    return {path: text for path, text in wanted.items() if _text_of(path) != text}
+
+
+def _text_of(path: Path) -> str | None:
+    return path.read_bytes().decode(errors="replace") if path.is_file() else None
+
+
+def source(layout: Layout, wanted: Wanted) -> Source:
+    """Return what the agent would read once these files are in place. Raises ConfigError."""
+    found = read_source(layout.settings) if layout.settings.exists() else Source(str(layout.settings))
+    drop_ins = dict(found.drop_ins)
+    if text := wanted.get(layout.drop_in):
+        drop_ins[str(layout.drop_in.relative_to(layout.etc))] = text
+    whole = replace(found, text=wanted.get(layout.settings) or found.text, drop_ins=tuple(sorted(drop_ins.items())))
+    return without_invalid(sections(MODULES), whole)
+
+
+def validated(layout: Layout, wanted: Wanted) -> dict[str, Any]:
+    """Return the settings that the agent would have, by section. Raises ConfigError or RejectedError."""
+    whole = source(layout, wanted)
+    load(sections(MODULES), replace(whole, text=""))  # A value that this host outranks would still fail on the next.
+    loaded = load(sections(MODULES), whole)
+    images: Images = loaded["upgrader"].images
+    keys = {Path(file) for files in images.signatures.values() for file in files}
+    others = (images.ca_file, images.auth_file, loaded["edgehub"].ca_file, loaded["upgrader"].cloud.ca_file)
+    for path in sorted((*keys, *map(Path, others))):
+        if path.parent != layout.delivered:
+            continue
+        text = wanted[path] if path in wanted else _text_of(path)
+        if text is None:
+            raise RejectedError(f"the settings name {path}, but the chart value agent.files has no {path.name}")
+        try:
+            if path in keys:
+                read_keys(text)
+        except ValueError as error:
+            raise RejectedError(f"agent.files: {path.name} cannot be used as a key: {error}") from None
+    return loaded
+
+
+def outranked(layout: Layout, request: Request) -> list[str]:
+    """Return the settings for which the host's own file has another value than the cluster."""
+    own: dict[str, Any] = {}
+    with contextlib.suppress(OSError, ValueError):
+        for node in documents.parse(layout.settings.read_text()):
+            own = dict(_leaves(documents.value_of(node)))
+    return [path for path, value in _leaves(request.config) if own.get(path, value) != value]
+
+
+def _leaves(value: Any, path: str = "") -> Iterator[tuple[str, Any]]:
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            yield from _leaves(inner, f"{path}.{key}" if path else key)
+    elif value is not None:
+        yield path, value

@@ -1,0 +1,78 @@
+"""Removes Beehive from a host. Its backups always stay, and its settings and identity stay unless they are purged."""
+
+import contextlib
+import os
+import time
+from collections.abc import Iterator
+from pathlib import Path
+
+from beehive_cli.installer import file_contexts, host, versions
+from beehive_cli.installer.layout import AGENT, COMMANDS, PROGRAM, RECOVER, RECOVER_AGAIN, TOOL, Layout, link_text
+from modules.upgrader.attempt.record import open_records
+from modules.upgrader.config import Config
+from modules.upgrader.host.files import Files
+from modules.upgrader.host.layout import Layout as UpgraderLayout
+from modules.upgrader.host.lock import Busy, Holder, take_lock
+from modules.upgrader.host.services.boot_order import own_drop_ins
+
+
+def uninstall(layout: Layout, *, purge: bool) -> None:
+    """Stop the agent and remove its units and program. Raises UpgradingError, another BeehiveError, or OSError."""
+    live = host.has_running_systemd(layout)
+    if live:
+        host.require_idle()
+    with _without_upgrades(layout) if live else contextlib.nullcontext():
+        _uninstall(layout, live=live, purge=purge)
+
+
+@contextlib.contextmanager
+def _without_upgrades(layout: Layout) -> Iterator[None]:
+    """Hold the host lock, so that no keadm begins. Raises UpgradingError if one is running or has not finished."""
+    upgrader = UpgraderLayout(Config(root=str(layout.root)))
+    with contextlib.ExitStack() as stack:
+        try:
+            if upgrader.etc.is_dir():  # Otherwise keadm has never run.
+                holder = Holder(step="Uninstall", pid=os.getpid(), since=time.time())
+                stack.enter_context(take_lock(upgrader.lock, holder))
+        except Busy as error:
+            raise host.UpgradingError(f"keadm is running: {error.holder.describe(time.time())}. {host.WAIT}") from None
+        unfinished = [str(upgrader.record(key)) for key in open_records(upgrader)]
+        if unfinished:
+            raise host.UpgradingError(
+                f"An upgrade is unfinished ({unfinished[0]}), and its service may be stopped. "
+                "Run `beehive keadm recover edge`, then run this again. Nothing was changed."
+            )
+        yield
+
+
+def _uninstall(layout: Layout, *, live: bool, purge: bool) -> None:
+    files = Files()
+    if live:
+        for unit in (AGENT, RECOVER, RECOVER_AGAIN):
+            host.systemctl("disable", "--now", "--quiet", unit, check=False)
+    drop_ins = layout.units / f"{RECOVER}.d"
+    for unit in (AGENT, RECOVER, RECOVER_AGAIN, TOOL):
+        for path in (layout.units / unit, layout.units / "multi-user.target.wants" / unit):
+            files.remove(path)
+    for drop_in in own_drop_ins(drop_ins):
+        files.remove(drop_in.path)
+    with contextlib.suppress(OSError):  # The administrator's own drop-ins stay.
+        drop_ins.rmdir()
+    if live:
+        host.systemctl("daemon-reload")
+    for link in (layout.bin / name for name in COMMANDS):
+        if link_text(link) == PROGRAM:
+            files.remove(link)
+    file_contexts.remove_rule(layout)
+    # The program comes last: it may be the one that is running, and it can repeat an interrupted removal.
+    if purge:
+        _remove(files, layout.etc)
+    versions.remove_all(files, layout.lib)
+    _remove(files, layout.pod_copy)
+    files.sync_all()
+    settings = "" if purge else f"; {layout.etc}, with the settings"
+    host.say(f"removed. Kept: {layout.data}, and the targets' backups{settings}")
+
+
+def _remove(files: Files, directory: Path) -> None:
+    (files.remove if directory.is_symlink() else files.remove_tree)(directory)

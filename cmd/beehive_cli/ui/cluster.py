@@ -1,0 +1,167 @@
+"""Keep a live copy of the objects that the page shows, and know when that copy is stale."""
+
+import asyncio
+from collections.abc import Mapping
+from typing import Any, TypeVar
+
+import anyio
+from msgspec import Struct
+
+from beehive.api.kinds import OPTIONAL_KINDS, reference
+from beehive.api.node import Node
+from beehive.api.noderollout import NodeRollout
+from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.environment import Environment, rfc3339
+from beehive.errors import BeehiveError, UnavailableError
+from beehive_cli.console import etcd
+from beehive_cli.console.rollout.plan import Cluster
+from modules.clients.kube.client import Client
+from modules.clients.kube.config import Config
+from modules.clients.kube.kinds import JOBS, NODES, ROLLOUTS, Kind, jobs_of
+from modules.clients.kube.optional import OptionalKind
+from modules.clients.kube.reflector import Reflector
+from modules.etcdmanager.report import Report
+
+T = TypeVar("T", Node, NodeUpgradeJob, NodeRollout)
+_OTHER_JOBS = tuple(map(jobs_of, OPTIONAL_KINDS))
+_PROBE_SECONDS, _PROBE_TIMEOUT = 2.0, 10.0
+_INSTALLATION_ADVICE = "; apply configs/rbac.yaml"
+
+
+class Snapshot(Struct, frozen=True, kw_only=True):
+    """The last known objects by name. An object that has not changed is the same object in the next snapshot."""
+
+    nodes: Mapping[str, Node] = {}
+    jobs: Mapping[str, NodeUpgradeJob] = {}
+    """The NodeUpgradeJobs."""
+    other_jobs: Mapping[str, NodeUpgradeJob] = {}
+    """The jobs of the other kinds, by `reference`."""
+    rollouts: Mapping[str, NodeRollout] = {}
+    etcd: Report | str = "The report has not been read yet."
+    """The etcd report, or why there is none."""
+    etcd_is_off: bool = False
+    """Whether the reason is that no observer runs."""
+    unreadable: Mapping[str, str] = {}
+    """By kind (`Nodes`, `NodeUpgradeJobs` or `NodeRollouts`), why it is not being watched."""
+    loading: frozenset[str] = frozenset()
+    """The kinds that have not been listed yet."""
+    outage: str = ""
+    """Why the API server counts as unreachable, or an empty string."""
+    stale_since: str = ""
+    """During an outage, when the API server last responded, in RFC 3339."""
+
+    def job(self, name: str) -> NodeUpgradeJob | None:
+        """Return the job of any kind with this `reference`."""
+        return self.jobs.get(name) or self.other_jobs.get(name)
+
+    def all_jobs(self) -> dict[str, NodeUpgradeJob]:
+        return {**self.jobs, **self.other_jobs}
+
+    def for_rollouts(self) -> Cluster:
+        """Return the objects on which a rollout's plan depends."""
+        return Cluster(list(self.rollouts.values()), list(self.jobs.values()), self.nodes)
+
+
+class ClusterView:
+    """The watches of one `beehive ui` process, shared by all of its pages."""
+
+    def __init__(self, client: Client, config: Config, report: str, environment: Environment) -> None:
+        self._client = client
+        self._config = config
+        self._report_location = report
+        self._environment = environment
+        self._reflectors: dict[str, Reflector[Any]] = {}
+        self._listed: dict[str, Reflector[Any]] = {}
+        """By kind, the last reflector that completed a list. Its objects are shown until its successor has too."""
+        self._etcd, self._etcd_is_off = Snapshot().etcd, False
+        self._outage = ""
+        self._responded_at = ""
+        self._snapshot: Snapshot | None = None
+        self._changed = asyncio.Event()
+
+    async def run(self) -> None:
+        """Watch until cancelled. Start new watches after an outage, because the old ones may hang or back off."""
+        while True:
+            if not await self._probe():
+                await anyio.sleep(_PROBE_SECONDS)
+                continue
+            async with anyio.create_task_group() as watches:
+                kinds: tuple[Kind[Any], ...] = (NODES, JOBS, ROLLOUTS, *_OTHER_JOBS)
+                for kind in kinds:
+                    reflector = Reflector(kind, self._client, self._config, self._environment, lambda _: self._notify())
+                    self._reflectors[kind.title] = reflector
+                    run = (
+                        OptionalKind(reflector, self._client, warns=False).run if kind in _OTHER_JOBS else reflector.run
+                    )
+                    watches.start_soon(run, self._notify)
+                while await self._probe():
+                    await self._read_etcd_report()
+                    await anyio.sleep(_PROBE_SECONDS)
+                watches.cancel_scope.cancel()
+
+    def next_change(self) -> asyncio.Event:
+        """Return the event that is set when the current snapshot becomes outdated."""
+        return self._changed
+
+    def snapshot(self) -> Snapshot:
+        """Return the last known state."""
+        if self._snapshot is None:
+            self._listed |= {title: one for title, one in self._reflectors.items() if one.synced.is_set()}
+            errors = {title: one.last_error for title, one in self._reflectors.items() if one.last_error}
+            relisting = any(
+                one is not self._reflectors[title] and title not in errors
+                for title, one in self._listed.items()
+                if one.kind not in _OTHER_JOBS
+            )
+            outage = self._outage or ("the objects are being listed again" if relisting else "")
+            self._snapshot = Snapshot(
+                nodes=self._objects(NODES),
+                jobs=self._objects(JOBS),
+                other_jobs={reference(job): job for kind in _OTHER_JOBS for job in self._objects(kind).values()},
+                rollouts=self._objects(ROLLOUTS),
+                etcd=self._etcd,
+                etcd_is_off=self._etcd_is_off,
+                unreadable={title: error.removesuffix(_INSTALLATION_ADVICE) for title, error in errors.items()},
+                loading=frozenset({NODES.title, JOBS.title, ROLLOUTS.title} - self._listed.keys() - errors.keys()),
+                outage=outage,
+                stale_since=self._responded_at if self._outage else "",
+            )
+        return self._snapshot
+
+    def _objects(self, kind: Kind[T]) -> dict[str, T]:
+        reflector = self._listed.get(kind.title)
+        return {one.metadata.name: one for one in reflector.cache.objects()} if reflector else {}
+
+    def _notify(self) -> None:
+        self._snapshot = None
+        self._changed.set()
+        self._changed = asyncio.Event()
+
+    async def _probe(self) -> bool:
+        """Return whether the API server responds and accepts the credentials. A quiet watch proves neither."""
+        try:
+            status = (await self._client.get("/version", _PROBE_TIMEOUT)).status
+            outage = f"{self._client.where} responds with status {status}" if status >= 500 else ""
+            outage = f"{self._client.where} rejects these credentials; log in again" if status == 401 else outage
+        except UnavailableError as error:
+            outage = error.reason
+        if not outage:
+            self._responded_at = rfc3339(self._environment.now())
+        if outage != self._outage:
+            self._outage = outage
+            self._notify()
+        return not outage
+
+    async def _read_etcd_report(self) -> None:
+        report: Report | str
+        is_off = False
+        try:
+            report = await etcd.stored_report(self._client, self._report_location)
+        except BeehiveError as error:
+            is_off = isinstance(error, etcd.NoObserverError)
+            report = (
+                self._etcd if isinstance(error, UnavailableError) and isinstance(self._etcd, Report) else str(error)
+            )
+        if report != self._etcd:
+            self._etcd, self._etcd_is_off = report, is_off
+            self._notify()

@@ -1,0 +1,81 @@
+"""Turn the form for a new rollout into its manifest and its plan, with the code of `beehive rollout create`."""
+
+import shlex
+from typing import Any
+
+from msgspec import Struct
+
+from beehive.api.tolerance import tolerance
+from beehive.errors import RejectedError
+from beehive_cli.console.job import build as job_build
+from beehive_cli.console.job.build import Manifest
+from beehive_cli.console.output import serialized
+from beehive_cli.console.rollout import build, plan
+from beehive_cli.ui.cluster import Snapshot
+
+_MAX_NAMES = 100
+
+
+class Form(Struct, frozen=True, kw_only=True, rename="camel"):
+    """The texts of the form. An empty one means the default."""
+
+    name: str = ""
+    target: str = ""
+    version: str = ""
+    image: str = ""
+    selector: str = ""
+    concurrency: int | None = None
+    tolerate: str = ""
+    on_failure: str = ""
+    stages: tuple[dict[str, str], ...] = ()
+    """Each stage's `name`, and the keys of the option `--stage`."""
+
+
+def manifest_of(form: Form) -> Manifest:
+    """Return the manifest. Raise RejectedError, saying which field is wrong, if it is invalid."""
+    texts = {"target": form.target, "image": form.image, "tolerate": form.tolerate, "on_failure": form.on_failure}
+    flags: dict[str, Any] = {flag: text.strip() for flag, text in texts.items() if text.strip()}
+    if form.concurrency is not None:
+        flags["concurrency"] = form.concurrency
+    field = "Nodes"
+    try:
+        if form.selector.strip():
+            flags["selector"] = job_build.selector(form.selector)
+        for number, stage in enumerate(form.stages, 1):
+            field = f"Stage {number}"
+            words = (f"{key}={text.strip()}" for key, text in stage.items() if key != "name" and text.strip())
+            flags.setdefault("stage", []).append(build.stage(shlex.join((stage.get("name", "").strip(), *words))))
+    except ValueError as error:
+        raise RejectedError(f"{field}: {error}.") from None
+    manifest = build.manifest(form.name.strip(), form.version.strip(), flags)
+    build.rollout_of(manifest)
+    return manifest
+
+
+def preview(form: Form, snapshot: Snapshot, now: float) -> plan.Preview:
+    """Return what the rollout would do. Raise RejectedError if it is invalid or its name is taken."""
+    rollout = build.rollout_of(manifest_of(form))
+    if rollout.metadata.name in snapshot.rollouts:
+        raise RejectedError(f"Rollout {rollout.metadata.name} already exists. Choose another name.")
+    return plan.preview(rollout, snapshot.for_rollouts(), now)
+
+
+def plan_of(form: Form, snapshot: Snapshot, now: float) -> dict[str, object]:
+    """Return the plan and the manifest as the page shows them."""
+    expected = preview(form, snapshot, now)
+    tolerated = tolerance(expected.snapshot.template.failure_tolerate).max_failures
+    return {
+        "summary": plan.headlines(expected),
+        "stages": [
+            {
+                "name": share.stage.name,
+                "count": len(names),
+                "nodes": names[:_MAX_NAMES],
+                "mayFail": tolerated(len(names)),
+                "then": plan.gates(share.stage),
+            }
+            for share, names in expected.stages
+        ],
+        "warnings": plan.warnings(expected),
+        "yaml": serialized(manifest_of(form), "yaml"),
+    }

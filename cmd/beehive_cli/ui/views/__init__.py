@@ -1,0 +1,14 @@
+"""What each view of the page shows, computed from a snapshot without any I/O.
+
+A view is a flat mapping from keys to JSON values. The server sends only the keys whose values changed, so anything that
+changes by itself, such as one node, has a key of its own. Times are sent as timestamps and formatted by the page.
+"""
+
+from collections.abc import Callable, Mapping
+from typing import Any, TypeAlias
+
+from beehive_cli.ui.cluster import Snapshot
+
+Parts: TypeAlias = dict[str, Any]
+View: TypeAlias = Callable[[Snapshot, Mapping[str, str], float], Parts]
+"""A function of the snapshot, the parameters of the page's URL, and the time."""

@@ -1,0 +1,100 @@
+"""What needs an operator: the rollouts and jobs that wait for one, failed nodes, and etcd Nodes that do not vote."""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+from beehive.api import noderollout as api
+from beehive.api.kinds import reference
+from beehive.api.nodeupgradejob import FAILURE, SUCCESSFUL, UNKNOWN, NodeUpgradeJob
+from beehive_cli.console import etcd
+from beehive_cli.console.job.explain import ended
+from beehive_cli.ui.cluster import Snapshot
+from beehive_cli.ui.views.rollouts import waiting_sentence
+from modules.etcdmanager import conditions
+from modules.rollout.plan.model import HEALTH_UNKNOWN, TARGETS_DOWN
+from modules.taskmanager import codes
+from modules.taskmanager.cloud.rules.auto_suspension import is_auto_suspended
+
+_ROLLOUT_PHASES = (api.FAILED, api.INVALID, api.ROLLING_BACK, api.ROLLED_BACK, api.AWAITING_APPROVAL)
+_ROLLOUT_REASONS = (HEALTH_UNKNOWN, TARGETS_DOWN)
+_ETCD_ADVICE = {
+    "NotAMember": "It is an etcd Node, but no member of the etcd cluster. Join it again, or remove its etcd label.",
+    "Unhealthy": "Its etcd member is unhealthy. To see why, run `beehive etcd status`.",
+}
+
+
+class _Results(NamedTuple):
+    """When each node of one job failed, or was found to need nothing more."""
+
+    job: NodeUpgradeJob
+    failed: dict[str, str]
+    settled: dict[str, str]
+
+
+class Failures:
+    """Finds the nodes that have failed. It remembers each job's results, so that only a changed job is read again."""
+
+    def __init__(self) -> None:
+        self._results: dict[str, _Results] = {}
+
+    def __call__(self, snapshot: Snapshot) -> dict[str, str]:
+        """Return the job of each node that failed, unless one of the same kind and target has succeeded there since."""
+        former = self._results
+        self._results = {
+            name: known if (known := former.get(name)) and known.job is job else _read(job)
+            for name, job in snapshot.all_jobs().items()
+        }
+        found = {}
+        for name, one in sorted(self._results.items(), key=lambda item: item[1].job.metadata.creation_timestamp or ""):
+            alike = [other.settled for other in self._results.values() if one.failed and _is_alike(one.job, other.job)]
+            for node, at in one.failed.items():
+                if node in snapshot.nodes and not any(settled.get(node, "") >= (at or "0") for settled in alike):
+                    found[node] = name
+        return found
+
+
+def _read(job: NodeUpgradeJob) -> _Results:
+    entries = job.status.node_status or ()
+    return _Results(
+        job,
+        {one.node_name: one.since for one in entries if one.phase in (FAILURE, UNKNOWN)},
+        {one.node_name: one.since for one in entries if one.phase == SUCCESSFUL or one.reason_code in codes.SATISFIED},
+    )
+
+
+def _is_alike(one: NodeUpgradeJob, other: NodeUpgradeJob) -> bool:
+    return (one.kind, one.spec.target) == (other.kind, other.spec.target)
+
+
+def waiting_objects(snapshot: Snapshot, failures: dict[str, str], now: float) -> Iterator[dict[str, str]]:
+    """Yield the rollouts and jobs that do not go on by themselves. A failed job counts while its nodes still do."""
+    for name, rollout in sorted(snapshot.rollouts.items()):
+        if rollout.status.held or rollout.status.phase in _ROLLOUT_PHASES or rollout.status.reason in _ROLLOUT_REASONS:
+            state = "Held" if rollout.status.held else rollout.status.phase
+            yield {"view": "rollouts", "name": name, "state": state, "text": waiting_sentence(rollout, now)}
+    unrepaired = set(failures.values())
+    for name, job in sorted(snapshot.all_jobs().items()):
+        about = {"view": "jobs", "name": reference(job)}
+        if is_auto_suspended(job) and not ended(job):
+            yield {**about, "state": "Held", "text": "It is old or was restored, and starts no node until resumed."}
+        elif job.status.reason == codes.INVALID and not api.owner_of(job.metadata):
+            yield {**about, "state": "Invalid", "text": "It cannot run as it is written."}
+        elif job.status.phase == FAILURE and name in unrepaired and not api.owner_of(job.metadata):
+            failed = codes.nodes(job.status.failed + job.status.unknown)
+            yield {**about, "state": "Failed", "text": f"It stopped after {failed} failed."}
+
+
+def etcd_nodes_without_a_vote(snapshot: Snapshot, now: float) -> Iterator[dict[str, str]]:
+    """Yield the etcd Nodes that have no member or an unhealthy one. A learner is promoted without an operator.
+
+    The observers' report counts while it is current. Otherwise the condition does, which K3s writes by itself.
+    """
+    report = snapshot.etcd
+    if isinstance(report, str) or etcd.stale(report, now):
+        states = conditions.states({name: conditions.condition_of(node) for name, node in snapshot.nodes.items()})
+        reasons = {name: state.reason for name, state in states.items()}
+    else:
+        reasons = {line.node: line.reason for line in report.members if line.node in snapshot.nodes}
+    for name, reason in sorted(reasons.items()):
+        if reason in _ETCD_ADVICE:
+            yield {"view": "nodes", "name": name, "state": reason, "text": _ETCD_ADVICE[reason]}

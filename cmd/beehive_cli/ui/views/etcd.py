@@ -1,0 +1,15 @@
+"""The etcd view: the report that `beehive etcd status` prints."""
+
+from collections.abc import Mapping
+
+from beehive_cli.console import etcd
+from beehive_cli.ui.cluster import Snapshot
+from beehive_cli.ui.views import Parts
+
+
+def etcd_view(snapshot: Snapshot, _parameters: Mapping[str, str], now: float) -> Parts:
+    """Return the report and whether it can be trusted, or why there is none."""
+    report = snapshot.etcd
+    if isinstance(report, str):
+        return {"missing": report, "isOff": snapshot.etcd_is_off}
+    return {"report": report, "stale": bool(etcd.stale(report, now) or snapshot.outage)}

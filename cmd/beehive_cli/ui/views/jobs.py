@@ -1,0 +1,134 @@
+"""The list of jobs, one job with a map of its nodes, and one node of a job."""
+
+import bisect
+from collections import Counter, defaultdict
+from collections.abc import Mapping, Sequence
+
+from beehive.api.kinds import kind_of, reference
+from beehive.api.noderollout import ROLLOUT_LABEL, STAGE_LABEL
+from beehive.api.nodeupgradejob import FAILURE, IN_PROGRESS, PENDING, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
+from beehive.api.work import summary_of
+from beehive_cli.console.job import explain, logs
+from beehive_cli.console.job.explain import remedy
+from beehive_cli.console.job.render import entry_row
+from beehive_cli.console.output import parse_time
+from beehive_cli.console.view import details_of, message_of, outcome_of
+from beehive_cli.ui.cluster import Snapshot
+from beehive_cli.ui.views import Parts
+
+_MAX_POINTS = 60
+_MAX_CAUSES, _MAX_EXAMPLES = 12, 8
+_MAX_LABEL_KEYS = 50
+
+
+def job_row(job: NodeUpgradeJob) -> dict[str, object]:
+    """Return what a table of jobs shows."""
+    status, labels = job.status, job.metadata.labels or {}
+    return {
+        "name": reference(job),
+        "kind": job.kind,
+        "outcome": outcome_of(job),
+        "title": _title(job),
+        "phase": "Suspended" if job.spec.suspend and not explain.ended(job) else status.phase or "New",
+        "created": job.metadata.creation_timestamp,
+        "rollout": labels.get(ROLLOUT_LABEL),
+        "stage": labels.get(STAGE_LABEL),
+        "counts": {
+            "Successful": status.successful,
+            "Failure": status.failed,
+            "Unknown": status.unknown,
+            "InProgress": status.in_progress,
+            "Skipped": status.skipped,
+            "Pending": status.pending,
+        },
+    }
+
+
+def _title(job: NodeUpgradeJob) -> str:
+    """Say what the job does, as in `Upgrade of kubelet to v1.34.3`."""
+    spec, kind = job.spec, kind_of(job)
+    verb, what = "Rollback" if spec.rollback else kind.change, summary_of(spec)
+    if kind.work:
+        return f"{verb} of {what}{f' for {spec.target}' if spec.target else ''}"
+    what = "previous versions" if spec.rollback and spec.rollback.node_versions else what
+    return f"{verb}{f' of {spec.target}' if spec.target else ''} to {what}"
+
+
+def job_list(snapshot: Snapshot, _parameters: Mapping[str, str], _now: float) -> Parts:
+    """Return a row for each job."""
+    return {f"job:{name}": job_row(job) for name, job in snapshot.all_jobs().items()}
+
+
+def job_view(snapshot: Snapshot, parameters: Mapping[str, str], now: float) -> Parts:
+    """Return one job's summary, and each node's phase and its value of the label `group`."""
+    job = snapshot.job(parameters.get("name", ""))
+    if job is None:
+        return {}
+    entries, key = job.status.node_status or (), parameters.get("group", "")
+    nodes = (snapshot.nodes.get(entry.node_name) for entry in entries)
+    labels = [(node.metadata.labels or {}) if node else {} for node in nodes]
+    return {
+        "job": job_row(job),
+        "explanation": explain.state(job, now),
+        "progress": _progress(job),
+        "causes": _causes(job, entries),
+        "labelKeys": sorted(one for one, _ in Counter(k for each in labels for k in each).most_common(_MAX_LABEL_KEYS)),
+        **{
+            f"cell:{entry.node_name}": (entry.phase, each.get(key)) for entry, each in zip(entries, labels, strict=True)
+        },
+    }
+
+
+def _progress(job: NodeUpgradeJob) -> list[tuple[float, int, int]]:
+    """Return points of the time, and the nodes that had been upgraded and that had failed by then."""
+    start = parse_time(job.status.start_time)
+    counts = Counter(
+        (one.since, one.phase) for one in job.status.node_status or () if one.phase not in (PENDING, IN_PROGRESS)
+    )
+    if start is None:
+        return []
+    points = [(start, 0, 0)]
+    for (since, phase), count in sorted(counts.items()):
+        at, upgraded, failed = points[-1]
+        upgraded, failed = upgraded + count * (phase == SUCCESSFUL), failed + count * (phase in (FAILURE, UNKNOWN))
+        points.append((max(at, parse_time(since) or at), upgraded, failed))
+    times, step = [point[0] for point in points], (points[-1][0] - start) / _MAX_POINTS
+    kept = {0, len(points) - 1, *(bisect.bisect_right(times, start + step * index) - 1 for index in range(_MAX_POINTS))}
+    return [points[index] for index in sorted(kept)]
+
+
+def _causes(job: NodeUpgradeJob, entries: Sequence[NodeEntry]) -> list[dict[str, object]]:
+    """Group the nodes that failed by their reason code, most frequent first."""
+    groups = defaultdict(list)
+    for entry in entries:
+        if entry.phase in (FAILURE, UNKNOWN):
+            groups[entry.reason_code or entry.phase].append(entry)
+    return [
+        {
+            "code": code,
+            "count": len(failed),
+            "message": message_of(failed[0]),
+            "nodes": [entry.node_name for entry in failed[:_MAX_EXAMPLES]],
+            "remedy": remedy(job, failed[0].reason_code, failed[0].node_name),
+        }
+        for code, failed in sorted(groups.items(), key=lambda item: -len(item[1]))[:_MAX_CAUSES]
+    ]
+
+
+def entry_view(snapshot: Snapshot, parameters: Mapping[str, str], _now: float) -> Parts:
+    """Return the steps, the message and the log of the node `node` in one job."""
+    job, node = snapshot.job(parameters.get("name", "")), parameters.get("node", "")
+    entry = next((one for one in job.status.node_status or () if one.node_name == node), None) if job else None
+    if job is None or entry is None:
+        return {}
+    return {
+        "entry": {
+            **entry_row(entry, job)._asdict(),
+            "code": entry.reason_code,
+            "since": entry.since,
+            "steps": entry.action_flow or (),
+            "details": details_of(entry),
+            "log": next((log.lines for log in job.status.logs or () if log.node_name == node), ()),
+            "note": logs.missing_log_note(job, node),
+        }
+    }

@@ -1,0 +1,47 @@
+"""One node: its state, labels, targets, tasks and last log lines."""
+
+from collections.abc import Mapping
+
+from beehive.api.inventory import Inventory, inventory_of
+from beehive.api.kinds import reference
+from beehive.api.warnings import ownership_warning
+from beehive_cli.console.node import render
+from beehive_cli.console.node.summary import entries_by_node, summary
+from beehive_cli.ui.cluster import Snapshot
+from beehive_cli.ui.views import Parts
+
+
+def node_view(snapshot: Snapshot, parameters: Mapping[str, str], _now: float) -> Parts:
+    """Return what `beehive node describe` prints, with the labels and the newest log that a job has kept."""
+    name = parameters.get("name", "")
+    node = snapshot.nodes.get(name)
+    if node is None:
+        return {}
+    jobs = sorted(snapshot.all_jobs().values(), key=lambda job: job.metadata.creation_timestamp or "", reverse=True)
+    entries = entries_by_node(jobs, {name})
+    one, inventory = summary(node, entries), inventory_of(node) or Inventory()
+    history = render.history(node, one)
+    logs = (
+        {"job": reference(job), "lines": log.lines}
+        for job in jobs
+        for log in job.status.logs or ()
+        if log.node_name == name
+    )
+    return {
+        "node": one,
+        "labels": sorted((node.metadata.labels or {}).items()),
+        "targets": [
+            {
+                "name": target.name,
+                "version": one.targets.get(target.name, ""),
+                "health": one.health.get(target.name),
+                "isDefault": target.name == inventory.default_target,
+                "backups": None if target.backups is None else render.backups(target),
+                "history": history.get(target.name, ()),
+                "warning": target.package and ownership_warning(target.name, target.package),
+            }
+            for target in inventory.targets
+        ],
+        "entries": entries.get(name, [])[::-1],
+        "log": next(logs, None),
+    }

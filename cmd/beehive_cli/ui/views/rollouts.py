@@ -1,0 +1,133 @@
+"""The list of rollouts, and one rollout as a pipeline of stages."""
+
+from collections.abc import Mapping
+
+import msgspec
+
+from beehive.api import noderollout as api
+from beehive.api.inventory import inventory_of
+from beehive.api.meta import condition
+from beehive.api.noderollout import Check, NodeRollout, Stage, StageStatus
+from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.selection import selected
+from beehive.environment import rfc3339
+from beehive_cli.console.job.plan_rules import WindowPreview, window_preview
+from beehive_cli.console.output import parse_time, serialized
+from beehive_cli.console.rollout import render
+from beehive_cli.console.rollout.actions import advice
+from beehive_cli.ui.cluster import Snapshot
+from beehive_cli.ui.views import Parts
+from beehive_cli.ui.views.jobs import job_row
+from modules.rollout.plan.jobs import owned_jobs
+from modules.rollout.plan.model import CHECK_UNAVAILABLE
+
+
+def _row(rollout: NodeRollout, now: float) -> dict[str, object]:
+    status, returned = rollout.status, render.count_returned(rollout)
+    return {
+        "name": rollout.metadata.name,
+        "version": rollout.spec.template.version,
+        "target": rollout.spec.template.target,
+        "phase": status.phase or "New",
+        "stage": status.stage,
+        "revision": status.revision,
+        "created": rollout.metadata.creation_timestamp,
+        "waiting": waiting_sentence(rollout, now),
+        "counts": {
+            "Successful": status.updated,
+            "Failure": status.failed,
+            "InProgress": status.in_progress,
+            "RolledBack": returned,
+            "Skipped": status.skipped,
+            _unstarted(rollout): status.pending - returned,
+        },
+    }
+
+
+def _unstarted(rollout: NodeRollout) -> str:
+    return "NotStarted" if rollout.status.failure else "Pending"
+
+
+def waiting_sentence(rollout: NodeRollout, now: float) -> str:
+    """Return what the rollout waits for as a sentence. The status begins it with a stage's name, or in lower case."""
+    if rollout.status.phase == api.AWAITING_APPROVAL:
+        return f"Stage {rollout.status.stage} is waiting for an approval."
+    text = render.waiting(rollout, now)
+    if text.partition(" ")[0].removesuffix(":") in (stage.name for stage in rollout.spec.all_stages()):
+        return f"Stage {text}"
+    return text[:1].upper() + text[1:]
+
+
+def rollout_list(snapshot: Snapshot, _parameters: Mapping[str, str], now: float) -> Parts:
+    """Return a row for each rollout."""
+    return {f"rollout:{name}": _row(rollout, now) for name, rollout in snapshot.rollouts.items()}
+
+
+def rollout_view(snapshot: Snapshot, parameters: Mapping[str, str], now: float) -> Parts:
+    """Return one rollout's summary, stages and jobs."""
+    rollout = snapshot.rollouts.get(parameters.get("name", ""))
+    if rollout is None:
+        return {}
+    rows = {row.name: row for row in rollout.status.stages or ()}
+    conflict = condition(rollout.status.conditions or (), api.CONFLICT)
+    stages = ((stage, rows.get(stage.name) or StageStatus(name=stage.name)) for stage in rollout.spec.all_stages())
+    return {
+        "rollout": _row(rollout, now),
+        "notes": list(filter(None, (conflict.message if conflict else "", *render.gaps(rollout), advice(rollout)))),
+        "spec": serialized(msgspec.to_builtins(rollout.spec), "yaml"),
+        "window": _window(rollout, snapshot, now),
+        "stages": [_stage(rollout, stage, row) for stage, row in stages],
+        **{f"job:{one.job.metadata.name}": job_row(one.job) for one in owned_jobs(rollout, snapshot.jobs.values())},
+    }
+
+
+def new_rollout_view(snapshot: Snapshot, _parameters: Mapping[str, str], _now: float) -> Parts:
+    """Return the targets that the form offers."""
+    inventories = filter(None, map(inventory_of, snapshot.nodes.values()))
+    return {"targets": sorted({target.name for inventory in inventories for target in inventory.targets})}
+
+
+def _window(rollout: NodeRollout, snapshot: Snapshot, now: float) -> WindowPreview | None:
+    """Return the state of the template's windows, unless it has none or the controller has not accepted them."""
+    spec = rollout.spec.job_spec()
+    if not spec.windows or api.is_revised(rollout) or rollout.status.phase == api.INVALID:
+        return None
+    nodes = [snapshot.nodes[name] for name in selected(spec, snapshot.nodes)]
+    return window_preview(NodeUpgradeJob(metadata=rollout.metadata, spec=spec), nodes, now)
+
+
+def _stage(rollout: NodeRollout, stage: Stage, row: StageStatus) -> dict[str, object]:
+    began = parse_time(row.soak_start_time)
+    rest = max(0, row.total - row.upgraded - row.failed - row.skipped - row.rolled_back)
+    return {
+        "name": stage.name,
+        "phase": render.stage_phase(rollout, row),
+        "counts": {
+            "Successful": row.upgraded,
+            "Failure": row.failed,
+            "RolledBack": row.rolled_back,
+            "Skipped": row.skipped,
+            _unstarted(rollout): rest,
+        },
+        "unhealthy": row.unhealthy,
+        "prefetched": row.prefetched,
+        "soakSeconds": stage.soak_seconds,
+        "soakEnds": rfc3339(began + stage.soak_seconds) if began and row.phase == api.SOAKING else None,
+        "checks": [
+            {"name": one.name, "query": one.query, "state": _check_state(rollout, row, one)}
+            for one in stage.checks or ()
+        ],
+        "needsApproval": stage.approval == api.MANUAL,
+        "isApproved": api.is_approved(rollout, rollout.status, stage.name),
+        "approvedBy": row.approved_by,
+    }
+
+
+def _check_state(rollout: NodeRollout, row: StageStatus, check: Check) -> str:
+    """Derive a check's state from the stage's, because the status names only a check that has failed."""
+    failure = rollout.status.failure
+    if failure and failure.stage == row.name:
+        return "Failed" if (failure.reason, failure.check) == (api.CHECK_FAILED, check.name) else "Stopped"
+    if row.phase in (api.SOAKING, api.AWAITING_APPROVAL):
+        return "Unavailable" if rollout.status.reason == CHECK_UNAVAILABLE else "Running"
+    return "Passed" if row.phase == api.PASSED else "Pending"

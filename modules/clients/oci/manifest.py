@@ -1,0 +1,183 @@
+"""Parses an image's index, manifest and configuration, and selects the manifest for this host's platform.
+
+It supports the OCI image specification 1.1 and Docker's schema 2, which differ only in their media types.
+"""
+
+from typing import Final, Protocol, TypeVar
+
+import msgspec
+
+from beehive.errors import RejectedError
+from modules.clients.oci import CONFIG_TYPES, INDEX_TYPES, LAYER_TYPES, MANIFEST_TYPES
+from modules.clients.oci.model import (
+    Config,
+    Descriptor,
+    Index,
+    Manifest,
+    PartialPlatform,
+)
+from modules.clients.oci.reference import check_digest
+
+_KERNEL_NAMES: Final = {
+    "x86_64": "amd64",
+    "aarch64": "arm64",
+    "armv8l": "arm/v7",
+    "armv7l": "arm/v7",
+    "armv6l": "arm/v6",
+    "i686": "386",
+    "riscv64": "riscv64",
+    "ppc64le": "ppc64le",
+    "s390x": "s390x",
+    "loongarch64": "loong64",
+}
+_USUAL_VARIANT: Final = {"arm": "v7", "arm64": "v8", "amd64": "v1"}
+
+
+class Limits(Protocol):
+    """How large an image may be."""
+
+    @property
+    def layers(self) -> int: ...
+
+    @property
+    def download(self) -> int: ...
+
+
+class _Kind(msgspec.Struct, frozen=True, rename="camel"):
+    media_type: str = ""
+    schema_version: int = 0
+    manifests: msgspec.Raw = msgspec.Raw()
+    layers: msgspec.Raw = msgspec.Raw()
+
+
+_T = TypeVar("_T")
+_INDEX = msgspec.json.Decoder(Index)
+_MANIFEST = msgspec.json.Decoder(Manifest)
+CONFIG: Final = msgspec.json.Decoder(Config)
+_KIND = msgspec.json.Decoder(_Kind)
+
+
+def decode(decoder: msgspec.json.Decoder[_T], body: bytes, what: str) -> _T:
+    """Decode untrusted JSON or raise RejectedError. msgspec raises RecursionError for excessive nesting."""
+    try:
+        return decoder.decode(body)
+    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+        raise RejectedError(f"{what} cannot be read: {error}.") from error
+
+
+def architecture_of(kernel_name: str) -> str:
+    """Convert the output of `uname -m` to an OCI architecture name."""
+    if kernel_name not in _KERNEL_NAMES:
+        raise RejectedError(f"Machine {kernel_name!r} is not a supported architecture.")
+    return _KERNEL_NAMES[kernel_name]
+
+
+def read_document(body: bytes, declared: str = "") -> Index | Manifest:
+    """Parse an index or a manifest, distinguishing them by content. `declared` is the source's media type for it.
+
+    A document that is valid as both is rejected, because different clients could install different images from it.
+    """
+    what = "The image's manifest"
+    kind = decode(_KIND, body, what)
+    if bool(bytes(kind.manifests)) == bool(bytes(kind.layers)):
+        raise RejectedError(_unsupported(kind))
+    document = decode(_MANIFEST, body, what) if bytes(kind.layers) else decode(_INDEX, body, what)
+    fitting = INDEX_TYPES if isinstance(document, Index) else MANIFEST_TYPES
+    for media_type in filter(None, (kind.media_type, declared)):
+        if media_type in INDEX_TYPES + MANIFEST_TYPES and media_type not in fitting:
+            raise RejectedError(f"The image's manifest is not what its media type says ({media_type}).")
+    return document
+
+
+def _unsupported(kind: _Kind) -> str:
+    if kind.schema_version == 1:
+        return "The image is in Docker's schema 1, which has no digests to verify; push it again with a current tool."
+    return "The image's manifest is neither an index nor a manifest, or both at once."
+
+
+def choose(index: Index, architecture: str) -> Descriptor:
+    """Return the best manifest for this architecture. Raises RejectedError listing the available platforms."""
+    wanted = acceptable(architecture)
+    fitting = [(wanted.index(key), entry) for entry in index.manifests if (key := _key(entry)) in wanted]
+    if not fitting:
+        there = ", ".join(sorted({f"{key[0]}/{key[1]}".rstrip("/") for m in index.manifests if (key := _key(m))}))
+        raise RejectedError(f"The image is not built for {architecture}, only for {there or 'no platform at all'}.")
+    return min(fitting, key=lambda pair: pair[0])[1]
+
+
+def acceptable(architecture: str) -> tuple[tuple[str, str], ...]:
+    """Return the compatible (architecture, variant) pairs, best first. A missing variant means the default one."""
+    name, _, variant = architecture.partition("/")
+    variant = variant or _USUAL_VARIANT.get(name, "")
+    if name == "arm" and variant in ("v5", "v6", "v7", "v8"):
+        return tuple((name, f"v{number}") for number in range(min(int(variant[1:]), 7), 4, -1))
+    if name == "amd64" and variant in ("v1", "v2", "v3", "v4"):
+        return tuple((name, f"v{number}") for number in range(int(variant[1:]), 0, -1))
+    return ((name, variant),)
+
+
+def can_run(built: PartialPlatform, architecture: str) -> bool:
+    """Return whether a kernel of this architecture runs a container, which may also be of its 32-bit predecessor."""
+    if built.os not in ("", "linux"):
+        return False
+    name, own = (
+        _KERNEL_NAMES.get(built.architecture, built.architecture).partition("/")[0],
+        architecture.partition("/")[0],
+    )
+    if name == own == "arm" and built.variant:
+        return (name, built.variant) in acceptable(architecture)
+    return name in (own, {"amd64": "386", "arm64": "arm"}.get(own))
+
+
+def _key(entry: Descriptor) -> tuple[str, str] | None:
+    if entry.platform is None or entry.media_type not in MANIFEST_TYPES + INDEX_TYPES:
+        return None
+    return _normal(entry.platform.os, entry.platform.architecture, entry.platform.variant)
+
+
+def _normal(system: str, architecture: str, variant: str) -> tuple[str, str] | None:
+    if system != "linux":
+        return None
+    return architecture, variant or _USUAL_VARIANT.get(architecture, "")
+
+
+def check_manifest(manifest: Manifest, limits: Limits) -> int:
+    """Reject unsupported or oversized images, and return the total download size of the layers in bytes."""
+    if manifest.config.media_type not in CONFIG_TYPES:
+        raise RejectedError(
+            f"This is not a container image but an artefact of type {manifest.config.media_type[:99]!r}."
+        )
+    if len(manifest.layers) > limits.layers:
+        raise RejectedError(
+            f"The image has {len(manifest.layers)} layers, more than the {limits.layers} that are allowed."
+        )
+    for descriptor in (manifest.config, *manifest.layers):
+        check_digest(descriptor.digest)
+        if descriptor.size < 0:
+            raise RejectedError("The image's manifest lists a negative size.")
+    for layer in manifest.layers:
+        if layer.media_type not in LAYER_TYPES:
+            raise RejectedError(f"The image has a layer of type {layer.media_type[:99]!r}, which cannot be read here.")
+    total = sum(layer.size for layer in manifest.layers)
+    if total > limits.download:
+        raise RejectedError(
+            f"The image's layers have {total:,} bytes, more than the {limits.download:,} that are allowed."
+        )
+    return total
+
+
+def read_config(body: bytes, manifest: Manifest, architecture: str) -> Config:
+    """Parse the configuration, and reject it if it is for another platform or does not match the manifest."""
+    config = decode(CONFIG, body, "The image's configuration")
+    wanted = acceptable(architecture)
+    unspecified = config.os == "linux" and not config.variant and config.architecture == wanted[0][0]
+    if not unspecified and _normal(config.os, config.architecture, config.variant) not in wanted:
+        built = "/".join(filter(None, (config.os, config.architecture, config.variant)))
+        raise RejectedError(
+            f"The image's configuration says that it is built for {built}; this host is linux/{architecture}."
+        )
+    if len(config.rootfs.diff_ids) != len(manifest.layers):
+        raise RejectedError("The image's configuration and its manifest disagree about the number of layers.")
+    for diff_id in config.rootfs.diff_ids:
+        check_digest(diff_id)
+    return config

@@ -1,0 +1,145 @@
+"""`beehive image build` for a user's own service, and what a host then takes from the image."""
+
+import asyncio
+import shutil
+import tarfile
+
+import pytest
+
+from beehive.errors import RejectedError
+from beehive_cli.console.image import acceptance
+from modules.upgrader.config import Config, Images, NamedTarget
+from modules.upgrader.host.host import Host
+from modules.upgrader.staging import stager
+from modules.upgrader.staging.images.request import Limits
+from modules.upgrader.targets import Targets
+from tests.support.upgrader.broker import put
+from tests.support.upgrader.delivery import ARCHITECTURE, image_command
+
+IMAGE, PROGRAM = "registry.example/a", '#!/bin/sh\n[ "$1" = -v ] && echo exporter 2.90\n'
+
+
+def build(top, *more, target="node-exporter", version="2.90"):
+    options = ("--image", IMAGE, "--target", target, "--version", version, "--arch", ARCHITECTURE)
+    return image_command("build", *options, "--layout", *map(str, (top / "layout", *more)))
+
+
+def stage(top, executable="/opt/a/node_exporter", **more):
+    """Return the names of the files that a host stages."""
+    entry = NamedTarget(executable=executable, format="any", version_args=("-v",), allow=(IMAGE,), **more)
+    images = Images(layout=str(top / "layout"), registry=False, containerd=False)
+    config = Config(root=str(top / "host"), service_manager="process", images=images, targets={"node-exporter": entry})
+    host = Host(Targets(config).settings("node-exporter"))
+    asyncio.run(stager.ensure_staged(host, stager.pinned_request(IMAGE, "v2.90", "")))
+    directory = host.layout.upgrade("v2.90")
+    return {str(path.relative_to(directory)) for path in directory.rglob("*") if path.is_file()} - {"manifest.json"}
+
+
+def test_only_the_host_chooses_what_is_installed(tmp_path, capsys):
+    assert build(tmp_path, put(tmp_path / "tool", PROGRAM), put(tmp_path / "node_exporter", PROGRAM)) == 0
+    advice = capsys.readouterr().err
+    assert "`format: any` and `versionArgs: [-v]`" in advice
+    assert "`companions: [/usr/local/bin/tool]`" in advice
+    assert stage(tmp_path) == {"node_exporter"}
+    assert stage(tmp_path, companions=("/usr/bin/tool",)) == {"node_exporter", "tool"}
+    with pytest.raises(RejectedError, match="The image has no /opt/a/other"):
+        stage(tmp_path, companions=("/opt/a/other",))
+
+
+@pytest.mark.parametrize("form", ["gztar", "xztar", "zip"])
+def test_archive_gives_one_image_for_every_kind_of_target(tmp_path, capsys, form):
+    put(tmp_path / "exporter-2.90/bin/exporter-linux", PROGRAM).chmod(0o755)
+    put(tmp_path / "exporter-2.90/web/index.html")
+    assert build(tmp_path, shutil.make_archive(str(tmp_path / "a"), form, tmp_path, "exporter-2.90")) == 0
+    assert build(tmp_path, tmp_path / "exporter-2.90") == 0
+    assert len(set(capsys.readouterr().out.split())) == 1
+    put(tmp_path / "host/opt/a/web/old.html")
+    assert stage(tmp_path, companions=("/opt/a/web",)) == {"node_exporter", "web/index.html"}
+    whole = stage(tmp_path, "/opt/b/current/bin/exporter-linux", link="/opt/b/current")
+    assert whole == {"b/bin/exporter-linux", "b/web/index.html"}
+
+
+def modes_in_image(top):
+    blobs = [path for path in (top / "layout/blobs/sha256").iterdir() if tarfile.is_tarfile(path)]
+    modes = {}
+    for blob in blobs:
+        with tarfile.open(blob) as layer:
+            modes |= {member.name: member.mode for member in layer if member.isfile()}
+    return modes
+
+
+@pytest.mark.parametrize("form", ["gztar", "zip"])
+def test_private_modes_of_an_archive_are_kept(tmp_path, form):
+    modes = {"run": 0o775, "README": 0o664, "key": 0o600, "group.conf": 0o640, "admin": 0o700, "secrets/pin": 0o644}
+    for name, mode in modes.items():
+        put(tmp_path / "a" / name, PROGRAM if name == "run" else "text").chmod(mode)
+    (tmp_path / "a/secrets").chmod(0o700)
+    assert build(tmp_path, shutil.make_archive(str(tmp_path / "a"), form, tmp_path, "a")) == 0
+    expected = modes | {"run": 0o755, "README": 0o644, "secrets/pin": 0o600}
+    assert modes_in_image(tmp_path) == {f"release/{name}": mode for name, mode in expected.items()}
+
+
+def test_release_that_is_private_throughout_shows_only_a_umask(tmp_path):
+    put(tmp_path / "a/run", PROGRAM).chmod(0o700)
+    put(tmp_path / "a/README").chmod(0o600)
+    assert build(tmp_path, tmp_path / "a") == 0
+    assert modes_in_image(tmp_path) == {"release/run": 0o755, "release/README": 0o644}
+
+
+@pytest.mark.parametrize(
+    ("limit", "name", "problem"),
+    [
+        ({"files": 1}, "b", "more than the 1 files"),
+        ({"file": 100}, "b", "more than the 100 that are allowed"),
+        ({"download": 100}, "b", "Its download has"),
+        ({}, ".wh.b", "The image has no /release/.wh.b"),
+    ],
+)
+def test_release_that_hosts_would_refuse_is_not_published(tmp_path, capsys, monkeypatch, limit, name, problem):
+    monkeypatch.setattr(acceptance, "HOST_LIMITS", Limits(**limit))
+    put(tmp_path / "a/run", PROGRAM).chmod(0o755)
+    put(tmp_path / "a" / name, "x" * 101)
+    assert build(tmp_path, tmp_path / "a") == 1
+    assert problem in capsys.readouterr().err
+    assert not list((tmp_path / "layout").glob("blobs/*/*"))
+
+
+def test_preset_takes_its_program_from_an_archive(tmp_path, capsys):
+    put(tmp_path / "node/bin/kubelet", "#!/bin/sh\necho v1.34.3\n")
+    put(tmp_path / "node/bin/other", PROGRAM)
+    archive = shutil.make_archive(str(tmp_path / "a"), "gztar", tmp_path, "node")
+    assert build(tmp_path, archive, target="kubelet", version="v1.34.3") == 0
+    assert "with /usr/local/bin/kubelet." in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("members", "problem"),
+    [
+        ({"../file": ""}, "leads out of it"),
+        ({"link": "OUTSIDE", "link/file": ""}, "cannot be read"),
+        ({"link": "OUTSIDE", "file": ""}, "is not in the release"),
+        ({"README": ""}, "has no Linux program"),
+    ],
+)
+def test_archive_reaches_nothing_outside_itself(tmp_path, capsys, members, problem):
+    with tarfile.open(tmp_path / "a.tar", "w") as archive:
+        for name, link in members.items():
+            member = tarfile.TarInfo(name)
+            member.type, member.linkname = (tarfile.SYMTYPE, str(tmp_path)) if link else (tarfile.REGTYPE, "")
+            archive.addfile(member)
+    assert build(tmp_path, tmp_path / "a.tar") == 1
+    assert problem in capsys.readouterr().err
+    assert [path.name for path in tmp_path.iterdir()] == ["a.tar"]
+
+
+def test_wrong_version_or_name_gets_advice(tmp_path, capsys):
+    program, silent = put(tmp_path / "a", PROGRAM), put(tmp_path / "run.sh", "sleep 1")
+    for arguments, stated, code, text in (
+        ([program], {"version": "2.9"}, 1, "reports the version v2.90, not v2.9."),
+        ([program], {"target": "edgecore"}, 2, "is not a version"),
+        ([program], {"target": "node_exporter"}, 2, "write one like node-exporter"),
+        ([silent], {}, 1, "pass --unversioned"),
+        ([silent, "--unversioned"], {}, 0, "`versionArgs: []`"),
+    ):
+        assert build(tmp_path, *arguments, **stated) == code
+        assert text in capsys.readouterr().err
