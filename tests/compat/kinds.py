@@ -80,7 +80,7 @@ def _record(monkeypatch, tmp_path):
     try:
         from beehive_cli.demo.cluster import Cluster  # noqa: PLC0415
     except ImportError:  # Releases up to 0.5.0 have it there.
-        from beehive_cli.demo.cluster import Cluster  # noqa: PLC0415
+        from modules.demo.cluster import Cluster  # noqa: PLC0415
     before(Cluster, "end", lambda cluster: copy_jobs(cluster.directory / "kubeconfig"))
     yield
     for state in sorted(tmp_path.rglob("var/lib/beehive")):
