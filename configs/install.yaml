@@ -3709,7 +3709,8 @@ spec:
                     soakSeconds:
                       description: Seconds for which the stage's upgraded nodes must
                         stay Ready, and their target healthy, after its last job has
-                        ended. Default 0.
+                        ended. Time in which a host is away does not count. Default
+                        0.
                       type: integer
                       default: 0
                       format: int32
@@ -3851,7 +3852,7 @@ spec:
                 default: 0
               pending:
                 description: The number of nodes that still need the version, including
-                  offline nodes.
+                  those that are offline or wait for a retry.
                 type: integer
                 default: 0
               failed:
@@ -3861,8 +3862,8 @@ spec:
                 default: 0
               skipped:
                 description: 'The number of nodes that are left alone: they are held,
-                  were changed by hand, are newer or lack the target, or their administrator
-                  refused.'
+                  were changed by hand, are newer or out of reach, lack the target,
+                  or their administrator refused.'
                 type: integer
                 default: 0
               changedByHand:
@@ -3872,6 +3873,12 @@ spec:
                 default: 0
               heldNodes:
                 description: The number of skipped nodes that are held.
+                type: integer
+                default: 0
+              behind:
+                description: Once all stages have passed, the number of connected
+                  nodes that lack the version and are not about to get it. Nodes that
+                  are held, newer, changed by hand or without the target do not count.
                 type: integer
                 default: 0
               conflicts:
@@ -3963,8 +3970,8 @@ spec:
                       type: integer
                       default: 0
                     unhealthyNodes:
-                      description: The names of up to 200 of those nodes. They are
-                        removed when the stage passes.
+                      description: The names of up to 200 of those nodes. Those with
+                        which the stage has passed hold up no later stage.
                       type: array
                       items:
                         type: string
@@ -3997,6 +4004,56 @@ spec:
                     askedTime:
                       description: When its hosts were first asked for their health
                         after the soak, in RFC 3339, UTC.
+                      type: string
+                    soakEndTime:
+                      description: When its soak ends unless hosts leave, in RFC 3339,
+                        UTC. It is not set while too many are away.
+                      type: string
+                    soaks:
+                      description: The nodes whose soak was interrupted, from a sample
+                        of about 500 in a larger stage. Once the stage has passed,
+                        the nodes that have failed since.
+                      type: array
+                      items:
+                        type: object
+                        properties:
+                          name:
+                            description: The name of the node.
+                            type: string
+                          seconds:
+                            description: For how long it had soaked before its last
+                              interruption.
+                            type: integer
+                            default: 0
+                          since:
+                            description: Since when it soaks again, in RFC 3339, UTC.
+                              It is not set while the host is away or its service
+                              is down.
+                            type: string
+                          wasSilent:
+                            description: Whether the host has fallen silent without
+                              a shutdown.
+                            type: boolean
+                            default: false
+                          failedAt:
+                            description: In a stage that has passed, when the node's
+                              last failure became known, in seconds since the epoch.
+                            type: integer
+                            default: 0
+                          recovered:
+                            description: Whether it has stayed healthy for the stage's
+                              soak since then.
+                            type: boolean
+                            default: false
+                        required:
+                        - name
+                    promotedTime:
+                      description: When `beehive rollout promote` ended its soak,
+                        in RFC 3339, UTC.
+                      type: string
+                    promotedBy:
+                      description: The user who promoted it, if the admission webhook
+                        saw the promotion.
                       type: string
                   required:
                   - name

@@ -7,7 +7,9 @@ host keeps the other for each attempt that succeeded, and reports it in its inve
 from msgspec import Struct
 
 SUCCEEDED, FAILED, DECLINED = "Succeeded", "Failed", "Declined"
-"""The results. A host declines if its administrator refuses, or if it is newer or lacks the target."""
+"""The results. A host declines if its administrator refuses, if it is newer or lacks the target, or for now."""
+TEMPORARY = "temporary fault: "
+"""The prefix of the message of a failed check that a rollout should repeat. An older cloud counts it as a failure."""
 
 
 class Installation(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True, gc=False):
@@ -44,6 +46,8 @@ class Installation(Struct, frozen=True, kw_only=True, rename="camel", omit_defau
     shown: bool = False
     """Whether the Node showed that version at the end. If so, any other version that it shows later is a change."""
     ended: str = ""
+    retries: int = 0
+    """How many attempts before this one have met a temporary fault."""
 
     @property
     def order(self) -> tuple[str, int, int]:

@@ -65,6 +65,12 @@ AGAIN = "/again"
 """The suffix of an `UNDO` value that repeats a rollback which has left nodes behind."""
 APPROVER_PREFIX = f"approved-by.{GROUP}/"
 """Followed by a stage's name. The webhook sets it to the approval's value, a space and the name of the user."""
+PROMOTE = f"{GROUP}/promote"
+"""Ends a soak. The value is the result of `promotion_value`, so a retry or a new revision cancels it."""
+ALL_STAGES = "*"
+"""The stage of a promotion that skips all remaining soaks and approvals."""
+PROMOTED_BY = f"{GROUP}/promoted-by"
+"""The webhook sets it to the promotion's value, a space and the name of the user."""
 RESUMED = f"{GROUP}/resumed"
 """Releases a rollout that is held because it is a restored copy. The value is the copy's UID."""
 
@@ -90,7 +96,7 @@ class Stage(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=Tru
     earlier ones together. Each stage but the last needs a size, a selector or both. The last takes the rest."""
     soak_seconds: int = 0
     """Seconds for which the stage's upgraded nodes must stay Ready, and their target healthy, after its last job has
-    ended. Default 0."""
+    ended. Time in which a host is away does not count. Default 0."""
     checks: tuple[Check, ...] | None = None
     """Queries that run from the end of the stage's last job until the stage passes. Any result fails the stage."""
     approval: str = AUTOMATIC
@@ -128,6 +134,23 @@ class NodeRolloutSpec(Struct, frozen=True, kw_only=True, rename="camel", omit_de
         return msgspec.structs.replace(self.template, label_selector=self.selector)
 
 
+class NodeSoak(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """The soak of a node that has been interrupted, or that is repeated after a failure."""
+
+    name: str
+    """The name of the node."""
+    seconds: int = 0
+    """For how long it had soaked before its last interruption."""
+    since: str | None = None
+    """Since when it soaks again, in RFC 3339, UTC. It is not set while the host is away or its service is down."""
+    was_silent: bool = False
+    """Whether the host has fallen silent without a shutdown."""
+    failed_at: int = 0
+    """In a stage that has passed, when the node's last failure became known, in seconds since the epoch."""
+    recovered: bool = False
+    """Whether it has stayed healthy for the stage's soak since then."""
+
+
 class StageStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """One stage in the current revision. Its counts show the present state of its nodes."""
 
@@ -150,7 +173,7 @@ class StageStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
     unhealthy: int = 0
     """The number of its nodes that did not stay Ready during the soak, or whose target did not stay healthy."""
     unhealthy_nodes: tuple[str, ...] | None = None
-    """The names of up to 200 of those nodes. They are removed when the stage passes."""
+    """The names of up to 200 of those nodes. Those with which the stage has passed hold up no later stage."""
     start_time: str | None = None
     """When the stage began, in RFC 3339, UTC."""
     soak_start_time: str | None = None
@@ -167,6 +190,15 @@ class StageStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defaul
     """What its soak could not observe, such as the target's health on nodes with older agents."""
     asked_time: str | None = None
     """When its hosts were first asked for their health after the soak, in RFC 3339, UTC."""
+    soak_end_time: str | None = None
+    """When its soak ends unless hosts leave, in RFC 3339, UTC. It is not set while too many are away."""
+    soaks: tuple[NodeSoak, ...] | None = None
+    """The nodes whose soak was interrupted, from a sample of about 500 in a larger stage. Once the stage has passed,
+    the nodes that have failed since."""
+    promoted_time: str | None = None
+    """When `beehive rollout promote` ended its soak, in RFC 3339, UTC."""
+    promoted_by: str = ""
+    """The user who promoted it, if the admission webhook saw the promotion."""
 
 
 class Failure(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -227,16 +259,19 @@ class RolloutStatus(Struct, frozen=True, kw_only=True, rename="camel", omit_defa
     in_progress: int = 0
     """The number of nodes in progress."""
     pending: int = 0
-    """The number of nodes that still need the version, including offline nodes."""
+    """The number of nodes that still need the version, including those that are offline or wait for a retry."""
     failed: int = 0
     """The number of nodes that failed. They are tried again only after a retry or in a new revision."""
     skipped: int = 0
-    """The number of nodes that are left alone: they are held, were changed by hand, are newer or lack the target, or
-    their administrator refused."""
+    """The number of nodes that are left alone: they are held, were changed by hand, are newer or out of reach, lack
+    the target, or their administrator refused."""
     changed_by_hand: int = 0
     """The number of skipped nodes that had the version until somebody rolled them back or changed them."""
     held_nodes: int = 0
     """The number of skipped nodes that are held."""
+    behind: int = 0
+    """Once all stages have passed, the number of connected nodes that lack the version and are not about to get it.
+    Nodes that are held, newer, changed by hand or without the target do not count."""
     conflicts: int = 0
     """The number of selected nodes that are left to an older rollout for the same target."""
     done: str = ""
@@ -354,6 +389,23 @@ def approver(rollout: NodeRollout, status: RolloutStatus, stage: str) -> str:
     annotations = rollout.metadata.annotations or {}
     named, _, user = annotations.get(APPROVER_PREFIX + stage, "").partition(" ")
     return user if is_approved(rollout, status, stage) and named == annotations[APPROVAL_PREFIX + stage] else ""
+
+
+def promotion_value(status: RolloutStatus, stage: str) -> str:
+    """Return the value of a `PROMOTE` annotation for a stage of the current attempt, or for `ALL_STAGES`."""
+    return f"{request_value(status)}/{stage}"
+
+
+def is_promoted(rollout: NodeRollout, status: RolloutStatus, stage: str) -> bool:
+    """Return whether a promotion of the current attempt covers the stage. With `ALL_STAGES`, whether it is full."""
+    return any(is_requested(rollout, status, PROMOTE, f"/{name}") for name in (stage, ALL_STAGES))
+
+
+def promoter(rollout: NodeRollout) -> str:
+    """Return who made the last promotion, or an empty string if the webhook did not see it."""
+    annotations = rollout.metadata.annotations or {}
+    named, _, user = annotations.get(PROMOTED_BY, "").partition(" ")
+    return user if named == annotations.get(PROMOTE) else ""
 
 
 def _names_revision(value: str | None, status: RolloutStatus) -> bool:

@@ -215,6 +215,13 @@ class ReasonCode(StrEnum):
         "The message names the check. If the job's version, image or digest is wrong, create a corrected job, because "
         f"a retry uses the same values. Otherwise fix the host and {_RETRY}",
     )
+    TEMPORARY_FAILURE = (
+        "TemporaryFailure",
+        SKIPPED,
+        "In a rollout's job, a check on the host met a fault that may pass, such as a registry that does not answer or "
+        "a high load. Nothing was changed.",
+        "No action is needed, because the rollout tries the node again. If it lasts, fix what the message names.",
+    )
     WAITING_CONFIRMATION_FAILED = (
         "WaitingConfirmationFailed",
         FAILURE,

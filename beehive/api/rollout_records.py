@@ -28,6 +28,7 @@ _BY_SKIP_CODE: dict[str, str] = {
     ReasonCode.REJECTED: DECLINED,
     ReasonCode.NEWER: DECLINED,
     ReasonCode.NO_SUCH_TARGET: DECLINED,
+    ReasonCode.TEMPORARY_FAILURE: DECLINED,
 }
 
 
@@ -44,6 +45,8 @@ class JobRelease(Struct, frozen=True, kw_only=True, rename="camel", omit_default
     """The nodes that get the version although somebody has taken it off them."""
     builds: tuple[Build, ...] = ()
     """The builds to which earlier jobs have bound the revision."""
+    retries: dict[str, int] = {}
+    """By node, how many of its earlier attempts have met a temporary fault."""
 
 
 def release_of(job: NodeUpgradeJob) -> JobRelease:
@@ -81,6 +84,7 @@ def origin_of(job: NodeUpgradeJob, node: str) -> Installation | None:
         rollback=is_rollback,
         to_version=restored,
         previous=inherited or restored,
+        retries=release.retries.get(node, 0),
     )
 
 
@@ -127,7 +131,7 @@ def is_plausible(record: Installation) -> bool:
     names = (record.rollout, record.uid, record.created, record.stage, record.release, record.result, record.ended)
     versions = (record.version, record.from_version, record.to_version, record.previous, record.runs)
     return (
-        all(0 <= number <= _MAX_NUMBER for number in (record.revision, record.attempt, record.sequence))
+        all(0 <= number <= _MAX_NUMBER for number in (record.revision, record.attempt, record.sequence, record.retries))
         and max(map(len, names)) <= MAX_LABEL_LENGTH
         and max(map(len, versions)) <= MAX_VERSION_LENGTH + 1
         and len(record.reason) <= _MAX_REASON_LENGTH

@@ -1,6 +1,7 @@
 """`beehive rollout …`: the operator commands for NodeRollouts, also run as `kubectl beehive rollout …`."""
 
 import asyncio
+import functools
 from typing import Any
 
 import click
@@ -251,6 +252,35 @@ def approve(name: str, stage: str, revision: int | None, dry: bool, output: str 
     passed = any(row.name == stage and row.phase == PASSED for row in status.stages or ())
     more = "It has passed already." if passed else _follow(found)
     print_result(found, output, dry, f"Stage {stage} is approved for revision {status.revision} ({version}). {more}")
+
+
+@rollout.command()
+@name
+@click.option("--full", is_flag=True, help="Skip all remaining soaks and approvals of this revision.")
+@click.option("--revision", type=int, metavar="N", help="Promote only if this is the current revision.")
+@where
+@yes
+@dry_run
+@output
+def promote(
+    name: str, full: bool, revision: int | None, yes: bool, dry: bool, output: str | None, where: Cluster
+) -> int:
+    """End the current soak. Checks, the hosts' health, windows and budgets still apply."""
+    shown = do(where, lambda rollouts: rollouts.get_current(name)).rollout
+    actions.promote(shown, revision, full=full)
+    if not yes and not dry:
+        lines([*wrapped(actions.would_promote(shown, full=full), columns())], err=True)
+        if not confirmed("Promote it?"):
+            return EXIT_USAGE
+    patch = functools.partial(actions.promote_as_shown, shown, full=full)
+    changed = do(where, lambda rollouts: rollouts.change(name, patch, dry=dry))
+    what = (
+        f"Rollout {name} skips its remaining soaks and approvals"
+        if full
+        else f"Stage {shown.status.stage} ends its soak"
+    )
+    print_result(changed, output, dry, f"{what} in revision {shown.status.revision}. {_follow(changed)}")
+    return EXIT_OK
 
 
 @rollout.command()

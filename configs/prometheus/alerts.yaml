@@ -116,14 +116,24 @@ groups:
 - name: beehive-jobs
   rules:
   - alert: BeehiveRollbackFailed
-    expr: max(beehive_nodes{reason="RollbackFailed"}) > 0
+    expr: max(beehive_failed_nodes{reason="RollbackFailed"}) > 0
     labels: {severity: critical}
     annotations:
       summary: "{{ $value }} hosts could not roll back a failed change, and their service may be down."
-      action: "Run beehive job describe JOB. On each host with reason RollbackFailed, run exactly the command that its message gives: any other rollback can restore an older version with older data. This alert ends when the job is retried or deleted."
-      description: "Run beehive job describe JOB. On each host with reason RollbackFailed, run exactly the command that its message gives: any other rollback can restore an older version with older data. This alert ends when the job is retried or deleted."
+      action: "Run beehive job describe JOB. On each host with reason RollbackFailed, run exactly the command that its message gives: any other rollback can restore an older version with older data. This alert ends when their service is healthy again."
+      description: "Run beehive job describe JOB. On each host with reason RollbackFailed, run exactly the command that its message gives: any other rollback can restore an older version with older data. This alert ends when their service is healthy again."
       runbook: docs/operations.md#beehiverollbackfailed
       runbook_url: docs/operations.md#beehiverollbackfailed
+  - alert: BeehiveTargetDown
+    expr: max by (target) (sum by (instance, target) (beehive_target_health_nodes{state=~"Down|Unhealthy"})) > 0
+    for: 30m
+    labels: {severity: warning}
+    annotations:
+      summary: "Target {{ $labels.target }} has been down or unhealthy for 30 minutes, now on {{ $value }} hosts."
+      action: "beehive node list marks the hosts, and beehive node describe NODE gives the reason. Start or repair the service, or roll it back."
+      description: "beehive node list marks the hosts, and beehive node describe NODE gives the reason. Start or repair the service, or roll it back."
+      runbook: docs/operations.md#beehivetargetdown
+      runbook_url: docs/operations.md#beehivetargetdown
   - alert: BeehiveJobFailed
     expr: max(delta(beehive_jobs{phase="Failure"}[10m])) > 0
     labels: {severity: warning}
@@ -278,7 +288,7 @@ groups:
       runbook: docs/operations.md#beehiverolloutstopped
       runbook_url: docs/operations.md#beehiverolloutstopped
   - alert: BeehiveRolloutHeld
-    expr: sum by (reason) (beehive_rollouts_held) > 0
+    expr: sum by (reason) (beehive_rollouts_held{reason!="NodesAway"}) > 0
     for: 30m
     labels: {severity: warning}
     annotations:
@@ -287,6 +297,26 @@ groups:
       description: "beehive rollout describe NAME says what it is waiting for."
       runbook: docs/operations.md#beehiverolloutheld
       runbook_url: docs/operations.md#beehiverolloutheld
+  - alert: BeehiveRolloutWaitsForHosts
+    expr: sum(beehive_rollouts_held{reason="NodesAway"}) > 0
+    for: 4d
+    labels: {severity: warning}
+    annotations:
+      summary: "A rollout has waited for four days for hosts that were shut down."
+      action: "beehive rollout describe NAME names the hosts. Switch them on, or run beehive node hold NODE to go on without them."
+      description: "beehive rollout describe NAME names the hosts. Switch them on, or run beehive node hold NODE to go on without them."
+      runbook: docs/operations.md#beehiverolloutwaitsforhosts
+      runbook_url: docs/operations.md#beehiverolloutwaitsforhosts
+  - alert: BeehiveHostsBehind
+    expr: max by (noderollout) (beehive_rollout_nodes_behind) > 0
+    for: 6h
+    labels: {severity: warning}
+    annotations:
+      summary: "{{ $value }} connected hosts have stayed behind rollout {{ $labels.noderollout }} for six hours."
+      action: "beehive rollout describe {{ $labels.noderollout }} names the hosts and the cause."
+      description: "beehive rollout describe {{ $labels.noderollout }} names the hosts and the cause."
+      runbook: docs/operations.md#beehivehostsbehind
+      runbook_url: docs/operations.md#beehivehostsbehind
   - alert: BeehiveRolloutErrors
     expr: sum(increase(beehive_rollout_errors_total[5m])) > 0
     for: 15m

@@ -115,7 +115,7 @@ tests:
   - {series: 'beehive_job_budget_spent{nodeupgradejob="north",instance="a"}', values: '0x9 1x20'}
   - {series: 'beehive_job_budget_spent{nodeupgradejob="south",instance="a"}', values: '0x30'}
   - {series: 'beehive_nodes{phase="Failure",reason="RolledBack",instance="a"}', values: '0x9 1x20'}
-  - {series: 'beehive_nodes{phase="Failure",reason="RollbackFailed",instance="a"}', values: '0x19 1x10'}
+  - {series: 'beehive_failed_nodes{reason="RollbackFailed",instance="a"}', values: '0x19 1x10'}
   - {series: 'beehive_dispatch_unanswered_seconds{instance="a"}', values: '0x15 30+60x14'}
   promql_expr_test:
   - {expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 9m, exp_samples: [{labels: '{}', value: 0}]}
@@ -188,6 +188,29 @@ tests:
     - {labels: '{alertname="BeehiveRolloutStopped"}', value: 1}
     - {labels: '{alertname="BeehiveRolloutHeld"}', value: 1}
     - {labels: '{alertname="BeehiveRolloutErrors"}', value: 1}
+- interval: 1m
+  name: an old job's entry does not keep the alert for a failed rollback firing
+  input_series:
+  - {series: 'up{job="beehive",instance="a"}', values: '1x200'}
+  - {series: 'beehive_nodes{phase="Failure",reason="RollbackFailed",instance="a"}', values: '1x30'}
+  - {series: 'beehive_failed_nodes{reason="RollbackFailed",instance="a"}', values: '1x9 0x20'}
+  promql_expr_test:
+  - {expr: 'sum by (alertname) (ALERTS)', eval_time: 5m, exp_samples: [{labels: '{alertname="BeehiveRollbackFailed"}', value: 1}]}
+  - {expr: 'count(ALERTS) or vector(0)', eval_time: 20m, exp_samples: [{labels: '{}', value: 0}]}
+- interval: 5m
+  name: hosts that stay down, behind or away
+  input_series:
+  - {series: 'up{job="beehive",instance="a"}', values: '1x1200'}
+  - {series: 'beehive_target_health_nodes{target="broker",state="Down",instance="a"}', values: '1x12 0x1188'}
+  - {series: 'beehive_target_health_nodes{target="broker",state="Unknown",instance="a"}', values: '30x1200'}
+  - {series: 'beehive_rollout_nodes_behind{noderollout="north",instance="a"}', values: '2x100 stale'}
+  - {series: 'beehive_rollouts_held{reason="NodesAway",instance="a"}', values: '1x1200'}
+  promql_expr_test:
+  - {expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 25m, exp_samples: [{labels: '{}', value: 0}]}
+  - {expr: 'sum by (alertname) (ALERTS{alertstate="firing"})', eval_time: 45m, exp_samples: [{labels: '{alertname="BeehiveTargetDown"}', value: 1}]}
+  - {expr: 'sum by (alertname) (ALERTS{alertstate="firing"})', eval_time: 7h, exp_samples: [{labels: '{alertname="BeehiveHostsBehind"}', value: 1}]}
+  - {expr: 'count(ALERTS{alertstate="firing"}) or vector(0)', eval_time: 3d, exp_samples: [{labels: '{}', value: 0}]}
+  - {expr: 'sum by (alertname) (ALERTS{alertstate="firing"})', eval_time: 97h, exp_samples: [{labels: '{alertname="BeehiveRolloutWaitsForHosts"}', value: 1}]}
 - interval: 1m
   name: etcd
   input_series:

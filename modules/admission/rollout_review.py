@@ -1,11 +1,11 @@
-"""Validate the AdmissionReview of a NodeRollout, and record who approves a stage. No I/O is performed."""
+"""Validate the AdmissionReview of a NodeRollout, and record who approves or promotes a stage. No I/O is performed."""
 
 from collections.abc import Iterator
 from typing import Any
 
 import msgspec
 
-from beehive.api.noderollout import APPROVAL_PREFIX, APPROVER_PREFIX, GROUP, PLURAL, NodeRollout
+from beehive.api.noderollout import APPROVAL_PREFIX, APPROVER_PREFIX, GROUP, PLURAL, PROMOTE, PROMOTED_BY, NodeRollout
 from beehive.api.noderollout_validate import rollout_warnings, stored_problems, unlimited_stages
 from beehive.api.nodeupgradejob import LabelSelector, NodeUpgradeJobSpec
 from beehive.api.validate import printable
@@ -55,7 +55,7 @@ def read_templates(request: Request) -> tuple[NodeUpgradeJobSpec | None, NodeUpg
 
 
 def record_approvers(request: Request) -> Iterator[dict[str, Any]]:
-    """Yield the JSON Patch that names the user of each new approval, and takes back any other change to such a name."""
+    """Yield the JSON Patch that names the user of each new approval or promotion, and undoes other changes to it."""
     try:
         old, new = (
             _at(msgspec.json.decode(one), "metadata", "annotations") for one in (request.old_object, request.object)
@@ -64,10 +64,11 @@ def record_approvers(request: Request) -> Iterator[dict[str, Any]]:
         return
     old, new = (one if isinstance(one, dict) else {} for one in (old, new))
     stages = {key.partition("/")[2] for key in new if key.startswith((APPROVAL_PREFIX, APPROVER_PREFIX))}
-    for stage in sorted(stages):
-        key, approval = APPROVER_PREFIX + stage, new.get(APPROVAL_PREFIX + stage)
-        is_new = approval != old.get(APPROVAL_PREFIX + stage)
-        wanted = approval and (f"{approval} {request.user_info.username}" if is_new else old.get(key))
+    requests = {APPROVAL_PREFIX + stage: APPROVER_PREFIX + stage for stage in sorted(stages)} | {PROMOTE: PROMOTED_BY}
+    for request_key, key in requests.items():
+        value = new.get(request_key)
+        is_new = value != old.get(request_key)
+        wanted = value and (f"{value} {request.user_info.username}" if is_new else old.get(key))
         path = "/metadata/annotations/" + key.replace("~", "~0").replace("/", "~1")
         if wanted and wanted != new.get(key):
             yield {"op": "add", "path": path, "value": wanted}

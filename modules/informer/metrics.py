@@ -38,6 +38,13 @@ NODES = Metric(
     "Node entries of all jobs, by phase and reason code",
     ("phase", "reason"),
 )
+FAILED_NODES = Metric(
+    "beehive_failed_nodes",
+    GAUGE,
+    "Nodes whose last upgrade of a target has failed, by reason code, until they have that version or a later one. "
+    "`RollbackFailed` counts until the target is healthy",
+    ("reason",),
+)
 BUDGET = Metric(
     "beehive_job_budget_left",
     GAUGE,
@@ -110,6 +117,7 @@ ALL = (
     SUSPENDED,
     OUTSIDE_WINDOW,
     NODES,
+    FAILED_NODES,
     BUDGET,
     SPENT,
     PROGRESS,

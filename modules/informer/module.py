@@ -351,6 +351,7 @@ class _Run:
     def _publish_nodes(self, changes: list[Change[Node]]) -> None:
         self._versions.update(changes)
         self._health.update(changes)
+        self._monitor.nodes_changed(changes)
         self._publish(changes, lambda node: NodeChanged(node=node), NodeGone)
 
     def _on_restored(self) -> None:

@@ -4,6 +4,7 @@ import functools
 import logging
 from collections.abc import Callable, Iterable
 
+from beehive.api.node import Node
 from beehive.api.nodeupgradejob import KIND, NodeUpgradeJob
 from beehive.environment import Environment
 from beehive.messages.kubernetes import RecordEvent
@@ -11,6 +12,7 @@ from beehive.module_metrics import Metric, ModuleMetrics, Values
 from modules.clients.kube.cache import Change, Gone
 from modules.clients.kube.client import Client
 from modules.informer import metrics as declared
+from modules.informer.failed_nodes import count_failed_nodes
 from modules.informer.foreign_writers import ANOTHER_CONTROLLER, ForeignWriters, warning
 from modules.informer.recorder import Recorder
 
@@ -36,6 +38,8 @@ class JobMonitor:
         """
         self._others: tuple[NodeUpgradeJob, ...] = ()
         """The jobs of the other kinds."""
+        self._nodes: dict[str, Node] = {}
+        """A scrape only looks up single Nodes, so this may change meanwhile."""
         self._warned: set[str] = set()
         """The UIDs of jobs for which another writer has already been reported."""
 
@@ -47,6 +51,7 @@ class JobMonitor:
             declared.SUSPENDED: declared.suspended,
             declared.OUTSIDE_WINDOW: lambda jobs: declared.outside_window(jobs, self._environment.now()),
             declared.NODES: count,
+            declared.FAILED_NODES: lambda jobs: count_failed_nodes(jobs, self._nodes),
             declared.BUDGET: declared.budgets,
             declared.SPENT: declared.spent,
             declared.PROGRESS: declared.progress,
@@ -66,6 +71,14 @@ class JobMonitor:
     def _once_listed(self, read: Callable[[tuple[NodeUpgradeJob, ...]], Values | float]) -> Values | float:
         jobs = self._jobs
         return {} if jobs is None else read(jobs)
+
+    def nodes_changed(self, changes: Iterable[Change[Node]]) -> None:
+        """Follow the Nodes, which show whether a failed node has been repaired."""
+        for change in changes:
+            if isinstance(change, Gone):
+                self._nodes.pop(change.name, None)
+            else:
+                self._nodes[change.object.metadata.name] = change.object
 
     def jobs_changed(self, jobs: tuple[NodeUpgradeJob, ...], changes: Iterable[Change[NodeUpgradeJob]]) -> None:
         """Store the current jobs and, on the leader, check the changed ones for other writers."""

@@ -6,13 +6,13 @@ from collections.abc import Sequence
 from beehive.api.noderollout import PHASES, NodeRollout
 from beehive.module_metrics import COUNTER, GAUGE, Labels, Metric
 from modules.rollout.plan.claims import age
-from modules.rollout.plan.model import HELD
+from modules.rollout.plan.model import HELD, NODES_AWAY
 
 ROLLOUTS = Metric("beehive_rollouts", GAUGE, "Rollouts by phase. Only the leader counts them", ("phase",))
 ROLLOUTS_HELD = Metric(
     "beehive_rollouts_held",
     GAUGE,
-    "Rollouts that have not failed but cannot continue by themselves, by reason, and those with a `Conflict`",
+    "Rollouts that have not failed but may need an operator, by reason, and those with a `Conflict`",
     ("reason",),
 )
 NODES = Metric(
@@ -20,6 +20,13 @@ NODES = Metric(
     GAUGE,
     "Nodes of each of the 20 oldest rollouts that are `updated`, `in_progress`, `pending`, `failed` or `skipped`",
     ("noderollout", "state"),
+)
+NODES_BEHIND = Metric(
+    "beehive_rollout_nodes_behind",
+    GAUGE,
+    "Connected nodes that lack the version of a rollout whose stages have all passed, and are not about to get it. "
+    "Only for the 20 rollouts that have the most",
+    ("noderollout",),
 )
 CHECKS = Metric(
     "beehive_rollout_checks",
@@ -29,7 +36,7 @@ CHECKS = Metric(
 )
 ERRORS = Metric("beehive_rollout_errors", COUNTER, "Reconciliations of rollouts that failed and were repeated")
 
-ALL = (ROLLOUTS, ROLLOUTS_HELD, NODES, CHECKS, ERRORS)
+ALL = (ROLLOUTS, ROLLOUTS_HELD, NODES, NODES_BEHIND, CHECKS, ERRORS)
 CHECK_RESULTS = ("passed", "failed", "unavailable")
 _STATES = ("updated", "in_progress", "pending", "failed", "skipped")
 _MAX_ROLLOUTS = 20
@@ -45,7 +52,13 @@ def held(rollouts: Sequence[NodeRollout]) -> dict[Labels, float]:
     """Count the rollouts that may need an operator, by reason."""
     counted = Counter(one.status.reason for one in rollouts)
     conflicts = sum(one.status.conflicts > 0 for one in rollouts)
-    return {**{(reason,): counted[reason] for reason in sorted(HELD)}, ("Conflict",): conflicts}
+    return {**{(reason,): counted[reason] for reason in sorted((*HELD, NODES_AWAY))}, ("Conflict",): conflicts}
+
+
+def behind(rollouts: Sequence[NodeRollout]) -> dict[Labels, float]:
+    """Return how many nodes stay behind, for the rollouts that have the most."""
+    affected = sorted(rollouts, key=lambda rollout: (-rollout.status.behind, age(rollout)))[:_MAX_ROLLOUTS]
+    return {(rollout.metadata.name,): rollout.status.behind for rollout in affected}
 
 
 def nodes(rollouts: Sequence[NodeRollout]) -> dict[Labels, float]:

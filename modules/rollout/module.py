@@ -121,6 +121,7 @@ class RolloutModule:
             self.metrics.derived(declared.ROLLOUTS, lambda: declared.by_phase(reconciler.rollouts))
             self.metrics.derived(declared.ROLLOUTS_HELD, lambda: declared.held(reconciler.rollouts))
             self.metrics.derived(declared.NODES, lambda: declared.nodes(reconciler.rollouts))
+            self.metrics.derived(declared.NODES_BEHIND, lambda: declared.behind(reconciler.rollouts))
             endpoint.ready()
             group.create_task(self._work(reconciler))
             group.create_task(self._notice_edits(reconciler))

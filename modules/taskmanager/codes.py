@@ -43,6 +43,8 @@ NOT_UNDONE = frozenset({HOOK_FAILED, CONTROL_PLANE_HALTED})
 """The codes with which `Upgrade` fails when no rollback follows."""
 DEFERRED = ReasonCode.DEFERRED
 """The code of a Pending entry whose host has a hook that said "not now". The host reports it as Busy with a delay."""
+TEMPORARY_FAILURE = ReasonCode.TEMPORARY_FAILURE
+"""The code of a Skipped entry of a rollout's job. The host reports it as CheckFailed, and marks its message."""
 BUSY = ReasonCode.BUSY
 """The code of a Pending entry whose node is busy with another attempt. The entry's `reason` names that attempt."""
 CANCELLING = ReasonCode.CANCELLING

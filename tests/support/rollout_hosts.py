@@ -28,7 +28,9 @@ Plan = internal("modules.upgrader.tool.record:Plan")
 versions_to_delete = internal("modules.upgrader.tool.prune:outdated")
 
 CURRENT, SECOND, FIRST = "current", "0.2.0", "0.1.0"
-"""The agents. That of 0.2.0 reports only versions, and that of 0.1.0 nothing."""
+FIFTH = "0.5.0"
+"""The agents. That of 0.5.0 cannot say what happens around a target. That of 0.2.0 reports only versions, and that
+of 0.1.0 nothing."""
 BY_ROLLOUT, BY_UNDO, BY_HAND = "rollout", "undo", "hand"
 EXIT = "exited with code 3"
 BROKER = "broker"
@@ -77,6 +79,12 @@ class Program:
 class Host:
     agent: str
     programs: dict[str, Program]
+    state: str = "Up"
+    """The `Health.host` that today's agent reports."""
+    steady_since: int = 1
+    has_kubernetes: bool = False
+    """Whether its default target carries the Kubernetes version, as K3s does."""
+    features: tuple[str, ...] = FEATURES
 
     def program(self, target: str | None = None) -> Program:
         return self.programs[target or "edgecore"]
@@ -85,16 +93,20 @@ class Host:
         if self.agent == FIRST:
             return None
         targets = tuple(self._target(name, program, asked_at) for name, program in self.programs.items())
-        return Inventory(capabilities=FEATURES, targets=targets, default_target="edgecore")
+        return Inventory(capabilities=self.features, targets=targets, default_target="edgecore")
 
     def _target(self, name: str, program: Program, asked_at: float) -> TargetInfo:
         more = {}
-        if self.agent == CURRENT and provenance:
+        if self.agent in (CURRENT, FIFTH) and provenance:
             more = {
                 "backups": tuple(program.backups),
                 "installation": provenance.find_installation(program.plans),
                 "withdrawn": provenance.find_withdrawn(program.plans, program.version),
             }
-        if self.agent == CURRENT and Health:
-            more["health"] = Health(**program.health, asked_at=asked_at or 0)
+        if self.agent in (CURRENT, FIFTH) and Health:
+            around = {"host": self.state, "steady_since": self.steady_since if asked_at else 0}
+            is_reported = self.agent == CURRENT and "host" in Health.__struct_fields__
+            more["health"] = Health(**program.health, asked_at=asked_at or 0, **(around if is_reported else {}))
+        if self.has_kubernetes and name == "edgecore":
+            more["kubernetes"] = True
         return TargetInfo(name=name, version=program.version, shown_by_node=name == "edgecore", **more)

@@ -19,11 +19,15 @@ from beehive.api.inventory import inventory_of
 from beehive.api.nodeupgradejob import DisruptionBudget, Rollback
 from beehive.api.version import is_newer
 from beehive.errors import RejectedError
-from beehive_cli.console.rollout import actions
 from tests.support.fakes.jobs import NEW, OLD
 from tests.support.noderollouts import REST
 from tests.support.rollout_hosts import BROKER, BY_HAND, BY_ROLLOUT, BY_UNDO, CURRENT, SECOND
 from tests.support.rollout_simulation import HOLD, Simulation, job_size, record_patch
+
+try:
+    from beehive_cli.console.rollout import actions
+except ImportError:  # Releases up to 0.5.0.
+    from modules.console.rollout import actions
 
 VERSIONS = (OLD, NEW, "v1.24.0", "v1.25.0")
 NAMES = tuple(f"edge-{number}" for number in range(5))

@@ -18,7 +18,7 @@ import msgspec
 from msgspec.structs import replace
 
 from beehive.api import noderollout as api
-from beehive.api.inventory import INVENTORY, encoded
+from beehive.api.inventory import AGENT_CONNECTED, INVENTORY, encoded
 from beehive.api.meta import ObjectMeta
 from beehive.api.node import Node, NodeCondition, NodeSpec, is_ready
 from beehive.api.noderollout import NodeRollout, RolloutStatus
@@ -33,9 +33,9 @@ from modules.rollout.plan.events import events
 from modules.rollout.plan.model import CheckResult, Decision, JobChange, Observed
 from modules.rollout.plan.planner import decide
 from modules.taskmanager.cloud.plan import Fleet, PendingUpdates, plan
-from tests.support.fakes.jobs import HOUR_AGO, OLD, START, a_node, rolled_back, success
+from tests.support.fakes.jobs import HOUR_AGO, OLD, START, a_node, a_report, rolled_back, success
 from tests.support.noderollouts import decoded, manifest
-from tests.support.rollout_hosts import BROKER, BY_HAND, BY_ROLLOUT, BY_UNDO, CURRENT, Health, Host, Program
+from tests.support.rollout_hosts import BROKER, BY_HAND, BY_ROLLOUT, BY_UNDO, CURRENT, FIFTH, Health, Host, Program
 
 try:
     from modules.rollout.plan.claims import Claims
@@ -98,6 +98,8 @@ class Simulation:
         self.on_start: Callable[[NodeUpgradeJob, str], None] = lambda _job, _name: None
         self.failing: set[str] = set()
         """The hosts on which an upgrade fails."""
+        self.refusals: dict[str, dict[str, Any]] = {}
+        """By host, the fields of the report with which it ends each attempt before it has changed anything."""
         self.slow: set[str] = set()
         """The hosts that do not finish."""
         self.shows_versions = True
@@ -188,10 +190,31 @@ class Simulation:
         return f"{kind}-{self._uids:04}"
 
     def set_ready(self, name: str, ready: bool) -> None:
-        node, changed = self.nodes[name], rfc3339(self.now)
-        if is_ready(node) != ready:
-            conditions = (NodeCondition(type="Ready", status=str(ready), last_transition_time=changed),)
-            self.nodes[name] = replace(node, status=replace(node.status, conditions=conditions))
+        if is_ready(self.nodes[name]) != ready:
+            self._set_condition(name, "Ready", ready)
+
+    def _set_condition(self, name: str, kind: str, value: bool) -> None:
+        node = self.nodes[name]
+        others = (condition for condition in node.status.conditions if condition.type != kind)
+        conditions = (*others, NodeCondition(type=kind, status=str(value), last_transition_time=rfc3339(self.now)))
+        self.nodes[name] = replace(node, status=replace(node.status, conditions=conditions))
+
+    def leave(self, name: str, *, shuts_down: bool = False) -> None:
+        """Take a host away, by a shutdown or else by pulling its plug."""
+        if shuts_down:
+            self.hosts[name].state = "ShuttingDown"
+            self.publish(name)
+        self.online.discard(name)
+        self._set_condition(name, AGENT_CONNECTED, False)
+        self.set_ready(name, False)
+
+    def come_back(self, name: str, *, ready: bool = True) -> None:
+        """Bring a host back, with its boot over."""
+        self.hosts[name].state = "Up"
+        self.hosts[name].steady_since = int(self.now)
+        self.online.add(name)
+        self._set_condition(name, AGENT_CONNECTED, True)
+        self.set_ready(name, ready)
 
     def set_label(self, name: str, key: str, value: str) -> None:
         node = self.nodes[name]
@@ -298,7 +321,7 @@ class Simulation:
 
     def _ask_hosts(self, result: Any) -> None:
         for name, request in getattr(result, "health_requests", ()):
-            assert self.hosts[name].agent == CURRENT, "an older agent would not understand it"
+            assert self.hosts[name].agent in (CURRENT, FIFTH), "an older agent would not understand it"
             if request.needs_answer and name not in self.silent:
                 self._asked_at[name] = request.sent_at
 
@@ -372,7 +395,8 @@ class Simulation:
     def manage_jobs(self) -> None:
         """Run the task manager's planner, and store its statuses."""
         jobs = {job.metadata.uid: job for job in self.jobs.values()}
-        fleet = Fleet(dict.fromkeys(self.online, False), {}, HOUR_AGO, features=dict.fromkeys(self.online, FEATURES))
+        features = {name: self.hosts[name].features for name in self.online}
+        fleet = Fleet(dict.fromkeys(self.online, False), {}, HOUR_AGO, features=features)
         self._sessions = {
             name: self._sessions.get(name) or Session(name, 1, self.now, features=FEATURES)
             for name in self.online
@@ -464,6 +488,28 @@ class Simulation:
             reports = self._reports.setdefault(job.metadata.uid, {})
             reports[name] = reports.get(name) or (self._run_task(job, entry),)
 
+    def _find_attempt(self, name: str) -> tuple[NodeUpgradeJob, NodeEntry]:
+        return next((job, entry) for job, entry in self.in_flight() if entry.node_name == name)
+
+    def report_progress(self, name: str) -> None:
+        """Let a host report that it has begun."""
+        job, entry = self._find_attempt(name)
+        self.receive(name, a_report(job=job.metadata.name, uid=job.metadata.uid, attempt=entry.attempt))
+        self.manage_jobs()
+
+    def end_attempt(self, name: str, code: str) -> None:
+        """Fail a node's entry as a step of its preparation does."""
+        job, entry = self._find_attempt(name)
+        failed = replace(entry, phase="Failure", reason_code=code, since=rfc3339(self.now))
+        entries = tuple(failed if other is entry else other for other in job.status.node_status)
+        self.jobs[job.metadata.name] = replace(job, status=replace(job.status, node_status=entries))
+
+    def report_late(self, name: str) -> None:
+        """Let a host finish the attempt that has timed out, and report that."""
+        entries = ((job, entry) for job in self.jobs.values() for entry in job.status.node_status or ())
+        job, entry = next((job, entry) for job, entry in entries if (entry.node_name, entry.phase) == (name, "Unknown"))
+        self.receive(name, self._run_task(job, entry))
+
     def receive(self, name: str, report: TaskReport) -> None:
         """Give the task manager a node's report for its next turn."""
         self._reports.setdefault(report.uid, {})[name] = (report,)
@@ -473,6 +519,8 @@ class Simulation:
         program, about = self.hosts[name].program(spec.target), {"job": job.metadata.name, "uid": job.metadata.uid}
         old, about["attempt"] = program.version, entry.attempt
         unchanged = replace(rolled_back(**about), from_version=old, to_version=old)
+        if name in self.refusals:
+            return replace(unchanged, **self.refusals[name])
         if same(old, spec.version):
             return replace(unchanged, code="AlreadyAtVersion")
         if is_newer(old, spec.version) and not spec.allow_downgrade:

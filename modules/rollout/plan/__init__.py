@@ -5,7 +5,7 @@
 1. `observe` finds out what each node runs, and what this rollout last did to it.
 2. `revision` applies the edits and the requests to the status.
 3. `classify` gives each node one state.
-4. `allocation`, `stage`, `soak`, `catch_up` and `rollback` decide what must happen next.
+4. `allocation`, `passed_stages`, `stage`, `soak`, `catch_up` and `rollback` decide what must happen next.
 5. `jobs` and `next_job` turn that into jobs, and `summary` into the status.
 
 A node's claim, facts and state follow from that node alone. `Claims`, `FactIndex` and `StateIndex` keep them between

@@ -16,6 +16,9 @@ from modules.rollout.plan.classify import CHANGED, OFFLINE, QUEUED, RETURNED, ST
 from modules.rollout.plan.spread import Spread
 from modules.rollout.plan.state_index import Pool
 
+_HOLD_A_PLACE = (classify.IN_PROGRESS, classify.FAILED, classify.SILENT, classify.RETRYING)
+"""The states of the nodes that use up the size of their stage although they may not have the version."""
+
 
 class Share(NamedTuple):
     """The nodes of one stage."""
@@ -84,7 +87,8 @@ def allocate(snapshot: Snapshot, *, exact: bool = False) -> list[Share]:
         limit = len(snapshot.nodes) if size is None else size
         share = _find_members(snapshot, stage, row, homeless, limit)
         homeless = [name for name in homeless if name not in share.adopted]
-        used = share.reached + share.counts[classify.IN_PROGRESS] + share.counts[classify.FAILED]
+        used = max(0, share.reached - count_vacated(snapshot, share))
+        used += sum(share.counts[state] for state in _HOLD_A_PLACE)
         if row.phase != api.PASSED:
             share = _fill(snapshot, share, row, free, max(0, limit - used))
             free.take(share.queued)
@@ -95,6 +99,11 @@ def allocate(snapshot: Snapshot, *, exact: bool = False) -> list[Share]:
         shares.append(share)
         covered += used + len(share.queued) + share.wanted
     return shares
+
+
+def count_vacated(snapshot: Snapshot, share: Share) -> int:
+    """Count the places of the nodes that were taken to a newer version, or were installed anew and need it again."""
+    return share.counts[classify.SUPERSEDED] + snapshot.index.vacated[share.stage.name]
 
 
 def _find_homeless(snapshot: Snapshot) -> list[str]:
@@ -111,7 +120,8 @@ def _find_members(snapshot: Snapshot, stage: Stage, row: StageStatus, homeless: 
     fitting = (name for name in homeless if stage.name in snapshot.find_stages(name))
     adopted = {name: snapshot.state_of(name) for name in islice(fitting, room)}
     counts.update(adopted.values())
-    reached = counts[UPDATED] + counts[CHANGED] + counts[RETURNED] + _count_deleted(snapshot, stage)
+    reached = counts[UPDATED] + counts[CHANGED] + counts[RETURNED] + counts[classify.SUPERSEDED]
+    reached += _count_deleted(snapshot, stage)
     return Share(stage, own, adopted, counts, max(row.reached, reached, _count_from_jobs(snapshot, stage)))
 
 

@@ -8,6 +8,7 @@ from beehive.api.version import is_newer
 from beehive.api.warnings import listed
 from modules.rollout.plan import health, model
 from modules.rollout.plan.classify import (
+    AFTER_SERVERS,
     CHANGED,
     DECLINED,
     DUE,
@@ -15,14 +16,25 @@ from modules.rollout.plan.classify import (
     HELD,
     IN_PROGRESS,
     NEWER,
+    NO_TARGET,
     OFFLINE,
+    OUT_OF_REACH,
     QUEUED,
+    RETRYING,
+    SILENT,
+    SUPERSEDED,
     UPDATED,
     Snapshot,
 )
+from modules.rollout.plan.jobs import seconds
 from modules.rollout.plan.model import Step
 from modules.rollout.plan.next_job import build_upgrade_spec, continue_jobs, describe_nodes, find_failure
-from modules.rollout.plan.stage import explain_newer, find_unreturned
+from modules.rollout.plan.presence import find_departure
+from modules.rollout.plan.stage import explain_newer, find_unreturned, wait_for_servers
+
+_SUSPICIOUS_SILENCE = 86400.0
+"""Seconds after its upgrade in which a host's silence holds up the catch-up. Every stage has passed by then, and a
+fleet always has hosts that have been gone for weeks."""
 
 
 def revert(snapshot: Snapshot) -> Step | None:
@@ -49,7 +61,7 @@ def advance(snapshot: Snapshot) -> Step:
         failure = Failure(stage=CATCH_UP_STAGE, reason=model.NODES_CHANGED, message=message)
         return Step(reason=failure.reason, failure=failure)
     names, idle = snapshot.find(QUEUED, DUE), None
-    if names and (idle := _wait_for_recovery(snapshot, counts[UPDATED])):
+    if any(map(snapshot.is_available, names)) and (idle := _wait_for_recovery(snapshot, counts[UPDATED])):
         names = list(health.find_broken(snapshot, names))  # The version may still repair these.
     step = _continue(snapshot, names) or idle or Step(reason=model.UP_TO_DATE, waiting=_explain(snapshot))
     if step.failure is None and (unreturned := _explain_unreturned(snapshot)):
@@ -58,13 +70,24 @@ def advance(snapshot: Snapshot) -> Step:
 
 
 def _wait_for_recovery(snapshot: Snapshot, updated: int) -> Step | None:
-    """Give the version to no further node while it is broken on more nodes than are tolerated, or on all."""
-    broken = health.find_broken(snapshot, health.find_troubled(snapshot))
+    """Give the version to no further node while it is broken or silent on more nodes than are tolerated, or on all."""
+    broken = health.find_broken(snapshot, health.without_held(snapshot, health.find_troubled(snapshot)))
+    silent = [name for name in health.find_silent(snapshot) if _fell_silent_soon(snapshot, name)]
     tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(len(snapshot.selected))
-    if not broken or len(broken) <= min(tolerated, updated - 1):
-        return None
-    waiting = f"waiting for nodes to recover: {listed(list(broken))}; {health.explain(snapshot, broken)}"
-    return Step(reason=model.TARGETS_DOWN, waiting=waiting)
+    if broken and len(broken) > min(tolerated, updated - 1):
+        waiting = f"waiting for nodes to recover: {listed(list(broken))}; {health.explain(snapshot, broken)}"
+        return Step(reason=model.TARGETS_DOWN, waiting=waiting)
+    return health.wait_for_silent(silent) if silent and len(broken.keys() | silent) > tolerated else None
+
+
+def _fell_silent_soon(snapshot: Snapshot, name: str) -> bool:
+    """Return whether the host fell silent so soon after this revision upgraded it that the release may be the cause."""
+    seen = snapshot.nodes[name]
+    if seen.record is None or not snapshot.is_of_revision(seen.record):
+        return False
+    departure = find_departure(seen.node)
+    left_at = seconds(departure) if departure else snapshot.observed.now
+    return left_at - seconds(seen.record.ended) < _SUSPICIOUS_SILENCE
 
 
 def _continue(snapshot: Snapshot, names: list[str]) -> Step | None:
@@ -82,20 +105,33 @@ def _continue(snapshot: Snapshot, names: list[str]) -> Step | None:
     if not due and not snapshot.find_open_jobs(CATCH_UP_STAGE):
         return None
     spec = (lambda: build_upgrade_spec(snapshot, due)) if due else None
-    return continue_jobs(snapshot, CATCH_UP_STAGE, snapshot.filter(names, QUEUED), tolerated - len(failed), spec)
+    spare = max(0, tolerated - len(failed) - len(snapshot.index.by_stage[CATCH_UP_STAGE][SILENT]))
+    return continue_jobs(snapshot, CATCH_UP_STAGE, snapshot.filter(names, QUEUED), spare, spec)
 
 
 def _explain(snapshot: Snapshot) -> str:
     """Name the nodes that do not run the version although the rollout has completed."""
     retry = f"beehive rollout retry {snapshot.rollout.metadata.name}"
-    notes = (
+    with_cause = (
+        (f"failed, and left alone until `{retry}` or a new release", snapshot.find(FAILED)),
+        ("out of reach", snapshot.find(OUT_OF_REACH)),
+        ("tried again later", snapshot.find(RETRYING)),
+        ("skipped", snapshot.find(DECLINED)),
+    )
+    without_cause = (
         ("waiting for offline nodes to return", snapshot.find(DUE, OFFLINE)),
+        ("silent since their upgrade began", snapshot.find(SILENT)),
         (f"changed by hand, and left alone until `{retry}` or a new release", snapshot.find(CHANGED)),
         ("at the version, but down or unhealthy", list(health.find_broken(snapshot, health.find_troubled(snapshot)))),
         ("held", snapshot.find(HELD)),
-        ("newer, and left alone", snapshot.find(NEWER)),
+        ("newer, and left alone", snapshot.find(NEWER, SUPERSEDED)),
+        (f"without the target {snapshot.template.target}", snapshot.find(NO_TARGET)),
     )
-    return "; ".join(f"{what}: {listed(names)}" for what, names in notes if names)
+    notes = [f"{what}: {describe_nodes(snapshot, names)}" for what, names in with_cause if names]
+    if servers := wait_for_servers(snapshot):
+        notes.append(servers.waiting)
+    notes += [f"{what}: {listed(names)}" for what, names in without_cause if names]
+    return "; ".join(notes)
 
 
 def _explain_unreturned(snapshot: Snapshot) -> str:
@@ -103,9 +139,9 @@ def _explain_unreturned(snapshot: Snapshot) -> str:
     if newer := find_unreturned(snapshot):
         return explain_newer(snapshot, newer)
     start = f"these have not returned to {snapshot.status.version}"
-    if stuck := _find_withdrawn(snapshot, FAILED, DECLINED):
+    if stuck := _find_withdrawn(snapshot, FAILED, DECLINED, RETRYING, OUT_OF_REACH, AFTER_SERVERS):
         return f"{start}: {describe_nodes(snapshot, stuck)}"
-    waiting = _find_withdrawn(snapshot, IN_PROGRESS, QUEUED, DUE, OFFLINE)
+    waiting = _find_withdrawn(snapshot, IN_PROGRESS, QUEUED, DUE, OFFLINE, SILENT)
     why = "yet" if any(map(snapshot.is_available, waiting)) else "because they are offline"
     return f"{start} {why}: {listed(waiting)}" if waiting else ""
 

@@ -6,6 +6,7 @@ from beehive.api.inventory import target_of
 from beehive.api.node import Node
 from beehive.api.noderollout import NodeRollout
 from beehive.api.selection import selected
+from beehive.api.skew import changes_kubernetes, is_control_plane
 from beehive.api.warnings import listed
 from modules.rollout.plan.model import Claim
 
@@ -21,6 +22,8 @@ class Claims:
     def __init__(self) -> None:
         self._selections: list[tuple[object, ...]] = []
         self._by_uid: dict[str, Claim] = {}
+        self._control_plane: dict[str, Node] = {}
+        self._server_rollouts: dict[str, NodeRollout] = {}
 
     def update(
         self, rollouts: Iterable[NodeRollout], nodes: Mapping[str, Node], changed: Collection[str]
@@ -30,7 +33,10 @@ class Claims:
         selections = list(map(_selection, ordered))
         if selections != self._selections:
             self._selections, changed = selections, nodes
-            self._by_uid = {one.metadata.uid: Claim({}, {}) for one in ordered}
+            self._control_plane = {}
+            self._by_uid = {
+                rollout.metadata.uid: Claim({}, {}, self._control_plane, self._server_rollouts) for rollout in ordered
+            }
         existing = {name: nodes[name] for name in changed if name in nodes}
         holders: dict[tuple[str, str], str] = {}
         for rollout in ordered:
@@ -44,7 +50,22 @@ class Claims:
                     claim.nodes[name] = nodes[name]
                 else:
                     claim.lost[name] = holder
+        self._follow_servers(ordered, existing, changed)
         return self._by_uid
+
+    def _follow_servers(
+        self, rollouts: Iterable[NodeRollout], existing: Mapping[str, Node], changed: Collection[str]
+    ) -> None:
+        """Update the two dictionaries that all claims share. `existing` are the changed Nodes that still exist."""
+        for name in [name for name in self._control_plane if name in changed]:
+            del self._control_plane[name]
+        self._control_plane.update((name, node) for name, node in existing.items() if is_control_plane(node))
+        self._server_rollouts.clear()
+        for rollout in rollouts:
+            claim = self._by_uid[rollout.metadata.uid]
+            servers = (node for name, node in self._control_plane.items() if name in claim.nodes)
+            if any(changes_kubernetes(rollout.spec.template, node) for node in servers):
+                self._server_rollouts[rollout.metadata.name] = rollout
 
 
 def _selection(rollout: NodeRollout) -> tuple[object, ...]:

@@ -9,7 +9,7 @@ from beehive.api import installation
 from beehive.api import noderollout as api
 from beehive.api import nodeupgradejob as job_api
 from beehive.api.installation import Installation
-from beehive.api.inventory import running_version
+from beehive.api.inventory import inventory_of, running_version
 from beehive.api.node import Node, hold_of, is_ready, ready_changed_at
 from beehive.api.noderollout import NodeRollout, RolloutStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob
@@ -17,10 +17,13 @@ from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_records import reason_of
 from beehive.api.selection import matches
 from beehive.api.version import is_newer, same
+from beehive.messages.tasks import TaskSpec, required_features
+from modules.rollout.plan import retries, servers
 from modules.rollout.plan.fact_index import FactIndex
 from modules.rollout.plan.jobs import OwnedJob
 from modules.rollout.plan.model import Claim, Observed
 from modules.rollout.plan.observe import JobEntry, ObservedNode
+from modules.rollout.plan.presence import Presence
 from modules.rollout.plan.revision import as_revision, is_part_of, was_changed_by_hand
 from modules.rollout.plan.spread import place_of
 from modules.rollout.plan.state_index import Classified, Pool, StateIndex
@@ -38,12 +41,22 @@ CHANGED = "ChangedByHand"
 DECLINED = "Declined"
 """The node was skipped for a reason that another job would meet too."""
 HELD, NEWER, NO_TARGET = "Held", "Newer", "NoTarget"
+SILENT = "Silent"
+"""The host went away during its upgrade, and has not said how that ended."""
+RETRYING = "Retrying"
+"""The node has met a temporary fault, and is due again after a delay."""
+AFTER_SERVERS = "AfterServers"
+"""The node may not get this version of Kubernetes before the servers have it."""
+OUT_OF_REACH = "OutOfReach"
+"""The node would have to skip a minor version of Kubernetes."""
+SUPERSEDED = "Superseded"
+"""The node had the version until somebody took it to a newer one."""
 UNSELECTED = "Unselected"
 """The rollout no longer selects the node, and has not changed it."""
 
-PENDING_STATES = (DUE, QUEUED, OFFLINE, RETURNED)
-SKIPPED_STATES = (CHANGED, DECLINED, HELD, NEWER, NO_TARGET)
-STARTED_STATES = (UPDATED, IN_PROGRESS, FAILED, CHANGED, RETURNED)
+PENDING_STATES = (DUE, QUEUED, OFFLINE, RETURNED, SILENT, RETRYING, AFTER_SERVERS)
+SKIPPED_STATES = (CHANGED, DECLINED, HELD, NEWER, NO_TARGET, OUT_OF_REACH, SUPERSEDED)
+STARTED_STATES = (UPDATED, IN_PROGRESS, FAILED, CHANGED, RETURNED, SILENT)
 """The states of the nodes that use up the size of their stage."""
 _OFFLINE_CODES = (ReasonCode.NOT_CONNECTED, ReasonCode.NOT_READY)
 _PASSING_CODES = (ReasonCode.ABORTED, ReasonCode.BUDGET_EXCEEDED, ReasonCode.NODE_HELD)
@@ -88,7 +101,9 @@ class Snapshot:
         self._stages = rollout.spec.all_stages()
         budget = self.template.disruption_budget
         self._group_by = (budget.group_by if budget else None) or ()
+        self.control_plane = servers.observe_control_plane(rollout, claim)
         inputs = (
+            self.control_plane,
             self.template,
             self._stages,
             self._revision,
@@ -196,9 +211,25 @@ class Snapshot:
     def explain(self, name: str) -> str:
         """Say why a node has failed or was skipped."""
         record, unstarted = self.nodes[name].record, self.find_unstarted(name)
+        if skew := self.explain_skew(name):
+            return skew
         if unstarted and unstarted.entry.phase != job_api.PENDING:
             return reason_of(unstarted.entry)
         return record.reason if record else ""
+
+    def explain_skew(self, name: str) -> str | None:
+        """Say what in the Nodes' present versions keeps a node from the version, if that is why it waits."""
+        state, node = self.state_of(name), self.nodes[name].node
+        if state not in (OUT_OF_REACH, AFTER_SERVERS, DECLINED):
+            return None
+        return servers.explain_gap(self.template, node) or servers.explain_lead(self.template, node, self.control_plane)
+
+    def find_reason_code(self, name: str) -> str:
+        """Return the code with which a node has failed or was skipped."""
+        record, unstarted = self.nodes[name].record, self.find_unstarted(name)
+        if unstarted and unstarted.entry.phase != job_api.PENDING:
+            return unstarted.entry.reason_code
+        return record.reason_code if record else ""
 
     # ---- the classification -----------------------------------------------------------------------------------------
 
@@ -206,11 +237,15 @@ class Snapshot:
         seen, is_selected = self.nodes[name], name in self.selected
         state, stage = self._classify(name, seen)
         is_reverting = is_selected and state in (IN_PROGRESS, QUEUED, DUE) and self.is_reverting(name)
+        vacated = seen.erased.stage if seen.erased and self.is_of_attempt(seen.erased) else None
         pool = None
         if state in (QUEUED, DUE) and not is_reverting:
-            former = seen.record.stage if seen.record and self.is_of_revision(seen.record) else ""
+            former = seen.record.stage if seen.record and self.is_of_revision(seen.record) else vacated or ""
             pool = Pool(self.find_stages(name), self.is_available(name), seen.is_ready, seen.is_control_plane, former)
-        return Classified(state, stage, place_of(seen.node, self._group_by), pool, is_selected, is_reverting)
+        place = place_of(seen.node, self._group_by)
+        # The release may be why a host was installed anew, so no other node gets its place.
+        takes_place = pool is not None and pool.is_available
+        return Classified(state, stage, place, pool, is_selected, is_reverting, vacated if takes_place else None)
 
     def _classify(self, name: str, seen: ObservedNode) -> tuple[str, str | None]:
         """Return the node's state, and the stage in which it got that state."""
@@ -220,15 +255,17 @@ class Snapshot:
             return IN_PROGRESS, stage
         ended = record.result if record and stage is not None and self.is_of_attempt(record) else ""
         if self._is_at_version(seen.version):
-            is_unhealthy = record and ended == installation.FAILED and not _has_recovered(seen, record)
-            return FAILED if is_unhealthy else UPDATED, stage
-        if record and stage is not None and (state := self._classify_result(record, ended)):
-            return state, stage
+            if not record or ended != installation.FAILED or _has_recovered(seen, record):
+                return UPDATED, stage
+            return SILENT if seen.may_still_report else FAILED, stage
+        if record and stage is not None and (state := self._classify_result(seen, record, ended)):
+            has_lost_place = state == RETRYING and record.retries >= retries.RETRIES_IN_PLACE
+            return state, None if has_lost_place else stage
         if name not in self._reinstall and was_changed_by_hand(seen, self.status.version):
-            return CHANGED, stage
+            return SUPERSEDED if self._is_newer(seen.version) else CHANGED, stage
         return self._classify_unstarted(name, seen)
 
-    def _classify_result(self, record: Installation, ended: str) -> str | None:
+    def _classify_result(self, seen: ObservedNode, record: Installation, ended: str) -> str | None:
         """Return the state that a record of this revision gives a node that lacks the version, if it gives one.
 
         `ended` is the record's result, or empty if a retry has followed it.
@@ -236,9 +273,23 @@ class Snapshot:
         if record.rollback:
             is_undoing = self.status.failure is not None and self.status.failure.roll_back
             return RETURNED if record.result == installation.SUCCEEDED and (ended or is_undoing) else None
+        if ended and retries.is_temporary(record):
+            return RETRYING if seen.is_backing_off else None
+        if ended == installation.FAILED and seen.was_out_of_touch:
+            return SILENT if seen.may_still_report else None  # A host that returns without a result is started again.
         if ended == installation.FAILED:
             return FAILED
         return DECLINED if ended == installation.DECLINED else None
+
+    def _classify_skew(self, seen: ObservedNode) -> str | None:
+        """Return the state of a node that Kubernetes' version skew keeps from the version, or None."""
+        template, control_plane = self.template, self.control_plane
+        if servers.explain_gap(template, seen.node):
+            return OUT_OF_REACH
+        if control_plane.is_selected:
+            return None
+        waits = servers.awaits_rollout(template, seen, control_plane)
+        return AFTER_SERVERS if waits or servers.explain_lead(template, seen.node, control_plane) else None
 
     def _classify_unstarted(self, name: str, seen: ObservedNode) -> tuple[str, str | None]:
         if name not in self.selected:
@@ -250,6 +301,8 @@ class Snapshot:
         is_newer_now = not self.template.allow_downgrade and self._is_newer(seen.version)
         if is_newer_now and not self.may_return(name):
             return NEWER, None
+        if state := self._classify_skew(seen):
+            return state, None
         found = self.find_unstarted(name)
         if found is None or found.owned.stage == api.ROLLBACK_STAGE:
             return DUE, None
@@ -269,8 +322,21 @@ class Snapshot:
             ReasonCode.ALREADY_AT_VERSION: same(shown, self.status.version),
             ReasonCode.NEWER: is_newer(shown, self.status.version) and not is_allowed,
             ReasonCode.NO_SUCH_TARGET: False,
+            ReasonCode.VERSION_SKEW: self._has_skew(seen),
+            ReasonCode.AGENT_TOO_OLD: seen.is_skip_recent or self._lacks_features(seen),
         }
         return DECLINED if lasts.get(code, code not in _PASSING_CODES) else DUE
+
+    def _has_skew(self, seen: ObservedNode) -> bool:
+        """Return whether a node that was skipped for version skew would probably be skipped again."""
+        if servers.explain_lead(self.template, seen.node, self.control_plane):
+            return True
+        return seen.is_skip_recent and not servers.shows_all_skew(self.template, seen.node, self.control_plane)
+
+    def _lacks_features(self, seen: ObservedNode) -> bool:
+        inventory = inventory_of(seen.node)
+        spec = TaskSpec(version=self.status.version, image="", target=self.template.target or "")
+        return inventory is None or not set(required_features(spec)).issubset(inventory.capabilities)
 
 
 def is_in_scope(node: Node, stage: api.Stage) -> bool:
@@ -280,5 +346,7 @@ def is_in_scope(node: Node, stage: api.Stage) -> bool:
 
 def _has_recovered(seen: ObservedNode, record: Installation) -> bool:
     """Return whether a failed node that runs the version has shown since that it works."""
+    if seen.was_out_of_touch and seen.health and not record.rollback:
+        return seen.is_ready and seen.presence is Presence.PRESENT and seen.health.is_working
     was_judged = not record.rollback and same(record.runs, record.version)
     return record.rollback or (is_ready(seen.node) and (not was_judged or ready_changed_at(seen.node) > record.ended))

@@ -57,5 +57,6 @@ def _stage_events(rollout: NodeRollout, old: StageStatus, new: StageStatus) -> I
     if new.phase == api.PASSED and old.phase != api.PASSED:
         counts = f"{new.upgraded:,} upgraded, {new.failed:,} failed, {new.skipped:,} skipped"
         approval = f"; approved by {new.approved_by}" if new.approved_by else ""
+        approval += f"; promoted by {new.promoted_by or 'an unknown user'}" if new.promoted_time else ""
         gaps = f"; not observed: {new.not_observed}" if new.not_observed else ""
         yield event(rollout, "StagePassed", f"stage {new.name} has passed: {counts}{approval}{gaps}")

@@ -13,6 +13,7 @@ from beehive.api.nodeupgradejob import NodeEntry
 from modules.rollout.plan.jobs import OwnedJob, list_entries
 from modules.rollout.plan.model import Claim, Observed
 from modules.rollout.plan.observe import JobEntry, ObservedNode, observe_node
+from modules.rollout.plan.presence import Presence
 
 
 class FactIndex:
@@ -22,6 +23,8 @@ class FactIndex:
         self.nodes: dict[str, ObservedNode] = {}
         self.troubled: set[str] = set()
         """The nodes whose target is broken, or has failed since its last change."""
+        self.silent: set[str] = set()
+        """The nodes that have fallen silent without a shutdown, and have not returned healthy."""
         self._stale: set[str] = set()
         self._claim: Claim | None = None
         self._unrecorded = ""
@@ -79,6 +82,8 @@ class FactIndex:
         self.nodes[name] = facts
         if facts.health and (facts.health.is_broken or facts.health.failure):
             self.troubled.add(name)
+        if facts.presence is Presence.SILENT:
+            self.silent.add(name)
         if facts.valid_until < math.inf:
             self._expiring.setdefault(facts.valid_until, set()).add(name)
         if facts.recheck_at:
@@ -86,6 +91,7 @@ class FactIndex:
 
     def _forget(self, name: str) -> None:
         self.troubled.discard(name)
+        self.silent.discard(name)
         self._deleted.discard(name)
         self._recheck_at.pop(name, None)
         if (facts := self.nodes.pop(name, None)) and (names := self._expiring.get(facts.valid_until)):

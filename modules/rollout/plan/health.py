@@ -1,17 +1,33 @@
 """Judge the nodes that run a rollout's version by the health of its target. A Node's Ready says little about that."""
 
-from collections.abc import Iterable, Mapping, Sequence
+import math
+from collections import defaultdict
+from collections.abc import Collection, Iterable, Mapping, Sequence
+
+from msgspec.structs import replace
 
 from beehive.api.health import NOT_CONNECTED
 from beehive.api.inventory import DEGRADED
-from beehive.api.noderollout import StageStatus
+from beehive.api.node import hold_of
+from beehive.api.noderollout import Failure, StageStatus
 from beehive.api.warnings import listed
-from beehive.messages.health_requests import WATCH_MARGIN
+from beehive.messages.health_requests import ANSWER_INTERVAL, RENEWAL_INTERVAL, WATCH_MARGIN
 from beehive.messages.tasks import WatchHealth
-from modules.rollout.plan.classify import UPDATED, Snapshot
+from modules.rollout.plan import model
+from modules.rollout.plan.classify import SILENT, UPDATED, Snapshot
 from modules.rollout.plan.jobs import seconds
+from modules.rollout.plan.model import Step
+from modules.rollout.plan.presence import Presence
 
 UNANSWERED = "its agent has not answered"
+_STOPPED = "with a stopped service"
+_REASON_BY_CAUSE = {
+    Presence.SILENT.value: model.HEALTH_UNKNOWN,
+    _STOPPED: model.TARGETS_DOWN,
+    Presence.AWAY.value: model.NODES_AWAY,
+    Presence.RECOVERING.value: model.NODES_AWAY,
+}
+"""Why a soak waits, with the cause that is most likely to need an operator first."""
 
 
 def find_troubled(snapshot: Snapshot, stage: str | None = None) -> list[str]:
@@ -24,6 +40,58 @@ def find_broken(snapshot: Snapshot, names: Iterable[str]) -> dict[str, str]:
     """Return the nodes whose target is down or unhealthy now, each with the reason."""
     found = ((name, snapshot.nodes[name].health) for name in names)
     return {name: health.reason for name, health in found if health and health.is_broken}
+
+
+def find_silent(snapshot: Snapshot, stage: str | None = None) -> list[str]:
+    """Return the nodes that have fallen silent during or after their upgrade, and so use the tolerance."""
+    by_state = snapshot.index.by_state if stage is None else snapshot.index.by_stage[stage]
+    unreported = (name for name in by_state[SILENT] if snapshot.nodes[name].presence is not Presence.AWAY)
+    return without_held(snapshot, sorted((snapshot.facts.silent & by_state[UPDATED]).union(unreported)))
+
+
+def without_held(snapshot: Snapshot, names: Iterable[str]) -> list[str]:
+    """Leave out the nodes that an operator holds. No rollout waits for those."""
+    return [name for name in names if hold_of(snapshot.nodes[name].node) is None]
+
+
+def wait_for_silent(names: Sequence[str]) -> Step:
+    """Return the step of a rollout whose tolerance these silent nodes have used up."""
+    waiting = f"these fell silent without a shutdown, and no further node starts until they return: {listed(names)}"
+    return Step(reason=model.HEALTH_UNKNOWN, waiting=waiting)
+
+
+def wait_for_absent(snapshot: Snapshot, names: Iterable[str]) -> tuple[str, str] | None:
+    """Return the reason and the message of a soak that waits for those of the nodes that are away or stopped."""
+    by_cause: dict[str, list[str]] = defaultdict(list)
+    for name in sorted(names):
+        seen = snapshot.nodes[name]
+        if seen.presence is not Presence.PRESENT:
+            by_cause[seen.presence.value].append(name)
+        elif snapshot.state_of(name) == SILENT:
+            by_cause[Presence.RECOVERING.value].append(name)
+        elif seen.health and seen.health.is_stopped:
+            by_cause[_STOPPED].append(name)
+    causes = [cause for cause in _REASON_BY_CAUSE if cause in by_cause]
+    if not causes:
+        return None
+    details = "; ".join(f"{cause}: {listed(by_cause[cause])}" for cause in causes)
+    return _REASON_BY_CAUSE[causes[0]], f"waiting for hosts to return; {details}"
+
+
+def find_evidence(snapshot: Snapshot, row: StageStatus, names: Collection[str]) -> dict[str, str]:
+    """Return the nodes whose target speaks against the release in a soak, each with the reason."""
+    running = (name for name in names if not ((health := snapshot.nodes[name].health) and health.is_stopped))
+    return find_broken(snapshot, running) | find_failures(snapshot, row, names)
+
+
+def fail_stage(
+    snapshot: Snapshot, stage: str, unhealthy: Sequence[str], findings: Mapping[str, str], observed: int
+) -> Failure:
+    """Return the failure of a stage. `findings` says what is wrong with those of the nodes whose Node is not."""
+    state, why = ("healthy", f"; {explain(snapshot, findings)}") if findings else ("Ready", "")
+    count = f"{len(unhealthy):,} of {observed:,} nodes"
+    message = f"{count} did not stay {state} after their upgrade: {listed(unhealthy)}{why}"
+    return Failure(stage=stage, reason=model.NODES_UNHEALTHY, message=message)
 
 
 def find_failures(snapshot: Snapshot, row: StageStatus, names: Iterable[str]) -> dict[str, str]:
@@ -48,6 +116,8 @@ def find_unknown(snapshot: Snapshot, names: Iterable[str], end: float) -> dict[s
             continue
         if name not in snapshot.observed.online:
             found[name] = NOT_CONNECTED
+        elif seen.presence is not Presence.PRESENT:
+            found[name] = f"its host is {seen.presence.value}"
         elif not seen.health.is_working:
             found[name] = seen.health.reason or "its agent gives no reason"
         elif not seen.can_answer or seen.health.asked_at < end:
@@ -73,16 +143,28 @@ def describe_gaps(snapshot: Snapshot, names: Sequence[str], unknown: Iterable[st
 
 
 def build_requests(
-    snapshot: Snapshot, names: Iterable[str], end: float, *, needs_answers: bool
+    snapshot: Snapshot, names: Iterable[str], end: float, questions: Mapping[str, float]
 ) -> tuple[tuple[str, WatchHealth], ...]:
-    """Return the requests with which these hosts watch the target until `end`, and then say how it is."""
+    """Return the requests with which these hosts watch the target until `end`.
+
+    `questions` has the hosts that must also answer, each with the time from before which an answer does not count.
+    """
     meta, now, target = snapshot.rollout.metadata, snapshot.observed.now, snapshot.template.target or ""
     left = max(0.0, end - now) + WATCH_MARGIN
-    watch, ask = (
-        WatchHealth(job=meta.name, uid=meta.uid, target=target, sent_at=now, seconds=left, needs_answer=answers)
-        for answers in (False, needs_answers)
-    )
-    nodes = ((name, snapshot.nodes[name]) for name in names)
-    return tuple(
-        (name, ask if one.health.asked_at < end else watch) for name, one in nodes if one.health and one.can_answer
-    )
+    watch = WatchHealth(job=meta.name, uid=meta.uid, target=target, sent_at=now, seconds=left)
+    ask = replace(watch, needs_answer=True)
+    requests = []
+    for name in names:
+        seen = snapshot.nodes[name]
+        if seen.health and seen.can_answer:
+            requests.append((name, ask if seen.health.asked_at < questions.get(name, 0.0) else watch))
+    return tuple(requests)
+
+
+def with_requests(step: Step, requests: Sequence[tuple[str, WatchHealth]], now: float) -> Step:
+    """Add the requests to the step, and have it repeated in time to send them again."""
+    if not requests:
+        return step
+    interval = ANSWER_INTERVAL if any(request.needs_answer for _, request in requests) else RENEWAL_INTERVAL
+    wake_at = min(step.wake_at or math.inf, now + interval)
+    return replace(step, health_requests=(*step.health_requests, *requests), wake_at=wake_at)

@@ -6,7 +6,7 @@ from collections.abc import Set as AbstractSet
 from msgspec import Struct
 
 from beehive.api.node import Node
-from beehive.api.noderollout import Failure, RolloutStatus, StageStatus
+from beehive.api.noderollout import Failure, NodeRollout, RolloutStatus, StageStatus
 from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.messages.tasks import WatchHealth
 
@@ -16,8 +16,22 @@ FINISHING, CATCHING_UP, UP_TO_DATE = "FinishingEarlierJobs", "CatchingUp", "AllS
 NO_NODE_UPGRADED, CHECK_UNAVAILABLE, JOB_REJECTED = "NoNodeUpgraded", "CheckUnavailable", "JobRejected"
 NODES_NOT_RETURNED, RESTORED = "NodesNotReturned", "Held"
 HEALTH_UNKNOWN, TARGETS_DOWN = "HealthUnknown", "TargetsDown"
+NODES_AWAY = "NodesAway"
+NODES_RECOVERING = "NodesRecovering"
+RETRYING = "Retrying"
+WAITING_FOR_SERVERS = "WaitingForServers"
+VERSION_SKEW = "VersionSkew"
 HELD = frozenset(
-    {HEALTH_UNKNOWN, TARGETS_DOWN, NO_NODE_UPGRADED, CHECK_UNAVAILABLE, JOB_REJECTED, NODES_NOT_RETURNED, RESTORED}
+    {
+        HEALTH_UNKNOWN,
+        TARGETS_DOWN,
+        NO_NODE_UPGRADED,
+        CHECK_UNAVAILABLE,
+        JOB_REJECTED,
+        NODES_NOT_RETURNED,
+        RESTORED,
+        VERSION_SKEW,
+    }
 )
 """The reasons that may need an operator, although nothing has failed."""
 # The reasons for which a revision stops.
@@ -61,6 +75,10 @@ class Claim(Struct, frozen=True):
     """The nodes that it may upgrade."""
     lost: dict[str, str] = {}
     """By node, the name of the older rollout that has it."""
+    control_plane: dict[str, Node] = {}
+    """The cluster's control-plane Nodes, whoever selects them."""
+    server_rollouts: dict[str, NodeRollout] = {}
+    """By name, the rollouts that upgrade Kubernetes on one of those."""
 
 
 class Step(Struct, frozen=True, kw_only=True):

@@ -13,7 +13,7 @@ from beehive.api.nodeupgradejob import ImageDigests, NodeUpgradeJobSpec
 from beehive.api.rollout_records import JobRelease
 from beehive.api.version import is_newer
 from beehive.api.warnings import listed
-from modules.rollout.plan import model
+from modules.rollout.plan import model, retries
 from modules.rollout.plan.classify import Snapshot
 from modules.rollout.plan.jobs import CLOSE, JOB_SIZE, OwnedJob, build_job, next_job_at
 from modules.rollout.plan.model import Step
@@ -70,6 +70,12 @@ def annotate_job(snapshot: Snapshot, names: Sequence[str]) -> dict[str, str]:
     for name in names:
         if version := snapshot.find_way_back(name):
             previous[version].append(name)
+    records = {name: snapshot.nodes[name].record for name in names}
+    retried = {
+        name: record.retries + 1
+        for name, record in records.items()
+        if record and snapshot.is_of_attempt(record) and retries.is_temporary(record)
+    }
     release = JobRelease(
         id=status.release,
         version=status.version,
@@ -77,6 +83,7 @@ def annotate_job(snapshot: Snapshot, names: Sequence[str]) -> dict[str, str]:
         previous={version: tuple(nodes) for version, nodes in previous.items()},
         reinstall=tuple(sorted(set(names).intersection(status.reinstall or ()))),
         builds=status.builds or (),
+        retries=retried,
     )
     return {api.RELEASE_ANNOTATION: msgspec.json.encode(release).decode()}
 

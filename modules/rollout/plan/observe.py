@@ -22,8 +22,10 @@ from beehive.api.noderollout import NodeRollout
 from beehive.api.nodeupgradejob import NodeEntry
 from beehive.api.rollout_records import installation_key, installation_of, installation_on
 from beehive.api.version import is_newer, same
+from modules.rollout.plan import retries
 from modules.rollout.plan.jobs import OwnedJob, seconds
 from modules.rollout.plan.model import Observed
+from modules.rollout.plan.presence import Presence, find_presence, is_absent
 
 _REPORT_DELAY = 300.0
 """Seconds after an attempt in which an inventory that does not mention the attempt may still be from before it."""
@@ -48,6 +50,8 @@ class ObservedNode(Struct, frozen=True, kw_only=True, gc=False):
     """Whether the rollout replaces the static Pods of its control plane."""
     record: Installation | None = None
     """The last attempt of this rollout, unless another rollout has started the node since."""
+    erased: Installation | None = None
+    """Instead of that, a successful attempt of which nothing is left, because the host was installed anew."""
     last_success: Installation | None = None
     """The host's own record of this rollout's last attempt that succeeded."""
     backups: tuple[str, ...] | None = None
@@ -58,6 +62,15 @@ class ObservedNode(Struct, frozen=True, kw_only=True, gc=False):
     """The health of `version` on this node, or None if its agent is too old to report it."""
     can_answer: bool = False
     """Whether that is from the agent's current session."""
+    presence: Presence = Presence.PRESENT
+    is_backing_off: bool = False
+    """Whether it is too early to repeat an attempt that met a temporary fault."""
+    is_skip_recent: bool = False
+    """Whether it is too early to ask again for a node that a job has skipped."""
+    was_out_of_touch: bool = False
+    """Whether its host was absent when its last attempt was recorded as failed."""
+    may_still_report: bool = False
+    """Whether that host is still absent, or has only just returned."""
     is_in_progress: bool = False
     unstarted: JobEntry | None = None
     """Its entry in the newest job that has it, if that job has skipped it or has yet to start it."""
@@ -81,7 +94,32 @@ def observe_node(
         else:
             unstarted = one
     seen = _observe_node(rollout, node, started, observed, unrecorded)
-    return replace(seen, unstarted=unstarted) if unstarted and not _was_replaced(node, unstarted.entry) else seen
+    if unstarted and not _was_replaced(node, unstarted.entry):
+        seen = replace(seen, unstarted=unstarted)
+    return _with_delays(seen, observed)
+
+
+def _with_delays(seen: ObservedNode, observed: Observed) -> ObservedNode:
+    """Add the facts that say whether a node is still given time, and when that ends."""
+    now, report_by = observed.now, None
+    retry_at = retries.find_retry_time(seen.record)
+    ask_at = retries.find_recheck_time(seen.unstarted.entry) if seen.unstarted else None
+    if seen.health and seen.health.host:
+        has_reported = bool(observed.reported.get(seen.node.metadata.name))
+        is_gone = is_absent(seen.node, has_reported=has_reported)
+        report_by = retries.find_report_deadline(seen.record, seen.node, is_absent=is_gone)
+    if retry_at is None and ask_at is None and report_by is None:
+        return seen
+    ends = [at for at in (retry_at, ask_at, report_by) if at is not None and now < at < math.inf]
+    return replace(
+        seen,
+        is_backing_off=retry_at is not None and now < retry_at,
+        is_skip_recent=ask_at is not None and now < ask_at,
+        was_out_of_touch=report_by is not None,
+        may_still_report=report_by is not None and now < report_by,
+        recheck_at=min(filter(None, (seen.recheck_at, *ends)), default=None),
+        valid_until=min([seen.valid_until, *ends]),
+    )
 
 
 def _has_started(entry: NodeEntry) -> bool:
@@ -128,8 +166,10 @@ def _observe_node(
     record = _newest_record(node, on_node, on_host, started, shown) or _infer_record(name, history, unrecorded)
     freshness = _find_freshness(node, record, target, observed)
     version = shown if record is None else _find_version(node, record, target, shown, history, freshness)
-    if record and record.result == SUCCEEDED and freshness.is_settled and _was_reinstalled(target, record):
-        record, history = None, []
+    erased = _find_erased(record, started, target, shown, freshness)
+    if erased:
+        record = None
+        history = []
 
     is_in_doubt = record is not None and target is not None and not same(target.version, version)
     settles_later = freshness.settles_at > observed.now
@@ -141,11 +181,13 @@ def _observe_node(
         is_ready=is_ready(node),
         is_control_plane=upgrades_control_plane(rollout.spec.template, node),
         record=_own_record(record, name),
+        erased=_own_record(erased, name),
         last_success=_own_record(on_host, name),
         backups=target.backups if target and freshness.is_reported else None,
         withdrawn=_find_withdrawn(record, target, history, version),
         health=health,
         can_answer=can_answer,
+        presence=find_presence(node, health, has_reported=bool(observed.reported.get(node.metadata.name))),
         is_in_progress=started is not None and started.entry.phase == job_api.IN_PROGRESS,
         recheck_at=freshness.settles_at if is_in_doubt and settles_later else None,
         valid_until=freshness.settles_at if settles_later else math.inf,
@@ -168,7 +210,7 @@ def _find_health(
         is_lost = wanted or any(one.health for one in inventory.targets)
         return Health(reason="its agent no longer reports the target") if is_lost else None, False
     if health and target.version and target.version != version and not same(target.version, version):
-        return Health(reason=f"its agent reports {target.version}"), bool(reported)
+        return Health(reason=f"its agent reports {target.version}", host=health.host), bool(reported)
     return health, bool(reported and health)
 
 
@@ -246,6 +288,17 @@ def _latest_in_history(node: Node, history: Sequence[tuple[str, str]], left: str
     upgrades = [new for _, new in history]
     is_written = CORDON not in (node.metadata.annotations or {}) and any(same(one, left) for one in upgrades)
     return upgrades[-1] if is_written else left
+
+
+def _find_erased(
+    record: Installation | None, started: JobEntry | None, target: TargetInfo | None, shown: str, freshness: _Freshness
+) -> Installation | None:
+    """Return the last attempt if it succeeded and the host was installed anew since, with or without a new Node."""
+    if record is None:
+        record = installation_of(started.owned.job, started.entry) if started else None
+    elif not freshness.is_settled and not (record.shown and not same(shown, record.runs)):
+        return None  # The inventory may be from before the attempt.
+    return record if record and record.result == SUCCEEDED and _was_reinstalled(target, record) else None
 
 
 def _was_reinstalled(target: TargetInfo | None, record: Installation) -> bool:

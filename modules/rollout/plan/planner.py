@@ -9,11 +9,12 @@ from beehive.api.node import hold_of
 from beehive.api.noderollout import Failure, NodeRollout, RolloutStatus, StageStatus
 from beehive.api.noderollout_validate import stored_problems, unlimited_stages
 from beehive.api.nodeupgradejob import NodeUpgradeJob
+from beehive.api.tolerance import tolerance
 from beehive.api.warnings import listed
 from beehive.environment import rfc3339
-from modules.rollout.plan import catch_up, model, rollback, stage, summary
+from modules.rollout.plan import catch_up, health, model, passed_stages, retries, rollback, stage, summary
 from modules.rollout.plan.allocation import Share, allocate
-from modules.rollout.plan.classify import RETURNED, Indexes, Snapshot
+from modules.rollout.plan.classify import FAILED, RETURNED, Indexes, Snapshot
 from modules.rollout.plan.jobs import change_of, is_outdated, owned_jobs
 from modules.rollout.plan.model import Claim, Decision, JobChange, Observed, Step
 from modules.rollout.plan.next_job import wait_for_jobs
@@ -91,7 +92,7 @@ def _advance(snapshot: Snapshot, shares: Sequence[Share]) -> tuple[RolloutStatus
     if step is None and not is_complete:
         step = _advance_stages(snapshot, rows, shares)
     step = step or catch_up.advance(snapshot)
-    failure = step.failure and _complete_failure(snapshot, step.failure)
+    failure = step.failure and _complete_failure(snapshot, step.failure, rows)
     return replace(snapshot.status, stages=tuple(rows), failure=failure), step
 
 
@@ -99,24 +100,40 @@ def _advance_stages(snapshot: Snapshot, rows: list[StageStatus], shares: Sequenc
     """Update the rows until a stage has to wait or fails, and return its step. Return None once all have passed."""
     if problems := unlimited_stages(snapshot.rollout.spec):
         return Step(reason=api.INVALID, waiting="; ".join(problems))
+    review = passed_stages.review(snapshot, rows, shares)
+    rows[:] = review.rows
+    if review.failure:
+        return Step(reason=review.failure.reason, failure=review.failure)
     for index, share in enumerate(shares):
         row = rows[index]
         if row.phase == api.PASSED:
-            step = stage.check_passed(snapshot, row, share)
-            if step.reason == model.TARGETS_DOWN:
-                return step
-        elif earlier := [one for one in snapshot.owned if one.is_open and one not in snapshot.find_open_jobs(row.name)]:
-            step = wait_for_jobs(earlier)
-        else:
-            step = stage.advance(snapshot, row, share)
+            continue
+        current = snapshot.find_open_jobs(row.name)
+        earlier = [owned for owned in snapshot.owned if owned.is_open and owned not in current]
+        step = wait_for_jobs(earlier) if earlier else stage.advance(snapshot, row, share)
+        if review.pause and not step.failure:
+            step = _pause(step, review.pause, row)
         rows[index] = step.row or row
         if step.failure:
             rows[index] = replace(rows[index], phase=api.FAILED, completion_time=rfc3339(snapshot.observed.now))
         if rows[index].phase != api.PASSED:
             later = rows[index + 1 :]
-            rows[index + 1 :] = (one if one.phase == api.PASSED else StageStatus(name=one.name) for one in later)
-            return step
+            rows[index + 1 :] = (row if row.phase == api.PASSED else StageStatus(name=row.name) for row in later)
+            return health.with_requests(step, review.requests, snapshot.observed.now)
     return None
+
+
+def _pause(step: Step, pause: Step, former: StageStatus) -> Step:
+    """Let a stage go on with its soak and its checks, but neither start a node nor pass."""
+    return Step(
+        reason=pause.reason,
+        waiting=pause.waiting,
+        row=former if step.row and step.row.phase == api.PASSED else step.row,
+        queries=step.queries,
+        health_requests=step.health_requests,
+        soak_end=step.soak_end,
+        wake_at=min(filter(None, (pause.wake_at, None if step.stage else step.wake_at)), default=None),
+    )
 
 
 def _find_earlier_undo(snapshot: Snapshot) -> Step | None:
@@ -132,12 +149,22 @@ def _find_earlier_undo(snapshot: Snapshot) -> Step | None:
     return Step(reason=failure.reason, failure=failure)
 
 
-def _complete_failure(snapshot: Snapshot, failure: Failure) -> Failure:
+def _complete_failure(snapshot: Snapshot, failure: Failure, rows: Sequence[StageStatus]) -> Failure:
     """Complete a new failure. A failed catch-up is not rolled back, because the version has passed every stage."""
-    wanted = snapshot.rollout.spec.on_failure == api.ROLL_BACK and failure.stage != api.CATCH_UP_STAGE
-    return replace(
-        failure, message=summary.one_line(failure.message), roll_back=wanted and failure.reason in _ROLLED_BACK_FOR
-    )
+    row = next((row for row in rows if row.name == failure.stage), None)
+    is_wanted = snapshot.rollout.spec.on_failure == api.ROLL_BACK and failure.reason in _ROLLED_BACK_FOR
+    roll_back = is_wanted and row is not None and (failure.reason == api.CHECK_FAILED or _blames_release(snapshot, row))
+    return replace(failure, message=summary.one_line(failure.message), roll_back=roll_back)
+
+
+def _blames_release(snapshot: Snapshot, row: StageStatus) -> bool:
+    """Return whether a stage would also have failed without the nodes on which the release has never run."""
+    failed = snapshot.index.by_stage[row.name][FAILED]
+    host_faults = sum(snapshot.find_reason_code(name) in retries.HOST_FAULTS for name in failed)
+    evidence = len(failed) - host_faults + row.unhealthy
+    has_no_healthy_node = 0 < row.upgraded <= row.unhealthy
+    tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(row.total)
+    return not host_faults or has_no_healthy_node or evidence > tolerated
 
 
 def _recount_failure(snapshot: Snapshot, status: RolloutStatus, shares: Sequence[Share]) -> RolloutStatus:

@@ -2,28 +2,39 @@
 
 from beehive.api.noderollout import CATCH_UP_STAGE
 from beehive.api.nodeupgradejob import NodeUpgradeJob
-from modules.rollout.plan.classify import DECLINED, FAILED, Snapshot
+from beehive.api.reasons import ReasonCode
+from modules.rollout.plan.classify import DECLINED, FAILED, SILENT, Snapshot
+from modules.rollout.plan.jobs import OwnedJob, list_entries
 
 _MAX_AT_ONCE = 10
+_REPEATED = (ReasonCode.TEMPORARY_FAILURE, ReasonCode.VERSION_SKEW, ReasonCode.CORDON_FAILED, ReasonCode.DRAIN_FAILED)
+"""The results for which a stage creates one job after another, for as long as their cause lasts."""
 
 
 def find_prunable(snapshot: Snapshot) -> tuple[NodeUpgradeJob, ...]:
     """Return the oldest jobs beyond the history limit.
 
-    The jobs of the current revision's stages and rollbacks are kept in addition, and so are its newest job and a
-    catch-up job that says why a node has failed or was skipped.
+    The jobs of the current revision's stages and rollbacks are kept in addition, unless all of their nodes are tried
+    again. So are its newest job, and any job that says why a node has failed, was skipped or has not reported.
     """
-    finished = [one for one in snapshot.owned if not one.is_open and not one.job.metadata.deletion_timestamp]
-    limit, unresolved = snapshot.rollout.spec.history_limit, set(snapshot.find(FAILED, DECLINED))
-    newest = snapshot.status.last_job
-    spare = [
-        one.job
-        for one in finished
-        if one.revision != snapshot.status.revision
-        or (
-            one.stage == CATCH_UP_STAGE
-            and one.sequence < newest
-            and unresolved.isdisjoint(one.job.spec.node_names or ())
-        )
-    ]
-    return tuple(spare[: max(0, len(spare) - limit)][:_MAX_AT_ONCE])
+    finished = [owned for owned in snapshot.owned if not owned.is_open and not owned.job.metadata.deletion_timestamp]
+    unresolved = set(snapshot.find(FAILED, DECLINED, SILENT))
+    spare = [owned.job for owned in finished if not _is_needed(snapshot, owned, unresolved)]
+    return tuple(spare[: max(0, len(spare) - snapshot.rollout.spec.history_limit)][:_MAX_AT_ONCE])
+
+
+def _is_needed(snapshot: Snapshot, owned: OwnedJob, unresolved: set[str]) -> bool:
+    if owned.revision != snapshot.status.revision:
+        return False
+    if owned.sequence >= snapshot.status.last_job:
+        return True
+    entries = list_entries(owned.job)
+    if owned.stage != CATCH_UP_STAGE and not all(entry.reason_code in _REPEATED for entry in entries):
+        return True
+    return any(entry.node_name in unresolved and _is_last_word(snapshot, owned, entry.node_name) for entry in entries)
+
+
+def _is_last_word(snapshot: Snapshot, owned: OwnedJob, name: str) -> bool:
+    """Return whether no later job has skipped the node again."""
+    unstarted = snapshot.find_unstarted(name)
+    return unstarted is None or unstarted.owned.sequence <= owned.sequence

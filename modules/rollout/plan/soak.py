@@ -6,43 +6,37 @@ Health and checks still count while the stage waits for its approval.
 import math
 from collections.abc import Container, Mapping, Sequence
 
-import msgspec
+from msgspec.structs import replace
 
 from beehive.api import noderollout as api
 from beehive.api import nodeupgradejob as job_api
 from beehive.api.inventory import history_key
-from beehive.api.node import Node, is_ready, ready_changed_at
 from beehive.api.noderollout import Failure, Stage, StageStatus
 from beehive.api.version import same
 from beehive.api.warnings import listed
 from beehive.environment import rfc3339
-from beehive.messages.health_requests import ANSWER_INTERVAL, RENEWAL_INTERVAL
-from modules.rollout.plan import health, model
-from modules.rollout.plan.classify import Snapshot
+from modules.rollout.plan import health, model, readiness, soak_clock
+from modules.rollout.plan.classify import SILENT, Snapshot
 from modules.rollout.plan.jobs import list_entries, seconds
 from modules.rollout.plan.model import Step
+from modules.rollout.plan.soak_clock import SoakProgress
 
 _MAX_NAMED = 200
-_CLOCK_SKEW = 30.0
-"""Seconds by which a node's clock may be ahead, without its return from the upgrade looking like a later one."""
 _CHANGE_DELAY = 30.0
 """Seconds in which a Node and its inventory may not show the result of another job yet."""
 _ANSWER_DELAY = 60.0
 """Seconds for which a stage waits for the answers of connected hosts, even if it could tolerate their failure."""
-_replace = msgspec.structs.replace
 
 
 def advance(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequence[str], tolerated: int) -> Step:
-    """Return the next step of a stage whose soak has begun. `tolerated` of its nodes may fail or be unhealthy."""
-    now, begun = snapshot.observed.now, seconds(row.soak_start_time)
+    """Return the next step of a stage whose soak has begun. `tolerated` of its nodes may fail, or be in doubt."""
     starts = {name: max(row.soak_start_time or "", _find_upgrade_time(snapshot, name)) for name in watched}
-    periods = {start: (rfc3339(seconds(start) + _CLOCK_SKEW), rfc3339(now)) for start in set(starts.values())}
-    known, nodes = set(row.unhealthy_nodes or ()), snapshot.observed.nodes
-    troubled = snapshot.facts.troubled.intersection(watched)
-    findings = health.find_broken(snapshot, troubled) | health.find_failures(snapshot, row, troubled)
+    findings = health.find_evidence(snapshot, row, snapshot.facts.troubled.intersection(watched))
+    lapses = readiness.find_lapses(snapshot, starts)
+    known = lapses.certain.union(row.unhealthy_nodes or ())
     known.update(findings)
-    unhealthy = [name for name, start in starts.items() if name in known or _has_lapsed(nodes[name], *periods[start])]
-    row = _replace(
+    unhealthy = [name for name in watched if name in known]
+    row = replace(
         row,
         phase=api.SOAKING,
         unhealthy=len(unhealthy),
@@ -50,64 +44,125 @@ def advance(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequenc
         not_observed=health.describe_gaps(snapshot, watched),
     )
     failure = check_health(snapshot, row, unhealthy, findings, len(watched), tolerated)
-    if failure := failure or _check_queries(snapshot, stage, begun):
+    if failure := failure or _check_queries(snapshot, stage, seconds(row.soak_start_time)):
         return Step(reason=failure.reason, row=row, failure=failure)
-    end = seconds(min(periods)) + stage.soak_seconds  # One node at least must have run the version for that long.
-    step = _wait_or_pass(snapshot, stage, row, watched, end)
-    if step.reason:
-        requests = health.build_requests(snapshot, watched, end, needs_answers=False)
-        wake_at = min(step.wake_at or math.inf, now + RENEWAL_INTERVAL) if requests else step.wake_at
-        return _replace(step, health_requests=requests, wake_at=wake_at)
-    if not stage.soak_seconds and stage.name == snapshot.rollout.spec.all_stages()[-1].name:
-        return step  # Its jobs have verified its nodes, and no other stage depends on it.
-    others = sorted(set(watched).difference(unhealthy))
-    return _confirm(snapshot, step, row, others, tolerated - len(unhealthy) - row.failed - row.rolled_back)
+
+    judged = _find_judged(snapshot, [name for name in watched if name not in known])
+    unreported = health.without_held(snapshot, sorted(snapshot.index.by_stage[stage.name][SILENT]))
+    spare = tolerated - len(unhealthy) - row.failed - row.rolled_back - len(unreported)
+    progress = soak_clock.measure(snapshot, row, {name: starts[name] for name in judged}, stage.soak_seconds, spare)
+    row, progress = _apply_promotion(snapshot, stage, row, progress)
+    row = replace(row, soaks=progress.clocks, soak_end_time=rfc3339(progress.end) if progress.end < math.inf else None)
+    step = _wait_or_pass(snapshot, stage, row, watched, progress.end)
+
+    now = snapshot.observed.now
+    questions = dict.fromkeys(lapses.suspected, now)
+    # The jobs of a last stage have verified its nodes, and no other stage depends on it.
+    is_verified = not stage.soak_seconds and stage.name == snapshot.rollout.spec.all_stages()[-1].name
+    if not step.reason and not is_verified:
+        step = _confirm(snapshot, step, row, _find_doubts(snapshot, judged, progress, lapses.suspected), judged, spare)
+        questions = dict.fromkeys(judged, progress.end) | questions
+    if not step.reason:
+        return step
+    step = _name_absent(snapshot, step, [*judged, *unreported], progress)
+    watched_until = min(progress.end, now + stage.soak_seconds + 1)
+    return health.with_requests(step, health.build_requests(snapshot, watched, watched_until, questions), now)
 
 
-def _confirm(snapshot: Snapshot, passing: Step, row: StageStatus, names: Sequence[str], tolerated: int) -> Step:
-    """Let the stage pass only if it would even though each host that has not answered since the soak had failed."""
+def _find_judged(snapshot: Snapshot, names: Sequence[str]) -> Sequence[str]:
+    """Leave out the held nodes that are away or stopped, so that an operator can let the stage go on without them."""
+    absent = {name for name in names if not soak_clock.is_soaking(snapshot.nodes[name])}
+    excused = absent.difference(health.without_held(snapshot, absent))
+    return [name for name in names if name not in excused] or names
+
+
+def _apply_promotion(
+    snapshot: Snapshot, stage: Stage, row: StageStatus, progress: SoakProgress
+) -> tuple[StageStatus, SoakProgress]:
+    """End the soak of a promoted stage now. Its checks and its hosts must still answer after that."""
+    if not api.is_promoted(snapshot.rollout, snapshot.status, stage.name):
+        return replace(row, promoted_time=None, promoted_by=""), progress
+    promoted = row.promoted_time or rfc3339(math.ceil(snapshot.observed.now))
+    row = replace(row, promoted_time=promoted, promoted_by=api.promoter(snapshot.rollout))
+    return row, progress._replace(end=min(progress.end, seconds(promoted)), delayed={})
+
+
+def _find_doubts(
+    snapshot: Snapshot, names: Sequence[str], progress: SoakProgress, suspected: Container[str]
+) -> dict[str, str]:
+    """Return the hosts that have not shown after their whole soak that the release works, each with the reason."""
+    doubts = health.find_unknown(snapshot, names, progress.end)
+    for name in names:
+        if doubts.get(name, health.UNANSWERED) != health.UNANSWERED:
+            continue
+        if name in progress.delayed:
+            doubts[name] = "it has yet to make up for the time that it was away"
+        elif name in suspected:
+            doubts[name] = health.UNANSWERED if snapshot.nodes[name].is_ready else "its Node is not Ready"
+    return doubts
+
+
+def _confirm(
+    snapshot: Snapshot, passing: Step, row: StageStatus, unknown: Mapping[str, str], names: Sequence[str], spare: int
+) -> Step:
+    """Let the stage pass only if it would even though each host whose health is `unknown` had failed."""
     assert passing.row
     now, end = snapshot.observed.now, passing.soak_end
-    unknown = health.find_unknown(snapshot, names, end)
     doubts = {name: why for name, why in unknown.items() if why != health.UNANSWERED}
-    row = _replace(row, asked_time=max(row.asked_time or rfc3339(now), rfc3339(end)))
-    is_early = now < seconds(row.asked_time) + _ANSWER_DELAY
-    if len(unknown) <= tolerated and len(unknown) < len(names) and not (is_early and len(doubts) < len(unknown)):
+    row = replace(row, asked_time=max(row.asked_time or rfc3339(now), rfc3339(end)))
+    answers_due = seconds(row.asked_time) + _ANSWER_DELAY
+    is_early = now < answers_due
+    if len(unknown) <= spare and len(unknown) < len(names) and not (is_early and len(doubts) < len(unknown)):
         gaps = health.describe_gaps(snapshot, names, unknown)
-        return _replace(passing, row=_replace(passing.row, not_observed=gaps, asked_time=None))
-    first = min(doubts or unknown)
-    return _replace(
-        passing,
-        row=row,
-        reason=model.CHECKING if is_early and not doubts else model.HEALTH_UNKNOWN,
-        waiting=f"the target's health is unknown on {listed(list(unknown))} ({first}: {unknown[first]})",
-        health_requests=health.build_requests(snapshot, names, end, needs_answers=True),
-        wake_at=now + ANSWER_INTERVAL,
-    )
+        return replace(passing, row=replace(passing.row, not_observed=gaps, asked_time=None))
+    waiting = "some hosts have not reported how their upgrade has ended"
+    if unknown:
+        first = min(doubts or unknown)
+        waiting = f"the target's health is unknown on {listed(sorted(unknown))} ({first}: {unknown[first]})"
+    reason = model.CHECKING if is_early and unknown and not doubts else model.HEALTH_UNKNOWN
+    return replace(passing, row=row, reason=reason, waiting=waiting, wake_at=answers_due if is_early else None)
+
+
+def _name_absent(snapshot: Snapshot, step: Step, names: Sequence[str], progress: SoakProgress) -> Step:
+    """Give a stage that waits for its hosts the cause as it is now, and wake it when the next has soaked in full."""
+    returns = [at for at in progress.delayed.values() if at < math.inf]
+    step = replace(step, wake_at=min(filter(None, (step.wake_at, *returns)), default=None))
+    is_paused = step.reason == model.SOAKING and progress.end == math.inf
+    is_unconfirmed = step.reason == model.HEALTH_UNKNOWN
+    absence = health.wait_for_absent(snapshot, names) if is_paused or is_unconfirmed else None
+    return replace(step, reason=absence[0], waiting=absence[1]) if absence else step
 
 
 def _wait_or_pass(snapshot: Snapshot, stage: Stage, row: StageStatus, watched: Sequence[str], end: float) -> Step:
     """Return what a healthy stage whose soak lasts until `end` still waits for, or else that it has passed."""
-    now = snapshot.observed.now
-    step = Step(reason="", row=row, queries=tuple(check.query for check in stage.checks or ()), soak_end=end)
+    now, is_paused = snapshot.observed.now, end == math.inf
+    queries = tuple(check.query for check in stage.checks or ())
+    wake_at = end if now < end and not is_paused else None
+    step = Step(reason="", row=row, queries=queries, soak_end=0.0 if is_paused else end, wake_at=wake_at)
     results = [(check.name, snapshot.observed.checks.get(check.query)) for check in stage.checks or ()]
-    wake_at = end if now < end else None
     for name, result in results:
         if result is not None and result.error:
-            waiting = f"check {name} has no result: {result.error}"
-            return _replace(step, reason=model.CHECK_UNAVAILABLE, waiting=waiting, wake_at=wake_at)
+            return replace(step, reason=model.CHECK_UNAVAILABLE, waiting=f"check {name} has no result: {result.error}")
     if now < end:
-        return _replace(step, reason=model.SOAKING, waiting=f"soaking until {rfc3339(end)}", wake_at=end)
+        return replace(step, reason=model.SOAKING, waiting="" if is_paused else f"soaking until {rfc3339(end)}")
     if unanswered := [name for name, result in results if result is None or result.asked_at < end]:
-        return _replace(step, reason=model.CHECKING, waiting=f"waiting for the checks {listed(unanswered)}")
-    if stage.approval == api.MANUAL and not api.is_approved(snapshot.rollout, snapshot.status, stage.name):
+        return replace(step, reason=model.CHECKING, waiting=f"waiting for the checks {listed(unanswered)}")
+    if _needs_approval(snapshot, stage):
         waiting = f"to continue, run: beehive rollout approve {snapshot.rollout.metadata.name} {stage.name}"
-        return _replace(
-            step, reason=model.AWAITING_APPROVAL, waiting=waiting, row=_replace(row, phase=api.AWAITING_APPROVAL)
+        return replace(
+            step, reason=model.AWAITING_APPROVAL, waiting=waiting, row=replace(row, phase=api.AWAITING_APPROVAL)
         )
     if changing := _find_change(snapshot, set(watched)):
-        return _replace(step, reason=model.SOAKING, waiting=changing, wake_at=now + _CHANGE_DELAY)
-    return _replace(step, row=_replace(row, phase=api.PASSED, unhealthy_nodes=None, completion_time=rfc3339(now)))
+        return replace(step, reason=model.SOAKING, waiting=changing, wake_at=now + _CHANGE_DELAY)
+    passed = replace(row, phase=api.PASSED, soaks=None, soak_end_time=None, completion_time=rfc3339(now))
+    return replace(step, row=passed)
+
+
+def _needs_approval(snapshot: Snapshot, stage: Stage) -> bool:
+    rollout, status = snapshot.rollout, snapshot.status
+    if stage.approval != api.MANUAL or api.is_promoted(rollout, status, api.ALL_STAGES):
+        return False
+    return not api.is_approved(rollout, status, stage.name)
 
 
 def _find_upgrade_time(snapshot: Snapshot, name: str) -> str:
@@ -136,11 +191,6 @@ def _find_change(snapshot: Snapshot, names: Container[str]) -> str:
     return ""
 
 
-def _has_lapsed(node: Node, start: str, now: str) -> bool:
-    """Return whether the Node is not Ready, or became Ready again, which also reveals a lapse that no leader saw."""
-    return not is_ready(node) or start < ready_changed_at(node) <= now
-
-
 def check_health(
     snapshot: Snapshot,
     row: StageStatus,
@@ -152,11 +202,7 @@ def check_health(
     """Fail the stage if its failed and unhealthy nodes together exceed the tolerance, or if none stayed healthy."""
     if len(unhealthy) + row.failed + row.rolled_back <= tolerated and len(unhealthy) < observed:
         return None
-    state, why = ("healthy", f"; {health.explain(snapshot, findings)}") if findings else ("Ready", "")
-    message = (
-        f"{len(unhealthy):,} of {observed:,} nodes did not stay {state} after their upgrade: {listed(unhealthy)}{why}"
-    )
-    return Failure(stage=row.name, reason=model.NODES_UNHEALTHY, message=message)
+    return health.fail_stage(snapshot, row.name, unhealthy, findings, observed)
 
 
 def _check_queries(snapshot: Snapshot, stage: Stage, begun: float) -> Failure | None:

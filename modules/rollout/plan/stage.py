@@ -13,20 +13,24 @@ from beehive.api.tolerance import tolerance
 from beehive.api.warnings import listed
 from beehive.environment import rfc3339
 from modules.rollout.plan import health, model, soak
-from modules.rollout.plan.allocation import Share, choose
+from modules.rollout.plan.allocation import Share, choose, count_vacated
 from modules.rollout.plan.claims import explain_conflict
 from modules.rollout.plan.classify import (
+    AFTER_SERVERS,
     CHANGED,
     DECLINED,
     DUE,
     FAILED,
     HELD,
-    IN_PROGRESS,
     NEWER,
     NO_TARGET,
     OFFLINE,
+    OUT_OF_REACH,
     QUEUED,
+    RETRYING,
     RETURNED,
+    SILENT,
+    SUPERSEDED,
     UPDATED,
     Snapshot,
     is_in_scope,
@@ -41,7 +45,7 @@ from modules.rollout.plan.next_job import (
     wait_for_jobs,
 )
 
-_UNPROVEN = (OFFLINE, FAILED, CHANGED)
+_UNPROVEN = (OFFLINE, FAILED, CHANGED, SILENT, RETRYING)
 """The states of a stage's nodes for which no other node that runs the version can stand in."""
 
 
@@ -53,7 +57,7 @@ def count_nodes(snapshot: Snapshot, row: StageStatus, share: Share) -> StageStat
         total=counts.total() + len(share.queued) + share.wanted,
         upgraded=counts[UPDATED],
         failed=counts[FAILED],
-        skipped=counts[OFFLINE] + counts[DECLINED],
+        skipped=counts[OFFLINE] + counts[DECLINED] + counts[SUPERSEDED],
         rolled_back=counts[CHANGED] + counts[RETURNED],
         reached=share.reached,
         approved_by=api.approver(snapshot.rollout, snapshot.status, row.name),
@@ -65,30 +69,75 @@ def advance(snapshot: Snapshot, row: StageStatus, share: Share) -> Step:
 
     A stage that soaks still takes the nodes that join it, but they neither restart its soak nor hold it up.
     """
-    stage, scope = share.stage, _hash_scope(share.stage)
-    open_jobs, jobs = snapshot.find_open_jobs(stage.name), None
-    is_upgrading = not row.soak_start_time and bool(open_jobs or share.wanted)
+    open_jobs = snapshot.find_open_jobs(share.stage.name)
+    delay = None if row.soak_start_time else _wait_for_members(snapshot, share)
+    is_upgrading = not row.soak_start_time and bool(open_jobs or share.wanted or delay)
     watched = [] if is_upgrading else _find_watched(snapshot, row, share)
     row = count_nodes(snapshot, _begin_unless_soaking(snapshot, row, share, watched), share)
     failure, tolerated = check_failures(snapshot, row, share)
     if failure is None and row.failed + row.rolled_back > tolerated:
-        failure = _fail_by_hand(snapshot, share)
+        failure = fail_by_hand(snapshot, share)
     if failure:
         return Step(reason=failure.reason, row=row, failure=failure)
-    if is_upgrading and (step := _check_targets(snapshot, row, tolerated, row.total)):
-        return step
-    if open_jobs or share.wanted:
-        spec = (lambda: build_upgrade_spec(snapshot, choose(snapshot, share, JOB_SIZE))) if share.wanted else None
-        jobs = continue_jobs(snapshot, stage.name, share.queued, tolerated - row.failed, spec, share.reached)
+    silent = health.find_silent(snapshot, row.name)
+    pause = wait_for_targets(snapshot, row) or _wait_for_silent(snapshot, row, silent, tolerated)
+    jobs = None if pause else _continue_jobs(snapshot, share, open_jobs, tolerated - row.failed - len(silent))
+    if is_upgrading:
+        step = _check_crashes(snapshot, row, tolerated) or pause or jobs or delay
+        assert step
+        return replace(step, row=step.row or row)
+    return _observe(snapshot, row, share, watched, tolerated, jobs=jobs, pause=pause)
+
+
+def _observe(
+    snapshot: Snapshot,
+    row: StageStatus,
+    share: Share,
+    watched: list[str],
+    tolerated: int,
+    *,
+    jobs: Step | None,
+    pause: Step | None,
+) -> Step:
+    """Begin or continue the soak. `jobs` is the step for nodes that join late, and `pause` says why none may start."""
+    stage = share.stage
     if not row.soak_start_time:
         if step := jobs or _end_without_soak(snapshot, row, share, watched):
             return replace(step, row=step.row or row)
         now = snapshot.observed.now
         row = replace(row, soak_start_time=rfc3339(math.ceil(now) if stage.soak_seconds else now))
-    step = soak.advance(snapshot, stage, replace(row, scope=scope), watched, tolerated)
+    step = soak.advance(snapshot, stage, replace(row, scope=_hash_scope(stage)), watched, tolerated)
+    if pause and step.row and step.row.phase == api.PASSED:
+        return replace(pause, row=replace(row, phase=api.SOAKING))
     if jobs is None or step.failure:
         return step
-    return _merge_steps(step, jobs, open_jobs, row)
+    return _merge_steps(step, jobs, snapshot.find_open_jobs(stage.name), row)
+
+
+def _continue_jobs(snapshot: Snapshot, share: Share, open_jobs: list[OwnedJob], spare: int) -> Step | None:
+    """Return the step of the stage's jobs, or None if it has none and needs none. `spare` more nodes may fail."""
+    if not open_jobs and not share.wanted:
+        return None
+    spec = (lambda: build_upgrade_spec(snapshot, choose(snapshot, share, JOB_SIZE))) if share.wanted else None
+    return continue_jobs(snapshot, share.stage.name, share.queued, max(0, spare), spec, share.reached)
+
+
+def _wait_for_members(snapshot: Snapshot, share: Share) -> Step | None:
+    """Return why the soak cannot begin although no node can be started now."""
+    if retrying := share.find(RETRYING):
+        return Step(reason=model.RETRYING, waiting=f"these are tried again soon: {describe_nodes(snapshot, retrying)}")
+    return wait_for_servers(snapshot)
+
+
+def wait_for_servers(snapshot: Snapshot) -> Step | None:
+    """Return the step of a rollout whose nodes may not get the version before the servers, if it has any."""
+    names = snapshot.find(AFTER_SERVERS)
+    if not names:
+        return None
+    if awaited := snapshot.control_plane.awaited:
+        waiting = f"these wait until rollout {awaited} has completed {snapshot.status.version} on the servers"
+        return Step(reason=model.WAITING_FOR_SERVERS, waiting=f"{waiting}: {listed(names)}")
+    return Step(reason=model.VERSION_SKEW, waiting=f"these wait for the servers: {describe_nodes(snapshot, names)}")
 
 
 def _begin_unless_soaking(snapshot: Snapshot, row: StageStatus, share: Share, watched: list[str]) -> StageStatus:
@@ -119,32 +168,42 @@ def check_failures(snapshot: Snapshot, row: StageStatus, share: Share) -> tuple[
     return find_failure(snapshot, row.name, failed, tolerated, row.total), tolerated
 
 
-def check_passed(snapshot: Snapshot, row: StageStatus, share: Share) -> Step:
-    """Return the step of a stage that has passed. It has a reason if the later stages may not go on.
-
-    That is so if the version was since taken off all nodes that it upgraded, or if it no longer works on them.
-    """
-    if not (share.counts[UPDATED] or share.counts[IN_PROGRESS]) and (failure := _fail_by_hand(snapshot, share)):
-        return Step(reason="", failure=failure)
-    row = count_nodes(snapshot, row, share)
-    tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(row.total)
-    return _check_targets(snapshot, row, tolerated, row.upgraded) or Step(reason="")
-
-
-def _check_targets(snapshot: Snapshot, row: StageStatus, tolerated: int, total: int) -> Step | None:
-    """Outside the soak, fail a stage for crashes. Only wait for stopped services, as that may be maintenance."""
-    troubled = health.find_troubled(snapshot, row.name)
-    failed = health.find_failures(snapshot, row, troubled)
-    if failed and (failure := soak.check_health(snapshot, row, list(failed), failed, total, tolerated)):
-        return Step(reason=failure.reason, row=replace(row, unhealthy=len(failed)), failure=failure)
-    found = failed | health.find_broken(snapshot, troubled)
-    if found and soak.check_health(snapshot, row, list(found), found, total, tolerated):
-        waiting = f"waiting for nodes of stage {row.name} to recover: {listed(sorted(found))}"
-        return Step(reason=model.TARGETS_DOWN, row=row, waiting=f"{waiting}; {health.explain(snapshot, found)}")
+def _check_crashes(snapshot: Snapshot, row: StageStatus, tolerated: int) -> Step | None:
+    """Fail a stage that is still upgrading if too many of its nodes have crashed."""
+    crashes = health.find_failures(snapshot, row, health.find_troubled(snapshot, row.name))
+    if crashes and (failure := soak.check_health(snapshot, row, list(crashes), crashes, row.total, tolerated)):
+        return Step(reason=failure.reason, row=replace(row, unhealthy=len(crashes)), failure=failure)
     return None
 
 
-def _fail_by_hand(snapshot: Snapshot, share: Share) -> Failure | None:
+def wait_for_targets(snapshot: Snapshot, row: StageStatus) -> Step | None:
+    """Start no further node while the service is down on too many of the stage's hosts. That may be maintenance."""
+    troubled = health.without_held(snapshot, health.find_troubled(snapshot, row.name))
+    broken = health.find_broken(snapshot, troubled)
+    if not broken:
+        return None
+    tolerated = tolerance(snapshot.template.failure_tolerate).max_failures(row.total)
+    findings = health.find_failures(snapshot, row, troubled) | broken
+    observed = row.upgraded if row.phase == api.PASSED else row.total
+    if soak.check_health(snapshot, row, list(findings), findings, observed, tolerated) is None:
+        return None
+    waiting = f"waiting for nodes of stage {row.name} to recover: {listed(list(broken))}"
+    return Step(reason=model.TARGETS_DOWN, waiting=f"{waiting}; {health.explain(snapshot, broken)}")
+
+
+def _wait_for_silent(snapshot: Snapshot, row: StageStatus, silent: list[str], tolerated: int) -> Step | None:
+    """Start no further node while the stage would have failed if the release had cut off its silent hosts."""
+    if not silent:
+        return None
+    crashes = health.find_failures(snapshot, row, health.find_troubled(snapshot, row.name))
+    if any(snapshot.nodes[name].is_control_plane for name in silent):
+        tolerated = 0
+    in_doubt = len(crashes.keys() | silent) + row.failed + row.rolled_back
+    return health.wait_for_silent(silent) if in_doubt > tolerated else None
+
+
+def fail_by_hand(snapshot: Snapshot, share: Share) -> Failure | None:
+    """Return the failure of a stage from whose nodes somebody has taken the version, if there are any."""
     changed = share.find(CHANGED)
     message = f"these no longer run {snapshot.status.version}, because they were changed by hand: {listed(changed)}"
     return Failure(stage=share.stage.name, reason=model.NODES_CHANGED, message=message) if changed else None
@@ -175,7 +234,8 @@ def _find_in_scope(snapshot: Snapshot, stage: Stage, state: str) -> list[str]:
 
 def _end_without_soak(snapshot: Snapshot, row: StageStatus, share: Share, watched: list[str]) -> Step | None:
     """Return the step of a stage whose jobs have ended, unless it has nodes to observe."""
-    if not share.counts.total() and all(map(snapshot.is_reverting, snapshot.find(DUE, QUEUED))):
+    has_members = share.counts.total() > share.counts[SUPERSEDED]
+    if not has_members and all(map(snapshot.is_reverting, snapshot.find(DUE, QUEUED, RETRYING))):
         has_begun = any(any(by_state.values()) for by_state in snapshot.index.by_stage.values())
         if newer := find_unreturned(snapshot) or ([] if has_begun else snapshot.find(NEWER)):
             return Step(reason=model.NO_NODE_UPGRADED, waiting=explain_newer(snapshot, newer))
@@ -184,7 +244,9 @@ def _end_without_soak(snapshot: Snapshot, row: StageStatus, share: Share, watche
             return Step(reason=model.UP_TO_DATE, row=passed)
     if watched:
         return None
-    failure = _fail_by_hand(snapshot, share)
+    if absence := health.wait_for_absent(snapshot, share.find(SILENT)):
+        return Step(reason=absence[0], waiting=absence[1])
+    failure = fail_by_hand(snapshot, share)
     if failed := share.find(FAILED):
         message = f"no node was upgraded, and these failed: {describe_nodes(snapshot, failed)}"
         failure = Failure(stage=row.name, reason=model.TOO_MANY_FAILURES, message=message)
@@ -206,20 +268,34 @@ def explain_newer(snapshot: Snapshot, names: list[str]) -> str:
     )
 
 
+def _explain_lost_nodes(snapshot: Snapshot, share: Share) -> str | None:
+    """Say what has become of the nodes that the stage had upgraded, if they still use up its size."""
+    erased = ((name, snapshot.nodes[name].erased) for name in snapshot.find(DUE))
+    if reinstalled := [name for name, record in erased if record and record.stage == share.stage.name]:
+        return f"these were installed anew, and are upgraded again once they are Ready: {listed(reinstalled)}"
+    if share.reached > count_vacated(snapshot, share) and share.stage.size is not None:
+        retry = f"beehive rollout retry {snapshot.rollout.metadata.name}"
+        return f"the Nodes that it upgraded are gone; to upgrade others in their place, run: {retry}"
+    return None
+
+
 def _explain_no_upgrade(snapshot: Snapshot, share: Share) -> str:
     stage, start = share.stage, "no node was upgraded"
     if offline := share.find(OFFLINE):
         return f"{start}; waiting for an offline node to return: {listed(offline)}"
     if declined := share.find(DECLINED):
         return f"{start}; skipped: {describe_nodes(snapshot, declined)}"
-    if share.reached and stage.size is not None:
-        retry = f"beehive rollout retry {snapshot.rollout.metadata.name}"
-        return f"the Nodes that it upgraded are gone; to upgrade others in their place, run: {retry}"
+    for state, why in ((RETRYING, "are tried again later"), (OUT_OF_REACH, "are out of reach")):
+        if names := _find_in_scope(snapshot, stage, state):
+            return f"{start}; these {why}: {describe_nodes(snapshot, names)}"
+    if lost := _explain_lost_nodes(snapshot, share):
+        return lost
     if newer := _find_in_scope(snapshot, stage, NEWER):
         return f"{start}; {explain_newer(snapshot, newer)}"
     for state, why in (
         (NO_TARGET, f"report no target {snapshot.template.target}"),
         (HELD, "are held"),
+        (SUPERSEDED, "were taken to a newer version"),
         (CHANGED, "were changed by hand, and are left alone until a retry"),
     ):
         if names := _find_in_scope(snapshot, stage, state):

@@ -29,6 +29,8 @@ class Classified(NamedTuple):
     """None unless a stage may take it."""
     is_selected: bool
     is_reverting: bool
+    vacated: str | None = None
+    """The stage that had upgraded its host before that was installed anew, if it can be started again now."""
 
 
 class StateIndex:
@@ -46,6 +48,8 @@ class StateIndex:
         self.pools: dict[Pool, ShuffledNodes] = defaultdict(lambda: ShuffledNodes(salt))
         self.reverting: set[str] = set()
         """The selected nodes that have yet to return from an abandoned release."""
+        self.vacated: Counter[str] = Counter()
+        """By stage, how many of the hosts that it upgraded have been installed anew since, and can be started."""
 
     def put(self, name: str, new: Classified | None) -> None:
         """Move a node to its new groups, or with None remove it."""
@@ -63,6 +67,8 @@ class StateIndex:
             self.by_state[one.state].add(name)
         if one.is_reverting:
             self.reverting.add(name)
+        if one.vacated:
+            self.vacated[one.vacated] += 1
         if one.stage is not None:
             self.by_stage[one.stage][one.state].add(name)
             self.places[one.stage][one.place] += 1
@@ -73,6 +79,8 @@ class StateIndex:
         del self.nodes[name]
         self.by_state[one.state].discard(name)
         self.reverting.discard(name)
+        if one.vacated:
+            self.vacated[one.vacated] -= 1
         if one.stage is not None:
             self.by_stage[one.stage][one.state].remove(name)
             self.places[one.stage][one.place] -= 1

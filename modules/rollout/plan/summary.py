@@ -16,6 +16,15 @@ from modules.rollout.plan.model import Claim, Step
 
 _MAX_MESSAGE_LENGTH = 1024
 _STALLED = (api.FAILED, api.ROLLING_BACK, api.ROLLED_BACK, api.INVALID)
+_BEHIND = (
+    classify.FAILED,
+    classify.DECLINED,
+    classify.OUT_OF_REACH,
+    classify.AFTER_SERVERS,
+    classify.RETRYING,
+    classify.DUE,
+    classify.OFFLINE,
+)
 _replace = msgspec.structs.replace
 
 
@@ -38,11 +47,17 @@ def summarise(snapshot: Snapshot, status: RolloutStatus, step: Step) -> RolloutS
         skipped=sum(counts[state] for state in classify.SKIPPED_STATES),
         changed_by_hand=counts[classify.CHANGED],
         held_nodes=counts[classify.HELD],
+        behind=0 if stage else _count_behind(snapshot),
         conflicts=len(claim.lost),
         done=f"{counts[classify.UPDATED]}/{len(snapshot.selected)}",
     )
     is_ready = not stage and step.reason != model.NODES_NOT_RETURNED and not step.is_reverting
     return _set_conditions(snapshot.rollout, status, claim, snapshot.observed.now, is_ready=is_ready)
+
+
+def _count_behind(snapshot: Snapshot) -> int:
+    """Count the connected nodes that lack the version, although no job has them and nobody keeps them back."""
+    return sum(name in snapshot.observed.online for state in _BEHIND for name in snapshot.index.by_state[state])
 
 
 def summarise_invalid(rollout: NodeRollout, problems: Sequence[str], claim: Claim, now: float) -> RolloutStatus:

@@ -20,7 +20,7 @@ class CrashDetector:
         """With `has_changed`, the service began without restarts at a change, so those before now count too."""
         self.judged_run = judged_run
         """The last run that has ended in a crash, or has followed one. It is saved, so that no crash counts twice."""
-        self.was_stopped = False
+        self._was_stopped = False
         """Whether the last end was one that somebody asked for."""
         self._host = host
         self._counts_earlier_restarts = has_changed
@@ -41,7 +41,7 @@ class CrashDetector:
             return self._judge_status(status, is_first=previous is None)
         crash = None
         for end in new_ends:
-            self.was_stopped = end.cause is EndCause.REQUESTED
+            self._was_stopped = end.cause is EndCause.REQUESTED
             if description := self._judge_end(end, status, is_last=end is ends[-1]):
                 crash = description
                 self.judged_run = end.run + _ENDED
@@ -50,6 +50,10 @@ class CrashDetector:
     def has_crashed(self, status: Status) -> bool:
         """Return whether the run of a service without a process was found to have ended in a crash."""
         return self.judged_run == status.run + _ENDED
+
+    def is_idle(self, status: Status) -> bool:
+        """Return whether a service without a process was stopped on request, or waits to be started on demand."""
+        return self._was_stopped or (not self.has_crashed(status) and self._starts_on_demand())
 
     def _select_new(self, ends: Sequence[RunEnd], status: Status, *, is_first: bool) -> Sequence[RunEnd]:
         new_ends = [end for end in ends if end.at > self._examined_until]
@@ -96,8 +100,8 @@ class CrashDetector:
                 return None
             self.judged_run = status.run
             return "exited, and was restarted" if not is_first or self._restarts_count(status) else None
-        self.was_stopped = status.has_exited and not status.active and _is_clean(status)
-        if not status.has_exited or self.was_stopped or self.has_crashed(status):
+        self._was_stopped = status.has_exited and not status.active and _is_clean(status)
+        if not status.has_exited or self._was_stopped or self.has_crashed(status):
             return None
         self.judged_run = status.run + _ENDED
         return describe_exit(status)

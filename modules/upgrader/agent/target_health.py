@@ -94,7 +94,8 @@ class TargetHealth:
         if self._grace is None:
             return health
         self._failure = None
-        if self._status.starting and not self._status.pid:  # The start still waits for other units.
+        status = self._status
+        if status.starting and not status.pid and not status.restarts:  # The first start waits for other units.
             self._grace = self._grace._replace(began=now)
         cause, timeout = self._grace.cause, self._host.config.probing.timeout
         if now - self._grace.began < timeout:
@@ -102,9 +103,9 @@ class TargetHealth:
         if health is None:
             return None
         self._grace = None
-        if self._status.pid and health.state == DOWN:  # It was restarted a moment ago. A further crash will count.
+        if status.pid and health.state == DOWN:  # It was restarted a moment ago. A further crash will count.
             return _health(UNKNOWN_HEALTH, f"it has yet to recover from {cause}")
-        if is_broken and (self._status.pid or not self.crashes.was_stopped):
+        if is_broken and (status.pid or not self.crashes.is_idle(status)):
             return self._fail(health.state, f"did not recover within {timeout:g} s of {cause}: {health.reason}")
         return health
 

@@ -10,6 +10,7 @@ import anyio.to_thread
 from msgspec import Struct
 from msgspec.structs import asdict, replace
 
+from beehive.api.installation import TEMPORARY
 from beehive.api.nodeupgradejob import CHECK, Build
 from beehive.api.reasons import ReasonCode
 from beehive.environment import Environment
@@ -113,9 +114,9 @@ class Step(Struct, frozen=True):
     def check_usage(self) -> CheckFailure | None:
         """Measure and check the job's `checkItems`. Blocks."""
         limits = self.host.config.limits
-        return checks.check_usage(
-            self.task.spec.check_items, {path: self.host.layout.below(path) for path in limits.disk_paths}, limits
-        )
+        disks = {path: self.host.layout.below(path) for path in limits.disk_paths}
+        failure = checks.check_usage(self.task.spec.check_items, disks, limits)
+        return failure and replace(failure, reason=_mark_temporary(failure.reason, self.task))
 
 
 class Kind(Struct, frozen=True, kw_only=True):
@@ -151,7 +152,9 @@ async def run_guarded(
             outcome = Outcome(ok=False, code=ReasonCode.BUSY, reason=error.holder.describe(now()))
         except ExplainedError as error:
             outcome = replace(_failure_outcome(error.reason, task), log=log_excerpt(error.lines))
-        except (RejectedError, UnavailableError, OSError) as error:
+        except UnavailableError as error:
+            outcome = _failure_outcome(_mark_temporary(describe_error(error), task), task)
+        except (RejectedError, OSError) as error:
             outcome = _failure_outcome(describe_error(error), task)
     if guard.error:
         outcome = _failure_outcome(f"internal error {guard.incident}: {describe(guard.error)}", task)
@@ -161,6 +164,12 @@ async def run_guarded(
 def step_done(task: Task, outcome: Outcome) -> StepDone:
     """Return the message that reports the outcome of a step."""
     return StepDone(uid=task.uid, attempt=task.attempt, step=task.step, **asdict(outcome))
+
+
+def _mark_temporary(text: str, task: Task) -> str:
+    """Tell the cloud that a check of a rollout's upgrade may pass later. Other jobs are retried by their users."""
+    is_retried = task.step == CHECK and task.spec.origin is not None and not task.spec.rollback
+    return TEMPORARY + text if is_retried else text
 
 
 def _failure_outcome(text: str, task: Task) -> Outcome:

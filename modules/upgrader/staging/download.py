@@ -10,11 +10,13 @@ from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import Build
 from beehive.backoff import doubling
+from beehive.errors import RejectedError
 from modules.clients.oci.registry import RegistryUnavailableError
 from modules.upgrader.host.health.checks import CheckFailure
 from modules.upgrader.host.host import Host
 from modules.upgrader.staging import further_images, stager
 from modules.upgrader.staging.images import Access, ImageRequest
+from modules.upgrader.staging.images.fetch import PartlyRejectedError
 
 REPORT_INTERVAL = 15.0
 """The minimum seconds between two reports of the bytes received. Each report costs the cloud a status write."""
@@ -61,10 +63,11 @@ class Download:
             except RegistryUnavailableError as error:
                 delay = max(next(delays), min(error.retry_after or 0.0, self._timeout / 2))
                 if anyio.current_time() + delay > self._progress_at + self._timeout:
-                    raise RegistryUnavailableError(
-                        f"gave up{self._bytes(' at ')} after try {self._tries}: {error}"
-                    ) from None
+                    final = RejectedError if isinstance(error, PartlyRejectedError) else RegistryUnavailableError
+                    raise final(f"gave up{self._bytes(' at ')} after try {self._tries}: {error}") from None
                 self._report(f"try {self._tries} failed{self._bytes(' at ')}, next try in {delay:.0f} s: {error}")
+            except PartlyRejectedError as error:  # No rollout should take a bad image for a temporary fault.
+                raise RejectedError(error.reason) from None
             await anyio.sleep(delay)
             self._tries += 1
 

@@ -4,7 +4,7 @@ import json
 
 import pytest
 
-from beehive.api.noderollout import APPROVAL_PREFIX, APPROVER_PREFIX
+from beehive.api.noderollout import APPROVAL_PREFIX, APPROVER_PREFIX, PROMOTE, PROMOTED_BY
 from beehive.api.noderollout_crd import rollout_crd
 from tests.support.admission.webhook import MERGE, call, installed, kubectl, webhook
 from tests.support.noderollouts import CANARY, INVALID, REST, ROLLOUTS, manifest
@@ -106,10 +106,10 @@ async def test_webhook_records_who_approves_and_refuses_a_drain_that_is_not_allo
     install(server)
     approval, approver = f"{APPROVAL_PREFIX}canary", f"{APPROVER_PREFIX}canary"
 
-    async def annotated(annotations):
+    async def annotated(annotations, key=approver):
         patch = {"metadata": {"annotations": annotations}}
         answer = await call(server, "PATCH", f"{ROLLOUTS}/north", patch, kind=MERGE)
-        return answer.json()["metadata"].get("annotations", {}).get(approver)
+        return answer.json()["metadata"].get("annotations", {}).get(key)
 
     async with webhook(server, token):
         refused = await call(server, "POST", ROLLOUTS, manifest(template={"drain": {}}))
@@ -122,3 +122,4 @@ async def test_webhook_records_who_approves_and_refuses_a_drain_that_is_not_allo
         assert await annotated({approval: "abc", approver: "abc somebody-else"}) == f"abc {user}"
         assert await annotated({approver: "abc somebody-else"}) == f"abc {user}"
         assert await annotated({approval: None}) is None
+        assert await annotated({PROMOTE: "abc/1/*", PROMOTED_BY: "abc/1/* other"}, PROMOTED_BY) == f"abc/1/* {user}"

@@ -145,6 +145,16 @@ def test_canary_that_is_rolled_back_in_its_soak_does_not_pass(site):
     assert "0 (1 rolled back)" in site.beehive("job", "list")
 
 
+def test_promotion_right_after_a_change_of_the_template_skips_the_soak_and_the_approval(site):
+    site.create({**APPROVED, "soakSeconds": 3600}, template={"version": "v1.99.0"}, suspend=True)
+    site.run("set", site.name, "--version", NEW, "--yes")
+    assert "is at revision" in site.run("promote", site.name, "--revision", "9", "--yes", code=1)
+    assert "skips its remaining soaks and approvals" in site.run("promote", site.name, "--full", "--yes")
+    site.run("resume", site.name)
+    site.wait(phase="Completed", done="3/3")
+    assert (site.running(), "(promoted)" in site.run("describe", site.name)) == ([NEW] * 3, True)
+
+
 def test_canary_that_crashes_while_its_agent_is_gone_holds_the_stage_and_then_fails_it(site):
     host = site.fleet.hosts[NAMES[0]]
     site.create({**CANARY, "soakSeconds": 3600}, onFailure="RollBack")

@@ -71,6 +71,54 @@ def approve(rollout: NodeRollout, stage: str, revision: int | None = None) -> Pa
     return _annotated(rollout, {api.APPROVAL_PREFIX + stage: status.revision_hash})
 
 
+def promote(rollout: NodeRollout, revision: int | None = None, *, full: bool = False) -> Patch:
+    """Return the patch that ends the current soak or, with `full`, skips all remaining soaks and approvals."""
+    _must_be_current(rollout, revision)
+    name, status = rollout.metadata.name, rollout.status
+    if status.failure is not None:
+        raise RejectedError(f"Rollout {name} has stopped: {status.failure.message}. {advice(rollout)}")
+    if not status.stage:
+        raise RejectedError(f"Rollout {name} has nothing to promote: all of its stages have passed.")
+    if api.is_promoted(rollout, status, api.ALL_STAGES):
+        return {}
+    if not full:
+        _must_have_soak_left(rollout)
+    return _annotated(rollout, {api.PROMOTE: api.promotion_value(status, api.ALL_STAGES if full else status.stage)})
+
+
+def promote_as_shown(shown: NodeRollout, rollout: NodeRollout, *, full: bool) -> Patch:
+    """Like `promote`, but raise RejectedError if the rollout has moved on since the operator was shown it."""
+    patch = promote(rollout, shown.status.revision, full=full)
+    if not full and rollout.status.stage != shown.status.stage:
+        raise RejectedError(f"Stage {shown.status.stage} is no longer the current one. Nothing was changed.")
+    return patch
+
+
+def _must_have_soak_left(rollout: NodeRollout) -> None:
+    name, status = rollout.metadata.name, rollout.status
+    if status.phase == api.AWAITING_APPROVAL:
+        raise RejectedError(
+            f"Stage {status.stage} has ended its soak. To continue, run: beehive rollout approve {name} {status.stage}"
+        )
+    if not any(stage.soak_seconds for stage in rollout.spec.all_stages() if stage.name == status.stage):
+        raise RejectedError(
+            f"Stage {status.stage} has no soak. To skip the remaining soaks and approvals, run: "
+            f"beehive rollout promote {name} --full"
+        )
+
+
+def would_promote(rollout: NodeRollout, *, full: bool) -> list[str]:
+    """Describe the effect of a promotion. Raise RejectedError as `promote` does."""
+    promote(rollout, full=full)
+    status = rollout.status
+    what = "skip its remaining soaks and approvals" if full else f"end the soak of stage {status.stage}"
+    return [
+        f"Rollout {rollout.metadata.name} to {rollout.spec.template.version} will {what}. "
+        f"{nodes(status.pending)} have yet to get the version.",
+        "Checks, the hosts' health, windows and budgets still apply, and a failure cancels the promotion.",
+    ]
+
+
 def retry(rollout: NodeRollout, revision: int | None = None) -> Patch:
     """Return the patch that starts a new attempt. Raise RejectedError if there is nothing to retry."""
     _must_be_current(rollout, revision)

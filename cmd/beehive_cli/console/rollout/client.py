@@ -1,5 +1,6 @@
 """The API client with which operator commands read, create, change and watch rollouts."""
 
+import asyncio
 import contextlib
 from collections.abc import AsyncGenerator, Callable
 from typing import Any
@@ -7,7 +8,7 @@ from typing import Any
 import msgspec
 from msgspec import Struct
 
-from beehive.api.noderollout import API_VERSION, PLURAL, NodeRollout
+from beehive.api.noderollout import API_VERSION, INVALID, PLURAL, NodeRollout, is_revised
 from beehive.errors import BeehiveError, RejectedError
 from beehive_cli.console.job import errors as job_errors
 from beehive_cli.console.job.client import Jobs
@@ -17,6 +18,7 @@ from modules.clients.kube.responses import Reply, error_message, status_of
 
 ROLLOUTS = f"/apis/{API_VERSION}/{PLURAL}"
 _KEPT_METADATA = ("name", "generateName", "labels", "annotations")
+_START_POLLS, _START_POLL_INTERVAL = 40, 0.25
 
 
 class Found(Struct, frozen=True):
@@ -50,6 +52,15 @@ class Rollouts:
     async def get(self, name: str) -> Found:
         """Read the named rollout."""
         return Found(*await self._rollouts.get(name))
+
+    async def get_current(self, name: str) -> Found:
+        """Read the named rollout, after giving the controller a moment to start a template that was just set."""
+        for _ in range(_START_POLLS):
+            current = await self.get(name)
+            if not is_revised(current.rollout) or current.rollout.status.phase == INVALID:
+                return current
+            await asyncio.sleep(_START_POLL_INTERVAL)
+        return await self.get(name)
 
     async def create(self, manifest: dict[str, Any], *, dry: bool = False) -> Found:
         """Create a rollout. With `dry`, the API server validates it but does not store it."""

@@ -146,14 +146,26 @@ def _bar(row: StageStatus, width: int) -> str:
     return "█" * full + "░" * (width - full)
 
 
+def soak_end(stage: Stage, row: StageStatus) -> float | None:
+    """Return when the stage's soak ends, or None if it does not soak or waits for hosts to return."""
+    began = parse_time(row.soak_start_time)
+    if row.phase != api.SOAKING or began is None:
+        return None
+    if row.soak_end_time or row.soaks:
+        return parse_time(row.soak_end_time)
+    return began + stage.soak_seconds  # An older cloud stores no end.
+
+
 def _then(stage: Stage, row: StageStatus, now: float) -> str:
-    left = (parse_time(row.soak_start_time) or 0.0) + stage.soak_seconds - now
+    left = (soak_end(stage, row) or now) - now
+    promoter = f" by {one_line(row.promoted_by)}" if row.promoted_by else ""
     parts = (
         gates(stage),
-        f"({format_duration(left)} left)" if row.phase == api.SOAKING and left >= 1 else "",
+        f"({format_duration(left)} left)" if left >= 1 else "",
         f"({row.unhealthy:,} unhealthy)" if row.unhealthy else "",
         f"({row.rolled_back:,} rolled back)" if row.rolled_back else "",
         f"(approved by {one_line(row.approved_by)})" if row.approved_by else "",
+        f"(promoted{promoter})" if row.promoted_time else "",
         f"({row.prefetched:,} prefetched)" if row.prefetched is not None else "",
     )
     return " ".join(filter(None, parts))

@@ -12,7 +12,7 @@ from beehive.api.nodeupgradejob import NodeUpgradeJob
 from beehive.api.selection import selected
 from beehive.environment import rfc3339
 from beehive_cli.console.job.plan_rules import WindowPreview, window_preview
-from beehive_cli.console.output import parse_time, serialized
+from beehive_cli.console.output import serialized
 from beehive_cli.console.rollout import render
 from beehive_cli.console.rollout.actions import advice
 from beehive_cli.ui.cluster import Snapshot
@@ -97,7 +97,7 @@ def _window(rollout: NodeRollout, snapshot: Snapshot, now: float) -> WindowPrevi
 
 
 def _stage(rollout: NodeRollout, stage: Stage, row: StageStatus) -> dict[str, object]:
-    began = parse_time(row.soak_start_time)
+    soak_end = render.soak_end(stage, row)
     rest = max(0, row.total - row.upgraded - row.failed - row.skipped - row.rolled_back)
     return {
         "name": stage.name,
@@ -112,7 +112,7 @@ def _stage(rollout: NodeRollout, stage: Stage, row: StageStatus) -> dict[str, ob
         "unhealthy": row.unhealthy,
         "prefetched": row.prefetched,
         "soakSeconds": stage.soak_seconds,
-        "soakEnds": rfc3339(began + stage.soak_seconds) if began and row.phase == api.SOAKING else None,
+        "soakEnds": rfc3339(soak_end) if soak_end else None,
         "checks": [
             {"name": one.name, "query": one.query, "state": _check_state(rollout, row, one)}
             for one in stage.checks or ()

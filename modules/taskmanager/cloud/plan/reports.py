@@ -19,7 +19,9 @@ from operator import attrgetter
 
 from msgspec.structs import replace
 
+from beehive.api.installation import TEMPORARY
 from beehive.api.kinds import UPGRADES, JobKind, kind_of, verifies
+from beehive.api.noderollout import owner_of
 from beehive.api.nodeupgradejob import (
     CHECK,
     DEFAULT_TIMEOUT,
@@ -27,6 +29,7 @@ from beehive.api.nodeupgradejob import (
     IN_PROGRESS,
     PENDING,
     ROLL_BACK,
+    SKIPPED,
     SUCCESSFUL,
     UNKNOWN,
     UPGRADE,
@@ -34,6 +37,7 @@ from beehive.api.nodeupgradejob import (
     NodeEntry,
     NodeUpgradeJob,
 )
+from beehive.api.reasons import ReasonCode
 from beehive.api.remarks import find_warnings
 from beehive.api.version import agent_version, same_tag
 from beehive.api.work import work_of
@@ -172,6 +176,9 @@ def _closed_by_node(entry: NodeEntry) -> bool:
 def _closed(entry: NodeEntry, report: TaskReport, flow: tuple[ActionResult, ...], job: NodeUpgradeJob) -> NodeEntry:
     code, reason = _validated(report, "" if work_of(job.spec) else job.spec.version_for(entry.node_name))
     phase = codes.phase_of(code)
+    if code == ReasonCode.CHECK_FAILED and reason.startswith(TEMPORARY) and owner_of(job.metadata):
+        phase, code = SKIPPED, codes.TEMPORARY_FAILURE  # The rollout tries again, so it uses no failure budget.
+        reason = reason.removeprefix(TEMPORARY)
     if phase == SUCCESSFUL and flow:
         warnings = (warning for warning in find_warnings(flow[-1].reason) if warning not in reason)
         reason = "; ".join(filter(None, (reason, *warnings)))

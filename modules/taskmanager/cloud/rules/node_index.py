@@ -5,10 +5,10 @@ from collections.abc import Callable, Collection, Iterable
 
 from beehive.api.health import may_be_unhealthy
 from beehive.api.inventory import INVENTORY, inventory_of
-from beehive.api.node import CONTROL_PLANE_LABEL, Node, is_ready
+from beehive.api.node import Node, is_ready
+from beehive.api.skew import API_SERVER_LABELS
 from modules.taskmanager.cloud.rules.ownership import is_cordoned_by_others
 
-API_SERVER_LABELS = (CONTROL_PLANE_LABEL, "node-role.kubernetes.io/master")
 Group = tuple[str | None, ...]
 """A node's value for each label of `groupBy`, or None where it lacks the label."""
 _MAX_GROUPINGS = 16

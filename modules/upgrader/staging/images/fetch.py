@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from beehive.errors import RejectedError, UnavailableError
 from modules.clients.oci.reference import Repository, check_digest, parse_repository
-from modules.clients.oci.registry import RegistryUnavailableError, RegistryUnreachableError
+from modules.clients.oci.registry import ImageNotFoundError, RegistryUnavailableError, RegistryUnreachableError
 from modules.upgrader.staging.images import partial, registry
 from modules.upgrader.staging.images.archive import read_archive
 from modules.upgrader.staging.images.containerd import StoreImages
@@ -52,6 +52,14 @@ _T = TypeVar("_T")
 
 class HubRefusedError(RejectedError):
     """The hub refuses the image, and this host can connect to no registry."""
+
+
+class PartlyRejectedError(UnavailableError):
+    """One source is unavailable, and another has a bad image, such as one with a wrong signature or digest."""
+
+
+class _PartlyRejectedRegistryError(PartlyRejectedError, RegistryUnavailableError):
+    """The source that is unavailable is a registry."""
 
 
 class _Downloaded(msgspec.Struct, frozen=True):
@@ -223,7 +231,15 @@ async def _first(
             _note_reached(source, repository, access)
             return result
     ignored = [RejectedError(source.reason) for source in sources if isinstance(source, UnusableSource)]
-    raise _final(refusal, [*ignored, *problems], access) or _sum([*ignored, *problems], repository)
+    has_bad_image = _has_bad_image(problems, refusal)
+    problems = [*ignored, *problems]
+    raise _final(refusal, problems, access) or _sum(problems, repository, has_bad_image=has_bad_image)
+
+
+def _has_bad_image(problems: Sequence[RejectedError | UnavailableError], refusal: RejectedError | None) -> bool:
+    """Return whether a source has the image, but this host does not accept it. `refusal` is the hub's."""
+    rejections = (problem for problem in problems if isinstance(problem, RejectedError) and problem is not refusal)
+    return any(not isinstance(problem, ImageNotFoundError) for problem in rejections)
 
 
 def _note_reached(source: Source, repository: Repository, access: Access) -> None:
@@ -250,7 +266,7 @@ def _serves(source: RegistrySource, repository: Repository, request: ImageReques
 
 
 def _sum(
-    problems: Sequence[RejectedError | UnavailableError], repository: Repository
+    problems: Sequence[RejectedError | UnavailableError], repository: Repository, *, has_bad_image: bool
 ) -> RejectedError | UnavailableError:
     """Combine the errors of all sources into one, which is transient if any of them is."""
     if not problems:
@@ -264,6 +280,8 @@ def _sum(
         return problems[0] if len(problems) == 1 else RejectedError(text)
     waits = [problem.retry_after for problem in transient if problem.retry_after is not None]
     remote = any(isinstance(problem, RegistryUnavailableError) for problem in transient)
+    if has_bad_image:
+        return (_PartlyRejectedRegistryError if remote else PartlyRejectedError)(text, min(waits, default=None))
     return (RegistryUnavailableError if remote else UnavailableError)(text, min(waits, default=None))
 
 

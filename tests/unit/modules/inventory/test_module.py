@@ -256,3 +256,15 @@ def test_host_is_labelled_only_while_kubelet_and_agent_are_silent(ready, connect
     )
     patch = label_patch(replace(node, status=replace(node.status, conditions=conditions)), may_add=may_add)
     assert (patch and patch.operations[0].op) == expected
+
+
+async def test_inventory_that_arrives_just_before_the_session_ends_is_stored(environment):
+    """It is the one that announces a shutdown."""
+    fleet = Fleet(environment, "a")
+    async with fleet.leader():
+        fleet.connect("a")
+        await asyncio.sleep(60)
+        fleet.report("a", SECOND)
+        fleet.disconnect("a")
+        await asyncio.sleep(600)
+    assert fleet.state() == (SECOND, False)

@@ -88,7 +88,7 @@ def test_new_release_repairs_the_canary_although_its_node_still_shows_the_crash(
     sim.run()
     sim.online.remove("a")
     sim.run()
-    assert (sim.status.reason, broker.version) == ("Soaking", "v1.24.0")
+    assert (sim.status.reason, broker.version) == ("HealthUnknown", "v1.24.0")
 
 
 @pytest.mark.parametrize("crashes", [False, True])

@@ -267,9 +267,10 @@ def test_node_that_was_not_ready_for_a_moment_fails_the_soak(seen):
     for name in ("edge-00", "edge-01"):
         assert sim.status.phase == "Progressing", "one node is within the tolerance"
         sim.set_ready(name, False)
-        if seen:
+        for _ in range(2 if seen else 0):  # In the first turn, the agent is asked whether it can explain that.
             sim.turn()
         sim.set_ready(name, True)
+        sim.turn()
         sim.turn()
     assert (sim.status.phase, sim.status.reason, sim.started_in("rest")) == ("Failed", "NodesUnhealthy", [])
 

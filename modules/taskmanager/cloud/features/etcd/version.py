@@ -6,14 +6,14 @@ etcd's guide asks that every member first runs 3.5.26 or newer. `spec.allowVersi
 from beehive.api.kubeadm import runs_kubeadm
 from beehive.api.node import Node, version_of
 from beehive.api.nodeupgradejob import SKIPPED, NodeUpgradeJobSpec
+from beehive.api.skew import MinorStep, step_of
 from beehive.api.version import is_distribution, numbers
 from beehive.api.work import work_of
 from beehive.messages.etcd import QuorumEvaluated
 from modules.taskmanager import codes
-from modules.taskmanager.cloud.features.skew.rules import Step, step_of
 from modules.taskmanager.cloud.rules.model import End, Wait
 
-_STEP = Step((1, 33), (1, 34))
+_STEP = MinorStep((1, 33), (1, 34))
 _NEEDED = (3, 5, 26)
 _RULE = "v1.34 has etcd 3.6, before which every member must run etcd 3.5.26 or newer"
 

@@ -9,58 +9,37 @@ their API servers, stand for the others.
 """
 
 from collections.abc import Mapping
-from typing import NamedTuple
 
 from msgspec import Struct
 
-from beehive.api.inventory import TargetInfo, target_of
+from beehive.api.inventory import target_of
 from beehive.api.kubeadm import runs_kubeadm
-from beehive.api.node import ETCD_LABEL, Node, is_ready, version_of
+from beehive.api.node import Node, is_ready, version_of
 from beehive.api.nodeupgradejob import SKIPPED, NodeEntry, NodeUpgradeJob, NodeUpgradeJobSpec
-from beehive.api.version import is_distribution, numbers
+from beehive.api.skew import (
+    Minor,
+    MinorStep,
+    describe_servers,
+    explain_gap,
+    explain_lead,
+    is_control_plane,
+    minor_of,
+    running_minor,
+    server_versions,
+    step_of,
+)
+from beehive.api.version import is_distribution
 from beehive.text import some
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.entries import OPEN
 from modules.taskmanager.cloud.rules.model import ALLOW, Decision, End, PlanContext, Wait
-from modules.taskmanager.cloud.rules.node_index import API_SERVER_LABELS
 from modules.taskmanager.cloud.rules.result import OK, Failed, Ok, Pending, Result
-
-_CONTROL_PLANE_LABELS = (*API_SERVER_LABELS, ETCD_LABEL)
-Minor = tuple[int, int]
 
 
 class SkewFacts(Struct, frozen=True):
     """The API server's version, or None if it has not been read recently."""
 
     api_server_version: str | None = None
-
-
-class Step(NamedTuple):
-    """The Kubernetes minor version that a node runs, and the one that a job takes it to."""
-
-    old: Minor
-    new: Minor
-
-
-def is_control_plane(node: Node) -> bool:
-    return any(label in (node.metadata.labels or {}) for label in _CONTROL_PLANE_LABELS)
-
-
-def server_versions(nodes: Mapping[str, Node]) -> dict[str, str]:
-    """Return the version of each Node that runs an API server."""
-    servers = (
-        node for node in nodes.values() if any(label in (node.metadata.labels or {}) for label in API_SERVER_LABELS)
-    )
-    return {node.metadata.name: version_of(node) for node in servers if _minor(version_of(node))}
-
-
-def step_of(spec: NodeUpgradeJobSpec, node: Node) -> Step | None:
-    """Return the node's change of minor version, or None if the skew policy does not apply to it in this job."""
-    wanted, target = spec.version_for(node.metadata.name), target_of(node, spec.target)
-    if spec.allow_version_skew or not (target.kubernetes if target else is_distribution(wanted)):
-        return None
-    old, new = _running_minor(node, target), _minor(wanted)
-    return Step(old, new) if old and new else None
 
 
 def check_skew(
@@ -74,9 +53,8 @@ def check_skew(
     step = step_of(spec, node)
     if step is None or step.old == step.new or spec.rollback is not None:
         return OK
-    if step.new[0] != step.old[0] or abs(step.new[1] - step.old[1]) > 1:
-        between = (step.old[0], step.old[1] + (1 if step.new > step.old else -1))
-        return Failed(f"it runs {_text(step.old)}, and a minor version cannot be skipped; go to {_text(between)} first")
+    if gap := explain_gap(step):
+        return Failed(gap)
     leads = is_control_plane(node) and (is_distribution(version_of(node)) or runs_kubeadm(spec, node))
     return _beyond_servers(step.new, node, leads, servers, api_server) if step.new > step.old else OK
 
@@ -85,17 +63,15 @@ def _beyond_servers(
     new: Minor, node: Node, leads: bool, servers: Mapping[str, str], api_server: str | None
 ) -> Result[None]:
     """Compare the new version with the oldest API server. A node that upgrades its own `leads` by a minor version."""
-    versions = {f"control-plane node {name}": version for name, version in servers.items()}
+    versions = describe_servers(servers)
     if is_control_plane(node) and not leads:
         versions = {}
     if not leads and not any(map(is_distribution, versions.values())):
-        if api_server is None or not _minor(api_server):
+        if api_server is None or not minor_of(api_server):
             return Pending()
         versions["the API server"] = api_server
-    oldest, name = min(((_minor(version) or new, name) for name, version in versions.items()), default=(new, ""))
-    if new <= (oldest[0], oldest[1] + leads):
-        return OK
-    return Failed(f"{_text(new)} is ahead of {name}, which runs {_text(oldest)}; upgrade the control plane first")
+    lead = explain_lead(new, versions, may_lead=leads)
+    return Failed(lead) if lead else OK
 
 
 def keeps_version_skew(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
@@ -106,7 +82,7 @@ def keeps_version_skew(job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
         return _without_step(job.spec, node)
     goes_down = step.new < step.old
     if is_control_plane(node) == goes_down:
-        first = context.once((Step, job.metadata.uid, goes_down), lambda: _going_first(job, goes_down, context))
+        first = context.once((MinorStep, job.metadata.uid, goes_down), lambda: _going_first(job, goes_down, context))
         if first:
             return Wait(f"{'the other' if goes_down else 'the control-plane'} nodes go first: {some(first)}")
     if step.new == step.old:
@@ -129,7 +105,7 @@ def _without_step(spec: NodeUpgradeJobSpec, node: Node) -> Decision:
     """Wait if the policy applies, but the running version is unknown. A Node that is not Ready may be repaired."""
     target = target_of(node, spec.target)
     applies = target is not None and target.kubernetes and not spec.allow_version_skew and spec.rollback is None
-    is_unknown = applies and is_ready(node) and not _running_minor(node, target)
+    is_unknown = applies and is_ready(node) and not running_minor(spec, node)
     return Wait("neither its Node nor its agent shows its Kubernetes version") if is_unknown else ALLOW
 
 
@@ -141,17 +117,3 @@ def _going_first(job: NodeUpgradeJob, goes_down: bool, context: PlanContext) -> 
     ]
     steps = ((node, step_of(job.spec, node)) for node in nodes if is_control_plane(node) != goes_down)
     return [node.metadata.name for node, step in steps if step and (step.new < step.old) == goes_down]
-
-
-def _running_minor(node: Node, target: TargetInfo | None) -> Minor | None:
-    """Return the Node's minor version or, if it shows none, the one that its agent reports."""
-    return _minor(version_of(node)) or (_minor(target.version) if target else None)
-
-
-def _minor(version: str) -> Minor | None:
-    found = numbers(version)
-    return (found[0], found[1]) if found else None
-
-
-def _text(minor: Minor) -> str:
-    return f"v{minor[0]}.{minor[1]}"

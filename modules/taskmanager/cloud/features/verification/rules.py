@@ -112,7 +112,20 @@ def _verified(
         return entry, message
     if not problem.certain:
         return _unhealthy(entry, f"the Node could not be verified, and was not rolled back: {message}", context), None
+    if absence := target_health.explain_absence(job, entry, context):
+        return _await_return(job, entry, f"{message}, but {absence}", context)
     return _failed(job, entry, f"verification failed after {settings.timeout_seconds} s: {message}", context), None
+
+
+def _await_return(
+    job: NodeUpgradeJob, entry: NodeEntry, message: str, context: PlanContext
+) -> tuple[NodeEntry, str | None]:
+    """Give a host that may only have lost its power or its link the job's timeout to return. Never roll it back."""
+    seconds = job.spec.verification().timeout_seconds + (job.spec.timeout_seconds or DEFAULT_TIMEOUT)
+    until = max(_after(since(entry), seconds, context), context.fleet.excused_until(entry.node_name))
+    if not _has_passed(until, context):
+        return entry, message
+    return _unhealthy(entry, f"{message}; it was not rolled back", context), None
 
 
 def _healthy(

@@ -4,7 +4,7 @@ A finding counts only in the answer to a request, because any other may be from 
 """
 
 from beehive.api.health import NOT_CONNECTED, health_of
-from beehive.api.inventory import Health
+from beehive.api.inventory import HOST_UP, Health
 from beehive.api.kinds import kind_of
 from beehive.api.nodeupgradejob import NodeEntry, NodeUpgradeJob
 from beehive.messages.health_requests import ANSWER_INTERVAL
@@ -12,6 +12,9 @@ from beehive.messages.tasks import WatchHealth
 from modules.taskmanager import codes
 from modules.taskmanager.cloud.rules.entries import since
 from modules.taskmanager.cloud.rules.model import PlanContext
+
+_RETURN_DELAY = 60.0
+"""Seconds that a Node has to become Ready after its agent has connected again."""
 
 
 def find_failure(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> str | None:
@@ -40,6 +43,21 @@ def find_doubt(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext, unti
         watch(job, entry, context)
         return "its agent has not answered"
     return None if health.is_working else codes.one_line(health.reason or "its agent gives no reason")
+
+
+def explain_absence(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> str | None:
+    """Return why the host may be the cause of a Node that is not healthy, or None. An older agent cannot tell."""
+    health, name = _health(job, entry, context), entry.node_name
+    if health is None or not health.host:
+        return None
+    if name not in context.fleet.online:
+        return NOT_CONNECTED
+    session = context.fleet.sessions.get(name)
+    has_just_returned = session is not None and since(entry) < session.since > context.now - _RETURN_DELAY
+    if health.host == HOST_UP and not has_just_returned:
+        return None
+    context.requeue_times.append(context.now + ANSWER_INTERVAL)
+    return "its host has only just returned, or is going down"
 
 
 def watch(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext, seconds: float = 0.0) -> None:

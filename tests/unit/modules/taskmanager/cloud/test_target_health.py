@@ -79,6 +79,26 @@ async def test_finding_from_before_a_repair_does_not_roll_it_back(environment):
         assert (phases(site.status())["a"], site.sent(RollBackTask)) == ("Successful", [])
 
 
+@pytest.mark.parametrize("outcome", ["stays away", "returns Ready", "returns and is not Ready"])
+async def test_host_that_loses_its_power_while_it_is_verified_is_not_rolled_back_for_that(environment, outcome):
+    async with changing(environment) as site:
+        await site.report(WELL)
+        site.change_node("a", annotations=site.store.nodes["a"].metadata.annotations | {INVENTORY: inventory()})
+        site.report_node("a", NEW, ready=False)
+        await site.say("a", success(uid=UID))
+        site.disconnect("a")
+        await site.rest(400)
+        if outcome != "stays away":
+            site.connect("a", features=FEATURES)
+            await site.report(WELL)
+            await site.rest(30)
+            site.report_node("a", NEW, ready=outcome == "returns Ready")
+        await site.rest(300)
+        expected = {"stays away": "Failure/NodeUnhealthy", "returns Ready": "Successful"}
+        assert phases(site.status())["a"] == expected.get(outcome, "InProgress/RollbackRequested")
+        assert bool(site.sent(RollBackTask)) is (outcome not in expected)
+
+
 async def test_health_that_stays_unknown_fails_the_node_without_a_rollback(environment):
     async with changing(environment) as site:
         await site.say("a", success(uid=UID))

@@ -3,6 +3,7 @@
 import os
 import signal
 
+import anyio
 import pytest
 from msgspec.structs import replace
 
@@ -154,3 +155,15 @@ async def test_invalid_drop_in_stops_all_but_repairs_and_rollbacks(one, text, is
         ended = await done(peers, "Check")
         assert (ended.ok, "a.yml is invalid" in ended.reason) == (passes, not passes)
         assert (await done(peers, "Check", attempt=1, version=OLD, rollback=True)).code in ("", "AlreadyAtVersion")
+
+
+@pytest.mark.parametrize("is_shutdown", [True, False])
+async def test_stopping_agent_announces_only_a_shutdown_of_the_host(one, monkeypatch, is_shutdown):
+    monkeypatch.setattr(type(one.host.services), "is_shutting_down", lambda _: is_shutdown)
+    module = upgrader(one.edge)
+    async with alone(module) as peers:
+        peers.publish(CloudReached(url=""))
+        await peers.heard(HostDescribed, 60)
+        await module.drain()
+        await anyio.sleep(0.05)
+        assert peers.all_of(HostDescribed)[-1].targets[0].health.host == ("ShuttingDown" if is_shutdown else "Up")

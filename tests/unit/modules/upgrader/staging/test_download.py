@@ -10,6 +10,7 @@ import anyio
 import pytest
 from msgspec.structs import replace
 
+from beehive.api.installation import TEMPORARY, Installation
 from beehive.errors import RejectedError, UnavailableError
 from modules.clients.oci.registry import RegistryUnavailableError
 from modules.upgrader.host.host import Host
@@ -17,6 +18,8 @@ from modules.upgrader.staging import stager
 from modules.upgrader.staging.download import Download
 from modules.upgrader.staging.images import architecture_of, host_architecture
 from tests.support.fakes.edge_host import NEW, EdgeHost
+from tests.support.fakes.peers import alone
+from tests.support.upgrader.driver import done, upgrader
 from tests.support.upgrader.fake_registry import FakeRegistry, FakeResponse
 from tests.support.upgrader.image_builder import REPOSITORY, Layout
 
@@ -60,6 +63,30 @@ async def test_download_keeps_trying_reports_and_gives_up_after_the_timeout_with
     assert reports[0] == "try 1 failed, next try in 5 s: Registry r.example is temporarily unavailable (HTTP 503)."
     assert reports[6] == "downloading: 2.5 of 63.0 MB (try 7)"
     assert reports[7].startswith("try 7 failed at 2.5 of 63.0 MB, next try in 60 s")
+
+
+@pytest.mark.parametrize(
+    ("is_rollout", "has_bad_copy", "is_temporary"), [(True, False, True), (True, True, False), (False, False, False)]
+)
+async def test_outage_is_a_temporary_fault_for_a_rollout_unless_a_source_has_a_bad_image(
+    edge, tmp_path, is_rollout, has_bad_copy, is_temporary
+):
+    remote = Layout(tmp_path / "remote")
+    remote.name(remote.manifest([], architecture_of(platform.machine())), f"{REPOSITORY}:{NEW}")
+    async with FakeRegistry(remote.directory).running() as registry:
+        registry.change = lambda _asked, _answer: FakeResponse(503, {})
+        image, copy = f"{registry.address}/{REPOSITORY}", Layout(tmp_path / "copy")
+        copy.name(copy.manifest([], architecture_of(platform.machine())), f"{image}:{NEW if has_bad_copy else 'v0'}")
+        for blob in copy.directory.glob("blobs/sha256/*"):
+            blob.write_bytes(blob.read_bytes().replace(b"{", b"["))
+        host = edge()
+        sources = {"layout": str(copy.directory), "registry": True, "insecure_hosts": (registry.address,)}
+        images = replace(host.config.images, allow=(image,), attempts=1, **sources)
+        origin = Installation(rollout="north") if is_rollout else None
+        async with alone(upgrader(host, images=images)) as peers:
+            ended = await done(peers, "Check", image=image, origin=origin, timeout_seconds=1)
+    assert (ended.code, "unavailable" in ended.reason) == ("CheckFailed", True), ended.reason
+    assert ended.reason.startswith(TEMPORARY) is is_temporary
 
 
 @pytest.mark.parametrize(("bits", "number", "expected"), [(1, 40, "arm/v7"), (2, 183, "arm64")])

@@ -1,0 +1,85 @@
+"""Kubernetes' version skew policy, as far as it follows from the Nodes. Jobs and rollouts both apply it."""
+
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from beehive.api.inventory import target_of
+from beehive.api.node import CONTROL_PLANE_LABEL, ETCD_LABEL, Node, version_of
+from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.version import is_distribution, numbers
+
+API_SERVER_LABELS = (CONTROL_PLANE_LABEL, "node-role.kubernetes.io/master")
+_CONTROL_PLANE_LABELS = (*API_SERVER_LABELS, ETCD_LABEL)
+Minor = tuple[int, int]
+
+
+class MinorStep(NamedTuple):
+    """The Kubernetes minor version that a node runs, and the one that a job takes it to."""
+
+    old: Minor
+    new: Minor
+
+
+def is_control_plane(node: Node) -> bool:
+    return not (node.metadata.labels or {}).keys().isdisjoint(_CONTROL_PLANE_LABELS)
+
+
+def server_versions(nodes: Mapping[str, Node]) -> dict[str, str]:
+    """Return the version of each Node that runs an API server."""
+    servers = (node for node in nodes.values() if not (node.metadata.labels or {}).keys().isdisjoint(API_SERVER_LABELS))
+    return {node.metadata.name: version_of(node) for node in servers if minor_of(version_of(node))}
+
+
+def changes_kubernetes(spec: NodeUpgradeJobSpec, node: Node) -> bool:
+    """Return whether the job's target carries the node's Kubernetes version."""
+    target = target_of(node, spec.target)
+    return target.kubernetes if target else is_distribution(spec.version_for(node.metadata.name))
+
+
+def step_of(spec: NodeUpgradeJobSpec, node: Node) -> MinorStep | None:
+    """Return the node's change of minor version, or None if the skew policy does not apply to it in this job."""
+    if spec.allow_version_skew or not changes_kubernetes(spec, node):
+        return None
+    old = running_minor(spec, node)
+    new = minor_of(spec.version_for(node.metadata.name))
+    return MinorStep(old, new) if old and new else None
+
+
+def explain_gap(step: MinorStep) -> str | None:
+    """Say which minor version the step would skip, or return None if it skips none."""
+    if step.new[0] == step.old[0] and abs(step.new[1] - step.old[1]) <= 1:
+        return None
+    between = (step.old[0], step.old[1] + (1 if step.new > step.old else -1))
+    return f"it runs {_text(step.old)}, and a minor version cannot be skipped; go to {_text(between)} first"
+
+
+def explain_lead(new: Minor, versions: Mapping[str, str], *, may_lead: bool = False) -> str | None:
+    """Say which API server the new version would be ahead of, or return None.
+
+    `versions` are those of the API servers, by their descriptions. A node that upgrades its own API server `may_lead`
+    by one minor version.
+    """
+    oldest, name = min(((minor_of(version) or new, name) for name, version in versions.items()), default=(new, ""))
+    if new <= (oldest[0], oldest[1] + may_lead):
+        return None
+    return f"{_text(new)} is ahead of {name}, which runs {_text(oldest)}; upgrade the control plane first"
+
+
+def describe_servers(servers: Mapping[str, str]) -> dict[str, str]:
+    """Return the `server_versions` by the descriptions that `explain_lead` prints."""
+    return {f"control-plane node {name}": version for name, version in servers.items()}
+
+
+def running_minor(spec: NodeUpgradeJobSpec, node: Node) -> Minor | None:
+    """Return the Node's minor version or, if it shows none, the one that its agent reports for the job's target."""
+    target = target_of(node, spec.target)
+    return minor_of(version_of(node)) or (minor_of(target.version) if target else None)
+
+
+def minor_of(version: str) -> Minor | None:
+    parts = numbers(version)
+    return (parts[0], parts[1]) if parts else None
+
+
+def _text(minor: Minor) -> str:
+    return f"v{minor[0]}.{minor[1]}"

@@ -1,0 +1,64 @@
+"""Count the nodes whose last upgrade has failed and that have not been repaired since, whichever jobs still exist."""
+
+from collections import Counter
+from collections.abc import Iterable, Mapping
+
+from beehive.api.health import health_of
+from beehive.api.inventory import HEALTHY, history_key, running_version
+from beehive.api.node import Node
+from beehive.api.nodeupgradejob import FAILURE, SUCCESSFUL, UNKNOWN, NodeEntry, NodeUpgradeJob
+from beehive.api.reasons import ReasonCode, bounded
+from beehive.api.version import is_newer, same
+from beehive.module_metrics import Labels
+
+_Result = tuple[NodeUpgradeJob, NodeEntry]
+
+
+def count_failed_nodes(jobs: Iterable[NodeUpgradeJob], nodes: Mapping[str, Node]) -> dict[Labels, float]:
+    """Return the number of such nodes by reason code. A node counts once for each target."""
+    counts: Counter[Labels] = Counter({(ReasonCode.ROLLBACK_FAILED.value,): 0})
+    for job, entry in _find_last_results(list(jobs), nodes):
+        node = nodes.get(entry.node_name)
+        if node is not None and entry.phase != SUCCESSFUL and not _is_repaired(job, entry, node):
+            counts[bounded(entry.reason_code),] += 1
+    return {labels: float(count) for labels, count in counts.items()}
+
+
+def _find_last_results(jobs: list[NodeUpgradeJob], nodes: Mapping[str, Node]) -> Iterable[_Result]:
+    """Return the result that says most about each target of the nodes which have failed in any job."""
+    failed = {
+        entry.node_name
+        for job in jobs
+        if job.status.failed or job.status.unknown
+        for entry in job.status.node_status or ()
+        if entry.phase in (FAILURE, UNKNOWN)
+    }
+    if not failed:
+        return ()
+    results = [
+        (job, entry)
+        for job in jobs
+        for entry in job.status.node_status or ()
+        if entry.node_name in failed and entry.phase in (SUCCESSFUL, FAILURE, UNKNOWN)
+    ]
+    last: dict[tuple[str, str], _Result] = {}
+    for job, entry in sorted(results, key=lambda result: result[1].since):
+        node = nodes.get(entry.node_name)
+        if node is None:
+            continue
+        key = entry.node_name, history_key(node, job.spec.target)
+        # A later attempt that fails too has not repaired a host which a rollback left broken.
+        is_broken = key in last and last[key][1].reason_code == ReasonCode.ROLLBACK_FAILED
+        if entry.phase == SUCCESSFUL or not is_broken or _is_repaired(*last[key], node):
+            last[key] = job, entry
+    return last.values()
+
+
+def _is_repaired(job: NodeUpgradeJob, entry: NodeEntry, node: Node) -> bool:
+    """Return whether the node shows that it has got over the failure, also if the job that did that is gone."""
+    health = health_of(node, job.spec.target)
+    version, wanted = running_version(node, job.spec.target), job.spec.version_for(entry.node_name)
+    has_moved_on = job.spec.rollback is None and is_newer(version, wanted) and version != entry.historic_version
+    if entry.reason_code == ReasonCode.ROLLBACK_FAILED:
+        return health.state == HEALTHY if health else has_moved_on
+    return has_moved_on or (same(version, wanted) and health is not None and health.is_working)

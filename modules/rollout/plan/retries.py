@@ -1,0 +1,70 @@
+"""Decide which results of a node's attempt say nothing about the release, and when such a node is tried again."""
+
+from beehive.api import installation
+from beehive.api.installation import Installation
+from beehive.api.inventory import connection_of
+from beehive.api.node import Node
+from beehive.api.nodeupgradejob import SKIPPED, NodeEntry
+from beehive.api.reasons import ReasonCode
+from modules.rollout.plan.jobs import seconds
+
+RETRIES_IN_PLACE = 5
+"""For so many retries a node keeps its place in its stage. Then another takes it, as for an offline node."""
+HOST_FAULTS = (
+    ReasonCode.BACK_UP_FAILED,
+    ReasonCode.CONFIRMATION_EXPIRED,
+    ReasonCode.DUPLICATE_IDENTITY,
+    ReasonCode.HOOK_FAILED,
+    ReasonCode.NOT_CONNECTED,
+    ReasonCode.NOT_READY,
+    ReasonCode.ROLLBACK_UNSUPPORTED,
+    ReasonCode.WAITING_CONFIRMATION_FAILED,
+)
+"""The failures that need a person, but before which the release has not run. They never cause a rollback."""
+_TEMPORARY = (
+    ReasonCode.TEMPORARY_FAILURE,
+    ReasonCode.CORDON_FAILED,
+    ReasonCode.DRAIN_FAILED,
+    ReasonCode.NEWER,
+    ReasonCode.NO_SUCH_TARGET,
+)
+"""The results before which the host was not changed, and whose cause may end without a word to the rollout."""
+_UNDECIDED = (ReasonCode.TIMED_OUT, ReasonCode.NODE_UNHEALTHY)
+"""The failures that a job also records for a host that has only lost its power or its link."""
+_FIRST_DELAY, _MAX_DELAY = 60.0, 3600.0
+_SKIP_DELAYS: dict[str, float] = {ReasonCode.VERSION_SKEW: 600.0, ReasonCode.AGENT_TOO_OLD: 60.0}
+_REPORT_DELAY = 600.0
+"""Seconds in which a host that has returned reports how its attempt has ended."""
+
+
+def is_temporary(record: Installation) -> bool:
+    """Return whether the attempt has changed nothing, and may succeed if it is repeated."""
+    return not record.rollback and record.result != installation.SUCCEEDED and record.reason_code in _TEMPORARY
+
+
+def find_retry_time(record: Installation | None) -> float | None:
+    """Return when to repeat an attempt that has met a temporary fault. The delay doubles with each retry."""
+    if record is None or not is_temporary(record):
+        return None
+    return seconds(record.ended) + min(_MAX_DELAY, _FIRST_DELAY * 2.0 ** min(record.retries, 16))
+
+
+def find_recheck_time(entry: NodeEntry) -> float | None:
+    """Return when another job may ask again for a node that was skipped for a cause which the Nodes may not show."""
+    delay = _SKIP_DELAYS.get(entry.reason_code) if entry.phase == SKIPPED else None
+    return None if delay is None else seconds(entry.since) + delay
+
+
+def find_report_deadline(record: Installation | None, node: Node, *, is_absent: bool) -> float | None:
+    """Return until when a failure may be due to the host's absence, or None if the host was there when it failed."""
+    if record is None or record.rollback or record.result != installation.FAILED:
+        return None
+    if record.reason_code == ReasonCode.VERIFYING or (is_absent and record.reason_code in _UNDECIDED):
+        return float("inf")
+    connection = connection_of(node)
+    if connection is None or record.reason_code not in _UNDECIDED:
+        return None
+    if connection.status != "True":  # The Node does not show the new session yet.
+        return float("inf")
+    returned = connection.last_transition_time or ""
+    return seconds(returned) + _REPORT_DELAY if returned >= record.ended else None

@@ -1,0 +1,83 @@
+"""Keep the nodes of a Kubernetes release behind their servers, and name those that cannot reach it in one step.
+
+A job would skip such a node. Deciding here instead means that the node is due again as soon as the cause has ended.
+"""
+
+from typing import NamedTuple
+
+from beehive.api import noderollout as api
+from beehive.api import skew
+from beehive.api.kubeadm import runs_kubeadm
+from beehive.api.node import Node
+from beehive.api.noderollout import NodeRollout
+from beehive.api.nodeupgradejob import NodeUpgradeJobSpec
+from beehive.api.version import is_distribution, is_newer, same
+from modules.rollout.plan.model import Claim
+from modules.rollout.plan.observe import ObservedNode
+
+
+class ControlPlane(NamedTuple):
+    """What one rollout must know about the control plane."""
+
+    versions: dict[str, str]
+    """The version of each Node that runs an API server."""
+    is_selected: bool
+    """Whether the rollout upgrades a server itself. Its jobs then put the servers first, and it waits for no other."""
+    awaited: str | None
+    """The name of the rollout that must bring the version to the servers first."""
+
+
+def observe_control_plane(rollout: NodeRollout, claim: Claim) -> ControlPlane:
+    is_selected = rollout.metadata.name in claim.server_rollouts
+    version = rollout.spec.template.version
+    unfinished = (name for name, other in claim.server_rollouts.items() if _has_yet_to_prove(other, version))
+    awaited = None if is_selected else min(unfinished, default=None)
+    return ControlPlane(skew.server_versions(claim.control_plane), is_selected, awaited)
+
+
+def _has_yet_to_prove(rollout: NodeRollout, version: str) -> bool:
+    """Return whether the rollout wants this version or has given it up, and has not completed it or a later one."""
+    status, template = rollout.status, rollout.spec.template
+    is_current = status.release == api.release_id(template)
+    is_complete = is_current and not status.stage and status.failure is None
+    if same(template.version, version):
+        return not is_complete
+    given_up = [revision.version for revision in status.abandoned or () if not revision.completed]
+    if not is_current and (status.stage or status.failure):  # The status has yet to list it as abandoned.
+        given_up.append(status.version)
+    has_moved_on = is_complete and is_newer(template.version, version)
+    return any(same(version, abandoned) for abandoned in given_up) and not has_moved_on
+
+
+def explain_gap(template: NodeUpgradeJobSpec, node: Node) -> str | None:
+    """Say why the node cannot get the version in one step, or return None if it can."""
+    step = skew.step_of(template, node)
+    return skew.explain_gap(step) if step else None
+
+
+def awaits_rollout(template: NodeUpgradeJobSpec, seen: ObservedNode, control_plane: ControlPlane) -> bool:
+    """Return whether the node waits for the servers' rollout. A downgrade or a repair does not."""
+    if control_plane.awaited is None or template.allow_version_skew:
+        return False
+    is_broken = (seen.health is not None and seen.health.is_broken) or (
+        not seen.is_ready and template.starts_not_ready()
+    )
+    is_downgrade = is_newer(seen.version, template.version)
+    return not is_broken and not is_downgrade and skew.changes_kubernetes(template, seen.node)
+
+
+def explain_lead(template: NodeUpgradeJobSpec, node: Node, control_plane: ControlPlane) -> str | None:
+    """Say which server the upgrade would take a worker beyond, or return None."""
+    step = skew.step_of(template, node)
+    if step is None or step.new <= step.old or skew.is_control_plane(node):
+        return None
+    return skew.explain_lead(step.new, skew.describe_servers(control_plane.versions))
+
+
+def shows_all_skew(template: NodeUpgradeJobSpec, node: Node, control_plane: ControlPlane) -> bool:
+    """Return whether the Nodes show every cause for which a job could skip this node for version skew.
+
+    Otherwise the job also asks the API server for its version, or applies kubeadm's rules.
+    """
+    is_worker = not skew.is_control_plane(node) and not runs_kubeadm(template, node)
+    return is_worker and any(map(is_distribution, control_plane.versions.values()))

@@ -1,0 +1,89 @@
+"""Measure for how long each host has soaked. Time in which it is away or its service is stopped does not count."""
+
+import math
+import zlib
+from collections.abc import Mapping
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from beehive.api.noderollout import NodeSoak, StageStatus
+from beehive.environment import rfc3339
+from modules.rollout.plan.classify import Snapshot
+from modules.rollout.plan.jobs import seconds
+from modules.rollout.plan.observe import ObservedNode
+from modules.rollout.plan.presence import Presence, find_departure
+
+_MAX_TIMED = 500
+"""About how many hosts of a stage are timed. In a larger stage they are a sample, so that the status stays small."""
+_MIN_STRETCH = 3600
+"""Seconds for which a host that keeps falling silent must stay, for that time to count. Otherwise a release that cuts
+the network soon after each boot would soak a little with every boot."""
+
+
+class SoakProgress(NamedTuple):
+    """How far the hosts of a stage have soaked."""
+
+    clocks: tuple[NodeSoak, ...] | None
+    """The value for `StageStatus.soaks`."""
+    end: float
+    """When enough hosts will have soaked in full. It is infinite while too many are away."""
+    delayed: dict[str, float]
+    """By host that has yet to make up for an interruption, when it will have."""
+
+
+def measure(snapshot: Snapshot, row: StageStatus, starts: Mapping[str, str], length: int, spare: int) -> SoakProgress:
+    """Return the progress of a soak of `length` seconds, of whose hosts `spare` need not complete it.
+
+    `starts` says when each host began. One that joined late does not prolong the soak, but some host must do all of it.
+    """
+    now = snapshot.observed.now
+    common_end = seconds(min(starts.values())) + length
+    if not length:
+        return SoakProgress(None, common_end, {})
+    stride = 2 ** max(0, math.ceil(math.log2(len(starts) / _MAX_TIMED)))
+    timed = [name for name in starts if stride == 1 or zlib.crc32(name.encode()) % stride == 0] or list(starts)
+    stored = {clock.name: clock for clock in row.soaks or ()}
+    clocks, ends, full_ends = [], {}, []
+    for name in timed:
+        seen = snapshot.nodes[name]
+        if name not in stored and is_soaking(seen):
+            ends[name] = common_end
+            full_ends.append(starts[name])
+            continue
+        clock = advance(stored.get(name) or NodeSoak(name=name, since=starts[name]), seen, now)
+        clocks.append(clock)
+        ends[name] = max(common_end, find_end(clock, length))
+    first_full = min(ends[clock.name] for clock in clocks) if clocks else math.inf
+    if full_ends:
+        first_full = min(first_full, seconds(min(full_ends)) + length)
+    excused = min(len(timed) - 1, max(0, spare) * len(timed) // len(starts))
+    end = max(first_full, sorted(ends.values())[-1 - excused])
+    return SoakProgress(tuple(clocks) or None, end, {name: at for name, at in ends.items() if at > max(now, end)})
+
+
+def is_soaking(seen: ObservedNode) -> bool:
+    """Return whether the time that passes now shows anything about the release on this host."""
+    return seen.presence is Presence.PRESENT and not (seen.health and seen.health.is_stopped)
+
+
+def advance(clock: NodeSoak, seen: ObservedNode, now: float) -> NodeSoak:
+    """Stop the clock of a host that has left, and start that of one which has returned."""
+    if is_soaking(seen):
+        return clock if clock.since else replace(clock, since=rfc3339(now))
+    if not clock.since:
+        return clock
+    is_silent = seen.presence is Presence.SILENT
+    departure = None if seen.can_answer else find_departure(seen.node)
+    left_at = min(now, seconds(departure)) if departure else now
+    stretch = max(0, int(left_at - seconds(clock.since)))
+    if is_silent and clock.was_silent and stretch < _MIN_STRETCH:
+        stretch = 0
+    return replace(clock, since=None, seconds=clock.seconds + stretch, was_silent=clock.was_silent or is_silent)
+
+
+def find_end(clock: NodeSoak, length: int) -> float:
+    """Return when the host will have soaked for `length` seconds. That is 0.0 if it had before an interruption."""
+    if clock.seconds >= length and (length or clock.since):
+        return 0.0
+    return seconds(clock.since) + length - clock.seconds if clock.since else math.inf

@@ -1,0 +1,64 @@
+"""Rollouts in the states from which the tests of evidence, waits and promotions begin."""
+
+from beehive.api.installation import TEMPORARY
+from beehive.api.node import CONTROL_PLANE_LABEL
+from tests.support.noderollouts import CANARY, REST
+from tests.support.rollout_hosts import BROKER, CURRENT
+from tests.support.rollout_simulation import Simulation
+
+SOAK = 3600
+STOPPED, HEALTHY = {"state": "Down", "reason": "is stopped"}, {"state": "Healthy"}
+REGISTRY_DOWN = {"code": "CheckFailed", "reason": f"{TEMPORARY}the registry does not answer"}
+K3S_OLD, K3S_PATCH, K3S_NEW, K3S_NEXT = "v1.30.4+k3s1", "v1.30.5+k3s1", "v1.31.1+k3s1", "v1.32.0+k3s1"
+
+
+def fleet(canaries="a", others=3, agent=CURRENT):
+    sim = Simulation(others)
+    for name in canaries:
+        sim.add_node(name, agent=agent, canary="true")
+    return sim
+
+
+def start(sim, *, stage=None, template=None, later=(REST,)):
+    """Roll the broker out, first to the canaries, with an automatic rollback. Run until something waits."""
+    stages = [{**CANARY, "soakSeconds": SOAK, **(stage or {})}, *later]
+    sim.apply(template={"target": BROKER, **(template or {})}, stages=stages, onFailure="RollBack")
+    sim.run()
+    return sim
+
+
+def soaking(canaries="a", *, agent=CURRENT, **options):
+    sim = start(fleet(canaries, agent=agent), **options)
+    assert sim.status.reason == "Soaking"
+    return sim
+
+
+def completed(**template):
+    sim = soaking(template=template)
+    sim.run(SOAK)
+    assert sim.status.phase == "Completed"
+    return sim
+
+
+def broker(sim, name="a"):
+    return sim.hosts[name].program(BROKER)
+
+
+def add_k3s_node(sim, name, role, version=K3S_OLD):
+    sim.add_node(name, version, role=role, **({CONTROL_PLANE_LABEL: "true"} if role == "server" else {}))
+    sim.hosts[name].has_kubernetes = True
+    sim.publish(name)
+
+
+def k3s_cluster():
+    sim = Simulation()
+    add_k3s_node(sim, "server", "server")
+    for name in ("agent-1", "agent-2"):
+        add_k3s_node(sim, name, "agent")
+    return sim
+
+
+def roll_out_k3s(sim, role, version, **template):
+    """Apply the rollout `servers`, which soaks, or the agents' rollout, which is `sim.rollout`."""
+    name, stages = ("servers", [{**REST, "soakSeconds": SOAK}]) if role == "server" else ("north", [REST])
+    sim.apply(name, selector={"matchLabels": {"role": role}}, template={"version": version, **template}, stages=stages)

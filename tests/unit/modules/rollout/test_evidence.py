@@ -1,0 +1,376 @@
+"""A release fails only on evidence against it. Each rule is tested with ordinary life and with a bad release."""
+
+from itertools import pairwise
+
+import pytest
+
+from beehive_cli.console.rollout import actions, render
+from tests.support.fakes.jobs import NEW, OLD
+from tests.support.noderollouts import REST
+from tests.support.rollout_cases import (
+    HEALTHY,
+    REGISTRY_DOWN,
+    SOAK,
+    STOPPED,
+    broker,
+    completed,
+    fleet,
+    soaking,
+    start,
+)
+from tests.support.rollout_hosts import BROKER, FIFTH, Program
+from tests.support.rollout_simulation import HOLD, Simulation
+
+NIGHT = 12 * 3600
+HALF = {"failureTolerate": "50%"}
+
+
+# ---- hosts that are away --------------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("has_crashed", [False, True])
+@pytest.mark.parametrize(("shuts_down", "reason"), [(True, "NodesAway"), (False, "HealthUnknown")])
+def test_night_off_pauses_the_soak_and_the_host_is_judged_when_it_returns(shuts_down, reason, has_crashed):
+    sim = soaking()
+    sim.run(SOAK / 2)
+    sim.leave("a", shuts_down=shuts_down)
+    sim.run()
+    sim.run(NIGHT)
+    assert (sim.status.reason, sim.status.waiting[-3:], sim.status.stages[0].soak_end_time) == (reason, ": a", None)
+    assert "left)" not in "".join(render.overview(sim.rollout, sim.now - NIGHT, None))
+    if has_crashed:
+        broker(sim).crash(sim.now, restarts=True)
+    sim.come_back("a")
+    sim.run()
+    sim.run(SOAK / 2 - 200)
+    assert sim.status.reason == ("NodesUnhealthy" if has_crashed else "Soaking")
+    sim.run(200)
+    assert sim.versions(BROKER) == {OLD if has_crashed else NEW: 4}
+
+
+def test_approved_stage_waits_for_a_host_that_is_off():
+    sim = soaking(stage={"approval": "Manual"})
+    sim.run(SOAK)
+    sim.leave("a", shuts_down=True)
+    sim.annotate(actions.approve(sim.rollout, "canary"))
+    sim.run(NIGHT)
+    assert (sim.status.reason, sim.started_in("rest")) == ("NodesAway", [])
+    sim.come_back("a")
+    sim.run()
+    assert sim.status.phase == "Completed"
+
+
+def test_hosts_that_were_away_make_up_for_it_although_another_has_soaked_in_full():
+    sim = soaking("ab")
+    sim.leave("b", shuts_down=True)
+    sim.run()
+    sim.run(NIGHT)
+    sim.come_back("b")
+    sim.run()
+    assert (sim.status.reason, sim.started_in("rest")) == ("Soaking", [])
+    sim.run(SOAK)
+    assert sim.status.phase == "Completed"
+
+
+def test_stage_passes_without_the_hosts_that_it_tolerates_only_if_one_has_soaked_in_full():
+    sim = soaking("ab", template=HALF)
+    sim.leave("a", shuts_down=True)
+    sim.run()
+    sim.run(SOAK / 2)
+    sim.come_back("a")
+    sim.leave("b", shuts_down=True)
+    sim.run()
+    sim.run(SOAK * 0.75)
+    assert sim.status.reason == "Soaking"
+    sim.run(SOAK * 0.25)
+    assert (sim.status.phase, sim.status.stages[0].not_observed[-4:]) == ("Completed", "on b")
+
+
+def test_release_that_cuts_the_network_after_each_boot_never_soaks():
+    sim = soaking()
+    for _ in range(8):
+        sim.run(SOAK / 4)
+        sim.leave("a")
+        sim.run()
+        sim.run(NIGHT)
+        sim.come_back("a")
+        sim.run()
+    assert (sim.status.reason, sim.status.failure, sim.started_in("rest")) == ("Soaking", None, [])
+
+
+def test_large_stage_times_a_sample_of_its_hosts(monkeypatch):
+    monkeypatch.setattr("modules.rollout.plan.soak_clock._MAX_TIMED", 8)
+    sim = Simulation(32)
+    sim.apply(template={"target": BROKER, "concurrency": 32}, stages=[{**REST, "soakSeconds": SOAK}])
+    sim.run()
+    for name in sim.nodes:
+        sim.leave(name, shuts_down=True)
+    sim.run()
+    sim.run(NIGHT)
+    for name in sim.nodes:
+        sim.come_back(name)
+    sim.run()
+    assert (sim.status.reason, 0 < len(sim.status.stages[0].soaks) <= 16) == ("Soaking", True)
+    sim.run(SOAK)
+    assert sim.status.phase == "Completed"
+
+
+def test_stage_goes_on_without_an_absent_host_that_is_held():
+    sim = soaking("ab")
+    sim.leave("b")
+    sim.run(SOAK)
+    assert sim.status.reason == "HealthUnknown"
+    sim.set_annotation("b", HOLD, "sent for repair")
+    sim.run()
+    assert sim.status.phase == "Completed"
+
+
+# ---- silence uses the tolerance -------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize(("shuts_down", "started"), [(False, 3), (True, 10)])
+def test_no_node_starts_while_more_upgraded_hosts_are_silent_than_are_tolerated(shuts_down, started):
+    sim = Simulation(10)
+    sim.apply(template={"target": BROKER}, onFailure="RollBack")
+    while len(sim.started) < 3:
+        sim.turn()
+    gone = [start.node for start in sim.started[:2]]
+    for name in gone:
+        sim.leave(name, shuts_down=shuts_down)
+    sim.run()
+    sim.run(NIGHT)
+    assert (len(sim.started), sim.status.failure) == (started, None)
+    sim.come_back(gone[0])
+    sim.run()
+    assert sim.status.phase == "Completed"
+
+
+@pytest.mark.parametrize("outcome", ["upgraded", "rolled back", "never begun"])
+def test_host_that_falls_silent_during_its_upgrade_is_judged_by_what_it_reports(outcome):
+    sim = fleet()
+    sim.slow.add("a")
+    start(sim).report_progress("a")
+    sim.leave("a")
+    sim.run(NIGHT)
+    assert (sim.status.reason, sim.status.failed, sim.started_in("rest")) == ("HealthUnknown", 0, [])
+    sim.slow.clear()
+    sim.failing = {"a"} if outcome == "rolled back" else set()
+    sim.come_back("a")
+    sim.turn()
+    if outcome != "never begun":
+        sim.report_late("a")
+    for seconds in (0, 700, SOAK):
+        sim.run(seconds)
+    assert sim.status.phase == ("RolledBack" if outcome == "rolled back" else "Completed")
+
+
+def test_host_that_stays_connected_and_sends_no_result_still_fails():
+    sim = fleet()
+    sim.slow.add("a")
+    sim.come_back("a")
+    start(sim).run(400)
+    assert sim.status.failure.reason == "TooManyFailures"
+
+
+def test_silent_canary_of_a_passed_stage_stops_the_next_one():
+    sim = soaking()
+    sim.slow = set(sim.nodes)
+    sim.run(SOAK)
+    sim.leave("a")
+    sim.slow.clear()
+    sim.run()
+    assert (sim.status.reason, len(sim.started_in("rest"))) == ("HealthUnknown", 1)
+    sim.come_back("a")
+    sim.run()
+    assert sim.status.phase == "Completed"
+
+
+@pytest.mark.parametrize(("after", "is_upgraded"), [(600, False), (3 * 86400, True)])
+def test_catch_up_waits_only_for_hosts_that_fell_silent_soon_after_their_upgrade(after, is_upgraded):
+    sim = completed()
+    sim.run(after)
+    sim.leave("edge-00")
+    sim.add_node("late")
+    sim.run()
+    assert (broker(sim, "late").version == NEW) is is_upgraded
+
+
+# ---- a Node that is not Ready ---------------------------------------------------------------------------------------
+
+
+@pytest.mark.parametrize("becomes_ready", [True, False])
+def test_node_has_five_minutes_to_become_ready_after_a_boot_or_another_change(becomes_ready):
+    sim = soaking()
+    sim.run(600)
+    sim.come_back("a", ready=False)
+    sim.run(200)
+    assert sim.status.reason == "Soaking"
+    sim.set_ready("a", becomes_ready)
+    sim.run(200)
+    sim.run(SOAK)
+    assert sim.status.reason == ("AllStagesPassed" if becomes_ready else "NodesUnhealthy")
+
+
+def test_node_that_is_not_ready_counts_only_once_its_agent_has_answered():
+    sim = soaking()
+    sim.silent.add("a")  # Its plug was pulled, and the hub has not noticed yet.
+    sim.set_ready("a", False)
+    sim.run(100)
+    assert sim.status.failure is None
+
+
+@pytest.mark.parametrize("event", ["night", "stop"])
+def test_older_agent_is_judged_as_before(event):
+    sim = soaking(agent=FIFTH)
+    if event == "night":
+        sim.leave("a", shuts_down=True)
+    else:
+        broker(sim).health = STOPPED
+    sim.run()
+    assert sim.status.failure.reason == "NodesUnhealthy"
+
+
+def test_service_that_somebody_stops_pauses_the_soak():
+    sim = soaking()
+    broker(sim).health = STOPPED
+    sim.run()
+    sim.run(NIGHT)
+    assert sim.status.waiting == "canary: waiting for hosts to return; with a stopped service: a"
+    broker(sim).health = HEALTHY
+    sim.run()
+    assert sim.status.reason == "Soaking"
+    sim.run(SOAK)
+    assert sim.status.phase == "Completed"
+
+
+# ---- stages that have passed ----------------------------------------------------------------------------------------
+
+
+def in_fourth_stage(tolerance="50%"):
+    sim = fleet(others=7)
+    later = ({"name": "second", "size": 2}, {"name": "third", "size": 2, "approval": "Manual"}, REST)
+    start(sim, template={"failureTolerate": tolerance, "timeoutSeconds": 86400}, later=later).run(SOAK)
+    sim.slow = set(sim.nodes)
+    sim.annotate(actions.approve(sim.rollout, "third"))
+    sim.run()
+    sim.slow.clear()
+    assert (sim.stage_phases(), len(sim.started)) == (["Passed"] * 3 + ["Upgrading"], 6)
+    return sim
+
+
+@pytest.mark.parametrize("again", [False, True])
+def test_crash_in_a_passed_stage_stops_further_nodes_until_that_one_has_soaked_again(again):
+    sim = in_fourth_stage()
+    broker(sim).crash(sim.now, restarts=True)
+    sim.run()
+    sim.run(SOAK - 100)
+    assert (sim.status.reason, len(sim.started)) == ("NodesRecovering", 6)
+    assert "on a, broker exited with code 3" in sim.status.waiting
+    if again:
+        broker(sim).crash(sim.now, restarts=True)
+        sim.run()
+        sim.run(SOAK - 100)
+        assert len(sim.started) == 6
+    sim.run(100)
+    assert (sim.status.phase, sim.versions(BROKER)) == ("Completed", {NEW: 8})
+
+
+@pytest.mark.parametrize(("crashes", "phase"), [(2, "Progressing"), (4, "RolledBack")])
+def test_crashes_in_passed_stages_fail_beyond_the_tolerance_of_all_upgraded_nodes(crashes, phase):
+    sim = in_fourth_stage()
+    for started in sim.started[:crashes]:
+        broker(sim, started.node).crash(sim.now, restarts=True)
+    sim.run()
+    assert sim.status.phase == phase
+
+
+def test_one_retry_forgets_the_crashes_of_all_passed_stages():
+    sim = in_fourth_stage("0")
+    sim.edit(on_failure="Halt")
+    for started in sim.started[:3]:
+        broker(sim, started.node).crash(sim.now, restarts=True)
+    sim.run()
+    sim.annotate(actions.retry(sim.rollout))
+    sim.run()
+    sim.run(SOAK)
+    assert sim.status.phase == "Completed"
+
+
+def test_crash_that_its_stage_has_tolerated_holds_up_no_later_stage():
+    sim = soaking("ab", template=HALF)
+    broker(sim).crash(sim.now)
+    sim.run(SOAK)
+    assert sim.status.phase == "Completed"
+
+
+# ---- results that say nothing about the release ---------------------------------------------------------------------
+
+
+def test_temporary_fault_is_retried_with_a_backoff_and_its_jobs_are_pruned():
+    sim = fleet()
+    sim.refusals["a"] = REGISTRY_DOWN
+    start(sim, template={"failureTolerate": "0"})
+    sim.edit(history_limit=2)
+    for _ in range(40):
+        sim.run(100)
+    times = [started.at for started in sim.started]
+    pauses = [later - earlier for earlier, later in pairwise(times)]
+    assert all(pause >= 60 * 2**number for number, pause in enumerate(pauses))
+    assert (len(pauses) >= 5, len(sim.jobs), sim.status.failure) == (True, 3, None)
+    assert "a (TemporaryFailure: the registry does not answer)" in sim.status.waiting
+
+
+def test_another_node_takes_the_place_of_one_whose_fault_lasts():
+    sim = Simulation(3)
+    sim.on_start = lambda _, name: sim.refusals or sim.refusals.update({name: REGISTRY_DOWN})
+    sim.apply(stages=[{"name": "canary", "size": 1}, REST])
+    sim.run()
+    sim.run(100)
+    assert (sim.status.reason, len(set(sim.started_in("canary")))) == ("Retrying", 1)
+    for _ in range(5):
+        sim.run(1000)
+    assert (sim.status.phase, sim.status.updated, sim.status.behind) == ("Completed", 2, 1)
+
+
+@pytest.mark.parametrize("is_temporary", [True, False])
+def test_late_host_that_cannot_get_the_image(is_temporary):
+    sim = completed(failureTolerate="0")
+    sim.add_node("late")
+    sim.refusals["late"] = REGISTRY_DOWN if is_temporary else {"code": "CheckFailed", "reason": "bad signature"}
+    sim.run()
+    sim.refusals.clear()
+    sim.add_node("later")
+    sim.run(60)
+    assert (sim.status.phase, sim.status.updated) == (("Completed", 6) if is_temporary else ("Failed", 4))
+
+
+@pytest.mark.parametrize(("code", "phase"), [("BackUpFailed", "Failed"), ("RolledBack", "RolledBack")])
+def test_fault_of_a_host_stops_the_stage_but_rolls_nothing_back(code, phase):
+    sim = soaking()
+    sim.refusals["edge-01"] = {"code": code}
+    sim.run(SOAK)
+    assert sim.status.phase == phase
+
+
+@pytest.mark.parametrize("way", ["newer", "reimaged", "reimaged with a new Node"])
+def test_canary_that_leaves_the_version_without_a_rollback_is_no_evidence(way):
+    sim = Simulation(3)
+    sim.apply(template={"target": BROKER}, stages=[{"name": "canary", "size": 1, "soakSeconds": SOAK}, REST])
+    sim.run()
+    sim.run(600)
+    (canary,) = sim.started_in("canary")
+    if way == "newer":
+        sim.create_job([canary], "v1.24.0", target=BROKER)
+    else:
+        sim.hosts[canary].programs[BROKER] = Program(OLD)
+    if way.endswith("Node"):
+        sim.register(canary)
+    if way != "newer":
+        sim.set_ready(canary, False)
+        sim.run()
+        assert (len(sim.started), sim.status.waiting.endswith(f"once they are Ready: {canary}")) == (1, True)
+        sim.set_ready(canary, True)
+    sim.run()
+    assert (sim.status.reason, sim.versions(BROKER)[NEW]) == ("Soaking", 1)
+    sim.run(SOAK)
+    assert (sim.status.phase, sim.status.changed_by_hand, sim.versions(BROKER)[OLD]) == ("Completed", 0, 0)
