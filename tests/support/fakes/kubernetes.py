@@ -44,7 +44,11 @@ from beehive.messages.kubernetes import (
     WriteResult,
 )  # fmt: skip
 from beehive.module import Endpoint
-from beehive_cli.demo.apiserver import patch_json
+
+try:
+    from beehive_cli.demo.apiserver import patch_json
+except ImportError:  # The simulated year also runs on release 0.5.0.
+    from modules.demo.apiserver import patch_json
 
 Object = NodeUpgradeJob | Node
 Patch = PatchJobStatus | PatchJob | PatchNode

@@ -1,0 +1,91 @@
+"""Compares the restarts, shutdowns and power cuts of the simulated year with those of a booted systemd host."""
+
+import json
+
+import pytest
+
+from beehive.api.inventory import INVENTORY, parsed
+from tests.support.hosts.cloud import await_target, cloud_at, register
+from tests.support.hosts.edge import PYTHON
+from tests.support.hosts.machine import wait_until
+from tests.support.ordinary_life import CASES
+from tests.support.servers.standins import standin
+
+ADDRESS = "127.0.0.87"
+FIRST_START_FAILS = """[Service]
+ExecStartPre=/bin/sh -c 'test -e /run/tried || { touch /run/tried; exit 1; }'
+RestartSec=1
+"""
+
+
+def test_agent_reads_real_restarts_as_it_reads_the_simulated_ones(forge):
+    machine = forge.edge(standin("v1.23.0")).machine
+    machine.boot()
+    try:
+        results = json.loads(machine.run(PYTHON, "-m", "tests.support.hosts.inside.ordinary_life", timeout=120))
+    finally:
+        machine.remove()
+    for name, case in CASES.items():
+        result = results[name]
+        assert (tuple(result["causes"]), result["state"]) == (case.causes, case.state), name
+        assert (bool(result["failure"]), result["failure"].startswith(case.failure)) == (bool(case.failure), True), name
+
+
+def prepare(host):
+    path = host.machine.path
+    path("/etc/systemd/system/edgecore.service.d").mkdir()
+    settings = json.loads(path("/etc/beehive/edge.yaml").read_text())
+    settings["upgrader"]["probing"] = {"timeout": "10s"}
+    settings["edgehub"] = {"servers": [f"{ADDRESS}:10000"]}
+    path("/etc/beehive/edge.yaml").write_text(json.dumps(settings))
+
+
+@pytest.mark.exhaustive
+def test_cloud_learns_of_a_shutdown_and_of_repeated_power_cuts(forge, tmp_path):
+    """The agent runs in its packaged unit, and the Node is that of a real cloud."""
+    host = forge.edge(standin("v1.23.0"), prepare=prepare)
+    machine = host.machine
+
+    def health():
+        return parsed(cluster.node("edge-7")["metadata"]["annotations"][INVENTORY]).target(None).health
+
+    def wait_for(state):
+        wait_until(lambda: health().host == state, f"the host is {state}", 120, lambda: f"{health()}\n{host.explain()}")
+
+    with cloud_at(tmp_path, ADDRESS, ADDRESS) as cluster:
+        register(cluster, "edge-7")
+        machine.boot()
+        try:
+            host.upgrade()
+            assert host.until_result().result.ok
+            machine.path("/etc/systemd/system/edgecore.service.d/first.conf").write_text(FIRST_START_FAILS)
+            machine.path("/token").write_text(cluster.cloud.join_token())
+            join = ("--cloud", f"https://{ADDRESS}:10002", "--token-file", "/token", "--node", "edge-7")
+            machine.run("beehive", "edge", "join", *join)
+            machine.run("systemctl", "enable", "--now", "beehive-edge")
+            await_target(cluster, "edge-7", "edgecore")
+            wait_for("Up")
+
+            machine.run("systemctl", "stop", "beehive-edge")
+            assert health().host == "Up", "a stop of the agent is no shutdown"
+            machine.run("systemctl", "start", "beehive-edge")
+            wait_until(lambda: machine.say("beehive", "edge", "status").returncode == 0, "a session", 60, host.explain)
+
+            machine.shut_down()
+            wait_for("ShuttingDown")
+            machine.boot()
+            wait_for("Recovering")
+            wait_for("Up")
+            assert machine.show("edgecore", "NRestarts") == {"NRestarts": "1"}
+            assert (health().is_working, health().failure) == (True, "")
+
+            failures = []
+            for _ in range(3):
+                machine.pull_the_plug()
+                machine.boot()
+                wait_for("UncleanBoot")
+                wait_for("Up")
+                failures.append(health().failure)
+            assert failures == ["", "", "runs on a host that went down 3 times in a row without a shutdown"]
+        finally:
+            machine.remove()

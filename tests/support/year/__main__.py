@@ -1,0 +1,33 @@
+"""Run years, and print the score of each as a line of JSON."""
+
+import argparse
+import dataclasses
+import json
+import tempfile
+from pathlib import Path
+
+from tests.compat.released import RELEASES, Released
+from tests.support.year.year import Year
+
+
+def main():
+    parser = argparse.ArgumentParser(prog="python -m tests.support.year", description=__doc__)
+    parser.add_argument("seeds", nargs="+", type=int, metavar="SEED")
+    parser.add_argument("--hosts", type=int, default=200)
+    parser.add_argument("--days", type=int, default=365)
+    parser.add_argument("--release", choices=["0.5.0"], help="run the source of this release instead")
+    options = parser.parse_args()
+    for seed in options.seeds:
+        with tempfile.TemporaryDirectory() as name:
+            if options.release:
+                release = next(release for release in RELEASES if release.version == options.release)
+                arguments = ("--hosts", options.hosts, "--days", options.days, seed)
+                line = Released(release, Path(name)).run("tests.support.year", *arguments).strip()
+            else:
+                score = Year(seed, Path(name), hosts=options.hosts, days=options.days).run()
+                line = json.dumps({"seed": seed} | dataclasses.asdict(score))
+        print(line, flush=True)  # noqa: T201
+
+
+if __name__ == "__main__":
+    main()

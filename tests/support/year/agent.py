@@ -1,0 +1,95 @@
+"""The agent's real health monitor on a simulated unit and a real directory."""
+
+import shutil
+
+from beehive.messages.host import AttemptResult
+from modules.upgrader.agent.health import HealthMonitor
+from modules.upgrader.attempt.hosts import Hosts
+from modules.upgrader.attempt.record import Plan, Record, save_record
+from modules.upgrader.config import Config, Target
+from modules.upgrader.host.files import Files
+from modules.upgrader.host.host import Host
+from tests.support.year.unit import SimulatedUnit
+
+TARGET = "broker"
+
+
+class _UnsyncedFiles(Files):
+    """A simulated power cut loses no file, so nothing needs to reach the disk."""
+
+    def directory(self, path, *arguments, **options):
+        path.mkdir(parents=True, exist_ok=True)
+
+    def replace(self, path, data, *arguments, **options):
+        path.write_bytes(data)
+
+
+class _Host(Host):
+    def __init__(self, config, unit, clock):
+        super().__init__(config, files=_UnsyncedFiles(), services=unit)
+        self.boots = 0
+        self._clock = clock
+
+    def boot(self):
+        return f"boot {self.boots}"
+
+    def is_installed(self):
+        return True
+
+    def age(self, status):
+        return self._clock() - self.services.started_at if status.pid else 0.0
+
+    def probes(self, status):
+        return ()
+
+
+class _Hosts(Hosts):
+    def installed(self):
+        return {TARGET: self.any()}
+
+
+class ObservedService:
+    """One service, keadm's records of it, and the agent that observes it. Both clocks are given in seconds."""
+
+    def __init__(self, root, now, clock):
+        self.unit = SimulatedUnit(clock)
+        self._root, self._now, self._clock = root, now, clock
+        target = Target(name=TARGET, executable="/usr/local/bin/broker", service=TARGET, config="", database="")
+        config = Config(root=str(root), target=target)
+        self._host = _Host(config, self.unit, clock)
+        self._hosts = _Hosts(config, self._host)
+        self._attempts = 0
+        self.start_agent()
+
+    def start_agent(self):
+        self.monitor = HealthMonitor(self._hosts, self._now, self._clock)
+
+    def stop_agent(self):
+        """Return whether the agent announces a shutdown."""
+        return self.monitor.note_stop() if hasattr(self.monitor, "note_stop") else False
+
+    def boot(self):
+        self._host.boots += 1
+        self.unit.boot()
+
+    def observe(self, *, is_changing=False):
+        return self.monitor.observe(TARGET if is_changing else None)[TARGET]
+
+    def record_change(self, old, new, *, target=None):
+        """Write the record that keadm leaves when it has changed this target, or another one, with success."""
+        self._attempts += 1
+        layout = self._host.layout
+        plan = Plan(uid=f"{self._attempts}", from_version=old, to_version=new, old_digest="", new_digest="", backup=old)
+        record = Record(
+            plan=plan,
+            number=self._attempts,
+            target=target or layout.target,
+            result=AttemptResult("Upgrade", True, "", "", to_version=new),
+        )
+        for earlier in layout.records.glob(f"{record.target}-*.json"):
+            earlier.unlink()
+        save_record(self._host.files, layout, f"{record.target}-{self._attempts}", record)
+        self.monitor._signature = None  # In virtual time, two changes can fall into one tick of the directory's ctime.
+
+    def erase(self):
+        shutil.rmtree(self._root, ignore_errors=True)

@@ -1,0 +1,316 @@
+"""One host of the fleet: its power, its link, its kubelet, its service and its agent.
+
+The health comes from the agent's own code. The steps of an upgrade are scripted, with the agent's real reports.
+"""
+
+import asyncio
+from typing import NamedTuple
+
+from msgspec.structs import replace
+
+from beehive.api.inventory import Inventory, TargetInfo, encoded
+from beehive.api.node import NodeCondition, is_ready
+from beehive.environment import rfc3339
+from beehive.errors import UnavailableError
+from beehive.messages.host import RunStep
+from beehive.messages.tasks import FEATURES, ReportAck, RollBackTask, StartTask, WatchHealth
+from modules.upgrader.attempt.kind import run_guarded
+from modules.upgrader.versions import provenance
+from tests.support.fakes.jobs import a_report, rolled_back, success
+from tests.support.rollout_hosts import BY_ROLLOUT, Program
+from tests.support.year.agent import TARGET, ObservedService
+
+HOUR, DAY = 3600.0, 86400.0
+CRASHES_LATE, KEEPS_EXITING, CUTS_NETWORK = "crashes late", "keeps exiting with 0", "cuts the network"
+_HUB_TIMEOUT, _NODE_GRACE, _RESTART_DELAY = 30.0, 40.0, 10.0
+_ALERT_TIME = 45.0
+"""Seconds for which the agent goes on observing after an event. While nothing happens, it would see nothing new."""
+
+
+class Build(NamedTuple):
+    """How a host's unit restarts by design, and how its boots go."""
+
+    runtime_max: float | None = None
+    exits_after: float | None = None
+    first_start_fails: bool = False
+
+
+class Host:
+    """A host. `world` has the cloud, the registry's state, the releases' faults, and the score."""
+
+    def __init__(self, name, world, build, random, version):
+        self.name, self.world, self.build, self.random = name, world, build, random
+        self._loop, self._cloud = asyncio.get_running_loop(), world.cloud
+        self.service = ObservedService(world.directory / name, world.cloud.environment.now, self._loop.time)
+        self.program = Program(version)
+        self.is_on = self._has_agent = self._has_kubelet = False
+        self.has_link, self.is_cut_off = True, False
+        self.epoch = None
+        """The number of the agent's session, or None without one."""
+        self._timers = {}
+        """By purpose, the pending timers. They end with the power."""
+        self._sent, self._alert_until = None, 0.0
+        self._attempt = self._worker = None
+        self._is_replacing = False
+        self._results, self._unacknowledged = {}, set()
+
+    @property
+    def is_reachable(self):
+        return self.is_on and self.has_link and not self.is_cut_off
+
+    def _after(self, seconds, purpose, action, *arguments):
+        self._cancel(purpose)
+        self._timers[purpose] = self._loop.call_later(seconds, action, *arguments)
+
+    def _cancel(self, purpose):
+        if timer := self._timers.pop(purpose, None):
+            timer.cancel()
+
+    # ---- power and link ---------------------------------------------------------------------------------------------
+
+    def power_on(self):
+        if self.is_on:
+            return
+        self.is_on, self.is_cut_off = True, False
+        self.service.boot()
+        self._after(self.random.uniform(5, 20), "service", self._start_at_boot)
+        self._after(self.random.uniform(20, 30), "agent", self._start_agent)
+        self._after(self.random.uniform(25, 150), "kubelet start", self._start_kubelet)
+
+    def shut_down(self):
+        if not self.is_on:
+            return
+        self.service.unit.is_host_stopping = True
+        self.service.unit.request_stop()
+        if self._has_agent and self.service.stop_agent():
+            self._observe()
+        self._go_down(hub_notices_after=0.0 if self.is_reachable else _HUB_TIMEOUT)
+
+    def pull_the_plug(self):
+        if self.is_on:
+            self._go_down(hub_notices_after=_HUB_TIMEOUT)
+
+    def _go_down(self, hub_notices_after):
+        for purpose in list(self._timers):
+            self._cancel(purpose)
+        if self._worker:
+            self._worker.cancel()
+        if not self._is_replacing:  # keadm continues at the next boot. Any earlier step needs a new lease.
+            self._attempt = None
+        self.is_on = self._has_agent = self._has_kubelet = False
+        self._disconnect(hub_notices_after)
+
+    def set_link(self, has_link):
+        self.has_link = has_link
+        if self.is_reachable:
+            self.connect_soon()
+            self._loop.call_later(self.random.uniform(5, 60), self._update_node)
+        else:
+            self._disconnect(_HUB_TIMEOUT)
+
+    def reimage(self, version, *, keeps_node):
+        """Replace the disk of a host that is off."""
+        self.service.erase()
+        self.program = Program(version)
+        self._attempt, self._is_replacing = None, False
+        self._results, self._unacknowledged = {}, set()
+        if not keeps_node:
+            self._cloud.register_node(self.name)
+            self._update_node()
+
+    def _start_kubelet(self):
+        self._has_kubelet = True
+        self._update_node()
+
+    def _update_node(self):
+        is_up = self._has_kubelet and self.is_reachable
+        if is_up != is_ready(self._cloud.store.nodes[self.name]):
+            now = rfc3339(self._cloud.environment.now())
+            ready = NodeCondition(type="Ready", status="True" if is_up else "Unknown", last_transition_time=now)
+            self._cloud.set_condition(self.name, ready)
+
+    # ---- the service ------------------------------------------------------------------------------------------------
+
+    def _start_at_boot(self):
+        self.start_service()
+        if self.build.first_start_fails:
+            self._after(self.random.uniform(1, 30), "service", self._end_run, 1, False)
+
+    def start_service(self):
+        """Start a run, and schedule its end."""
+        if not self.is_on or self.service.unit.is_running:
+            return
+        self.service.unit.run()
+        fault, build = self.world.faults.get(self.program.version), self.build
+        self._cancel("service")
+        if fault == CRASHES_LATE:
+            self._after(self.random.uniform(0.3, 0.8) * self.world.soak, "service", self._end_run, 3, True)
+        elif fault == KEEPS_EXITING:
+            self._after(self.random.uniform(120, 400), "service", self._end_run, 0, True)
+        elif build.runtime_max:
+            self._after(build.runtime_max, "service", self._end_run, None, False)
+        elif build.exits_after:
+            self._after(build.exits_after, "service", self._end_run, 0, False)
+        if fault == CUTS_NETWORK:
+            self._after(self.random.uniform(10, 1500), "network", self._cut_network)
+        self._notice()
+
+    def stop_service(self, kill_signal):
+        if self.is_on and not self._is_replacing:
+            self._cancel("service")
+            self.service.unit.request_stop(kill_signal)
+            self._notice()
+
+    def _end_run(self, code, is_fault):
+        """End the run with an exit code, or with None at its time limit."""
+        if code is None:
+            self.service.unit.reach_time_limit()
+        else:
+            self.service.unit.exit(code)
+        if is_fault:
+            self.world.note_fault(self)
+        self._after(_RESTART_DELAY, "service", self.start_service)
+        self._notice()
+
+    def _cut_network(self):
+        self.is_cut_off = True
+        self.world.note_fault(self)
+        self._disconnect(_HUB_TIMEOUT)
+
+    # ---- the agent --------------------------------------------------------------------------------------------------
+
+    def _start_agent(self):
+        self._has_agent = True
+        self.service.start_agent()
+        if self._attempt:
+            self._worker = self._loop.create_task(self._replace(self._attempt))
+        self._after(7 * HOUR, "idle observation", self._notice)
+        self._notice()
+        self.connect_soon()
+
+    def connect_soon(self):
+        if self._has_agent:
+            self._after(self.random.uniform(0.5, 10), "connection", self._connect)
+
+    def _connect(self):
+        if self.epoch or not (self.is_reachable and self._cloud.hub):
+            return
+        self.epoch, self._sent = self._cloud.hub.open(self.name), None
+        self.service.monitor.forget_questions()
+        self._observe()
+        for key in sorted(self._unacknowledged):
+            self._send(self._results[key])
+
+    def _disconnect(self, hub_notices_after):
+        epoch, self.epoch = self.epoch, None
+        if epoch:
+            self._loop.call_later(hub_notices_after, self._end_session, epoch)
+        self._loop.call_later(_NODE_GRACE, self._update_node)
+
+    def _end_session(self, epoch):
+        if self._cloud.hub:
+            self._cloud.hub.close(self.name, epoch)
+
+    def _notice(self):
+        """Have the agent's next observation see what has just happened."""
+        self._alert_until = self._loop.time() + _ALERT_TIME
+        if self._has_agent and "observation" not in self._timers:
+            self._after(self.random.uniform(0, 15), "observation", self._observe)
+
+    def _observe(self):
+        self._cancel("observation")
+        health = self.service.observe(is_changing=self._is_replacing)
+        is_settled = health.state == "Healthy" and getattr(health, "host", "Up") == "Up"
+        if not is_settled or self._loop.time() < self._alert_until:
+            self._after(self.service.monitor.interval, "observation", self._observe)
+        state = health, self.program.version
+        if self.epoch and state != self._sent:
+            self._sent = state
+            self._cloud.hub.report_inventory(self.name, encoded(self._inventory(health)))
+
+    def _inventory(self, health):
+        program = self.program
+        target = TargetInfo(
+            name=TARGET,
+            version=program.version,
+            backups=tuple(program.backups),
+            installation=provenance.find_installation(program.plans),
+            withdrawn=provenance.find_withdrawn(program.plans, program.version),
+            health=health,
+        )
+        return Inventory(capabilities=FEATURES, targets=(target,), default_target=TARGET)
+
+    def receive(self, command):
+        if not self.epoch:
+            return
+        key = command.uid, command.attempt
+        if isinstance(command, WatchHealth):
+            self.service.monitor.watch(command)
+            self._observe()
+        elif isinstance(command, ReportAck) and key in self._results:
+            if command.revision >= self._results[key].revision:
+                self._unacknowledged.discard(key)
+        elif isinstance(command, RollBackTask) and not self._attempt and self._results[key].code == "":
+            self._attempt = command
+            self._worker = self._loop.create_task(self._replace(command))
+        elif isinstance(command, StartTask) and key in self._results:
+            self._send(self._results[key])
+        elif isinstance(command, StartTask) and not self._attempt:
+            self._attempt = command
+            self._worker = self._loop.create_task(self._check(command))
+
+    def _send(self, report):
+        if self.epoch:
+            self._cloud.hub.report(self.name, report)
+
+    async def _check(self, task):
+        about, version = _about(task), self.program.version
+        self._send(a_report(1, **about))
+        await asyncio.sleep(self.random.uniform(5, 40))
+        unchanged = a_report(2, final=True, from_version=version, to_version=version, **about)
+        if version == task.spec.version:
+            self._finish(replace(unchanged, code="AlreadyAtVersion"))
+        elif task.spec.rollback or (self.world.is_registry_up and self.is_reachable):
+            self._send(a_report(2, action="Upgrade", from_version=version, to_version=version, **about))
+            await self._replace(task)
+        else:
+            await asyncio.sleep(task.spec.timeout_seconds / 2)
+            outcome = await run_guarded(RunStep(step="Check", spec=task.spec, **about), _fail_download)
+            self._finish(replace(unchanged, code=outcome.code, reason=outcome.reason))
+
+    async def _replace(self, task):
+        self._is_replacing = True
+        self._observe()
+        await asyncio.sleep(self.random.uniform(35, 70))
+        old, is_revert = self.program.version, isinstance(task, RollBackTask)
+        new = task.from_version if is_revert else task.spec.version
+        if is_revert or task.spec.rollback:
+            self.world.note_rewind(self, old)
+        origin = None if is_revert else task.spec.origin
+        self.program.install(new, BY_ROLLOUT, rollback=is_revert or task.spec.rollback, origin=origin)
+        del self.program.plans[:-3]
+        self._is_replacing = False
+        self._cancel("network")
+        self.service.unit.request_stop()
+        self.start_service()
+        self.service.record_change(old, new)
+        self.world.note_install(self, origin)
+        self._observe()
+        if is_revert:
+            self._finish(replace(rolled_back(9, **_about(task)), from_version=new, to_version=new))
+        else:
+            self._finish(success(from_version=old, to_version=new, **_about(task)))
+
+    def _finish(self, report):
+        self._attempt = None
+        self._results[report.uid, report.attempt] = report
+        self._unacknowledged.add((report.uid, report.attempt))
+        self._send(report)
+
+
+def _about(task):
+    return {"job": task.job, "uid": task.uid, "attempt": task.attempt}
+
+
+async def _fail_download():
+    raise UnavailableError("registry.example is temporarily unavailable (HTTP 503).")

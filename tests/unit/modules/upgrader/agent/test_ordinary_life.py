@@ -1,0 +1,174 @@
+"""The agent's health monitor on a model of systemd: restarts by design, boots, shutdowns and other changes."""
+
+import json
+
+import pytest
+
+from beehive.messages.tasks import WatchHealth
+from modules.upgrader.host.services.run_ends import read_ends
+from tests.support.ordinary_life import ALWAYS, CASES
+from tests.support.year.agent import TARGET, ObservedService
+
+
+class Machine:
+    """A host whose service was upgraded an hour ago."""
+
+    def __init__(self, root):
+        self.now = 1000.0
+        self.service = ObservedService(root, lambda: self.now, lambda: self.now)
+        self.unit = self.service.unit
+        self.unit.run()
+        self.service.record_change("v1.0.0", "v1.1.0")
+        self.wait(3600)
+
+    def wait(self, seconds):
+        """Let the agent observe for this long, and return the last health."""
+        for _ in range(min(40, max(1, seconds // 15))):
+            self.now += max(15, seconds / 40)
+            health = self.service.observe()
+        return health
+
+    def reboot(self, *, is_clean=True, starts=True):
+        if is_clean:
+            self.unit.is_host_stopping = True
+            self.unit.request_stop()
+            assert self.service.stop_agent()
+            assert self.service.observe().host == "ShuttingDown"
+        self.now += 60
+        self.service.boot()
+        self.service.start_agent()
+        if starts:
+            self.unit.run()
+
+    def ask(self):
+        request = WatchHealth(job="north", uid="u", target=TARGET, sent_at=self.now, seconds=0, needs_answer=True)
+        self.service.monitor.watch(request)
+        return self.service.observe()
+
+
+@pytest.fixture
+def machine(tmp_path):
+    return Machine(tmp_path)
+
+
+@pytest.mark.parametrize("is_observed", [True, False], ids=["each step is observed", "all between two observations"])
+@pytest.mark.parametrize("case", CASES.values(), ids=CASES)
+def test_end_of_a_run(machine, case, is_observed):
+    unit = machine.unit
+    for step in case.steps:
+        if step.startswith("exit"):
+            unit.exit(int(step.split()[1]), restarts=ALWAYS in case.unit)
+        elif step == "time limit":
+            unit.reach_time_limit()
+        else:
+            unit.request_stop(case.kill_signal)
+        machine.now += 1
+        if is_observed:
+            machine.wait(15)
+        if unit.awaits_restart or step == "restart":
+            unit.run()
+    health = machine.wait(900)
+    assert tuple(end.cause.value for end in unit.ends(machine.service._host.service)) == case.causes
+    assert (health.state, bool(health.failure)) == (case.state, bool(case.failure))
+    assert health.failure.startswith(case.failure)
+
+
+def test_service_that_exits_every_hour_by_design_never_fails(machine):
+    for _ in range(5):
+        machine.unit.exit(0)
+        machine.unit.run()
+        health = machine.wait(3600)
+    assert (health.state, health.failure) == ("Healthy", "")
+
+
+def test_restart_that_the_journal_does_not_explain_is_a_failure(machine):
+    machine.unit.exit(0)
+    machine.unit.run()
+    machine.unit._journal.clear()
+    assert machine.wait(60).failure == "exited, and was restarted"
+
+
+@pytest.mark.parametrize("is_clean", [True, False])
+def test_first_start_after_a_boot_may_fail_but_a_later_crash_counts(machine, is_clean):
+    machine.reboot(is_clean=is_clean)
+    machine.unit.exit(1)
+    health = machine.wait(15)
+    assert (health.state, health.host) == ("Unknown", "Recovering" if is_clean else "UncleanBoot")
+    machine.unit.run()
+    health = machine.wait(300)
+    assert (health.state, health.failure, health.host) == ("Healthy", "", "Up")
+    machine.service.start_agent()
+    assert machine.wait(300).failure == "", "a restarted agent does not count it either"
+    machine.unit.exit(1)
+    assert machine.wait(15).failure == "exited with code 1"
+
+
+@pytest.mark.parametrize("way", ["is never started", "stays down", "keeps crashing"])
+def test_target_that_does_not_recover_from_a_boot_has_failed(machine, way):
+    machine.reboot(starts=way != "is never started")
+    failures = []
+    for _ in range(10):
+        if machine.unit.is_running:
+            machine.unit.exit(1, restarts=way == "keeps crashing")
+        if machine.unit.awaits_restart:
+            machine.unit.run()
+        failures.append(bool(machine.wait(15).failure))
+    assert (any(failures[:6]), failures[-1]) == (False, True)
+
+
+@pytest.mark.parametrize("recovers", [True, False])
+def test_change_of_another_target_gives_this_one_time_to_recover(machine, recovers):
+    machine.unit.exit(1)
+    machine.service.record_change("v1.0.0", "v2.0.0", target="runtime")
+    assert machine.wait(30).host == "Recovering"
+    if recovers:
+        machine.unit.run()
+    expected = "" if recovers else "did not recover within 90 s of another change on the host: exited with code 1"
+    assert machine.wait(300).failure == expected
+
+
+def test_own_change_gives_a_target_no_such_time(machine):
+    machine.service.record_change("v1.1.0", "v1.2.0")
+    machine.wait(15)
+    machine.unit.exit(1)
+    assert machine.wait(15).failure == "exited with code 1"
+
+
+def test_crash_during_a_shutdown_is_no_failure(machine):
+    machine.unit.is_host_stopping = True
+    machine.unit.exit(1, restarts=False)
+    assert machine.wait(15).failure == ""
+
+
+@pytest.mark.parametrize(
+    ("is_clean", "uptime", "fails"), [(False, 600, True), (False, 10 * 3600, False), (True, 600, False)]
+)
+def test_only_repeated_unclean_boots_are_a_failure(machine, is_clean, uptime, fails):
+    failures = []
+    for _ in range(3):
+        machine.reboot(is_clean=is_clean)
+        failures.append(machine.wait(uptime).failure)
+    assert failures == ["", "", "runs on a host that went down 3 times in a row without a shutdown" if fails else ""]
+
+
+@pytest.mark.parametrize("event", ["nothing", "boot", "new session", "planned restart", "other change", "shutdown"])
+def test_answer_says_since_when_nothing_has_disturbed_the_host(machine, event):
+    before = machine.now
+    if event == "boot":
+        machine.reboot()
+    elif event == "new session":
+        machine.service.monitor.forget_questions()
+    elif event == "planned restart":
+        machine.unit.reach_time_limit()
+        machine.unit.run()
+    elif event == "other change":
+        machine.service.record_change("v1.0.0", "v2.0.0", target="runtime")
+    machine.unit.is_host_stopping = event == "shutdown"
+    machine.wait(300)
+    assert (machine.ask().steady_since >= before) is (event != "nothing")
+
+
+def test_journal_lines_that_are_not_understood_are_left_out():
+    entry = {"MESSAGE": "a.service: Succeeded.", "INVOCATION_ID": "1", "__MONOTONIC_TIMESTAMP": "2000000"}
+    lines = ["{", json.dumps(entry | {"MESSAGE": [1, 2]}), json.dumps({"MESSAGE": "Stopping"}), json.dumps(entry)]
+    assert [(end.run, end.cause.value, end.at) for end in read_ends("a.service", lines)] == [("1", "exited", 2.0)]
