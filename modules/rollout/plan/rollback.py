@@ -101,6 +101,9 @@ def _find_failed_try(snapshot: Snapshot, name: str) -> str:
             found.entry.reason_code == ReasonCode.ABORTED and found.owned.stopped
         )
         return "" if is_passing else reason_of(found.entry)
+    seen = snapshot.nodes[name]
+    if record and record.rollback and seen.was_out_of_touch:
+        return "went away during the rollback, which continues when they return" if seen.may_still_report else ""
     if record and record.rollback and record.result not in ("", installation.SUCCEEDED):
         return record.reason if snapshot.is_of_attempt(record) else ""
     return ""

@@ -2,6 +2,8 @@
 
 import shutil
 
+from msgspec.structs import replace
+
 from beehive.messages.host import AttemptResult
 from modules.upgrader.agent.health import HealthMonitor
 from modules.upgrader.attempt.hosts import Hosts
@@ -75,20 +77,21 @@ class ObservedService:
     def observe(self, *, is_changing=False):
         return self.monitor.observe(TARGET if is_changing else None)[TARGET]
 
-    def record_change(self, old, new, *, target=None):
-        """Write the record that keadm leaves when it has changed this target, or another one, with success."""
+    def record_change(self, old, new, *, target=None, work=""):
+        """Write the record that keadm leaves when it has succeeded with this target, another one, or other work."""
         self._attempts += 1
         layout = self._host.layout
         plan = Plan(uid=f"{self._attempts}", from_version=old, to_version=new, old_digest="", new_digest="", backup=old)
         record = Record(
-            plan=plan,
+            plan=replace(plan, work=work),
             number=self._attempts,
             target=target or layout.target,
             result=AttemptResult("Upgrade", True, "", "", to_version=new),
         )
-        for earlier in layout.records.glob(f"{record.target}-*.json"):
+        prefix = f"{record.target}{work}"
+        for earlier in layout.records.glob(f"{prefix}-*.json"):
             earlier.unlink()
-        save_record(self._host.files, layout, f"{record.target}-{self._attempts}", record)
+        save_record(self._host.files, layout, f"{prefix}-{self._attempts}", record)
         self.monitor._signature = None  # In virtual time, two changes can fall into one tick of the directory's ctime.
 
     def erase(self):

@@ -164,6 +164,22 @@ def test_host_that_falls_silent_during_its_upgrade_is_judged_by_what_it_reports(
     assert sim.status.phase == ("RolledBack" if outcome == "rolled back" else "Completed")
 
 
+def test_rollback_that_a_power_cut_has_interrupted_is_repeated_when_the_host_returns():
+    sim = soaking()
+    sim.slow.add("a")
+    broker(sim).crash(sim.now, restarts=True)
+    sim.run()
+    sim.report_progress("a")
+    sim.leave("a")
+    sim.run(NIGHT)
+    assert sim.status.reason == "RollbackIncomplete"
+    sim.slow.clear()
+    sim.come_back("a")
+    sim.run()
+    sim.run(700)
+    assert (sim.status.phase, sim.versions(BROKER)) == ("RolledBack", {OLD: 4})
+
+
 def test_host_that_stays_connected_and_sends_no_result_still_fails():
     sim = fleet()
     sim.slow.add("a")
@@ -209,6 +225,19 @@ def test_node_has_five_minutes_to_become_ready_after_a_boot_or_another_change(be
     sim.run(200)
     sim.run(SOAK)
     assert sim.status.reason == ("AllStagesPassed" if becomes_ready else "NodesUnhealthy")
+
+
+def test_upgrade_of_another_target_that_takes_the_node_down_is_not_blamed_on_this_release():
+    sim = soaking()
+    sim.run(600)
+    sim.hosts["a"].state = "Recovering"
+    sim.set_ready("a", False)
+    sim.create_job(["a"], NEW, allow_not_ready=True)
+    sim.run(600)
+    sim.come_back("a")
+    sim.run()
+    sim.run(SOAK)
+    assert (sim.status.phase, sim.hosts["a"].program().version) == ("Completed", NEW)
 
 
 def test_node_that_is_not_ready_counts_only_once_its_agent_has_answered():

@@ -167,3 +167,12 @@ async def test_stopping_agent_announces_only_a_shutdown_of_the_host(one, monkeyp
         await module.drain()
         await anyio.sleep(0.05)
         assert peers.all_of(HostDescribed)[-1].targets[0].health.host == ("ShuttingDown" if is_shutdown else "Up")
+
+
+def test_probes_that_fail_during_a_slow_stop_are_no_failure(one, monkeypatch):
+    one.monitor.watch(one.request(600))
+    one.look()
+    status = one.host.services.status
+    monkeypatch.setattr(one.host.services, "status", lambda service: replace(status(service), stopping=True))
+    one.broken.touch()
+    assert (one.look(5).state, one.look().failure) == ("Unknown", "")

@@ -127,6 +127,21 @@ def test_change_of_another_target_gives_this_one_time_to_recover(machine, recove
     assert machine.wait(300).failure == expected
 
 
+@pytest.mark.parametrize("recovers", [True, False])
+def test_reboot_job_is_a_failure_only_if_the_target_does_not_recover(machine, recovers):
+    machine.service.observe(is_changing=True)
+    machine.reboot()
+    machine.unit.exit(1)
+    machine.now += 60
+    assert machine.service.observe(is_changing=True).host == "Recovering"
+    machine.service.record_change("", "", work="Reboot")
+    machine.wait(60)
+    if recovers:
+        machine.unit.run()
+    health = machine.wait(300)
+    assert (health.is_working, health.failure.startswith("did not recover within 90 s")) == (recovers, not recovers)
+
+
 def test_own_change_gives_a_target_no_such_time(machine):
     machine.service.record_change("v1.1.0", "v1.2.0")
     machine.wait(15)
