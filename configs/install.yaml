@@ -3765,12 +3765,14 @@ spec:
               onFailure:
                 description: What happens when a stage fails. Halt starts no further
                   node. RollBack also returns the nodes that this rollout upgraded
-                  to their local backups, last first. Default Halt.
+                  to their local backups, last first. RollBackKeepingData does so
+                  without restoring their data. Default Halt.
                 type: string
                 default: Halt
                 enum:
                 - Halt
                 - RollBack
+                - RollBackKeepingData
               suspend:
                 description: While true, no further node is started, and nodes in
                   progress finish. Default false.
@@ -3918,6 +3920,12 @@ spec:
                     description: The name of the check that failed, with the reason
                       CheckFailed. Older releases do not set it.
                     type: string
+                  rollBackKeepingData:
+                    description: Whether the nodes are returned without the backups'
+                      data. rollBack is then false, so that releases up to 0.5.0 return
+                      none.
+                    type: boolean
+                    default: false
                 required:
                 - stage
                 - reason
@@ -4816,6 +4824,17 @@ spec:
                   when a node's minor version changes. By default it drains the node
                   then, even without drain. Default false.
                 type: boolean
+              rollbackKeepingData:
+                description: Like rollback, but each host leaves its target's database
+                  and files as they are. Releases up to 0.5.0 ignore this field, so
+                  with allowDowngrade they download spec.version, which keeps the
+                  data too. `beehive job rollback --keep-data` creates such a job.
+                type: object
+                properties:
+                  job:
+                    description: The name of the job that is rolled back, for information.
+                    type: string
+                    maxLength: 253
             required:
             - version
             x-kubernetes-validations:
@@ -4920,6 +4939,11 @@ spec:
                 && oldSelf.skipDrain)
               message: skipDrain cannot change after creation (only abort, retry,
                 suspend and the TTL can); create a new job
+            - rule: has(self.rollbackKeepingData) == has(oldSelf.rollbackKeepingData)
+                && (!has(self.rollbackKeepingData) || self.rollbackKeepingData ==
+                oldSelf.rollbackKeepingData)
+              message: rollbackKeepingData cannot change after creation (only abort,
+                retry, suspend and the TTL can); create a new job
             - rule: '!self.abort || self.retry == oldSelf.retry'
               message: retry cannot change in an aborted job; create a new job
             - rule: (has(self.target) && !(self.target in ['edgecore', 'kubelet',

@@ -23,6 +23,7 @@ from beehive.api.nodeupgradejob import (
     ImageDigests,
     Prefetch,
     Rollback,
+    RollbackKeepingData,
     Verification,
     Window,
 )
@@ -67,6 +68,7 @@ class _OnlyV1alpha2(Struct, rename="camel", forbid_unknown_fields=True):
     disruption_budget: DisruptionBudget | UnsetType | None = UNSET
     drain: Drain | UnsetType | None = UNSET
     prefetch: Prefetch | UnsetType | None = UNSET
+    rollback_keeping_data: RollbackKeepingData | UnsetType | None = UNSET
 
 
 _DEFAULTS: Json = {"onOffline": "Skip", "allowDowngrade": False, "suspend": False, "abort": False, "retry": 0}

@@ -33,7 +33,7 @@ def changes_minor(spec: NodeUpgradeJobSpec, node: Node) -> bool:
 
 def drain_of(spec: NodeUpgradeJobSpec, node: Node | None) -> Drain | None:
     """Return how the node is drained, or None if it is not. kubeadm's upgrade to another minor version needs it."""
-    if spec.drain or node is None or spec.skip_drain or spec.rollback:
+    if spec.drain or node is None or spec.skip_drain or spec.is_rollback:
         return spec.drain
     return _DEFAULT_DRAIN if runs_kubeadm(spec, node) and changes_minor(spec, node) else None
 

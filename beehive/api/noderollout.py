@@ -18,7 +18,16 @@ API_VERSION = f"{GROUP}/{VERSION}"
 KIND = "NodeRollout"
 PLURAL = "noderollouts"
 
-NOT_IN_TEMPLATE = ("nodeNames", "labelSelector", "suspend", "abort", "retry", "rollback", "ttlSecondsAfterFinished")
+NOT_IN_TEMPLATE = (
+    "nodeNames",
+    "labelSelector",
+    "suspend",
+    "abort",
+    "retry",
+    "rollback",
+    "rollbackKeepingData",
+    "ttlSecondsAfterFinished",
+)
 """The fields of a job's spec that the rollout manages. A template has all the others."""
 
 # The phases of a rollout.
@@ -33,6 +42,7 @@ PENDING, UPGRADING, SOAKING, PASSED = "Pending", "Upgrading", "Soaking", "Passed
 READY, RECONCILING, STALLED, CONFLICT = "Ready", "Reconciling", "Stalled", "Conflict"
 
 HALT, ROLL_BACK = "Halt", "RollBack"
+ROLL_BACK_KEEPING_DATA = "RollBackKeepingData"
 AUTOMATIC, MANUAL = "Automatic", "Manual"
 CATCH_UP_STAGE, ROLLBACK_STAGE = "catch-up", "rollback"
 """The stage labels of the jobs that belong to no stage."""
@@ -61,6 +71,8 @@ APPROVAL_PREFIX = f"approved.{GROUP}/"
 """Followed by a stage's name. The value is `status.revisionHash`."""
 RETRY, UNDO = f"{GROUP}/retry", f"{GROUP}/undo"
 """The value of both is the result of `request_value`."""
+UNDO_KEEPING_DATA = f"{GROUP}/undo-keeping-data"
+"""Like `UNDO`, but the hosts keep their data. It takes precedence, and releases up to 0.5.0 ignore it."""
 AGAIN = "/again"
 """The suffix of an `UNDO` value that repeats a rollback which has left nodes behind."""
 APPROVER_PREFIX = f"approved-by.{GROUP}/"
@@ -119,7 +131,8 @@ class NodeRolloutSpec(Struct, frozen=True, kw_only=True, rename="camel", omit_de
     """The stages, in order. By default there is one, named all."""
     on_failure: str = HALT
     """What happens when a stage fails. Halt starts no further node. RollBack also returns the nodes that this rollout
-    upgraded to their local backups, last first. Default Halt."""
+    upgraded to their local backups, last first. RollBackKeepingData does so without restoring their data. Default
+    Halt."""
     suspend: bool = False
     """While true, no further node is started, and nodes in progress finish. Default false."""
     history_limit: int = 10
@@ -216,6 +229,18 @@ class Failure(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=T
     """Whether an undo asked for that. It also returns the nodes of the abandoned revisions."""
     check: str = ""
     """The name of the check that failed, with the reason CheckFailed. Older releases do not set it."""
+    roll_back_keeping_data: bool = False
+    """Whether the nodes are returned without the backups' data. rollBack is then false, so that releases up to 0.5.0
+    return none."""
+
+    @property
+    def returns_nodes(self) -> bool:
+        """Whether the nodes are returned to their backups, with or without the data."""
+        return self.roll_back or self.roll_back_keeping_data
+
+    def with_rollback(self, *, keeps_data: bool) -> "Failure":
+        """Return this failure with exactly one of the two kinds of rollback."""
+        return msgspec.structs.replace(self, roll_back=not keeps_data, roll_back_keeping_data=keeps_data)
 
 
 class Revision(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
@@ -377,6 +402,11 @@ def is_requested(rollout: NodeRollout, status: RolloutStatus, annotation: str, s
     """Return whether the `RETRY` or `UNDO` annotation applies to the attempt that the status describes."""
     named, _, attempt = (rollout.metadata.annotations or {}).get(annotation, "").partition("/")
     return _names_revision(named, status) and attempt == f"{status.attempt}{suffix}"
+
+
+def requested_undo(rollout: NodeRollout, status: RolloutStatus, suffix: str = "") -> str | None:
+    """Return `UNDO_KEEPING_DATA` or `UNDO`, if that annotation applies to the attempt that the status describes."""
+    return next((key for key in (UNDO_KEEPING_DATA, UNDO) if is_requested(rollout, status, key, suffix)), None)
 
 
 def is_approved(rollout: NodeRollout, status: RolloutStatus, stage: str) -> bool:

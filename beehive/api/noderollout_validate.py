@@ -23,7 +23,8 @@ MAX_CHECKS, MAX_QUERY_LENGTH = 10, 4096
 MAX_HISTORY = 1000
 STAGE_NAME = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
 RESERVED_STAGES = (api.CATCH_UP_STAGE, api.ROLLBACK_STAGE)
-ON_FAILURE, APPROVALS = (api.HALT, api.ROLL_BACK), (api.AUTOMATIC, api.MANUAL)
+ON_FAILURE = (api.HALT, api.ROLL_BACK, api.ROLL_BACK_KEEPING_DATA)
+APPROVALS = (api.AUTOMATIC, api.MANUAL)
 EMPTY_SELECTOR = (
     "an empty selector would give a stage before the last every node; add a label with a value, or a size such as 3"
 )
@@ -60,7 +61,8 @@ def stored_problems(name: str, spec: NodeRolloutSpec) -> list[str]:
     elif name and not is_text(name, limits.SUBDOMAIN, MAX_NAME_LENGTH):
         found.append(f'metadata.name: "{printable(name)}" is not a valid name; write one like north')
     if spec.on_failure not in ON_FAILURE:
-        found.append(f'spec.onFailure: "{printable(spec.on_failure)}" is not a valid value; write Halt or RollBack')
+        advice = "write Halt or RollBack, or RollBackKeepingData to keep the hosts' data"
+        found.append(f'spec.onFailure: "{printable(spec.on_failure)}" is not a valid value; {advice}')
     if not 0 <= spec.history_limit <= MAX_HISTORY:
         found.append(range_problem("historyLimit", spec.history_limit, 0, MAX_HISTORY))
     return found

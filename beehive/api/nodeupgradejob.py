@@ -113,6 +113,13 @@ class Rollback(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=
     """By node name, the version to return to, for the nodes whose previous version is not spec.version."""
 
 
+class RollbackKeepingData(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
+    """The settings of a job that restores local backups without their data."""
+
+    job: str = ""
+    """The name of the job that is rolled back, for information."""
+
+
 class Window(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):
     """A recurring period in which nodes may start."""
 
@@ -265,6 +272,16 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
         if not self.on_offline:
             force_setattr(self, "on_offline", "Skip")
 
+    rollback_keeping_data: RollbackKeepingData | None = None
+    """Like rollback, but each host leaves its target's database and files as they are. Releases up to 0.5.0 ignore this
+    field, so with allowDowngrade they download spec.version, which keeps the data too. `beehive job rollback
+    --keep-data` creates such a job."""
+
+    @property
+    def is_rollback(self) -> bool:
+        """Whether the hosts return to their local backups, with or without the data."""
+        return self.rollback is not None or self.rollback_keeping_data is not None
+
     def verification(self) -> Verification:
         """Return `verify`, or the defaults if it is omitted."""
         return self.verify or _DEFAULT_VERIFICATION
@@ -276,7 +293,7 @@ class NodeUpgradeJobSpec(Struct, frozen=True, kw_only=True, rename="camel", omit
 
     def starts_not_ready(self) -> bool:
         """Return whether a connected node is started even if its Node is not Ready."""
-        return bool(self.allow_not_ready) or self.rollback is not None
+        return bool(self.allow_not_ready) or self.is_rollback
 
 
 class ActionResult(Struct, frozen=True, kw_only=True, rename="camel", omit_defaults=True):

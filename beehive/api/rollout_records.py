@@ -68,7 +68,9 @@ def origin_of(job: NodeUpgradeJob, node: str) -> Installation | None:
     numbers = [labels.get(key, "") for key in (api.REVISION_LABEL, api.ATTEMPT_LABEL, api.SEQUENCE_LABEL)]
     if job.kind != KIND or api.UID_LABEL not in labels or not all(map(str.isdecimal, numbers)):
         return None
-    release, is_rollback = release_of(job), job.spec.rollback is not None
+    release = release_of(job)
+    # The CRD of a release up to 0.5.0 drops `rollbackKeepingData`, so that the job returns the node by a downgrade.
+    is_rollback = job.spec.is_rollback or labels.get(api.STAGE_LABEL) == api.ROLLBACK_STAGE
     inherited = next((version for version, names in release.previous.items() if node in names), "")
     restored = job.spec.version_for(node) if is_rollback else ""
     return Installation(

@@ -25,6 +25,7 @@ from beehive.api.nodeupgradejob import (
     Prefetch,
     RegistryAPI,
     Rollback,
+    RollbackKeepingData,
     SelectorRequirement,
     Verification,
     Window,
@@ -68,7 +69,7 @@ _FIELDS = (
     "version", "nodeNames", "labelSelector", "image", "imageDigestGatter", "upgradeTool", "timeoutSeconds",
     "concurrency", "failureTolerate", "checkItems", "requireConfirmation", "onOffline", "allowDowngrade",
     "verify", "allowNotReady", "rollback", "target", "allowVersionSkew", "allowQuorumLoss", "windows",
-    "disruptionBudget", "drain", "prefetch", "skipDrain",
+    "disruptionBudget", "drain", "prefetch", "skipDrain", "rollbackKeepingData",
 )  # fmt: skip
 
 
@@ -218,6 +219,7 @@ OF_FIELDS: Mapping[type[Struct], Mapping[str, Schema]] = {
         "timeoutSeconds": _INT32 | {"minimum": 1, "maximum": limits.MAX_SECONDS},
         "minReadySeconds": _INT32 | {"maximum": limits.MAX_SECONDS},
     },
+    RollbackKeepingData: {"job": {"maxLength": limits.MAX_NAME_LENGTH}},
     Rollback: {
         "job": {"maxLength": limits.MAX_NAME_LENGTH},
         "nodeVersions": {

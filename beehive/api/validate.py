@@ -95,6 +95,8 @@ def _beehive_rules(spec: NodeUpgradeJobSpec) -> Iterator[str]:
     yield from _verification(spec.verification())
     if spec.rollback is not None:
         yield from _rollback(spec, spec.rollback)
+    if spec.rollback_keeping_data is not None:
+        yield from _rollback_keeping_data(spec, spec.rollback_keeping_data.job)
     if spec.target is not None and not is_text(spec.target, limits.TARGET, limits.MAX_LABEL_LENGTH):
         yield f"spec.target: {quoted(spec.target)} is not the name of a target; {name_advice(spec.target)}"
     yield from _disruption(spec)
@@ -184,6 +186,14 @@ def _rollback(spec: NodeUpgradeJobSpec, rollback: Rollback) -> Iterator[str]:
         yield f"spec.rollback.nodeVersions: {quoted(unlisted[0])} is not listed in spec.nodeNames"
     if invalid := [version for version in versions.values() if not is_version_for(version, spec.target)]:
         yield f"spec.rollback.nodeVersions: {quoted(invalid[0])} is not a version; write one like v1.23.0"
+
+
+def _rollback_keeping_data(spec: NodeUpgradeJobSpec, job: str) -> Iterator[str]:
+    if spec.rollback is not None:
+        yield "spec.rollbackKeepingData: spec.rollback would restore the data; remove one of the two"
+        return
+    for problem in _rollback(spec, Rollback(job=job)):
+        yield problem.replace("spec.rollback.", "spec.rollbackKeepingData.")
 
 
 def _enumerations(spec: NodeUpgradeJobSpec) -> Iterator[str]:

@@ -89,7 +89,7 @@ def host_warnings(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node]) -> Iterat
 
 def _of_host(spec: NodeUpgradeJobSpec, node: Node) -> Iterator[str]:
     target = target_of(node, spec.target)
-    if target is None or spec.rollback:
+    if target is None or spec.is_rollback:
         return
     if target.package:
         yield ownership_warning(target.name, target.package)

@@ -25,6 +25,8 @@ REBOOT_QUERY_FEATURE = "reboot-query"
 """The feature of an agent that answers the `PrefetchTask` of a reboot with whether it needs one."""
 VERSIONS_FEATURE = "two-or-four-number-versions"
 """The feature of an agent that can install a version such as `v2.90` or `v1.9.789.46`."""
+KEEP_DATA_FEATURE = "rollback-keeping-data"
+"""The feature of an agent that understands `TaskSpec.rollback_keeping_data`."""
 FEATURES = (
     ROLLBACK_FEATURE,
     TARGETS_FEATURE,
@@ -32,6 +34,7 @@ FEATURES = (
     *(one.feature for one in OPTIONAL_KINDS),
     REBOOT_QUERY_FEATURE,
     VERSIONS_FEATURE,
+    KEEP_DATA_FEATURE,
 )
 """The features that this release's agent and hub announce to each other when they connect."""
 MIRROR_FEATURE = "mirror"
@@ -62,6 +65,14 @@ class TaskSpec(Struct, frozen=True, kw_only=True, gc=False, omit_defaults=True):
     """The builds to which the job is bound. A host installs no other program than that of its architecture's."""
     work: Work | None = None
     """What a task that is not an upgrade does. `version` and `image` are then empty."""
+    rollback_keeping_data: bool = False
+    """Like `rollback`, but the host keeps its data. `rollback` is then false, so that whoever drops this field sees a
+    downgrade, which keeps the data too."""
+
+    @property
+    def from_backup(self) -> bool:
+        """Whether the task is a rollback of either kind."""
+        return self.rollback or self.rollback_keeping_data
 
     def build_for(self, architecture: str) -> Build | None:
         return next((one for one in self.builds if one.architecture == architecture), None)
@@ -74,6 +85,7 @@ def required_features(spec: TaskSpec) -> tuple[str, ...]:
     """
     needs = (
         (ROLLBACK_FEATURE, spec.rollback),
+        (KEEP_DATA_FEATURE, spec.rollback_keeping_data),
         (TARGETS_FEATURE, spec.target),
         (VERSIONS_FEATURE, is_any_version(spec.version) and not is_version(spec.version)),
         (kind_of_work(spec.work).feature, spec.work),

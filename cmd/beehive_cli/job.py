@@ -356,6 +356,7 @@ def retry(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) -
 @click.option("--concurrency", type=int, metavar="N", help="How many nodes at once; default as in the job.")
 @click.option("--tolerate", metavar="SHARE", help="The share that may fail, such as 10%; default as in the job.")
 @click.option("--on-offline", type=click.Choice(ON_OFFLINE), help="What to do with disconnected nodes; default Skip.")
+@click.option("--keep-data", is_flag=True, help="Restore the program and its configuration, but not its data.")
 @where
 @yes
 @dry_run
@@ -367,6 +368,7 @@ def rollback(name: str, yes: bool, dry: bool, output: str | None, where: Cluster
     that are NotReady but connected are included. For a ConfigUpdateJob, each host restores only the configuration.
     """
     listed_names, new_name = flags.pop("nodes"), flags.pop("new_name")
+    keeps_data = flags.pop("keep_data")
     chosen = build.split_list(listed_names or "")
     if listed_names is not None and not chosen:
         raise click.UsageError("--nodes names no node; leave it out to roll back all nodes")
@@ -377,12 +379,21 @@ def rollback(name: str, yes: bool, dry: bool, output: str | None, where: Cluster
     source, nodes = where.do(read)
     selection = job_rollback.select(source.job, nodes, chosen)
     overrides = build.fields({flag: value for flag, value in flags.items() if value is not None})
-    manifest = job_rollback.manifest(source.job, selection, new_name, overrides)
-    summary = job_rollback.describe(source.job, selection, build.job_of(manifest).spec.concurrency)
+    if keeps_data:
+        manifests = job_rollback.manifests_keeping_data(source.job, selection, new_name, overrides)
+    else:
+        manifests = [job_rollback.manifest(source.job, selection, new_name, overrides)]
+    concurrency = build.job_of(manifests[0]).spec.concurrency
+    summary = job_rollback.describe(source.job, selection, concurrency, keeps_data=keeps_data)
     lines([*wrapped(summary, columns())], err=True)
     if not yes and not dry and not confirmed("Roll back?"):
         return EXIT_USAGE
-    found = where.do(lambda jobs: jobs.create(manifest, dry=dry))
-    created = reference(found.job)
-    print_result(found, output, dry, f"Created job {created}. Follow it with: beehive job watch {created}")
+    for manifest in manifests:
+        _create_rollback(manifest, where, output, dry=dry)
     return EXIT_OK
+
+
+def _create_rollback(manifest: build.Manifest, where: Cluster, output: str | None, *, dry: bool) -> None:
+    result = where.do(lambda jobs: jobs.create(manifest, dry=dry))
+    created = reference(result.job)
+    print_result(result, output, dry, f"Created job {created}. Follow it with: beehive job watch {created}")

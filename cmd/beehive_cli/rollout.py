@@ -327,11 +327,12 @@ def retry(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) -
 
 @rollout.command()
 @name
+@click.option("--keep-data", is_flag=True, help="Restore the program and its configuration, but not its data.")
 @where
 @yes
 @dry_run
 @output
-def undo(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) -> int:
+def undo(name: str, keep_data: bool, yes: bool, dry: bool, output: str | None, where: Cluster) -> int:
     """Stop the current revision, and restore the backups from before the releases that did not complete."""
     revision = None
     if not yes and not dry:
@@ -339,10 +340,11 @@ def undo(name: str, yes: bool, dry: bool, output: str | None, where: Cluster) ->
         revision = stored.status.revision
         actions.undo(stored)  # An invalid rollout has no snapshot.
         snapshot = rollout_plan.snapshot_of(stored, do(where, _read), now())
-        lines([*wrapped(actions.would_undo(snapshot), columns())], err=True)
+        lines([*wrapped(actions.would_undo(snapshot, keeps_data=keep_data), columns())], err=True)
         if not confirmed("Undo it?"):
             return EXIT_USAGE
-    found = do(where, lambda rollouts: rollouts.change(name, lambda one: actions.undo(one, revision), dry=dry))
+    patch_of = functools.partial(actions.undo, revision=revision, keeps_data=keep_data)
+    found = do(where, lambda rollouts: rollouts.change(name, patch_of, dry=dry))
     print_result(found, output, dry, f"Rollout {name} is being undone. {_follow(found)}")
     return EXIT_OK
 

@@ -672,12 +672,14 @@ spec:
               onFailure:
                 description: What happens when a stage fails. Halt starts no further
                   node. RollBack also returns the nodes that this rollout upgraded
-                  to their local backups, last first. Default Halt.
+                  to their local backups, last first. RollBackKeepingData does so
+                  without restoring their data. Default Halt.
                 type: string
                 default: Halt
                 enum:
                 - Halt
                 - RollBack
+                - RollBackKeepingData
               suspend:
                 description: While true, no further node is started, and nodes in
                   progress finish. Default false.
@@ -825,6 +827,12 @@ spec:
                     description: The name of the check that failed, with the reason
                       CheckFailed. Older releases do not set it.
                     type: string
+                  rollBackKeepingData:
+                    description: Whether the nodes are returned without the backups'
+                      data. rollBack is then false, so that releases up to 0.5.0 return
+                      none.
+                    type: boolean
+                    default: false
                 required:
                 - stage
                 - reason

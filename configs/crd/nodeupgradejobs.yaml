@@ -596,6 +596,17 @@ spec:
                   when a node's minor version changes. By default it drains the node
                   then, even without drain. Default false.
                 type: boolean
+              rollbackKeepingData:
+                description: Like rollback, but each host leaves its target's database
+                  and files as they are. Releases up to 0.5.0 ignore this field, so
+                  with allowDowngrade they download spec.version, which keeps the
+                  data too. `beehive job rollback --keep-data` creates such a job.
+                type: object
+                properties:
+                  job:
+                    description: The name of the job that is rolled back, for information.
+                    type: string
+                    maxLength: 253
             required:
             - version
             x-kubernetes-validations:
@@ -700,6 +711,11 @@ spec:
                 && oldSelf.skipDrain)
               message: skipDrain cannot change after creation (only abort, retry,
                 suspend and the TTL can); create a new job
+            - rule: has(self.rollbackKeepingData) == has(oldSelf.rollbackKeepingData)
+                && (!has(self.rollbackKeepingData) || self.rollbackKeepingData ==
+                oldSelf.rollbackKeepingData)
+              message: rollbackKeepingData cannot change after creation (only abort,
+                retry, suspend and the TTL can); create a new job
             - rule: '!self.abort || self.retry == oldSelf.retry'
               message: retry cannot change in an aborted job; create a new job
             - rule: (has(self.target) && !(self.target in ['edgecore', 'kubelet',

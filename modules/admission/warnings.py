@@ -41,7 +41,7 @@ def _nodes(spec: NodeUpgradeJobSpec, nodes: Mapping[str, Node], held: Mapping[st
     if shared := [name for name in names if name in held]:
         job = held[shared[0]]
         yield f"unfinished job {job} also selects {listed(shared)}; this job will wait for it"
-    if spec.rollback is None:  # in a rollback, and if the Node is not Ready, only the host knows its version
+    if not spec.is_rollback:  # in a rollback, and if the Node is not Ready, only the host knows its version
         ready = [name for name in names if name in nodes and is_ready(nodes[name])]
         yield from _versions(spec, [(name, running_version(nodes[name], spec.target)) for name in ready])
 

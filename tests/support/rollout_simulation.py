@@ -525,13 +525,14 @@ class Simulation:
             return replace(unchanged, code="AlreadyAtVersion")
         if is_newer(old, spec.version) and not spec.allow_downgrade:
             return replace(unchanged, code="Newer")
-        if spec.rollback and spec.version not in program.backups:
+        is_rollback = spec.rollback or getattr(spec, "rollback_keeping_data", False)
+        if is_rollback and spec.version not in program.backups:
             return replace(unchanged, code="CheckFailed", reason=f"There is no backup of {spec.version}")
-        if name in self.failing and not spec.rollback:
+        if name in self.failing and not is_rollback:
             return unchanged
-        by = BY_HAND if api.UID_LABEL not in (job.metadata.labels or {}) else BY_UNDO if spec.rollback else BY_ROLLOUT
+        by = BY_HAND if api.UID_LABEL not in (job.metadata.labels or {}) else BY_UNDO if is_rollback else BY_ROLLOUT
         origin = getattr(spec, "origin", None) if self.keeps_records else None
-        self._install(name, spec.target, spec.version, by, rollback=spec.rollback, origin=origin)
+        self._install(name, spec.target, spec.version, by, rollback=is_rollback, origin=origin)
         return success(from_version=old, to_version=spec.version, **about)
 
     def _install(self, name: str, target: str | None, version: str, by: str, **more: Any) -> None:

@@ -118,7 +118,7 @@ def summary(job: NodeUpgradeJob, seconds: float) -> str:
     """Return the final sentence, which counts the nodes by outcome."""
     status = job.status
     rolled_back = sum(one.reason_code == ReasonCode.ROLLED_BACK for one in status.node_status or ())
-    rolled_back = rolled_back if job.spec.rollback is None else 0  # A rollback that was reverted has failed.
+    rolled_back = rolled_back if not job.spec.is_rollback else 0  # A rollback that was reverted has failed.
     counts = (
         (status.successful, outcome_of(job)),
         (rolled_back, "rolled back"),
@@ -172,7 +172,7 @@ def message_of(entry: NodeEntry, job: api.NodeUpgradeJob | None = None) -> str:
 
 def outcome_of(job: api.NodeUpgradeJob) -> str:
     """Return the word for a Successful node of this job."""
-    return kind_of(job).done if job.spec.rollback is None else "rolled back"
+    return kind_of(job).done if not job.spec.is_rollback else "rolled back"
 
 
 def _message(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
@@ -203,7 +203,7 @@ def _current_action(entry: NodeEntry, job: api.NodeUpgradeJob | None) -> str:
     if not entry.action_flow:
         return "checking"
     kind = kind_of(job) if job else UPGRADES
-    change = "rolling back" if job and job.spec.rollback is not None else f"{kind.verb.removesuffix('e')}ing"
+    change = "rolling back" if job and job.spec.is_rollback else f"{kind.verb.removesuffix('e')}ing"
     return {api.BACK_UP: "backing up", kind.change: change}.get(step_of(entry, kind), "")
 
 

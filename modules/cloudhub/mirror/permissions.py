@@ -54,7 +54,7 @@ class Permissions:
         """Replace the known jobs. Only those that have changed are examined."""
         known, self._entries = self._entries, {}
         for job in jobs:
-            if job.status.phase not in (COMPLETED, FAILURE) and job.spec.rollback is None:
+            if job.status.phase not in (COMPLETED, FAILURE) and not job.spec.is_rollback:
                 entry = known.get(job.metadata.uid)
                 self._entries[job.metadata.uid] = entry if entry and entry.job is job else _entry(job, self._further)
 

@@ -108,7 +108,7 @@ class Snapshot:
             self._stages,
             self._revision,
             status.attempt,
-            status.failure is not None and status.failure.roll_back,
+            status.failure is not None and status.failure.returns_nodes,
             status.abandoned,
         )
         if inputs != indexes.states.inputs:
@@ -180,6 +180,8 @@ class Snapshot:
         record = seen.record
         if record is None or same(seen.version, record.way_back):
             return ""
+        if record.stage == api.ROLLBACK_STAGE and not record.rollback:
+            return ""  # A release up to 0.5.0 has run a rollback that keeps the data as a downgrade.
         if not any(is_part_of(record, one, uid) for one in (self._revision, *(self.status.abandoned or ()))):
             return ""
         has_succeeded = record.result == installation.SUCCEEDED
@@ -271,7 +273,7 @@ class Snapshot:
         `ended` is the record's result, or empty if a retry has followed it.
         """
         if record.rollback:
-            is_undoing = self.status.failure is not None and self.status.failure.roll_back
+            is_undoing = self.status.failure is not None and self.status.failure.returns_nodes
             return RETURNED if record.result == installation.SUCCEEDED and (ended or is_undoing) else None
         if ended and retries.is_temporary(record):
             return RETRYING if seen.is_backing_off else None

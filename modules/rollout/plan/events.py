@@ -24,7 +24,7 @@ def events(rollout: NodeRollout, new: RolloutStatus) -> Iterator[RecordEvent]:
         yield event(rollout, "RevisionStarted", f"revision {new.revision} brings {new.total:,} nodes to {version}")
         old = RolloutStatus(conditions=old.conditions)
     elif new.attempt > old.attempt:
-        what = "another rollback" if new.failure and new.failure.roll_back else f"attempt {new.attempt}"
+        what = "another rollback" if new.failure and new.failure.returns_nodes else f"attempt {new.attempt}"
         yield event(rollout, "Retried", f"{what} of revision {new.revision} has started")
     before = {row.name: row for row in old.stages or ()}
     for row in new.stages or ():

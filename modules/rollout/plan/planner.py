@@ -152,9 +152,11 @@ def _find_earlier_undo(snapshot: Snapshot) -> Step | None:
 def _complete_failure(snapshot: Snapshot, failure: Failure, rows: Sequence[StageStatus]) -> Failure:
     """Complete a new failure. A failed catch-up is not rolled back, because the version has passed every stage."""
     row = next((row for row in rows if row.name == failure.stage), None)
-    is_wanted = snapshot.rollout.spec.on_failure == api.ROLL_BACK and failure.reason in _ROLLED_BACK_FOR
+    on_failure = snapshot.rollout.spec.on_failure
+    is_wanted = on_failure in (api.ROLL_BACK, api.ROLL_BACK_KEEPING_DATA) and failure.reason in _ROLLED_BACK_FOR
     roll_back = is_wanted and row is not None and (failure.reason == api.CHECK_FAILED or _blames_release(snapshot, row))
-    return replace(failure, message=summary.one_line(failure.message), roll_back=roll_back)
+    failure = replace(failure, message=summary.one_line(failure.message))
+    return failure.with_rollback(keeps_data=on_failure == api.ROLL_BACK_KEEPING_DATA) if roll_back else failure
 
 
 def _blames_release(snapshot: Snapshot, row: StageStatus) -> bool:
@@ -180,7 +182,7 @@ def _recount_failure(snapshot: Snapshot, status: RolloutStatus, shares: Sequence
 
 
 def _stop(snapshot: Snapshot, failure: Failure) -> Step:
-    return rollback.advance(snapshot, is_undo=failure.undone) if failure.roll_back else Step(reason="")
+    return rollback.advance(snapshot, failure) if failure.returns_nodes else Step(reason="")
 
 
 def _wait_for_other_jobs(snapshot: Snapshot, step: Step) -> Step:

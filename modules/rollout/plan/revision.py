@@ -103,7 +103,7 @@ def _find_former_spec(rollout: NodeRollout, owned: Sequence[OwnedJob]) -> NodeUp
     if not api.is_revised(rollout):
         return rollout.spec.template
     specs = (one.job.spec for one in owned if one.revision == rollout.status.revision)
-    return next((spec for spec in specs if spec.rollback is None), None)
+    return next((spec for spec in specs if not spec.is_rollback), None)
 
 
 def _is_same_release(spec: NodeUpgradeJobSpec, rollout: NodeRollout) -> bool:
@@ -162,7 +162,7 @@ def _list_abandoned(status: RolloutStatus, coming: str) -> tuple[Revision, ...]:
 
     Once a version has completed with any image, it is the way back for later versions.
     """
-    is_undone = status.failure is not None and (status.failure.roll_back or status.failure.reason == model.UNDONE)
+    is_undone = status.failure is not None and (status.failure.returns_nodes or status.failure.reason == model.UNDONE)
     earlier = [replace(one, completed=one.completed and not is_undone) for one in status.abandoned or ()]
     last = replace(as_revision(status), completed=bool(status.stages) and not status.stage and not is_undone)
     proven = {one.version for one in (*earlier, last) if one.completed and not same(one.version, coming)}
@@ -184,16 +184,20 @@ def _apply_requests(
 ) -> RolloutStatus:
     """Apply a retry or an undo. A retry waits for a rollback that is running."""
     failure = status.failure
-    rolls_back = failure is not None and failure.roll_back
+    rolls_back = failure is not None and failure.returns_nodes
     is_busy = rolls_back and (status.phase == api.ROLLING_BACK or any(one.is_open for one in owned))
     if api.is_requested(rollout, status, api.RETRY) and not is_busy:
         return _retry(_next_attempt(rollout, status, owned, nodes), nodes, from_start=rolls_back)
-    if api.is_requested(rollout, status, api.UNDO, api.AGAIN):
+    request = api.requested_undo(rollout, status, api.AGAIN)
+    if request:
         status = _next_attempt(rollout, status, owned, nodes)
-    elif rolls_back or not api.is_requested(rollout, status, api.UNDO):
+    elif not rolls_back:
+        request = api.requested_undo(rollout, status)
+    if request is None:
         return status
     undone = Failure(stage=status.stage or api.CATCH_UP_STAGE, reason=model.UNDONE, message="an undo was requested")
-    return replace(status, failure=replace(failure or undone, roll_back=True, undone=True))
+    failure = (failure or undone).with_rollback(keeps_data=request == api.UNDO_KEEPING_DATA)
+    return replace(status, failure=replace(failure, undone=True))
 
 
 def _next_attempt(

@@ -15,8 +15,8 @@ from beehive.api import nodeupgradejob as job_api
 from beehive.api.inventory import is_connected
 from beehive.api.kubeadm import NO_WAY_BACK
 from beehive.api.node import hold_of, is_ready
-from beehive.api.noderollout import ROLLBACK_STAGE
-from beehive.api.nodeupgradejob import NodeUpgradeJobSpec, Rollback
+from beehive.api.noderollout import ROLLBACK_STAGE, Failure, NodeRollout
+from beehive.api.nodeupgradejob import NodeUpgradeJobSpec, Rollback, RollbackKeepingData
 from beehive.api.reasons import ReasonCode
 from beehive.api.rollout_records import reason_of
 from beehive.api.version import is_version_for, same
@@ -30,9 +30,12 @@ from modules.rollout.plan.next_job import continue_jobs
 _OFFLINE = "offline, and will be rolled back when they return"
 
 
-def advance(snapshot: Snapshot, *, is_undo: bool) -> Step:
-    """Return the next step. A node whose rollback has failed is tried again only after another undo."""
-    versions = find_returning(snapshot, is_undo=is_undo)
+def advance(snapshot: Snapshot, failure: Failure) -> Step:
+    """Return the next step. A node whose rollback has failed is tried again only after another undo.
+
+    `failure` may be new, and so not yet in the snapshot's status.
+    """
+    versions = find_returning(snapshot, is_undo=failure.undone)
     queued, due, obstacles = [], {}, defaultdict(list)
     for name, version in versions.items():
         if snapshot.nodes[name].is_in_progress:
@@ -47,7 +50,7 @@ def advance(snapshot: Snapshot, *, is_undo: bool) -> Step:
             obstacles[_OFFLINE].append(name)
     if due or snapshot.find_open_jobs(ROLLBACK_STAGE):
         return continue_jobs(
-            snapshot, ROLLBACK_STAGE, queued, None, (lambda: _build_spec(snapshot, due)) if due else None
+            snapshot, ROLLBACK_STAGE, queued, None, (lambda: _build_spec(snapshot, due, failure)) if due else None
         )
     if reconnecting := [name for name in obstacles.get(_OFFLINE, ()) if is_connected(snapshot.nodes[name].node)]:
         return Step(reason=model.UPGRADING, waiting=f"waiting for these to connect: {listed(reconnecting)}")
@@ -56,7 +59,7 @@ def advance(snapshot: Snapshot, *, is_undo: bool) -> Step:
     if obstacles:
         waiting = "; ".join(f"{listed(names)}: {why}" for why, names in obstacles.items())
         return Step(reason=model.ROLLBACK_INCOMPLETE, waiting=waiting)
-    return Step(reason=model.ROLLED_BACK, waiting=_explain_others(snapshot))
+    return Step(reason=model.ROLLED_BACK, waiting=_explain_others(snapshot, failure))
 
 
 def find_returning(snapshot: Snapshot, *, is_undo: bool) -> dict[str, str]:
@@ -123,9 +126,16 @@ def _is_silent(snapshot: Snapshot, name: str) -> bool:
     return snapshot.is_of_revision(record) and (not record.result or record.reason_code == ReasonCode.TIMED_OUT)
 
 
-def _explain_others(snapshot: Snapshot) -> str:
+def undo_command(rollout: NodeRollout, failure: Failure | None) -> str:
+    """Return the command that continues a rollback. It must not restore data that the rollback has kept so far."""
+    flag = " --keep-data" if failure and failure.roll_back_keeping_data else ""
+    return f"beehive rollout undo {rollout.metadata.name}{flag}"
+
+
+def _explain_others(snapshot: Snapshot, failure: Failure) -> str:
     """Name the nodes that a finished rollback has left on a version which did not complete."""
-    version, undo = snapshot.status.version, f"beehive rollout undo {snapshot.rollout.metadata.name}"
+    version = snapshot.status.version
+    undo = undo_command(snapshot.rollout, failure)
     notes = (
         (f"these run {version}, but did not get it from this revision", snapshot.find(UPDATED)),
         (f"these run an abandoned release, which `{undo}` takes off", list(find_returning(snapshot, is_undo=True))),
@@ -133,7 +143,7 @@ def _explain_others(snapshot: Snapshot) -> str:
     return "; ".join(f"{what}: {listed(names)}" for what, names in notes if names)
 
 
-def _build_spec(snapshot: Snapshot, due: Mapping[str, str]) -> NodeUpgradeJobSpec:
+def _build_spec(snapshot: Snapshot, due: Mapping[str, str], failure: Failure) -> NodeUpgradeJobSpec:
     """Return the spec of the next job. It keeps the template's windows and budget.
 
     With a drain, Nodes that are not Ready get jobs of their own without it, because no kubelet would end their Pods.
@@ -146,6 +156,12 @@ def _build_spec(snapshot: Snapshot, due: Mapping[str, str]) -> NodeUpgradeJobSpe
     others = {name: due[name] for name in names if due[name] != version}
     is_known = record is not None and record.uid == snapshot.rollout.metadata.uid and not record.rollback
     undone = job_name(snapshot.rollout, record.revision, record.stage, record.sequence) if record and is_known else ""
+    keeps_data = failure.roll_back_keeping_data
+    if keeps_data:
+        # Releases up to 0.5.0 take this job for a downgrade, which has only one version.
+        template = replace(template, allow_downgrade=True, allow_not_ready=True)
+        version = due[names[0]]
+        names = [name for name in names if due[name] == version]
     return replace(
         template,
         version=version,
@@ -155,5 +171,6 @@ def _build_spec(snapshot: Snapshot, due: Mapping[str, str]) -> NodeUpgradeJobSpe
         prefetch=None,
         on_offline="Skip",
         drain=template.drain if ready else None,
-        rollback=Rollback(job=undone, node_versions=others or None),
+        rollback=None if keeps_data else Rollback(job=undone, node_versions=others or None),
+        rollback_keeping_data=RollbackKeepingData(job=undone) if keeps_data else None,
     )

@@ -178,7 +178,7 @@ def _find_change(snapshot: Snapshot, names: Container[str]) -> str:
         is_open = job.status.phase not in (job_api.COMPLETED, job_api.FAILURE)
         if not is_open and (job.status.completion_time or "") < recent:
             continue
-        is_imminent = is_open and job.spec.rollback is not None and not job.spec.suspend
+        is_imminent = is_open and job.spec.is_rollback and not job.spec.suspend
         for entry in list_entries(job):
             name, phase = entry.node_name, entry.phase
             if name not in names or same(job.spec.version_for(name), snapshot.status.version):

@@ -101,9 +101,9 @@ def _find_stopped_phase(rollout: NodeRollout, failure: Failure, step: Step) -> t
     if step.reason == model.ROLLBACK_INCOMPLETE:
         return api.FAILED, step.reason, f"the rollback is incomplete; {step.waiting}; {cause}"
     phase = api.ROLLED_BACK if step.reason == model.ROLLED_BACK else api.ROLLING_BACK
-    suspended = "suspended" if rollout.spec.suspend and failure.roll_back and phase == api.ROLLING_BACK else ""
+    suspended = "suspended" if rollout.spec.suspend and failure.returns_nodes and phase == api.ROLLING_BACK else ""
     waiting = "; ".join(filter(None, (cause, suspended, step.waiting)))
-    return phase if failure.roll_back else api.FAILED, failure.reason, waiting
+    return phase if failure.returns_nodes else api.FAILED, failure.reason, waiting
 
 
 def _set_conditions(

@@ -10,6 +10,7 @@ from beehive.environment import Environment
 from beehive.errors import InboxFullError, UndeliverableError
 from beehive.messages.fleet import NodeMessage, PostResult, SendToNode
 from beehive.messages.tasks import (
+    KEEP_DATA_FEATURE,
     PREFETCH_FEATURE,
     ROLLBACK_FEATURE,
     CancelTask,
@@ -120,6 +121,8 @@ class Dispatcher:
             return
         if command.spec.rollback and ROLLBACK_FEATURE not in session.features:
             return  # this agent would download the version instead
+        if command.spec.rollback_keeping_data and KEEP_DATA_FEATURE not in session.features:
+            return  # so would this one
         if not can_understand(state.job.spec, session.features):
             return  # this agent would take the task for an upgrade
         if await self._once(entry.node_name, command):

@@ -71,7 +71,7 @@ class StepRunner:
         for the file, unless the file may require signatures.
         """
         host, task = self._host, self._task
-        if task.spec.rollback or load_request(host.layout, task.uid, task.attempt):
+        if task.spec.from_backup or load_request(host.layout, task.uid, task.attempt):
             return
         is_repair = task.spec.work is None and (host.layout.control or not host.current_or_none().running)
         for one in self._invalid:
@@ -82,7 +82,7 @@ class StepRunner:
     def _check_probes(self) -> None:
         """Raise RejectedError if a probe could not verify the change. A rollback or a begun attempt goes on."""
         host, task = self._host, self._task
-        if task.spec.rollback or load_request(host.layout, task.uid, task.attempt):
+        if task.spec.from_backup or load_request(host.layout, task.uid, task.attempt):
             return
         is_machine = row_for(host.layout, task.spec.work).scope == "machine"
         for one in self._installed().values() if is_machine else (host,):
@@ -93,7 +93,7 @@ class StepRunner:
         host, task = self._host, self._task
         reboots.check_possible(host.config)
         is_upgrade = task.spec.work is None  # keadm then starts the target itself, and cannot defer in mid-attempt.
-        if not (task.spec.rollback or load_request(host.layout, task.uid, task.attempt)):
+        if not (task.spec.from_backup or load_request(host.layout, task.uid, task.attempt)):
             hosts = self._installed().values()
             reboots.check_return(one for one in hosts if not (is_upgrade and one.service.name == host.service.name))
         return host.config.reboot_timeout + (reboots.max_wait(host.config) if is_upgrade else 0.0)

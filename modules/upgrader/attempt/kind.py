@@ -168,7 +168,7 @@ def step_done(task: Task, outcome: Outcome) -> StepDone:
 
 def _mark_temporary(text: str, task: Task) -> str:
     """Tell the cloud that a check of a rollout's upgrade may pass later. Other jobs are retried by their users."""
-    is_retried = task.step == CHECK and task.spec.origin is not None and not task.spec.rollback
+    is_retried = task.step == CHECK and task.spec.origin is not None and not task.spec.from_backup
     return TEMPORARY + text if is_retried else text
 
 

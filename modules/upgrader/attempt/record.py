@@ -38,6 +38,8 @@ class Goal(Struct, frozen=True, kw_only=True):
     """The rollout and release that the attempt belongs to."""
     packages: tuple[str, ...] = ()
     """The packages that install the program, or none if it is replaced as a file."""
+    keeps_data: bool = False
+    """Whether a requested rollback leaves `database` and `files` as they are. Its revert restores them too."""
     work: str = ""
     """The tag of the job's `work`, such as `ConfigUpdate`. It is empty for an upgrade or its rollback."""
     details: Any = None

@@ -83,6 +83,7 @@ def request_of(plan: Plan, config: Config) -> Request:
         timeout=plan.timeout,
         details=plan.details,
         packages=plan.packages,
+        keeps_data=plan.keeps_data,
         work=plan.work,
         settings=settings_of(config),
     )
@@ -104,6 +105,7 @@ def plan_of(request: Request, old_digest: str = "") -> Plan:
         timeout=request.timeout,
         origin=request.origin,
         packages=request.packages,
+        keeps_data=request.keeps_data,
         work=request.work,
         details=request.details,
     )

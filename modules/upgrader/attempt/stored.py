@@ -26,6 +26,8 @@ SECTION_DEFAULTS: dict[str, Any] = {
     "prepared_targets": [],
 }
 """The fields of the sections that every stored record has, with their defaults."""
+_KEEPING_DATA = "RollbackKeepingData"
+"""The stored `work` of a rollback that keeps the data. Releases up to 0.5.0 would ignore a mere flag."""
 
 
 class _Flags(Struct, frozen=True):
@@ -68,6 +70,8 @@ def flatten(value: Struct) -> dict[str, Any]:
     """Return the stored fields of a record or a request."""
     stored = msgspec.json.decode(msgspec.json.encode(value), type=dict[str, Any])
     for plan in _plans_in(stored):
+        if plan.pop("keeps_data"):
+            plan.update(work=_KEEPING_DATA)
         if plan["work"] in ("", "ConfigUpdate", "Reboot"):
             plan.update(config=plan.pop("details"), reboot=plan.pop("work") == "Reboot")
         else:
@@ -85,6 +89,8 @@ def decode_stored(data: bytes, wanted: type[_T]) -> _T:
         for plan in _plans_in(stored):
             if "work" not in plan:
                 plan.update(work=_work_of(plan), details=plan.get("config"))
+            if plan["work"] == _KEEPING_DATA:
+                plan.update(work="", keeps_data=True)
             if "event" in plan:
                 _read_flags(plan)
     except (LookupError, TypeError, AttributeError) as error:

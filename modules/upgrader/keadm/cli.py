@@ -150,6 +150,7 @@ def _parser() -> argparse.ArgumentParser:
     rollback = _add_action(actions, "rollback", "restore a version from its backup")
     rollback.set_defaults(command=commands.rollback)
     rollback.add_argument("--historical-version", default="", metavar="VERSION", help="default: the latest backup")
+    rollback.add_argument("--keep-data", action="store_true", help="leave the target's database and files as they are")
     rollback.add_argument(
         "--for-restore", action="store_true", help="leave the service stopped, to restore etcd's data"
     )

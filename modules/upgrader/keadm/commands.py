@@ -23,6 +23,7 @@ from modules.upgrader.attempt.operation import Operation
 from modules.upgrader.attempt.record import Plan, load_record, save_record
 from modules.upgrader.attempt.request import is_revert_pending, read_request
 from modules.upgrader.attempt.result import describe_ignored_probes, rollback_command
+from modules.upgrader.attempt.stopping import remarks_on_processes
 from modules.upgrader.config import Config
 from modules.upgrader.host.backups import restorable
 from modules.upgrader.host.backups.backup import load_backup
@@ -40,7 +41,7 @@ from modules.upgrader.versions import datastore, planning
 from modules.upgrader.versions.prune import prune_staged
 from modules.upgrader.versions.report_file import report, write_report
 from modules.upgrader.versions.restore import notes_on_paths
-from modules.upgrader.versions.restore_plan import Occasion, preview_rollback
+from modules.upgrader.versions.restore_plan import Occasion, may_have_data, preview_rollback
 from modules.upgrader.versions.section import VersionSection
 from modules.upgrader.versions.unrestored import describe_copy
 
@@ -67,12 +68,15 @@ def upgrade(arguments: argparse.Namespace, config: Config) -> int:
 def rollback(arguments: argparse.Namespace, config: Config) -> int:
     """Run `keadm rollback edge`."""
     host = Host(config)
+    keeps_data = arguments.keep_data and may_have_data(host)
+    if arguments.keep_data and arguments.for_restore:
+        raise RejectedError("--keep-data verifies the old version, which --for-restore leaves stopped; give only one")
     if arguments.dry_run:
         to = arguments.historical_version or planning.last_backup(host, host.installed_or_none() or "unknown")
         if arguments.for_restore:
             raise RejectedError("--for-restore has no dry run; leave out one of the two flags")
         datastore.require_readable(host, checked_version(to))
-        return _print_dry_run(dry_run.rollback(host, checked_version(to)))
+        return _print_dry_run(dry_run.rollback(host, checked_version(to), keeps_data=keeps_data))
     with lock_host(host, "RollBack") as lock:
         finish_interrupted(host)
         installed = host.installed_or_none() or "unknown"
@@ -89,12 +93,14 @@ def rollback(arguments: argparse.Namespace, config: Config) -> int:
         try:
             to = arguments.historical_version or planning.last_backup(host, installed)
             plan = planning.rollback(host, str(uuid.uuid4()), installed, checked_version(to))
+            plan = replace(plan, keeps_data=keeps_data)
             if arguments.for_restore:
                 plan = replace(plan, operation=Operation.ROLLBACK_FOR_RESTORE)
             else:
                 datastore.require_readable(host, to)
             _run_hook(arguments.pre_run)
-            preview_rollback(host, load_backup(host.layout, plan.backup, whole=False), Occasion.REQUEST)
+            backup_to_restore = load_backup(host.layout, plan.backup, whole=False)
+            preview_rollback(host, backup_to_restore, Occasion.of_request(keeps_data=keeps_data))
         except BeehiveError as error:
             write_report(
                 host.files, host.layout, report("Rollback", installed, arguments.historical_version, str(error))
@@ -266,6 +272,8 @@ def _finish(host: Host, arguments: argparse.Namespace, result: AttemptResult, pl
             f" The restored data are {describe_copy(since)}."
             f" To restore the backup's data, run: {rollback_command(plan.backup, host.layout.target)}"
         )
+    if plan.keeps_data:
+        more = f" Its data was kept.{more}"
     if plan.operation is Operation.ROLLBACK_FOR_RESTORE:
         more += " It is stopped; restore its datastore before you start it."
     code = _print_result(result, host, more)
@@ -277,6 +285,9 @@ def _finish(host: Host, arguments: argparse.Namespace, result: AttemptResult, pl
         print(f"Configuration: {later}.")
     for note in notes_on_paths(host.layout, record) if record else ():
         print(f"Note: {note}.")
+    if record:
+        for remark in remarks_on_processes(record):
+            print(f"Warning: {remark}.", file=sys.stderr)
     if record and record.ignored_probes:
         print(f"Warning: {describe_ignored_probes(record)}.", file=sys.stderr)
     return _post_run(arguments) if code == EXIT_OK else code

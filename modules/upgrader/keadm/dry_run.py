@@ -93,11 +93,11 @@ def _describe_staging(host: Host, version: str, image: str, pin: str) -> tuple[l
     return [f"fetch {found.reference} from {found.source}: {found.size / _MB:.1f} MB"], found.size
 
 
-def rollback(host: Host, to: str) -> list[str]:
+def rollback(host: Host, to: str, *, keeps_data: bool = False) -> list[str]:
     """Return the steps of a rollback. Raises the same precondition errors as the real command."""
     _check_free(host)
     saved = load_backup(host.layout, to)
-    preview = preview_rollback(host, saved, Occasion.REQUEST)
+    preview = preview_rollback(host, saved, Occasion.of_request(keeps_data=keeps_data))
     what = _describe_differences(host, saved, preview)
     stop, change, start = _describe_restart(host, f"restore from {host.layout.backup(to)}: {what}")
     installed = host.installed_or_none()
@@ -109,6 +109,7 @@ def rollback(host: Host, to: str) -> list[str]:
     ]
     after = [
         *filter(None, (installer_of(host.layout).describe_rollback(host, to), change)),
+        *(["leave `database` and `files` as they are"] if keeps_data else []),
         *_describe_later_settings(host, to, installed),
         *_describe_reboot(host),
         start,

@@ -13,6 +13,7 @@ from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.manual_rollback import replaced_backup
 from modules.upgrader.attempt.phases import Observed
 from modules.upgrader.attempt.related_units import RelatedUnits
+from modules.upgrader.attempt.result import rollback_command
 from modules.upgrader.attempt.verify import verify
 from modules.upgrader.host.backups import covered, restorable
 from modules.upgrader.host.backups.backup import Backup, load_backup, read_manifest
@@ -21,19 +22,19 @@ from modules.upgrader.host.backups.rollback_points import note_health
 from modules.upgrader.host.files import is_full
 from modules.upgrader.host.health import preflight
 from modules.upgrader.host.health.probes import CONNECTED
-from modules.upgrader.host.health.resources import disk_free
 from modules.upgrader.host.names import keadm_log
 from modules.upgrader.host.pathset.aside import KEPT_ROLLBACKS, Aside, directories_in, next_directory
 from modules.upgrader.host.pathset.save import remove_unused
 from modules.upgrader.host.program.keadm import is_upstream_keadm, update_keadm
 from modules.upgrader.host.program.recorded import record_version
+from modules.upgrader.redaction import describe_error
 from modules.upgrader.staging import further_images
 from modules.upgrader.staging.stager import load_extracted
 from modules.upgrader.versions.planning import repair_command
 from modules.upgrader.versions.providers import is_builtin
 from modules.upgrader.versions.report_file import write_expected_report
 from modules.upgrader.versions.restore import Restore, backup_to_restore, occasion_of
-from modules.upgrader.versions.restore_plan import preview_rollback
+from modules.upgrader.versions.restore_plan import Occasion, cannot_keep_data, preview_rollback, space_lacking
 from modules.upgrader.versions.section import RUNNING, STOPPED, VersionSection
 from modules.upgrader.versions.snapshot import take_snapshot
 from modules.upgrader.versions.unrestored import prune_unrestored
@@ -100,7 +101,9 @@ class Backups(Part):
 
     def prepare_rollback(self) -> None:
         """Begin the backup of the version that a requested rollback replaces."""
-        if same(self.host.installed_or_none(), self.plan.from_version):
+        if self.plan.keeps_data:
+            self._writer = self._begin_way_back()
+        elif same(self.host.installed_or_none(), self.plan.from_version):
             with contextlib.suppress(BeehiveError, OSError):  # It is tried again after the stop.
                 self._writer = self._begin_replaced()
         else:  # The installed binary is broken and cannot be a fallback.
@@ -113,11 +116,19 @@ class Backups(Part):
 
     def _begin_replaced(self) -> BackupWriter | None:
         """Return None if the backup would take space that the rollback or the service needs."""
-        wanted = read_manifest(self.layout.backup(self.plan.backup))
-        size = max(covered.size_of_installed(self.layout), wanted.paths.size if wanted and wanted.paths else 0)
-        if disk_free(self.layout.backups) < size + self.host.config.limits.reserve_bytes:
+        if space_lacking(self.host, read_manifest(self.layout.backup(self.plan.backup))):
             return None
         return self._begin(Backup(self.plan.from_version, (), replaced=True))
+
+    def _begin_way_back(self) -> BackupWriter:
+        """Like `_begin_replaced`, for a rollback that keeps the data and so cannot do without this backup."""
+        try:
+            writer = self._begin_replaced()
+        except (BeehiveError, OSError) as error:
+            raise cannot_keep_data(describe_error(error)) from error
+        if writer is None:
+            raise cannot_keep_data("the disk is too full")
+        return writer
 
     def _backup_of_job(self) -> BackupWriter | None:
         """Return the backup that this attempt has already made, if it is intact."""
@@ -141,7 +152,7 @@ class Backups(Part):
                 writer.update(_ALL_BUT_PROGRAM - ({covered.DATABASE} if is_one_file else set()), stopped=False)
                 self._writer = writer
             except (BeehiveError, OSError):
-                if not self.plan.is_rollback:
+                if not self.plan.is_rollback or self.plan.keeps_data:
                     raise
 
     def _take_snapshot(self) -> None:
@@ -177,7 +188,10 @@ class Backups(Part):
             self.attempt.save()
 
     def _back_up_replaced(self) -> None:
-        """A damaged version is skipped, and so is one without space; any other failure cancels the rollback."""
+        """A damaged version is skipped, and so is one without space; any other failure cancels the rollback.
+
+        A rollback that keeps the data is cancelled in any case.
+        """
         writer, self._writer, problem = self._writer, None, "the disk is full"
         try:
             if writer := writer or self._begin_replaced():
@@ -192,6 +206,8 @@ class Backups(Part):
             if not is_full(error):
                 raise
         self._drop_draft()
+        if self.plan.keeps_data:
+            raise cannot_keep_data(problem)
         note = f"{NO_BACKUP}{self.plan.from_version}: {problem}"
         keadm_log.warning("%s", note)
         self.record = replace(self.record.with_section(VersionSection, unsaved=note), kept=False)
@@ -258,6 +274,8 @@ class VersionVerifier(Part):
         record = self.record
         if not record.section(VersionSection).restored or record.rollback_error:
             return
+        if occasion_of(record) is Occasion.REQUEST_KEEPING_DATA:  # The backup's own data has not run.
+            return
         current = backup_to_restore(self.layout, record)
         for name in record.section(VersionSection).restored if record.fallback else ():
             if name != current.name:
@@ -266,4 +284,6 @@ class VersionVerifier(Part):
             note_health(self.files, self.layout, current, healthy=True)
 
     def repair_command(self) -> str:
+        if occasion_of(self.record) is Occasion.REQUEST_KEEPING_DATA:
+            return f"{rollback_command(self.plan.backup, self.layout.target)} --keep-data"
         return repair_command(self.host, self.plan.backup)

@@ -42,6 +42,7 @@ def record_for(host: Host, request: Request) -> Record:
     to = request.to_version if request.from_backup else request.from_version
     installed = host.installed_or_none() or request.to_version
     plan = rollback(host, request.uid, installed, to, job=request.job, attempt=request.attempt)
+    plan = replace(plan, keeps_data=request.keeps_data)
     operation = Operation.ROLLBACK_JOB if request.from_backup else Operation.ROLLBACK
     return Record(plan=replace(plan, operation=operation, timeout=request.timeout, origin=request.origin))
 

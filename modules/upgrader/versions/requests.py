@@ -19,6 +19,7 @@ from modules.upgrader.redaction import describe_error
 from modules.upgrader.staging import stager
 from modules.upgrader.versions.planning import is_complete, last_backup, lost_from
 from modules.upgrader.versions.restore import notes_on_paths
+from modules.upgrader.versions.restore_plan import may_have_data
 from modules.upgrader.versions.section import VersionSection
 
 
@@ -56,7 +57,7 @@ def _request_upgrade(keadm: KeadmRunner) -> AttemptResult | None:
 
 def _origin_and_digest(keadm: KeadmRunner, current: str) -> tuple[str, str]:
     """Return the version to start from and the staged program's digest. Raises RejectedError if one is missing."""
-    if keadm.task.spec.rollback:
+    if keadm.task.spec.from_backup:
         load_backup(keadm.host.layout, keadm.step.version, whole=False)
         return current or keadm.step.version, ""
     extracted = stager.load_extracted(keadm.host.layout, keadm.step.version)
@@ -74,7 +75,7 @@ def _request_rollback(keadm: KeadmRunner) -> AttemptResult | None:
         return None
     installed = keadm.host.installed_or_none()
     untouched = installed and _is_untouched(keadm, installed)
-    if untouched or keadm.task.spec.rollback:
+    if untouched or keadm.task.spec.from_backup:
         return AttemptResult("RollBack", True, ReasonCode.ROLLED_BACK, "nothing was changed", installed, installed)
     _write(keadm, last_backup(keadm.host, keadm.step.version), "", undo=True)
     keadm.start()
@@ -125,7 +126,8 @@ def _write(keadm: KeadmRunner, from_version: str, digest: str, *, undo: bool) ->
     spec = keadm.task.spec
     keadm.write(
         undo=undo,
-        from_backup=spec.rollback,
+        from_backup=spec.from_backup,
+        keeps_data=spec.rollback_keeping_data and may_have_data(keadm.host),
         timeout=spec.timeout_seconds,
         from_version=from_version,
         to_version=keadm.step.version,
@@ -139,7 +141,7 @@ def _write(keadm: KeadmRunner, from_version: str, digest: str, *, undo: bool) ->
 
 def _notes(step: Step, record: Record, outcome: Outcome) -> tuple[str, ...]:
     """Return the notes on later settings, saved paths, the snapshot, an unused delta, and kubeadm."""
-    fetched = outcome.ok and step.task.step == UPGRADE and not step.task.spec.rollback
+    fetched = outcome.ok and step.task.step == UPGRADE and not step.task.spec.from_backup
     staged = stager.read_manifest(step.host.layout, step.version) if fetched else None
     return (
         record.section(VersionSection).later_settings,

@@ -177,7 +177,7 @@ class Restore(Part):
 def occasion_of(record: Record) -> Occasion:
     """Return why the attempt restores a backup."""
     if record.plan.is_rollback and not is_reverted(record.plan):
-        return Occasion.REQUEST
+        return Occasion.of_request(keeps_data=record.plan.keeps_data)
     return Occasion.FALLBACK if record.fallback else Occasion.FAILURE
 
 
@@ -233,6 +233,8 @@ def fall_back(host: Host, record: Record, problem: str) -> Record | None:
     version. The first backup is then restored again, so that the host is not left with an older version and older
     data.
     """
+    if record.plan.keeps_data:  # An older backup would bring back its data.
+        return None
     if record.plan.packages:  # The program of an older backup would not be the one in the package database.
         return None
     first = record.fallback.first if record.fallback else record.plan

@@ -5,6 +5,7 @@ The check, the dry run and keadm before the stop all use `preview_rollback`. The
 
 import enum
 import fnmatch
+import math
 from collections.abc import Iterator, Mapping, Set
 from pathlib import Path
 
@@ -16,12 +17,13 @@ from beehive.errors import RejectedError
 from beehive.text import some
 from modules.upgrader import presets
 from modules.upgrader.host import discovery
-from modules.upgrader.host.backups import covered
+from modules.upgrader.host.backups import covered, restorable
 from modules.upgrader.host.backups.backup import Backup
 from modules.upgrader.host.backups.named_paths import NamedPaths
 from modules.upgrader.host.backups.older_backups import listing_of
 from modules.upgrader.host.backups.units import misplaced_unit
 from modules.upgrader.host.health import preflight
+from modules.upgrader.host.health.resources import disk_free
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import JOBS_DROP_IN
 from modules.upgrader.host.pathset.differences import Differences, Wanted
@@ -48,6 +50,10 @@ class Occasion(enum.Enum):
     """An operator has asked for it, possibly months after the upgrade."""
     REQUEST_KEEPING_DATA = enum.auto()
     """The same, but `database` and `files` stay as they are."""
+
+    @classmethod
+    def of_request(cls, *, keeps_data: bool) -> "Occasion":
+        return cls.REQUEST_KEEPING_DATA if keeps_data else cls.REQUEST
 
     @property
     def is_requested(self) -> bool:
@@ -227,6 +233,8 @@ def preview_rollback(host: Host, backup: Backup, occasion: Occasion) -> Preview:
     preflight.check_rollback(host, backup.executable.sha256)
     planner = RestorePlanner(host, host.layout.backup(backup.version), backup, occasion, preflight.viewer(host))
     keeps_data = occasion is Occasion.REQUEST_KEEPING_DATA
+    if keeps_data:
+        _check_way_back(host, backup)
     newer = None if keeps_data else unrestored_data(host.layout, backup)
     changes: dict[str, str] = {}
     for differences in planner.differences(planner.roles() - {covered.PROGRAM}, newer, {}):
@@ -237,6 +245,40 @@ def preview_rollback(host: Host, backup: Backup, occasion: Occasion) -> Preview:
     causes = [WILL_BE_REFUSED + refusal.partition("; ")[0] for refusal in planner.refusals]
     databases = [] if keeps_data else planner.databases()
     return Preview(changes, databases, newer, [*causes, *remarks])
+
+
+def _check_way_back(host: Host, backup: Backup) -> None:
+    """Require that the installed version and its data can be saved, since the old version may damage that data."""
+    if not host.installed_or_none():
+        raise cannot_keep_data(f"{host.layout.executable} reports no version")
+    try:
+        restorable.check_paths(host)
+    except RejectedError as error:
+        raise cannot_keep_data(error.reason) from error
+    if lacking := space_lacking(host, backup):
+        raise cannot_keep_data(f"{host.layout.backups} needs {math.ceil(lacking / 1_000_000)} MB more free space")
+
+
+def cannot_keep_data(cause: str) -> RejectedError:
+    """Return the error for a rollback that keeps the data, and that would have no way back."""
+    return RejectedError(f"Keeping the data needs a backup of the installed version, but {cause}")
+
+
+def space_lacking(host: Host, restored: Backup | None) -> int:
+    """Return how many bytes are lacking to back up the installed version, and still restore and run another."""
+    installed_size = covered.size_of_installed(host.layout, preflight.viewer(host))
+    size = max(installed_size, restored.paths.size if restored and restored.paths else 0)
+    return max(0, size + host.config.limits.reserve_bytes - disk_free(host.layout.backups))
+
+
+def may_have_data(host: Host) -> bool:
+    """Return False if the target is Beehive's agent and names no data, so that every rollback keeps the data.
+
+    The released agent to which that target returns must be able to read the record of the attempt.
+    """
+    return presets.preset_of(host.config.target) != presets.BEEHIVE or bool(
+        host.layout.database or host.config.target.files
+    )
 
 
 def describe_refusals(refusals: list[str]) -> str:

@@ -31,7 +31,7 @@ from modules.upgrader.staging.images import ImageRequest
 from modules.upgrader.versions import datastore, planning, requests
 from modules.upgrader.versions.providers import check_provider, check_signable
 from modules.upgrader.versions.prune import prune_staged, sweep
-from modules.upgrader.versions.restore_plan import Occasion, preview_rollback
+from modules.upgrader.versions.restore_plan import Occasion, may_have_data, preview_rollback
 
 
 class Installer(Struct, frozen=True, kw_only=True):
@@ -89,17 +89,17 @@ async def _check(installer: Installer, step: Step) -> Outcome:
         await anyio.to_thread.run_sync(_clean_up, step, current or version)
         failure = await anyio.to_thread.run_sync(step.check_usage)
     warnings: list[str] = []
-    if failure is None and spec.rollback:
+    if failure is None and spec.from_backup:
         warnings = await anyio.to_thread.run_sync(_check_backup, step)
     elif failure is None:
         failure = await _stage(step, version)
     if failure:
         return Outcome(False, failure.code, failure.reason, current, version)
     note = await installer.fetch(step, current)
-    has_image = not spec.rollback and requests.needs_image(host, spec)
+    has_image = not spec.from_backup and requests.needs_image(host, spec)
     build = await anyio.to_thread.run_sync(stager.read_build, host.layout, version) if has_image else None
     silence = await anyio.to_thread.run_sync(installer.check, step, current)
-    if not spec.rollback:
+    if not spec.from_backup:
         warnings = await anyio.to_thread.run_sync(_check_paths, step)
     note = "; ".join(filter(None, (*warnings, preflight.kubeadm_advice(host), note)))
     return Outcome(reason=note, from_version=current, to_version=version, build=build, wait_seconds=silence)
@@ -134,7 +134,7 @@ async def _already_begun(step: Step) -> Outcome | None:
 def _check_version(step: Step) -> tuple[str, CheckFailure | None]:
     """Return the version that counts on this host, and the reason not to change it, if there is one."""
     spec, host = step.task.spec, step.host
-    if spec.rollback:  # The current version may be broken, or not run at all.
+    if spec.from_backup:  # The current version may be broken, or not run at all.
         if why := datastore.summary(host, step.version):
             raise RejectedError(why)
         current, failure = host.current_or_none(), None
@@ -143,7 +143,7 @@ def _check_version(step: Step) -> tuple[str, CheckFailure | None]:
         current, failure = host.current(), check_tool(spec.upgrade_tool, host.config.providers)
     if failure or not current.version:
         return current.version, failure
-    downgrade = spec.allow_downgrade or spec.rollback
+    downgrade = spec.allow_downgrade or spec.from_backup
     running = current.running and not kubeadm.lagging_version(host.layout, spec.version)
     skip = check_version(current.version, spec.version, allow_downgrade=downgrade, running=running)
     if skip:
@@ -153,7 +153,9 @@ def _check_version(step: Step) -> tuple[str, CheckFailure | None]:
 
 def _check_backup(step: Step) -> list[str]:
     """Check that the host can return to the step's version, and return the warnings about what would be left."""
-    return preview_rollback(step.host, load_backup(step.host.layout, step.version), Occasion.REQUEST).warnings
+    keeps_data = step.task.spec.rollback_keeping_data and may_have_data(step.host)
+    backup = load_backup(step.host.layout, step.version)
+    return preview_rollback(step.host, backup, Occasion.of_request(keeps_data=keeps_data)).warnings
 
 
 def _check_paths(step: Step) -> list[str]:
@@ -184,7 +186,7 @@ async def _stage(step: Step, version: str) -> CheckFailure | None:
 
 
 async def _back_up(step: Step) -> Outcome:
-    if step.task.spec.rollback:  # keadm saves the replaced version itself, once the service is stopped.
+    if step.task.spec.from_backup:  # keadm saves the replaced version itself, once the service is stopped.
         return Outcome(to_version=step.version)
     if begun := await _already_begun(step):
         return begun

@@ -69,6 +69,8 @@ def prune_unrestored(files: Files, layout: Layout, ended: Record, *, restored: b
     """Delete the data that the attempt has made obsolete. `restored` means that only the service's start failed."""
     section, records = ended.section(VersionSection), all_records(layout)
     failed = is_reverted(ended.plan) or ended.fallback or (ended.phase is Phase.ROLLBACK_FAILED and not restored)
+    if ended.plan.keeps_data:  # It has not restored the data that a failed rollback left.
+        return
     if failed or any(one.number > ended.number for one in records.values()):
         return
     accessed = bool(section.restored) and section.saved != RUNNING and not ended.data_untouched

@@ -457,6 +457,17 @@ def test_not_ready_nodes_are_upgraded_and_rolled_back_to_their_own_versions(flee
             fleet.registry.start()
 
 
+@pytest.mark.exhaustive
+@covers("rollbackKeepingData.job")
+def test_rollback_that_keeps_the_data_returns_the_program(fleet):
+    fleet.create("forward")
+    fleet.wait_for(SUCCESSFUL)
+    rollback = ("job", "rollback", "forward", "--keep-data", "--name", "keeping", "--yes", "-o", "json")
+    fleet.track(json.loads(command(*rollback, "--kubeconfig", str(fleet.server.kubeconfig))))
+    fleet.wait_for(SUCCESSFUL)
+    assert fleet.versions()[0] == OLD
+
+
 @covers(*(f"verify.{field}" for field in ("node", "timeoutSeconds", "minReadySeconds", "pods")))
 def test_pods_are_verified_once_the_chart_allows_it(fleet):
     verify = {"node": "Required", "timeoutSeconds": 60, "minReadySeconds": 1, "pods": True}

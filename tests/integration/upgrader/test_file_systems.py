@@ -26,7 +26,7 @@ NOBODY = 65534
 pytestmark = pytest.mark.timeout(3600)
 
 
-@pytest.mark.parametrize("generator", ["generated_hosts"])
+@pytest.mark.parametrize("generator", ["generated_hosts", "changing_hosts"])
 @pytest.mark.parametrize(("first", "count"), [(0, 15), pytest.param(15, 285, marks=pytest.mark.exhaustive)])
 def test_generated_hosts(tmp_path, generator, first, count):
     seeds = os.environ.get("BEEHIVE_SEED", str(first)), os.environ.get("BEEHIVE_CASES", str(count))
@@ -166,6 +166,18 @@ def test_other_volume_that_hides_saved_files_is_refused(tmp_path, mount, before,
     host.memory.running = ""
     assert host.roll_back().code == "RollbackFailed"
     assert (host.memory.running, config.read_text(), video.read_text()) == (FIRST, "old", "recorded")
+
+
+def test_service_that_has_moved_to_another_volume_can_be_rolled_back_with_todays_data(tmp_path, mount):
+    config = put(tmp_path / "srv/broker/config", "unchanged")
+    queue = put(tmp_path / "srv/broker/queue", "old")
+    host = Broker(tmp_path, database="/srv/broker/queue", config="/srv/broker/config")
+    assert host.upgrade().ok
+    mount(queue.parent, "ext4", 8)
+    put(config, "unchanged")
+    put(queue, "new")
+    assert not host.roll_back().ok
+    assert (host.roll_back(keeps_data=True).ok, host.memory.running, queue.read_text()) == (True, FIRST, "new")
 
 
 def test_volume_that_was_mounted_again_is_restored(tmp_path, mount):

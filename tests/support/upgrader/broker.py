@@ -4,6 +4,8 @@ import shutil
 import uuid
 from pathlib import Path
 
+from msgspec.structs import replace
+
 from beehive.config import Duration
 from modules.upgrader.attempt.record import all_records
 from modules.upgrader.config import Config, Limits, Target
@@ -89,8 +91,8 @@ class Broker(MemoryHost):
     def upgrade(self, version=SECOND, manner="good"):
         return run_attempt(self, self.stage(version, manner))
 
-    def roll_back(self, version=FIRST):
-        return run_attempt(self, planning.rollback(self, self._uid(), self.installed(), version))
+    def roll_back(self, version=FIRST, **of_plan):
+        return run_attempt(self, replace(planning.rollback(self, self._uid(), self.installed(), version), **of_plan))
 
     def _uid(self):
         return uuid.uuid4().hex

@@ -49,14 +49,14 @@ def title(job: NodeUpgradeJob, now: float) -> str:
 
 def _versions(job: NodeUpgradeJob) -> str:
     if work_of(job.spec):
-        return summary_of(job.spec) + (" (rollback)" if job.spec.rollback else "")
+        return summary_of(job.spec) + (" (rollback)" if job.spec.is_rollback else "")
     olds = {entry.historic_version for entry in job.status.node_status or () if entry.historic_version}
     before = olds.pop() if len(olds) == 1 else f"{len(olds)} versions" if olds else ""
-    if job.spec.rollback is None:
+    if not job.spec.is_rollback:
         return f"{before} → {job.spec.version}".strip()
-    return (
-        f"{before} → {'previous versions' if job.spec.rollback.node_versions else job.spec.version} (rollback)".strip()
-    )
+    has_several_versions = job.spec.rollback and job.spec.rollback.node_versions
+    kind = "rollback" if job.spec.rollback_keeping_data is None else "rollback, keeping the data"
+    return f"{before} → {'previous versions' if has_several_versions else job.spec.version} ({kind})".strip()
 
 
 def _phase(job: NodeUpgradeJob, now: float) -> str:

@@ -105,7 +105,7 @@ def _of_events(job: NodeUpgradeJob, events: Iterable[Event]) -> Iterator[Line]:
         level = "WARN" if event.type == "Warning" else "INFO"
         again = f" (x{event.count})" if event.count > 1 else ""
         if subject.uid == meta.uid:
-            is_restored = job.spec.rollback is not None and event.reason == f"Nodes{kind_of(job).done.title()}"
+            is_restored = job.spec.is_rollback and event.reason == f"Nodes{kind_of(job).done.title()}"
             reason = "NodesRolledBack" if is_restored else event.reason
             yield Line(event.last_timestamp or "", level, meta.name, f"{reason}: {event.message}{again}")
         elif subject.kind == "Node" and event.reason == started and event.message.startswith(prefix):

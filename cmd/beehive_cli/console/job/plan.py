@@ -149,11 +149,13 @@ def _without_etcd(node: Node) -> Node:
 def _remarks(job: NodeUpgradeJob, exists: bool) -> Iterator[str]:
     if job.spec.suspend:
         yield "It is suspended: no node starts before it is resumed."
-    if job.spec.prefetch is not None and job.spec.rollback is None:
+    if job.spec.prefetch is not None and not job.spec.is_rollback:
         yield f"Nodes download the image before their turn, {job.spec.prefetch.concurrency:,} at a time."
     if is_copy(job.metadata):
         yield "It is a saved copy of an earlier job, so it is held until you run beehive job resume."
-    if job.spec.rollback is not None and not work_of(job.spec):
+    if job.spec.rollback_keeping_data is not None:
+        yield "It is a rollback: each host restores the program and configuration of its backup, and keeps its data."
+    elif job.spec.is_rollback and not work_of(job.spec):
         yield "It is a rollback: each host restores its local backup, including its configuration and data."
     if exists:
         yield f"Job {job.metadata.name} already exists. This is what a new job in its place would do."

@@ -32,7 +32,7 @@ async def check_image(spec: NodeUpgradeJobSpec) -> ImageCheck | None:
 
     The hosts may reach registries that this machine cannot, so only a registry's own "not found" counts as missing.
     """
-    if work_of(spec) or spec.rollback is not None:
+    if work_of(spec) or spec.is_rollback:
         return None
     if spec.image in ("", DEFAULT_IMAGE):
         reason = "the job names no repository, so each host takes the version from its own source"

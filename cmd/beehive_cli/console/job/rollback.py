@@ -26,6 +26,10 @@ DATA_WARNING = (
     "Each host also restores the configuration and data of its backup, so the service loses what it has stored since "
     "the upgrade. Settings from configuration updates are kept if the old version works with them."
 )
+KEPT_DATA_NOTE = (
+    "Each host restores the program, its unit and its configuration, and keeps its data. If the old version does not "
+    "run on that data, the host returns to the version and the data that it has now."
+)
 _INHERITED = (
     "image", "upgradeTool", "timeoutSeconds", "concurrency", "failureTolerate", "requireConfirmation", "verify",
     "target", "allowQuorumLoss", "disruptionBudget",
@@ -116,14 +120,39 @@ def manifest(job: NodeUpgradeJob, selection: Selection, name: str, overrides: Ma
     return {"apiVersion": kind.api_version, "kind": kind.name, "metadata": metadata, "spec": spec}
 
 
-def describe(job: NodeUpgradeJob, selection: Selection, concurrency: int) -> list[str]:
+def manifests_keeping_data(
+    job: NodeUpgradeJob, selection: Selection, name: str, overrides: Mapping[str, Any]
+) -> list[Manifest]:
+    """Return the jobs of a rollback that keeps the data, one for each version.
+
+    Releases up to 0.5.0 take such a job for a downgrade, so it must be a correct one for all of its nodes.
+    """
+    if work_of(job.spec):  # The rollback of a configuration update never touches the data.
+        return [manifest(job, selection, name, overrides)]
+    groups = _grouped(selection.versions)
+    manifests = []
+    for number, (version, nodes) in enumerate(groups.items(), 1):
+        job_name = f"{name}-{number}" if name and len(groups) > 1 else name
+        ordinary = manifest(job, Selection(dict.fromkeys(nodes, version), {}), job_name, overrides)
+        spec = ordinary["spec"]
+        spec.update(rollbackKeepingData=spec.pop("rollback"), allowDowngrade=True, allowNotReady=True)
+        manifests.append(ordinary)
+    return manifests
+
+
+def describe(job: NodeUpgradeJob, selection: Selection, concurrency: int, *, keeps_data: bool = False) -> list[str]:
     """Describe what the rollback will do, including its effect on the hosts' data."""
     count = codes.nodes(len(selection.versions))
+    versions = _grouped(selection.versions)
+    pace = f"{concurrency:,} at a time"
+    if keeps_data and len(versions) > 1:
+        pace = f"in one job for each version, each of which takes {pace}"
+    effect = KEPT_DATA_NOTE if keeps_data else DATA_WARNING
     return [
-        f"Rolling back job {job.metadata.name} restores the local backup of {count}, {concurrency:,} at a time.",
-        *(f"  To {version}: {some(names)}" for version, names in _grouped(selection.versions).items()),
+        f"Rolling back job {job.metadata.name} restores the local backup of {count}, {pace}.",
+        *(f"  To {version}: {some(names)}" for version, names in versions.items()),
         *_omissions(selection),
-        "Each host keeps its program and its data." if work_of(job.spec) else DATA_WARNING,
+        "Each host keeps its program and its data." if work_of(job.spec) else effect,
     ]
 
 

@@ -16,12 +16,12 @@ from beehive.api.validate import printable
 from beehive.api.version import normalised, same
 from beehive.errors import RejectedError
 from beehive.text import some
-from beehive_cli.console.job.rollback import DATA_WARNING
+from beehive_cli.console.job.rollback import DATA_WARNING, KEPT_DATA_NOTE
 from beehive_cli.console.resource import Patch
 from beehive_cli.console.rollout.client import invalid
 from modules.rollout.plan.classify import IN_PROGRESS, Snapshot
 from modules.rollout.plan.model import NO_NODE_UPGRADED, ROLLBACK_INCOMPLETE
-from modules.rollout.plan.rollback import find_lasting_obstacle, find_returning
+from modules.rollout.plan.rollback import find_lasting_obstacle, find_returning, undo_command
 from modules.taskmanager.codes import clean_version, nodes, one_line
 
 
@@ -130,19 +130,23 @@ def retry(rollout: NodeRollout, revision: int | None = None) -> Patch:
     return _annotated(rollout, {api.RETRY: api.request_value(status)}, release=True)
 
 
-def undo(rollout: NodeRollout, revision: int | None = None) -> Patch:
+def undo(rollout: NodeRollout, revision: int | None = None, *, keeps_data: bool = False) -> Patch:
     """Return the patch that stops the revision and rolls its nodes back, or repeats a rollback that left some."""
     is_plannable = bool(unlimited_stages(rollout.spec)) and not stored_problems(rollout.metadata.name, rollout.spec)
     _must_be_current(rollout, revision, may_be_invalid=is_plannable)
     name, status = rollout.metadata.name, rollout.status
     failure = status.failure
-    is_repeated = failure is not None and failure.roll_back
+    is_repeated = failure is not None and failure.returns_nodes
     reaches_further = failure is not None and not failure.undone and status.abandoned is not None
     if is_repeated and (status.phase == api.ROLLING_BACK or (status.phase == api.ROLLED_BACK and not reaches_further)):
         raise RejectedError(
             f"Rollout {name} is {status.phase} already. To inspect it, run: beehive rollout describe {name}"
         )
-    return _annotated(rollout, {api.UNDO: api.request_value(status) + (api.AGAIN if is_repeated else "")}, release=True)
+    key, other_key = (api.UNDO_KEEPING_DATA, api.UNDO) if keeps_data else (api.UNDO, api.UNDO_KEEPING_DATA)
+    patch = _annotated(rollout, {key: api.request_value(status) + (api.AGAIN if is_repeated else "")}, release=True)
+    if other_key in (rollout.metadata.annotations or {}):  # The controller may not have acted on it yet.
+        patch["metadata"]["annotations"][other_key] = None
+    return patch
 
 
 def would_retry(rollout: NodeRollout) -> list[str]:
@@ -155,7 +159,7 @@ def would_retry(rollout: NodeRollout) -> list[str]:
     again = [f"{changed} To keep one back, run: beehive node hold NODE"] if status.changed_by_hand else []
     if status.failure is None:
         return [f"{start} will retry {nodes(status.failed)} that failed, and any whose administrator refused.", *again]
-    resumed = rollout.spec.all_stages()[0].name if status.failure.roll_back else status.failure.stage
+    resumed = rollout.spec.all_stages()[0].name if status.failure.returns_nodes else status.failure.stage
     return [
         f"{start} stopped: {status.failure.message}.",
         f"It will continue with {resumed}, and retry the failed nodes.",
@@ -163,7 +167,7 @@ def would_retry(rollout: NodeRollout) -> list[str]:
     ]
 
 
-def would_undo(snapshot: Snapshot) -> list[str]:
+def would_undo(snapshot: Snapshot, *, keeps_data: bool = False) -> list[str]:
     """Describe the effect of an undo. Raise RejectedError as `undo` does."""
     rollout = snapshot.rollout
     undo(rollout)
@@ -178,7 +182,7 @@ def would_undo(snapshot: Snapshot) -> list[str]:
         f"have finished, it restores the backups of {nodes(count)}, last first.",
         *(f"  To {version}: {some(names)}" for version, names in returning.items()),
         *(f"  Left out: {some(names)}: {why}" for why, names in left.items()),
-        DATA_WARNING,
+        KEPT_DATA_NOTE if keeps_data else DATA_WARNING,
     ]
 
 
@@ -198,7 +202,7 @@ def advice(rollout: NodeRollout) -> str:
     """Say what the operator can do about a rollout that has stopped, or return an empty string."""
     name, status = rollout.metadata.name, rollout.status
     if status.reason == ROLLBACK_INCOMPLETE:
-        return f"Once the cause is fixed, return the remaining nodes with: beehive rollout undo {name}"
+        return f"Once the cause is fixed, return the remaining nodes with: {undo_command(rollout, status.failure)}"
     again = f"Set another version or image, or try this release again with: beehive rollout retry {name}"
     return again if status.phase in (api.FAILED, api.ROLLED_BACK) else ""
 

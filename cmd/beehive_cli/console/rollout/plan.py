@@ -104,7 +104,8 @@ def lines(expected: Preview, *, everything: bool = False, screen: int | None = N
 def headlines(expected: Preview) -> list[str]:
     """Return the sentences above the table of stages."""
     snapshot, template = expected.snapshot, expected.snapshot.template
-    failure = "rolls back" if snapshot.rollout.spec.on_failure == api.ROLL_BACK else "halts"
+    rollbacks = {api.ROLL_BACK: "rolls back", api.ROLL_BACK_KEEPING_DATA: "rolls back and keeps the data"}
+    failure = rollbacks.get(snapshot.rollout.spec.on_failure, "halts")
     head = [
         f"Rollout {snapshot.rollout.metadata.name} to {template.version}, revision {snapshot.status.revision}: "
         f"{count_of(len(snapshot.selected))} selected, {len(snapshot.find(UPDATED)):,} at the version, "

@@ -77,7 +77,7 @@ def stage_phase(rollout: NodeRollout, row: StageStatus) -> str:
         return row.phase
     if row.rolled_back and not row.upgraded:
         return api.ROLLED_BACK
-    if failure.roll_back and row.upgraded:
+    if failure.returns_nodes and row.upgraded:
         return api.ROLLING_BACK if rollout.status.phase == api.ROLLING_BACK else "NotRolledBack"
     return row.phase if row.phase == api.PASSED else "Stopped"
 

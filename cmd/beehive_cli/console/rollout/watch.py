@@ -25,11 +25,11 @@ Show = Callable[[NodeRollout], None]
 def has_settled(rollout: NodeRollout) -> bool:
     """Return whether the rollout has ended, and no edit or request is about to change that."""
     status = rollout.status
-    undone = status.failure is not None and status.failure.roll_back
+    undone = status.failure is not None and status.failure.returns_nodes
     requested = (
         api.is_requested(rollout, status, api.RETRY)
-        or api.is_requested(rollout, status, api.UNDO, api.AGAIN)
-        or (api.is_requested(rollout, status, api.UNDO) and not undone)
+        or api.requested_undo(rollout, status, api.AGAIN) is not None
+        or (api.requested_undo(rollout, status) is not None and not undone)
     )
     is_current = status.observed_generation >= rollout.metadata.generation
     return is_current and status.phase in _FINAL and (status.phase == api.INVALID or not requested)

@@ -47,7 +47,7 @@ def job_row(job: NodeUpgradeJob) -> dict[str, object]:
 def _title(job: NodeUpgradeJob) -> str:
     """Say what the job does, as in `Upgrade of kubelet to v1.34.3`."""
     spec, kind = job.spec, kind_of(job)
-    verb, what = "Rollback" if spec.rollback else kind.change, summary_of(spec)
+    verb, what = "Rollback" if spec.is_rollback else kind.change, summary_of(spec)
     if kind.work:
         return f"{verb} of {what}{f' for {spec.target}' if spec.target else ''}"
     what = "previous versions" if spec.rollback and spec.rollback.node_versions else what

@@ -38,7 +38,7 @@ def control_plane_in_order(job: NodeUpgradeJob, entry: NodeEntry, context: PlanC
     if not runs_kubeadm(job.spec, node):
         return ALLOW
     is_server = upgrades_control_plane(job.spec, node)
-    if job.spec.rollback is not None or is_newer(version_of(node), job.spec.version):
+    if job.spec.is_rollback or is_newer(version_of(node), job.spec.version):
         return End(SKIPPED, codes.CONTROL_PLANE_KEPT, NO_WAY_BACK) if is_server else ALLOW
     state = context.once((_ControlPlane, job.metadata.uid), lambda: _observe(job, context))
     if state.failed:

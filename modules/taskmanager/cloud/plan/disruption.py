@@ -98,7 +98,7 @@ def _find_cause(job: NodeUpgradeJob, node: Node, context: PlanContext) -> _Cause
     """Return why a node that no job has is unavailable. The health of other nodes never holds up a rollback."""
     if not is_ready(node):
         return _Cause(_OUT, "not Ready")
-    found = _list_health(job, node, context) if job.spec.rollback is None else {}
+    found = _list_health(job, node, context) if not job.spec.is_rollback else {}
     for name, health in found.items():
         if health.state != HEALTHY:
             is_out = all(target.is_broken for target in found.values())
@@ -108,7 +108,7 @@ def _find_cause(job: NodeUpgradeJob, node: Node, context: PlanContext) -> _Cause
 
 def _find_unreported(job: NodeUpgradeJob, context: PlanContext) -> Iterator[tuple[str, _Cause]]:
     """Yield the nodes that the job or its rollout has left broken, and whose agents cannot say how they are now."""
-    jobs = context.by_rollout.get(rollout_of(job), (job,)) if job.spec.rollback is None else ()
+    jobs = context.by_rollout.get(rollout_of(job), (job,)) if not job.spec.is_rollback else ()
     for entry in (entry for sibling in jobs if sibling.status.failed for entry in entries_of(sibling.status)):
         node = context.nodes.get(entry.node_name) if entry.reason_code in _LEFT_BROKEN else None
         if node and not context.fleet.reported(entry.node_name) and _list_health(job, node, context):

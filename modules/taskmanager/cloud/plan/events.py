@@ -126,7 +126,7 @@ def _progress(
     status = job.status
     upgraded = [entry.node_name for _, entry in changed if entry.phase == SUCCESSFUL]
     if upgraded and _passed_tenth(before.successful, status.successful, status.total):
-        what = _success(job, job.spec.version) if job.spec.rollback is None else "restored from backup"
+        what = _success(job, job.spec.version) if not job.spec.is_rollback else "restored from backup"
         yield job_event(job, f"Nodes{kind_of(job).done.title()}", f"{some(upgraded)} {what}; {status.done} done")
     failures = [entry for former, entry in changed if former and entry.phase in (FAILURE, UNKNOWN)]
     failed, was = status.failed + status.unknown, before.failed + before.unknown
@@ -197,7 +197,7 @@ def _of_nodes(
         elif entry.phase == IN_PROGRESS:
             yield _on_node(node, f"{kind.change}Started", f"{prefix}{_task(job, entry)}")
         elif entry.phase in _CLOSED:
-            if job.spec.rollback is not None and (entry.reason or entry.phase != SUCCESSFUL):
+            if job.spec.is_rollback and (entry.reason or entry.phase != SUCCESSFUL):
                 prefix += f"{_task(job, entry)}: "
             event = result_event(node, entry.phase, f"{prefix}{_message(entry, job)}", kind)
             yield _identified(event, job, entry.attempt, entry.reason_code)
@@ -206,9 +206,9 @@ def _of_nodes(
 def _task(job: NodeUpgradeJob, entry: NodeEntry) -> str:
     """Say what the job does on a node. A rollback has the Event reasons of its kind, so only this text names it."""
     if kind_of(job).work:
-        return summary_of(job.spec) if job.spec.rollback is None else f"rollback of {summary_of(job.spec)}"
+        return summary_of(job.spec) if not job.spec.is_rollback else f"rollback of {summary_of(job.spec)}"
     version = job.spec.version_for(entry.node_name)
-    return f"to {version}" if job.spec.rollback is None else f"rollback to {version}"
+    return f"to {version}" if not job.spec.is_rollback else f"rollback to {version}"
 
 
 def result_event(node: Node, phase: str, note: str, kind: JobKind = UPGRADES) -> RecordEvent:
@@ -232,7 +232,7 @@ def _success(job: NodeUpgradeJob, version: str) -> str:
 
 
 def _done(job: NodeUpgradeJob) -> str:
-    return kind_of(job).done if job.spec.rollback is None else "rolled back"
+    return kind_of(job).done if not job.spec.is_rollback else "rolled back"
 
 
 def job_event(job: NodeUpgradeJob, reason: str, note: str, warning: bool = False) -> RecordEvent:

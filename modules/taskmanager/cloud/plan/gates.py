@@ -84,7 +84,10 @@ def reachable(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> De
 
 def supports_rollback(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:
     """Fail a node of a rollback job if its agent is too old. That agent would download the version instead."""
-    if job.spec.rollback is not None and context.fleet.cannot_roll_back(entry.node_name):
+    if job.spec.rollback_keeping_data is not None and context.fleet.cannot_keep_data(entry.node_name):
+        reason = "its agent is too old for a rollback that keeps the data; upgrade it, or downgrade with allowDowngrade"
+        return End(FAILURE, codes.ROLLBACK_UNSUPPORTED, reason)
+    if job.spec.is_rollback and context.fleet.cannot_roll_back(entry.node_name):
         return End(FAILURE, codes.ROLLBACK_UNSUPPORTED, codes.explain(FAILURE, codes.ROLLBACK_UNSUPPORTED, ""))
     return ALLOW
 

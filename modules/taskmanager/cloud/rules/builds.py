@@ -23,7 +23,7 @@ def needs_binding(job: NodeUpgradeJob) -> bool:
     """Return whether several nodes may download the job's image, and no digest says which one that is."""
     pins = job.spec.image_digest_gatter
     is_pinned = bool(job.status.digests or (pins and pins.by_architecture()))
-    has_image = job.kind == KIND and job.spec.rollback is None
+    has_image = job.kind == KIND and not job.spec.is_rollback
     return has_image and not is_pinned and (job.status.total > 1 or bool(rollout_of(job)))
 
 

@@ -53,7 +53,7 @@ def eligible(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Dec
         return ALLOW
     target = target_of(node, job.spec.target)
     is_current = is_ready(node) if target is None or target.shown_by_node else is_connected(node)
-    if job.spec.rollback is not None or not is_current or (target and target.unfinished):
+    if job.spec.is_rollback or not is_current or (target and target.unfinished):
         return ALLOW
     if target and target.health and target.health.state == DOWN:
         return ALLOW
@@ -84,7 +84,7 @@ def not_withdrawn(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -
     The rollout cannot know it while a Node that was recreated has no inventory.
     """
     release, name = release_of(job), entry.node_name
-    if not release.id or job.spec.rollback is not None or name in release.reinstall:
+    if not release.id or job.spec.is_rollback or name in release.reinstall:
         return ALLOW
     node, session = context.nodes[name], context.fleet.sessions.get(name)
     if session and TARGETS_FEATURE in session.features and inventory_of(node) is None:

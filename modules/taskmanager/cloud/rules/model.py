@@ -9,7 +9,7 @@ from msgspec import Struct
 from beehive.api.node import Node
 from beehive.api.nodeupgradejob import JobStatus, NodeEntry, NodeUpgradeJob
 from beehive.messages.fleet import Session
-from beehive.messages.tasks import ROLLBACK_FEATURE, TaskReport, WatchHealth
+from beehive.messages.tasks import KEEP_DATA_FEATURE, ROLLBACK_FEATURE, TaskReport, WatchHealth
 from modules.taskmanager.cloud.rules.node_index import NodeIndex
 from modules.taskmanager.cloud.rules.result import Result
 
@@ -45,6 +45,10 @@ class Fleet(Struct, frozen=True):
     def cannot_roll_back(self, node: str) -> bool:
         """Return whether the node is connected with an agent that is too old to roll back on request."""
         return node in self.online and ROLLBACK_FEATURE not in self.features.get(node, ())
+
+    def cannot_keep_data(self, node: str) -> bool:
+        """Return whether the node is connected with an agent that is too old for a rollback that keeps the data."""
+        return node in self.online and KEEP_DATA_FEATURE not in self.features.get(node, ())
 
     def is_upstream(self, node: str) -> bool:
         """Return whether the node is connected with KubeEdge's EdgeCore instead of Beehive's agent."""

@@ -31,7 +31,7 @@ def outdated_agent(job: NodeUpgradeJob, name: str, context: PlanContext) -> End 
 def misreads_version(job: NodeUpgradeJob, node: Node, context: PlanContext) -> End | None:
     """Skip an agent that needs three numbers before its version is compared, because that may be a library's."""
     is_usual = not job.spec.target or work_of(job.spec) or is_version(job.spec.version)
-    return None if is_usual or job.spec.rollback is not None else outdated_agent(job, node.metadata.name, context)
+    return None if is_usual or job.spec.is_rollback else outdated_agent(job, node.metadata.name, context)
 
 
 def _lacks_features(job: NodeUpgradeJob, name: str, features: tuple[str, ...]) -> End | None:
@@ -55,7 +55,7 @@ def agent_understands(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContex
 def _hides_kubernetes(job: NodeUpgradeJob, node: Node, context: PlanContext) -> bool:
     """Return whether the Node may not show yet that the rules for kubeadm or for version skew apply to this upgrade."""
     name = node.metadata.name
-    if work_of(job.spec) or job.spec.rollback is not None or name not in context.fleet.sessions:
+    if work_of(job.spec) or job.spec.is_rollback or name not in context.fleet.sessions:
         return False
     if reported := parsed(context.fleet.reported(name)):
         return _role(reported.target(job.spec.target)) != _role(target_of(node, job.spec.target))

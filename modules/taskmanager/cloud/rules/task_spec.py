@@ -27,9 +27,10 @@ def task_spec(spec: NodeUpgradeJobSpec, digests: Mapping[str, str] | None = None
         digests=pins or None,
         check_items=spec.check_items or (),
         require_confirmation=spec.require_confirmation,
-        allow_downgrade=spec.allow_downgrade or spec.rollback is not None,
+        allow_downgrade=spec.allow_downgrade or spec.is_rollback,
         upgrade_tool=spec.upgrade_tool,
         timeout_seconds=spec.timeout_seconds or DEFAULT_TIMEOUT,
-        rollback=spec.rollback is not None,
+        rollback=spec.rollback is not None and spec.rollback_keeping_data is None,
+        rollback_keeping_data=spec.rollback_keeping_data is not None,
         target=spec.target or "",
     )

@@ -27,6 +27,10 @@ class Wanted(Struct, frozen=True):
     optional_roles: Collection[str] = ()
     """The roles that are left without a word if their place is no longer the one that was saved."""
 
+    def covers(self, path: str, role: str) -> bool:
+        """Return whether both the role and the path are wanted."""
+        return role in self.roles and self.includes(path, role)
+
 
 class Differences:
     """How the disk differs from the wanted part of a saved set. `known` has digests by `stamp_of`. Raises OSError."""
@@ -62,7 +66,7 @@ class Differences:
 
     def _avoid_obstacles(self, entries: Mapping[str, Entry], wanted: Wanted) -> set[str]:
         """Return the places that must be left. Note those of them that concern a wanted path."""
-        obstacles = find_obstacles(self.disk, self.listing, entries)
+        obstacles = find_obstacles(self.disk, self.listing, entries, wanted.covers)
         places = {*obstacles.refused, *obstacles.new_volumes}
         if not places:
             return places
@@ -110,7 +114,7 @@ class Differences:
         missing = {
             path: entry
             for path, entry in unseen.items()
-            if entry.role in wanted.roles and wanted.includes(path, entry.role)
+            if wanted.covers(path, entry.role)
             if self._can_return(entry, unseen) and not is_within(path, skipped)
         }
         # A wanted path needs the directories above it, even if those are not wanted themselves.

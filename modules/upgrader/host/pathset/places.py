@@ -2,10 +2,12 @@
 
 import os
 import stat
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
+from pathlib import Path
 from typing import NamedTuple
 
 from beehive.errors import RejectedError
+from modules.upgrader.host.files import digest_of
 from modules.upgrader.host.pathset.disk import Disk, is_within
 from modules.upgrader.host.pathset.model import Entry, Listing, shown
 from modules.upgrader.host.pathset.mounts import are_different
@@ -32,8 +34,14 @@ def check_places(disk: Disk, listing: Listing) -> None:
         raise RejectedError(problem)
 
 
-def find_obstacles(disk: Disk, listing: Listing, entries: Mapping[str, Entry]) -> Obstacles:
-    """Compare the places of a set, whose `entries` are given by path, with the disk. Raises OSError."""
+def find_obstacles(
+    disk: Disk, listing: Listing, entries: Mapping[str, Entry], is_wanted: Callable[[str, str], bool]
+) -> Obstacles:
+    """Compare the places of a set, whose `entries` are given by path, with the disk. Raises OSError.
+
+    `is_wanted` is given a path and its role. Another volume is written to only if that loses nothing, as with the empty
+    replacement for a failed disk, or with a copy of the saved files.
+    """
     refused = dict((*_missing_volumes(disk, listing), *_moved_parents(disk, listing)))
     new_volumes = []
     for volume in _other_volumes(disk, listing, entries):
@@ -41,7 +49,7 @@ def find_obstacles(disk: Disk, listing: Listing, entries: Mapping[str, Entry]) -
         hides_saved_file = volume in entries and not entries[volume].is_directory
         if not (hides_saved_paths or hides_saved_file):
             new_volumes.append(volume)
-        elif _has_files(disk, listing, volume):  # An empty one may be the replacement for a disk that has failed.
+        elif _would_lose_files(disk, listing, entries, volume, is_wanted):
             refused[volume] = (
                 f"{shown(volume)} is not the volume that was backed up; unmount it, or move its files away"
             )
@@ -84,10 +92,23 @@ def _other_volumes(disk: Disk, listing: Listing, entries: Mapping[str, Entry]) -
             yield volume
 
 
-def _has_files(disk: Disk, listing: Listing, volume: str) -> bool:
-    """Return whether a restore would find anything but directories on the volume."""
+def _would_lose_files(
+    disk: Disk, listing: Listing, entries: Mapping[str, Entry], volume: str, is_wanted: Callable[[str, str], bool]
+) -> bool:
+    """Return whether a restore would overwrite or remove a file on the volume."""
     inner_mounts = {path for path in disk.mounts if path.startswith(f"{volume}/")}
-    for path, _, status in disk.walk(listing.scopes, skipped=inner_mounts):
-        if not stat.S_ISDIR(status.st_mode) and is_within(path, (volume,)):
+    for path, role, status in disk.walk(listing.scopes, skipped=inner_mounts):
+        if stat.S_ISDIR(status.st_mode) or not (is_within(path, (volume,)) and is_wanted(path, role)):
+            continue
+        saved = entries.get(path)
+        if saved is None or (stat.S_IFMT(saved.mode), saved.size) != (stat.S_IFMT(status.st_mode), _size(status)):
+            return True
+        if saved.link and saved.link != disk.link_text(path):
+            return True
+        if saved.is_file and saved.sha256 != digest_of(Path(disk.at(path))):
             return True
     return False
+
+
+def _size(status: os.stat_result) -> int:
+    return status.st_size if stat.S_ISREG(status.st_mode) else 0

@@ -25,7 +25,7 @@ from modules.upgrader.versions.steps import VersionKind, version_kind
 
 def _check(step: Step, current: str) -> float:
     host, spec = step.host, step.task.spec
-    if spec.rollback:
+    if spec.from_backup:
         return 0.0
     check_host(host, spec.upgrade_tool)
     programs = unpack(host, current, spec.version) if host.layout.packages else host.layout.upgrade(spec.version)

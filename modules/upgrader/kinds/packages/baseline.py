@@ -128,6 +128,8 @@ class Baseline:
             self._files.link(target, str(source.readlink()))
         else:
             self._files.copy(source, target)
+            status = source.stat()
+            os.utime(target, ns=(status.st_atime_ns, status.st_mtime_ns), follow_symlinks=False)
 
     def _save(self, saved: _Saved) -> None:
         self._files.replace(self._directory / _MANIFEST, msgspec.json.encode(saved))

@@ -30,14 +30,14 @@ async def _fetch(step: Step, current: str) -> str:
     host, spec = step.host, step.task.spec
     step.report("downloading packages")
     from_image = stager.uses_image(host, spec.image)
-    if spec.upgrade_tool != KEADM and not spec.rollback:
+    if spec.upgrade_tool != KEADM and not spec.from_backup:
         raise RejectedError(f"upgradeTool {spec.upgrade_tool} cannot be used for a target with install: package")
     if spec.digests and not from_image:
         raise RejectedError("The job pins an image's digest but names no image with packages; set spec.image")
 
     def download() -> str:
         packages = target.check_target(host, spec.timeout_seconds, anyio.from_thread.check_cancelled)
-        if spec.rollback:
+        if spec.from_backup:
             return target.rollback_warning(target.fetch_rollback(host, packages, current or spec.version, spec.version))
         transaction = target.fetch_upgrade(host, packages, current, spec.version, from_image=from_image)
         check_packaged_kubelet(host, current, spec.version)

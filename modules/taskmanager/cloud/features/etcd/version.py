@@ -20,7 +20,7 @@ _RULE = "v1.34 has etcd 3.6, before which every member must run etcd 3.5.26 or n
 
 def version_objection(spec: NodeUpgradeJobSpec, node: Node, verdict: QuorumEvaluated) -> Wait | End | None:
     """Return why this etcd Node must not be the first to get etcd 3.6, or None."""
-    if spec.rollback is not None or work_of(spec) or step_of(spec, node) != _STEP:
+    if spec.is_rollback or work_of(spec) or step_of(spec, node) != _STEP:
         return None
     if not (is_distribution(version_of(node)) or runs_kubeadm(spec, node)):
         return None

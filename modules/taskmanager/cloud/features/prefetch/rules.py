@@ -21,7 +21,7 @@ class PrefetchFacts(Struct, frozen=True):
 
 def prefetches(job: NodeUpgradeJob) -> bool:
     """Return whether the job's nodes download ahead of their turn. A rollback downloads nothing."""
-    return job.spec.prefetch is not None and job.spec.rollback is None
+    return job.spec.prefetch is not None and not job.spec.is_rollback
 
 
 def prefetched(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext) -> Decision:

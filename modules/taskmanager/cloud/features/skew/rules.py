@@ -51,7 +51,7 @@ def check_skew(
     pending if that is needed but not known. A rollback returns a node to where it was, and is always allowed.
     """
     step = step_of(spec, node)
-    if step is None or step.old == step.new or spec.rollback is not None:
+    if step is None or step.old == step.new or spec.is_rollback:
         return OK
     if gap := explain_gap(step):
         return Failed(gap)
@@ -104,7 +104,7 @@ def keeps_version_skew(job: NodeUpgradeJob, entry: NodeEntry, context: PlanConte
 def _without_step(spec: NodeUpgradeJobSpec, node: Node) -> Decision:
     """Wait if the policy applies, but the running version is unknown. A Node that is not Ready may be repaired."""
     target = target_of(node, spec.target)
-    applies = target is not None and target.kubernetes and not spec.allow_version_skew and spec.rollback is None
+    applies = target is not None and target.kubernetes and not spec.allow_version_skew and not spec.is_rollback
     is_unknown = applies and is_ready(node) and not running_minor(spec, node)
     return Wait("neither its Node nor its agent shows its Kubernetes version") if is_unknown else ALLOW
 

@@ -225,7 +225,7 @@ def _failed(job: NodeUpgradeJob, entry: NodeEntry, cause: str, context: PlanCont
         return _unhealthy(entry, cause, context)
     if (node := context.nodes.get(entry.node_name)) and upgrades_control_plane(job.spec, node):
         return _unhealthy(entry, f"{cause}; {NO_WAY_BACK}", context)
-    if job.spec.rollback is not None:  # undoing it would return to the version that the operator wants to leave
+    if job.spec.is_rollback:  # undoing it would return to the version that the operator wants to leave
         return _unhealthy(entry, f"the backup was restored, but {cause}", context)
     if entry.phase != IN_PROGRESS:
         return _unhealthy(entry, f"{cause}; not rolled back, because the host's report came late", context)

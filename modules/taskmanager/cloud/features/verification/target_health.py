@@ -34,7 +34,7 @@ def find_doubt(job: NodeUpgradeJob, entry: NodeEntry, context: PlanContext, unti
     With `until` 0, the host's own verification is enough, unless its agent knows better or is about to.
     """
     health, name = _health(job, entry, context), entry.node_name
-    if health is None or job.spec.rollback is not None:
+    if health is None or job.spec.is_rollback:
         return None
     has_finding = health.is_broken or bool(health.failure)
     if name not in context.fleet.online:
