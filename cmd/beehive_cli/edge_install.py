@@ -15,7 +15,6 @@ from beehive_cli.installer.install import Cloud
 from beehive_cli.installer.install import install as install_on
 from beehive_cli.installer.layout import Layout
 from beehive_cli.installer.package import own_package
-from beehive_cli.installer.uninstall import uninstall as uninstall_from
 from modules.edgehub.config import Config as Uplink
 
 _HOST = r"\[[0-9a-fA-F:]*\]|[A-Za-z0-9.-]+"
@@ -113,6 +112,8 @@ def install(
 @click.option("--root", metavar="DIR", help="Remove the installation below DIR.")
 def uninstall(purge: bool, root: str | None) -> None:
     """Stop the agent and remove it from this host. Its settings, identity and backups stay."""
+    from beehive_cli.installer.uninstall import uninstall as uninstall_from  # noqa: PLC0415 - loads the upgrader
+
     with _exit_codes():
         host.require_root()
         uninstall_from(_layout(root), purge=purge)
