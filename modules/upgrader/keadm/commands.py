@@ -59,7 +59,8 @@ def upgrade(arguments: argparse.Namespace, config: Config) -> int:
     if arguments.dry_run:
         return _print_dry_run(dry_run.upgrade(host, version, arguments.image, arguments.image_digest))
     if not (arguments.force or arguments.upgradeID or _ask_for_confirmation(host, version)):
-        return EXIT_OK
+        print("\nNothing was changed. To upgrade without a question, add --yes.", file=sys.stderr)
+        return EXIT_USAGE
     with lock_host(host, "Upgrade") as lock:
         finish_interrupted(host)
         return _upgrade_manually(host, arguments, version, lock)

@@ -94,7 +94,9 @@ def test_busy_host_exits_with_3_and_keeps_the_report(edge: Make, capsys: pytest.
     assert host.starts() == [OLD]
 
 
-@pytest.mark.parametrize(("answer", "code", "starts"), [("y\n", 0, [OLD, NEW]), ("\n", 0, [OLD]), ("no\n", 0, [OLD])])
+@pytest.mark.parametrize(
+    ("answer", "code", "starts"), [("y\n", 0, [OLD, NEW]), ("", 2, [OLD]), ("\n", 2, [OLD]), ("no\n", 2, [OLD])]
+)
 def test_upgrade_asks_for_confirmation(
     edge: Make, monkeypatch: pytest.MonkeyPatch, answer: str, code: int, starts: list[str]
 ) -> None:
@@ -103,6 +105,12 @@ def test_upgrade_asks_for_confirmation(
     assert keadm(host, "upgrade", "edge", "--toVersion", NEW) == code
     assert host.starts() == starts
     assert host.layout.report.exists() == (starts != [OLD]), "an answer of no leaves lock and report untouched"
+
+
+def test_yes_answers_the_question(edge: Make) -> None:
+    host = edge(GOOD)
+    assert keadm(host, "upgrade", "edge", "--toVersion", NEW, "--yes") == 0
+    assert host.starts() == [OLD, NEW]
 
 
 def test_backup_uses_kubeedges_layout_and_report(edge: Make) -> None:
