@@ -12,17 +12,21 @@ from collections import deque
 from collections.abc import Callable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
-from typing import Any, BinaryIO, TypeAlias, TypeVar
+from typing import Any, TypeAlias, TypeVar
 
 import msgspec
 import yaml
 
 from beehive import files
+from modules.upgrader.host.execution import syscalls
 
 _T = TypeVar("_T")
 _CHUNK = 1024 * 1024
 _SYNC_TIMEOUT = 60.0
 _SYNC_THREADS, _MAX_UNSYNCED = 8, 128
+_MAX_SINGLE_SYNCS = 256
+"""How many files of one block are synced singly. Syncing a whole file system also waits for other programs' writes."""
+_SMALL = 64 * 1024
 _FICLONE = 0x40049409
 _LABEL = "security.selinux"
 _ACLS = ("system.posix_acl_access", "system.posix_acl_default")
@@ -38,14 +42,28 @@ class Files(files.Files):
 
     @contextlib.contextmanager
     def syncing_in_background(self) -> Iterator[None]:
-        """Let this thread's `copy` return before its sync. The copies are durable when the block ends without error."""
+        """Let this thread's `copy`, `give` and `sync_soon` return before their sync.
+
+        Their changes are durable when the block ends without an error.
+        """
         with ThreadPoolExecutor(_SYNC_THREADS) as pool:
             self._syncs = syncs = _BackgroundSyncs(pool)
             try:
                 yield
             finally:
                 self._syncs = None
-            syncs.wait(0)
+            syncs.finish()
+
+    def sync_soon(self, directory: Path) -> None:
+        """Like `sync`, but within `syncing_in_background` the entries may be durable only when that block ends."""
+        if not (self._syncs and self._syncs.covers_in_bulk(directory.stat().st_dev, directory)):
+            self.sync(directory)
+
+    def _sync_file(self, descriptor: int, path: Path) -> None:
+        if (syncs := self._syncs) and syncs.thread == threading.get_ident():
+            syncs.start(descriptor, path)
+        else:
+            os.fsync(descriptor)
 
     @contextlib.contextmanager
     def pinned(self, path: Path) -> Iterator[Path]:
@@ -68,16 +86,20 @@ class Files(files.Files):
 
     def copy(self, source: Path, target: Path, like: Path | None = None) -> None:
         """Copy and sync a file, taking mode, owner and extended attributes from `like` or else from the source."""
-        with source.open("rb") as reader:
-            descriptor = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
-            with files.named(target), os.fdopen(descriptor, "wb") as writer:
-                _copy_content(reader.fileno(), writer)
-                writer.flush()
-                _adopt(like or source, writer.fileno())
-                if (syncs := self._syncs) and syncs.thread == threading.get_ident():
-                    syncs.start(descriptor, target)
-                else:
-                    os.fsync(descriptor)
+        reader = os.open(source, os.O_RDONLY | os.O_CLOEXEC)
+        try:
+            writer = os.open(target, os.O_WRONLY | os.O_CREAT | os.O_TRUNC | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
+            try:
+                _copy_content(reader, writer)
+                _adopt(like or reader, writer)
+                self._sync_file(writer, target)
+            except OSError as error:
+                error.filename = error.filename if isinstance(error.filename, str) else str(target)
+                raise
+            finally:
+                os.close(writer)
+        finally:
+            os.close(reader)
 
     def make(self, path: Path, build: Callable[[Path], None]) -> None:
         """Call `build` to write the file, then set its mode to 0600 and sync it."""
@@ -133,7 +155,7 @@ class Files(files.Files):
             if mtime is not None:
                 os.utime(file, ns=(found.st_atime_ns, mtime), follow_symlinks=is_syncable)
             if is_syncable:
-                os.fsync(descriptor)
+                self._sync_file(descriptor, path)
         except OSError as error:
             error.filename = str(path)
             raise
@@ -178,15 +200,32 @@ class Files(files.Files):
 
 
 class _BackgroundSyncs:
-    """Syncs files in threads, so that the file system can combine the syncs."""
+    """Syncs the first files in threads, so that the file system can combine the syncs, and the rest all at once."""
 
     def __init__(self, pool: ThreadPoolExecutor) -> None:
         self._pool, self.thread = pool, threading.get_ident()
         self._running: deque[Future[None]] = deque()
+        self._count = 0
+        self._file_systems: dict[int, Path] = {}
+        """For each device that is to be synced as a whole, a path on it."""
 
     def start(self, descriptor: int, path: Path) -> None:
-        self.wait(_MAX_UNSYNCED)
-        self._running.append(self._pool.submit(self._sync, os.dup(descriptor), path))
+        if not self.covers_in_bulk(os.fstat(descriptor).st_dev, path):
+            self.wait(_MAX_UNSYNCED)
+            self._running.append(self._pool.submit(self._sync, os.dup(descriptor), path))
+
+    def covers_in_bulk(self, device: int, path: Path) -> bool:
+        """Count a path that needs a sync, and return whether `finish` will sync its whole file system."""
+        self._count += 1
+        if self._count > _MAX_SINGLE_SYNCS:
+            self._file_systems.setdefault(device, path)
+        return device in self._file_systems
+
+    def finish(self) -> None:
+        """Wait until everything is durable. Raises OSError if a sync has failed."""
+        self.wait(0)
+        for path in self._file_systems.values():
+            syscalls.sync_file_system(path)
 
     def wait(self, left: int) -> None:
         """Wait until at most this many syncs are unfinished. Raises OSError if one has failed."""
@@ -202,15 +241,21 @@ class _BackgroundSyncs:
             os.close(descriptor)
 
 
-def digest_of(path: Path) -> str:
+def digest_of(path: Path | str) -> str:
     """Return the `sha256:…` digest of a file, or an empty string if the path is missing or is no regular file."""
     try:
-        if not stat.S_ISREG(path.stat().st_mode):  # Reading a named pipe or a device may never end.
+        if not stat.S_ISREG(os.stat(path).st_mode):  # noqa: PTH116 - a pipe or a device may never end
             return ""
-        with path.open("rb") as file:
-            return f"sha256:{hashlib.file_digest(file, 'sha256').hexdigest()}"
-    except (FileNotFoundError, IsADirectoryError, NotADirectoryError):
+        descriptor = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    except (FileNotFoundError, NotADirectoryError):
         return ""
+    try:
+        digest = hashlib.sha256()
+        while data := os.read(descriptor, _SMALL):
+            digest.update(data)
+        return f"sha256:{digest.hexdigest()}"
+    finally:
+        os.close(descriptor)
 
 
 def read_json(path: Path, wanted: type[_T]) -> _T | None:
@@ -249,12 +294,17 @@ def same_attributes(found: Attributes, wanted: Attributes) -> bool:
     return wanted in (found, tuple(one for one in found if one[0] != _LABEL))
 
 
-def _copy_content(source: int, writer: BinaryIO) -> None:
+def _copy_content(source: int, target: int) -> None:
     """Share the source's blocks if the file system can, and otherwise copy all but its holes."""
-    with contextlib.suppress(OSError):
-        fcntl.ioctl(writer.fileno(), _FICLONE, source)
+    status = os.fstat(source)
+    size = status.st_size
+    if size <= _SMALL and status.st_blocks * 512 >= size:  # Asking for holes or for a clone would take longer.
+        _copy_range(source, target, 0, size)
         return
-    size, end = os.fstat(source).st_size, 0
+    with contextlib.suppress(OSError):
+        fcntl.ioctl(target, _FICLONE, source)
+        return
+    end = 0
     while end < size:
         try:
             start = os.lseek(source, end, os.SEEK_DATA)
@@ -263,21 +313,24 @@ def _copy_content(source: int, writer: BinaryIO) -> None:
             if error.errno == errno.ENXIO:  # The rest is a hole.
                 break
             start, end = end, size
-        writer.seek(start)
-        while start < end and (data := os.pread(source, min(_CHUNK, end - start), start)):
-            start += writer.write(data)
-    if writer.tell() < size:
-        writer.truncate(size)
+        _copy_range(source, target, start, end)
+    if os.fstat(target).st_size < size:
+        os.ftruncate(target, size)
 
 
-def _adopt(like: Path, descriptor: int) -> None:
-    found = like.stat()
+def _copy_range(source: int, target: int, start: int, end: int) -> None:
+    while start < end and (data := os.pread(source, min(_CHUNK, end - start), start)):
+        start += os.pwrite(target, data, start)
+
+
+def _adopt(like: Path | int, descriptor: int) -> None:
+    found = os.stat(like)  # noqa: PTH116 - it may be a descriptor
     if os.geteuid() == 0:
         # The agent lacks CAP_CHOWN. The backup's manifest records the owner instead.
         with contextlib.suppress(PermissionError):
             os.fchown(descriptor, found.st_uid, found.st_gid)
-    for name in _ACLS:  # A new file has inherited the default ACL of its directory.
-        with contextlib.suppress(OSError):
+    with contextlib.suppress(OSError):  # A new file has inherited the default ACL of its directory.
+        for name in set(os.listxattr(descriptor)).intersection(_ACLS):
             os.removexattr(descriptor, name)
     os.fchmod(descriptor, found.st_mode & 0o7777)
     # The file system may lack extended attributes, or a security label may be protected.

@@ -59,8 +59,10 @@ def fill(path):
             file.write(b"x" * 4096)
 
 
+@pytest.mark.parametrize("single_flushes", [save.MAX_SINGLE_FLUSHES, 0], ids=["one by one", "in bulk"])
 @pytest.mark.parametrize("kind", ["ext4", "xfs", "tmpfs"])
-def test_write_to_a_mapped_page_is_saved(tmp_path, mount, monkeypatch, kind):
+def test_write_to_a_mapped_page_is_saved(tmp_path, mount, monkeypatch, kind, single_flushes):
+    monkeypatch.setattr(save, "MAX_SINGLE_FLUSHES", single_flushes)
     monkeypatch.setattr(save, "SETTLED_NS", 20_000_000)
     queue = put(mount(tmp_path / DATA[1:], kind, 600) / "queue", "....")
     host = Broker(tmp_path, database=DATA)

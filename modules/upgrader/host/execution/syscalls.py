@@ -5,11 +5,13 @@ import fcntl
 import os
 import platform
 import signal
+from pathlib import Path
 
 _MFD_CLOEXEC, _MFD_ALLOW_SEALING = 1, 2
 _F_ADD_SEALS = 1033
 _F_SEAL_SHRINK, _F_SEAL_GROW, _F_SEAL_WRITE = 2, 4, 8
 _MEMFD_CREATE = {"x86_64": 319, "aarch64": 279}
+_SYNCFS = {"x86_64": 306, "aarch64": 267}
 _PIDFD_SEND_SIGNAL, _PIDFD_OPEN = 424, 434
 
 
@@ -26,6 +28,21 @@ def memory_file(name: str) -> int:
 def seal(descriptor: int) -> None:
     """Make a file in memory unchangeable."""
     fcntl.fcntl(descriptor, _F_ADD_SEALS, _F_SEAL_WRITE | _F_SEAL_SHRINK | _F_SEAL_GROW)
+
+
+def sync_file_system(path: Path | str) -> None:
+    """Make everything on the file system of this path durable. That is much quicker than syncing many files singly."""
+    if platform.system() != "Linux" or platform.machine() not in _SYNCFS:
+        os.sync()
+        return
+    descriptor = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC)
+    try:
+        _call(_SYNCFS[platform.machine()], descriptor)
+    except OSError as error:
+        error.filename = str(path)
+        raise
+    finally:
+        os.close(descriptor)
 
 
 def open_process(pid: int) -> int:

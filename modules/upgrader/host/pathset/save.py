@@ -1,8 +1,8 @@
 """Copies a set of paths into a directory, and later copies only what has changed.
 
 A file counts as unchanged without being read only if its change time proves that. A write through `mmap` sets that time
-only when it makes a clean page dirty, so each file is flushed before it is read. Some file systems, such as tmpfs, may
-not set it even then, and their files are always compared by content.
+only when it makes a clean page dirty, so each file, or its whole file system, is flushed before it is read. Some file
+systems, such as tmpfs, may not set it even then, and their files are always compared by content.
 """
 
 import contextlib
@@ -18,6 +18,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.errors import UnavailableError
+from modules.upgrader.host.execution import syscalls
 from modules.upgrader.host.files import Files, attributes_of, digest_of
 from modules.upgrader.host.pathset import database
 from modules.upgrader.host.pathset.disk import Disk, ancestors, stamp_of
@@ -37,6 +38,8 @@ from modules.upgrader.host.pathset.model import (
 RELIABLE_TIMES = frozenset({"ext3", "ext4", "xfs", "btrfs", "f2fs"})
 SETTLED_NS = 2_000_000_000
 """How old a change must be for the next one to get another time. Some file systems count whole seconds."""
+MAX_SINGLE_FLUSHES = 64
+"""After this many files, flushing their whole file system is quicker than going on one by one."""
 MAX_INLINE = 2000
 """The number of entries from which they are written to an index."""
 _THREADS, _BATCH, _FEW = 8, 512, 16
@@ -67,6 +70,9 @@ class Saver:
         self._amended = {*self.listing.removed, *(entry.path for entry in self.listing.entries)}
         self._waiting: list[Path] = []
         self._has_new_copies = False
+        self._flushes = 0
+        self._flushed_at: dict[int, int] = {}
+        """By device, when the last flush of its whole file system began."""
         self._numbers = itertools.count(1 + max((int(name) for name in self._copies() if name.isdecimal()), default=0))
         for entry in self.entries.values():  # An earlier run may have ended between its listing and `commit`.
             is_waiting = entry.copy and "/" not in entry.copy and pending(directory / entry.copy).exists()
@@ -97,13 +103,13 @@ class Saver:
                 self._amended.add(entry.path)
 
         def scan() -> Iterator[tuple[str, str]]:
-            """Yield the changed paths. After the stop, save small files here, which is quicker than in a thread."""
+            """Yield the changed paths, but save small files here, which is quicker than in a thread."""
             for path, role, found in disk.walk(scopes, roles):
                 if self._stamps.get(path) == stamp_of(found):
                     gone.discard(path)
                 elif path in logs or path in selection.sources:
                     continue
-                elif stopped and found.st_size < _SMALL:
+                elif found.st_size < _SMALL:
                     note(save((path, role)))
                 else:
                     yield path, role
@@ -170,13 +176,26 @@ class Saver:
                 return self._store(entry, name, lambda to: database.write_copy(self._files, Path(disk.at(path)), to))
             if _is_settled(disk, path, found, now) and not (stopped and has_changed):  # A flush adds to the downtime.
                 with contextlib.suppress(OSError):
-                    os.fdatasync(descriptor)
+                    self._flush(descriptor, found, stopped=stopped)
                     self._stamps[path] = stamp_of(found)
             content = Path(f"/proc/self/fd/{descriptor}")
             present = None if has_changed and not name else self._present(entry, name, content, found.st_size)
             return present or self._store(entry, name, lambda to: self._files.copy(content, to))
         finally:
             os.close(descriptor)
+
+    def _flush(self, descriptor: int, status: os.stat_result, *, stopped: bool) -> None:
+        """Make all pages of an open file clean. A file that has not changed since its file system was flushed is so."""
+        if self._flushed_at.get(status.st_dev, 0) - status.st_ctime_ns > SETTLED_NS:
+            return
+        self._flushes += 1
+        if self._flushes <= MAX_SINGLE_FLUSHES or stopped:
+            os.fdatasync(descriptor)
+            return
+        began = time.time_ns()
+        syscalls.sync_file_system(f"/proc/self/fd/{descriptor}")
+        self._flushed_at[status.st_dev] = began
+        self._flushes = 0
 
     def _entry_without_content(
         self, disk: Disk, path: str, role: str, status: os.stat_result | None, now: int

@@ -7,6 +7,7 @@ from pathlib import Path
 
 import pytest
 
+from modules.upgrader.host.execution import syscalls
 from modules.upgrader.host.files import Files
 
 
@@ -30,6 +31,16 @@ def test_every_copy_is_synced_whole_before_the_block_ends(tmp_path, monkeypatch)
     monkeypatch.setattr(os, "fsync", fsync)
     copy_in_background(tmp_path, 200)
     assert synced == {f"copy-{number}": "data" for number in range(200)}
+
+
+def test_many_copies_are_synced_with_their_file_system_once_all_are_written(tmp_path, monkeypatch):
+    single_syncs = []
+    copies_at_bulk_sync = []
+    monkeypatch.setattr(os, "fsync", single_syncs.append)
+    monkeypatch.setattr(syscalls, "sync_file_system", lambda path: copies_at_bulk_sync.append(os.listdir(path.parent)))
+    copy_in_background(tmp_path, 400)
+    assert len(single_syncs) < 400
+    assert [len(names) for names in copies_at_bulk_sync] == [401]
 
 
 def test_failed_sync_names_its_file(tmp_path, monkeypatch):
