@@ -24,7 +24,13 @@ KILLED_AT_STOP = "killed before it had stopped: "
 WORKERS_KILLED = "killed workers of the failed release: "
 FILES_IN_USE = "could use the data during the restore: "
 LEFT_RUNNING = "still running from before the stop: "
+LEFT_OUT = "in the release, but not in the target, so not installed: "
+EDITS_REPLACED = "changed on this host, and replaced by the release: "
+TAKEN_FOR_OLD_RELEASE = "taken for files of the old release, and removed: "
+KEPT_IN_DIRECTORY = "kept, although no release brought them: "
 DATA_WARNINGS = (
+    LEFT_OUT,
+    EDITS_REPLACED,
     KILLED_AT_STOP,
     WORKERS_KILLED,
     FILES_IN_USE,

@@ -26,6 +26,7 @@ _ADDED_TO_TARGETS = {
     ),
     "targetAdditions0.4": ("ignorePreflightErrors",),
     "targetAdditions0.5": ("versionArgs", "companions", "alsoRestart"),
+    "targetAdditions0.6": ("directory", "exclude"),
 }
 """An earlier release's keadm refuses these keys in `targets`, so a request has them in sections that it ignores."""
 _CHECK_NAME = re.compile(r"[A-Za-z][\w.-]*")
@@ -145,12 +146,19 @@ class Target(Struct, frozen=True, kw_only=True, rename="camel"):
     """A symlink to the installed directory, such as `/usr/local/lib/beehive/current`. The whole directory is then
     replaced, `executable` is below the link, and other versions are kept next to it. If empty, the program is one
     file."""
+    directory: str = ""
+    """The directory that is the application, such as `/opt/shop`. An upgrade replaces its files with those of the
+    release, except for the paths in `config`, `database`, `files` and `exclude`. `executable` is below it."""
+    exclude: tuple[str, ...] = ()
+    """Files and directories that are not backed up, such as logs and caches. Neither an upgrade nor a rollback touches
+    them. `*` matches within a name."""
     tool_link: str = ""
     """A second symlink next to `link`, which is updated only after a successful upgrade. keadm's units start through
     it, so a new version that cannot start never has to roll itself back."""
     image_path: str = "/usr/local/bin/edgecore"
-    """The path of the program in the image, or of its directory if `link` is set. An entry of `upgrader.targets`
-    needs none if `beehive image build` made the image, or if the image has the program at `executable`."""
+    """The path of the program in the image, or of its directory if `link` or `directory` is set. An entry of
+    `upgrader.targets` needs none if `beehive image build` made the image, or if the image has the program at
+    `executable`."""
     config: str = "/etc/kubeedge/config/edgecore.yaml"
     """The program's configuration file or directory. A rollback restores it, and a ConfigUpdateJob edits a file.
     Empty if there is none. EdgeCore's `--config` in its unit replaces the default."""
@@ -231,6 +239,8 @@ class NamedTarget(Struct, frozen=True, kw_only=True, rename="camel", forbid_unkn
     packages: tuple[str, ...] | None = None
     require_rollback_packages: bool | None = None
     link: str | None = None
+    directory: str | None = None
+    exclude: tuple[str, ...] | None = None
     tool_link: str | None = None
     image_path: str | None = None
     config: str | None = None
@@ -274,6 +284,21 @@ def _companion_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str
         taken.add(path.name)
 
 
+def _directory_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
+    for path in target.exclude or ():
+        if not path.startswith("/") or path.endswith("/") or "**" in path:
+            yield "exclude", f"{path!r} is not an absolute path; write one like /var/lib/broker/cache"
+    if not target.directory:
+        return
+    directory = PurePosixPath(target.directory)
+    if not (directory.is_absolute() and directory.name) or ".." in directory.parts or set(str(directory)) & set("*?["):
+        yield "directory", f"{target.directory!r} is not one absolute path; write one like /opt/shop"
+    elif target.link or target.companions or target.install == "package":
+        yield "directory", "cannot be combined with `link`, `companions` or `install: package`; remove one of them"
+    elif directory not in PurePosixPath(target.executable or "").parents:
+        yield "directory", f"must hold the program; set `executable` to a file in it, such as {directory}/index.js"
+
+
 def _image_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
     for image in target.images or ():
         try:
@@ -304,6 +329,7 @@ def _hook_problems(configured: Hooks) -> Iterator[tuple[str, str]]:
 def _common_problems(target: Target | NamedTarget) -> Iterator[tuple[str, str]]:
     yield from _package_problems(target)
     yield from _companion_problems(target)
+    yield from _directory_problems(target)
     for name in target.also_restart or ():
         if not _SERVICE_NAME.fullmatch(name):
             yield "alsoRestart", f"{name[:100]!r} is not a service's name; write one like broker@south"

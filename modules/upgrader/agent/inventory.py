@@ -115,7 +115,11 @@ def verified_version(host: Host) -> str:
 
 def _signature(host: Host, pid: int) -> object:
     """Return a value that changes when the program's file, its process or keadm's records do."""
-    files = [changed_at(view.seen(path)) for path in (host.layout.executable, *host.layout.companions)]
+    files = [
+        changed_at(view.seen(path))
+        for path in (host.layout.executable, *host.layout.companions, host.layout.directory)
+        if path
+    ]
     return files, changed_at(host.layout.records), pid and start_ticks(pid)
 
 

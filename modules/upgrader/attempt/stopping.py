@@ -135,7 +135,7 @@ class Stopping(Part):
     def _target_files(self) -> tuple[FileSet, FileSet]:
         """Return the target's program, and its data and settings."""
         layout = self.layout
-        program = FileSet([layout.link.parent if layout.link else layout.executable])
+        program = FileSet([layout.link.parent if layout.link else layout.directory or layout.executable])
         data = FileSet(layout.below(path) for _, path in covered.named_paths(self.host.config.target))
         with contextlib.suppress(RejectedError, OSError):  # The paths alone still identify most workers.
             for path, role, status in covered.contents(layout, covered.disk_of(layout)):

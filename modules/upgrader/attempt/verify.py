@@ -166,7 +166,7 @@ class _Health:
 
     def soak(self) -> None:
         """Watch the service for the soak time. At its end, each probe must pass once more."""
-        end = time.monotonic() + self._host.config.soak
+        end = time.monotonic() + self._host.soak()
         while (left := end - time.monotonic()) > 0:
             self._poll(left)
         self._due = {probe: due if self._failures[probe] else 0.0 for probe, due in self._due.items()}

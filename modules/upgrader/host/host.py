@@ -27,6 +27,7 @@ from modules.upgrader.host.process_supervisor import start_ticks
 from modules.upgrader.host.program.own_version import ask_version
 from modules.upgrader.host.program.recorded import recorded_version
 from modules.upgrader.host.program.target import program_of
+from modules.upgrader.host.program.tree import Account
 from modules.upgrader.host.program.version_probe import (
     NoVersionError,
     Question,
@@ -35,12 +36,13 @@ from modules.upgrader.host.program.version_probe import (
     version_of_running,
 )
 from modules.upgrader.host.services import activation, script, systemd
-from modules.upgrader.host.services.command_line import directory_of
+from modules.upgrader.host.services.command_line import account_of, directory_of
 from modules.upgrader.host.services.process import ProcessServices, boot_id, uptime
 from modules.upgrader.host.services.service import Service, ServiceManager, Status
 from modules.upgrader.host.services.systemd import SystemdServices
 
 _TOOL_RESTARTS = 3
+_WATCHDOG_MARGIN = 5.0
 
 
 class Current(Struct, frozen=True):
@@ -63,8 +65,19 @@ class Host:
         """Read the target's paths from the host's own configuration again, which may have been edited."""
         self.config = config = discovery.resolve_paths(self._settings, self.services)
         self.layout = Layout(config)
-        self.program = program_of(self.files, self.layout)
+        self.program = program_of(self.files, self.layout, self.service_account)
         self.service = Service(config.target.service, _start_command(config, self.layout), records=self.layout.records)
+
+    def service_account(self) -> Account | None:
+        """Return the user and the group that run the service, or None if they are unknown. Raises UnavailableError."""
+        return account_of(self.services.unit(self.service))
+
+    def soak(self) -> float:
+        """Return for how long a new version must stay up. systemd notices a hang only after `WatchdogSec`."""
+        with contextlib.suppress(UnavailableError):
+            if self.has_systemd and (watchdog := systemd.watchdog_seconds(self.service)):
+                return max(self.config.soak, watchdog + _WATCHDOG_MARGIN)
+        return self.config.soak
 
     def boot(self) -> str:
         """Return the ID of the current boot, as the init process sees it.

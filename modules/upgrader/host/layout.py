@@ -10,6 +10,8 @@ KEADM = "keadm"
 EXECUTABLE = "/usr/local/bin/edgecore"
 """KubeEdge's default path for EdgeCore."""
 MANIFEST = "manifest.json"
+RELEASE = "release"
+"""The name of an application's directory within a staging directory."""
 JOBS_DROP_IN = "99-beehive"
 """The name, without its suffix, of the drop-in that configuration jobs write."""
 
@@ -56,13 +58,20 @@ class Layout:
         others = dict.fromkeys(name.removesuffix(".service") for name in config.target.also_restart)
         self.also_restart = tuple(name for name in others if name != self.service)
         self.companions = () if self.packages else tuple(map(self.below, config.target.companions))
-        self.file_patterns = (*config.target.files, *map(self.origin, self.companions))
+        self.directory = None if self.packages else self._optional(config.target.directory)
+        self.excluded = config.target.exclude
+        self.data_patterns = config.target.files
+        self.file_patterns = (*self.data_patterns, *map(self.origin, self.companions))
         self.recorded_versions = self.home / "versions.json"
         self.keadm = self.below("/usr/local/bin/keadm")
         self.link = self._optional(config.target.link)
         self.tool_link = self._optional(config.target.tool_link)
         # The name of the binary or its directory within backup and staging directories.
         self.program = (self.link.parent.name or self.link.name) if self.link else self.executable.name
+        # Its path within a staging directory. An application's program is staged among its other files.
+        self.staged_program = (
+            Path(RELEASE, self.executable.relative_to(self.directory)) if self.directory else Path(self.program)
+        )
         self.config = self._optional(config.target.config)
         self.database = self._optional(config.target.database)
         self.control = self._optional(config.target.control)
@@ -100,7 +109,11 @@ class Layout:
 
     def artefact(self, version: str) -> Path:
         """Return the staged binary of a version, which is a file or a directory, or the directory of its packages."""
-        return self.upgrade(version) / self.program
+        return self.upgrade(version) / self.staged_program
+
+    def staged_directory(self, version: str) -> Path:
+        """Return where a version's files for the target's `directory` are staged."""
+        return self.upgrade(version) / RELEASE
 
     def download(self, version: str) -> Path:
         """Return the directory for partial downloads of a version's image."""

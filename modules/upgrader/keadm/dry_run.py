@@ -60,6 +60,7 @@ def upgrade(host: Host, version: str, image: str, pin: str) -> list[str]:
     return [
         *_warnings(preflight.kubeadm_advice(host), ownership_note(host)),
         *_warnings(*restorable.path_remarks(host), restorable.check_left_behind(host, version)),
+        *_warnings(stager.check_left_out(host, version) or ""),
         *_describe_interrupted(host),
         *staged,
         *(f"fetch {image.name}, which {version} needs" for image in further_images.missing_images(host, version)),
@@ -209,7 +210,8 @@ def _origin(job: str, attempt: int) -> str:
 
 
 def _describe_restart(host: Host, change: str, *, of_program: bool = True) -> list[str]:
-    name, soak = host.service.name, host.config.soak
+    name = host.service.name
+    soak = host.soak()
     dependents = ", ".join(host.stopped_with([Service(one) for one in host.layout.also_restart if of_program]))
     probes = ", ".join(probe.name for probe in host.probes(host.services.status(host.service)))
     stop = f"stop {name}" + (f", and with it {dependents}, which will be started again" if dependents else "")
@@ -218,7 +220,9 @@ def _describe_restart(host: Host, change: str, *, of_program: bool = True) -> li
 
 
 def _place(host: Host) -> str:
-    return ", ".join(map(str, (host.layout.link or host.layout.executable, *host.layout.companions)))
+    return ", ".join(
+        map(str, (host.layout.link or host.layout.directory or host.layout.executable, *host.layout.companions))
+    )
 
 
 def _size(host: Host) -> str:

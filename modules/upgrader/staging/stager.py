@@ -2,6 +2,7 @@
 
 import contextlib
 import logging
+import re
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
@@ -11,8 +12,10 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from beehive.api.nodeupgradejob import DEFAULT_IMAGE, Build
+from beehive.api.remarks import LEFT_OUT
 from beehive.api.version import same
 from beehive.errors import RejectedError, UnavailableError
+from beehive.text import some
 from modules.upgrader.config import Config, Images
 from modules.upgrader.host import view
 from modules.upgrader.host.backups.covered import size_of_data, size_of_installed
@@ -24,9 +27,10 @@ from modules.upgrader.host.health.preflight import viewer
 from modules.upgrader.host.host import Host
 from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.kubernetes.new_kubelet import check_kubelet
-from modules.upgrader.host.layout import KEADM, MANIFEST, Layout
+from modules.upgrader.host.layout import KEADM, MANIFEST, RELEASE, Layout
+from modules.upgrader.host.pathset.model import shown
 from modules.upgrader.host.program.keadm import is_upstream_keadm
-from modules.upgrader.host.program.tree import combined, digest_of_tree, size_of_tree, walk
+from modules.upgrader.host.program.tree import combined, digest_of_all, digest_of_tree, size_of_tree, walk
 from modules.upgrader.host.program.version_probe import version_of
 from modules.upgrader.staging import hub_mirror, signing
 from modules.upgrader.staging.images import (
@@ -56,6 +60,7 @@ from modules.upgrader.staging.images.signatures import SignatureError, check_sig
 from modules.upgrader.staging.wanted import kubeadm_programs, wanted_files
 
 KEADM_IN_IMAGE = "/usr/local/bin/keadm"
+_DOCUMENT = re.compile(r"(?i)(?:^|/)(?:readme|licen[cs]e|copying|notice|change|authors|docs?/|man/)|\.md$")
 _log = logging.getLogger(__name__)
 
 
@@ -80,6 +85,8 @@ class Extracted(Struct, frozen=True):
     """Why the image's delta was not used, if it has one."""
     companions: dict[str, str] = {}
     """The digests of the programs that are installed together with the binary, by name."""
+    left_out: str = ""
+    """Some names of the release's files that the target does not install, or empty if there are none."""
 
 
 def uses_image(host: Host, image: str) -> bool:
@@ -155,7 +162,8 @@ async def stage(host: Host, request: ImageRequest, access: Access | None = None)
     layout, images, directory = host.layout, host.config.images, host.layout.upgrade(request.version)
     temporary = directory.with_name(f".{directory.name}.new")
     await anyio.to_thread.run_sync(host.files.remove_tree, temporary)
-    program, keadm = temporary / layout.program, temporary / KEADM
+    program = temporary / layout.staged_program
+    keadm = temporary / KEADM
     tool = WantedFile(path=KEADM_IN_IMAGE, to=keadm, mode=0o755, policy="any", optional=True)
     fetched = await fetch(
         request,
@@ -170,20 +178,23 @@ async def stage(host: Host, request: ImageRequest, access: Access | None = None)
     if delta := fetched.delta:
         level = logging.INFO if delta.result == "applied" else logging.WARNING
         _log.log(level, "%s: %s", fetched.image.reference, delta.text)
-    if layout.link or layout.companions:
-        await anyio.to_thread.run_sync(_make_readable, layout, program)
+    if layout.link or layout.companions or layout.directory:
+        await anyio.to_thread.run_sync(_make_readable, layout, temporary)
+    placed = {file.to: file for file in fetched.files}
+    whole = placed[temporary / RELEASE if layout.directory else program]
     extracted = Extracted(
         version=request.version,
         image=fetched.image.reference,
         manifest_digest=fetched.image.manifest_digest,
-        program=await anyio.to_thread.run_sync(_digest, layout, program),
-        size=sum(file.size for file in fetched.files if file.to == program or program in file.to.parents),
+        program=await anyio.to_thread.run_sync(digest_of, program) if layout.directory else whole.sha256,
+        size=whole.size,
         keadm=next((file.sha256 for file in fetched.files if file.to == keadm), ""),
         number=next_number(layout.upgrades.glob(f"[!.]*/{MANIFEST}")),
         index_digest=fetched.image.index_digest,
         evidence=fetched.image.evidence,
         fallback=fetched.delta.text if fetched.delta and fetched.delta.result != "applied" else "",
-        companions=await anyio.to_thread.run_sync(_companion_digests, layout, temporary),
+        companions={name: placed[temporary / name].sha256 for name in _companion_names(layout)},
+        left_out=_describe_left_out(layout, fetched.left_out),
     )
     await anyio.to_thread.run_sync(_save, host.files, temporary, extracted)
     await anyio.to_thread.run_sync(host.files.replace_tree, temporary, directory)
@@ -211,9 +222,19 @@ def _installed_companions(layout: Layout) -> list[Path]:
     return [*(kubeadm.companions(layout).values() if layout.runs_kubeadm else ()), *map(view.seen, layout.companions)]
 
 
+def _companion_names(layout: Layout) -> list[str]:
+    names = [*kubeadm_programs(layout), *(path.name for path in layout.companions)]
+    return [*names, RELEASE] if layout.directory else names
+
+
 def _companion_digests(layout: Layout, directory: Path) -> dict[str, str]:
-    names = (*kubeadm_programs(layout), *(path.name for path in layout.companions))
-    return {name: digest_of(directory / name) or digest_of_tree(directory / name) for name in names}
+    return {name: digest_of(directory / name) or digest_of_tree(directory / name) for name in _companion_names(layout)}
+
+
+def _describe_left_out(layout: Layout, paths: Sequence[str]) -> str:
+    """Name the files that a user's own service may need. A preset knows what it takes, and nobody needs a README."""
+    needed = [path for path in paths if not _DOCUMENT.search(path)]
+    return some(needed, shown) if layout.is_own and not layout.packages else ""
 
 
 def _digest(layout: Layout, artefact: Path) -> str:
@@ -231,14 +252,12 @@ def _save(files: Files, directory: Path, extracted: Extracted) -> None:
     files.replace(directory / MANIFEST, msgspec.json.format(msgspec.json.encode(extracted), indent=1) + b"\n")
 
 
-def _make_readable(layout: Layout, program: Path) -> None:
+def _make_readable(layout: Layout, staging: Path) -> None:
     """Make an extracted directory accessible to the unprivileged user that runs the version query."""
     above = (layout.home.parent, layout.home) if layout.target else ()
-    for directory in (*above, layout.upgrades, program.parent):
+    for directory in (*above, layout.upgrades):
         directory.chmod(0o711)
-    top = program.parent if layout.companions else program  # Python lists the directory to find a module.
-    for directory in (top, *(path for path in walk(top) if path.is_dir())):
-        directory.chmod(0o755)
+    staging.chmod(0o755 if layout.companions else 0o711)  # Python lists the directory to find a module.
 
 
 def check_program(host: Host, version: str) -> None:
@@ -431,3 +450,24 @@ def _content(staged: Extracted) -> str:
     """Return the digest to which a job is bound. Released agents leave kubeadm's programs out of it."""
     more = [digest for name, digest in sorted(staged.companions.items()) if name not in kubeadm.COMPANIONS]
     return combined((staged.program, *more)) if more else staged.program
+
+
+def check_left_out(host: Host, version: str) -> str | None:
+    """Return a warning if the staged release has files that the target does not install.
+
+    Raises RejectedError if it would install only what is there already, so that the old code would go on running.
+    """
+    layout = host.layout
+    staged = read_manifest(layout, version)
+    if staged is None or not staged.left_out:
+        return None
+    installed = {path.name: digest_of_all([view.seen(path)]) for path in layout.companions}
+    has_same_companions = installed == {name: digest_of_all([layout.upgrade(version) / name]) for name in installed}
+    is_repair = same(host.installed_or_none(), version)
+    if staged.program == host.program.digest() and has_same_companions and not is_repair:
+        raise RejectedError(
+            f"{version} changes nothing that this target installs, and its other files would be left out: "
+            f"{staged.left_out}; set {layout.setting}.directory to the application's directory, or list them "
+            "in `companions`"
+        )
+    return LEFT_OUT + staged.left_out

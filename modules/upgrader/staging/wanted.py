@@ -45,6 +45,12 @@ def wanted_files(host: Host, program: Path) -> tuple[WantedFile, ...]:
 def _program(host: Host, to: Path) -> tuple[WantedFile, ...]:
     target, layout = host.config.target, host.layout
     path, is_default = target.image_path, target.image_path == target.executable and not target.preset
+    if layout.directory:
+        release = RELEASE_IN_IMAGE if is_default else path
+        relative = layout.executable.relative_to(layout.directory)
+        top = to.parents[len(relative.parts) - 1]
+        program = WantedFile(path=f"{release}/{relative}", to=to, mode=0o755, policy=target.format)
+        return program, WantedFile(path=release, to=top, policy="any", directory=True, keeps_symlinks=True)
     if layout.link is None:
         others = (*_built_places(path), f"{PROGRAMS_IN_IMAGE}/{layout.target}") if is_default else ()
         return (WantedFile(path=path, alternatives=others, to=to, mode=0o755, policy=target.format),)

@@ -29,7 +29,7 @@ from modules.upgrader.host.program.keadm import is_upstream_keadm, update_keadm
 from modules.upgrader.host.program.recorded import record_version
 from modules.upgrader.redaction import describe_error
 from modules.upgrader.staging import further_images
-from modules.upgrader.staging.stager import load_extracted
+from modules.upgrader.staging.stager import check_left_out, load_extracted
 from modules.upgrader.versions.planning import repair_command
 from modules.upgrader.versions.providers import is_builtin
 from modules.upgrader.versions.report_file import write_expected_report
@@ -39,7 +39,7 @@ from modules.upgrader.versions.section import RUNNING, STOPPED, VersionSection
 from modules.upgrader.versions.snapshot import take_snapshot
 from modules.upgrader.versions.unrestored import prune_unrestored
 
-_ALL_BUT_PROGRAM = covered.ROLES - {covered.PROGRAM}
+_ALL_BUT_PROGRAM = covered.ROLES - covered.OF_RELEASE
 
 
 class Backups(Part):
@@ -74,7 +74,11 @@ class Backups(Part):
             raise RejectedError(f"{self.layout.executable} changed after the upgrade was requested")
         preflight.check_replaceable(self.host)
         restorable.check_paths(self.host)
-        notes = (*restorable.path_remarks(self.host), restorable.check_left_behind(self.host, plan.to_version))
+        notes = (
+            *restorable.path_remarks(self.host),
+            restorable.check_left_behind(self.host, plan.to_version),
+            check_left_out(self.host, plan.to_version) if is_builtin(plan) else None,
+        )
         self.record = self.record.with_section(VersionSection, unsaved="; ".join(filter(None, notes)))
 
     def prepare_upgrade(self) -> None:

@@ -13,6 +13,7 @@ from beehive.errors import BeehiveError, RejectedError
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.manual_rollback import is_reverted, replaced_backup
 from modules.upgrader.attempt.record import Fallback, Plan, Record
+from modules.upgrader.host.application import release_list
 from modules.upgrader.host.backups import covered
 from modules.upgrader.host.backups.backup import UNRESTORED, Backup, load_backup, read_manifest
 from modules.upgrader.host.backups.rollback_points import rollback_points
@@ -25,6 +26,7 @@ from modules.upgrader.host.pathset.restore import Restorer
 from modules.upgrader.host.program.keadm import sweep_keadm
 from modules.upgrader.host.program.target import program_of
 from modules.upgrader.host.services.service import Unit
+from modules.upgrader.versions.providers import is_builtin
 from modules.upgrader.versions.restore_plan import Occasion, RestorePlanner, describe_refusals
 from modules.upgrader.versions.section import RUNNING, VersionSection
 from modules.upgrader.versions.unrestored import Data, copy_beside, unrestored_data
@@ -102,10 +104,18 @@ class Restore(Part):
 
     def _roles(self) -> frozenset[str]:
         roles = self._planner.roles()
+        if self._is_directory_untouched():
+            roles -= {covered.DIRECTORY}
         section = self.record.section(VersionSection)
         if section.saved == RUNNING and len(section.restored) == 1 and not self.record.fallback:
             return roles - covered.NAMED  # Only the old version has run, and has written more since the copy.
         return roles - {covered.DATABASE} if self.record.data_untouched else roles
+
+    def _is_directory_untouched(self) -> bool:
+        """Return whether the first upgrade of an application's directory has failed before it replaced anything."""
+        directory = self.layout.directory
+        is_own_change = self._occasion is Occasion.FAILURE and is_builtin(self.plan) and not self.plan.is_rollback
+        return bool(directory and is_own_change and not (directory / release_list.NAME).exists())
 
     def _restore_program(self) -> None:
         """The program comes first, so that the old version can start even if the rest fails."""

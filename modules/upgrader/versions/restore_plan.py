@@ -5,6 +5,7 @@ The check, the dry run and keadm before the stop all use `preview_rollback`. The
 
 import enum
 import fnmatch
+import functools
 import math
 from collections.abc import Iterator, Mapping, Set
 from pathlib import Path
@@ -17,6 +18,7 @@ from beehive.errors import RejectedError
 from beehive.text import some
 from modules.upgrader import presets
 from modules.upgrader.host import discovery
+from modules.upgrader.host.application import release_list
 from modules.upgrader.host.backups import covered, restorable
 from modules.upgrader.host.backups.backup import Backup
 from modules.upgrader.host.backups.named_paths import NamedPaths
@@ -28,7 +30,7 @@ from modules.upgrader.host.host import Host
 from modules.upgrader.host.layout import JOBS_DROP_IN
 from modules.upgrader.host.pathset.differences import Differences, Wanted
 from modules.upgrader.host.pathset.disk import Disk, is_within
-from modules.upgrader.host.pathset.model import Listing, Scope, entries_of, shown
+from modules.upgrader.host.pathset.model import Listing, Scope, entries_of, shown, verified_copy
 from modules.upgrader.host.pathset.restore import TEMPORARY
 from modules.upgrader.host.pathset.saved_disk import SavedDisk
 from modules.upgrader.host.program.keadm import may_restore_keadm
@@ -124,14 +126,40 @@ class RestorePlanner:
             named = self._named_paths(newer.directory, newer.listing)
             yield self._compare(newer.directory, newer.listing, named, roles & newer.roles, known)
             roles = roles - newer.roles
-        yield self._compare(self._directory, self.listing, self._named, roles, known)
+        yield self._compare(self._directory, self.listing, self._named, roles - {covered.RELEASE_LIST}, known)
+        # A restore that is interrupted and repeated needs the installed list until everything else is done.
+        if self._host.layout.directory and covered.RELEASE_LIST in roles:
+            yield self._compare(self._directory, self.listing, self._named, {covered.RELEASE_LIST}, known)
+
+    @functools.cached_property
+    def _files_of_releases(self) -> set[str] | None:
+        """What the installed and the saved release have brought to the application's directory, if that is known."""
+        layout = self._host.layout
+        if layout.directory is None:
+            return None
+        disk = self.disk()
+        top = disk.real(layout.origin(layout.directory))
+        saved = (entry for entry in entries_of(self._directory, self.listing) if entry.role == covered.RELEASE_LIST)
+        copies = [verified_copy(self._directory, entry) for entry in saved if entry.is_file]
+        installed = Path(disk.at(f"{top}/{release_list.NAME}"))
+        lists = list(filter(None, map(release_list.read, (installed, *copies))))
+        return {top, *(f"{top}/{path}" for listed in lists for path in listed.paths)} if lists else None
+
+    def _is_users_own(self, disk: Disk, path: str) -> bool:
+        """Return whether a path exists in the application's directory although no release has brought it."""
+        brought = self._files_of_releases
+        return brought is not None and path not in brought and "/__pycache__" not in path and bool(disk.stat(path))
 
     def _compare(
         self, directory: Path, listing: Listing, named: NamedPaths, roles: Set[str], known: Mapping[int, str]
     ) -> Differences:
+        disk = self.disk()
+
         def includes(path: str, role: str) -> bool:
             if role in covered.UNITS or role == covered.TOOL:
                 return True
+            if role == covered.DIRECTORY and self._is_users_own(disk, path):
+                return False
             setting = named.setting_of(path)
             if self._occasion is Occasion.REQUEST_KEEPING_DATA:
                 return setting in _OF_RELEASE
@@ -139,7 +167,7 @@ class RestorePlanner:
 
         # The program is put back wherever its path leads now, so the loss of its saved place refuses nothing.
         wanted = Wanted(roles, includes, self._may_stay, optional_roles={covered.PROGRAM})
-        differences = Differences(self.disk(), directory, listing, wanted, known)
+        differences = Differences(disk, directory, listing, wanted, known)
         self.refusals += [problem for problem in differences.refused.values() if problem not in self.refusals]
         self._new_volumes += differences.new_volumes
         return differences

@@ -13,7 +13,7 @@ class VersionSection(Struct, frozen=True):
     saved: str = ""
     """`RUNNING` or `STOPPED`: the state of the service when an upgrade last updated its backup."""
     companions: tuple[str, ...] = ()
-    """The digests of the target's `companions` before and after the upgrade."""
+    """The digests of the target's `companions`, or of its `directory`, before and after the upgrade."""
     unsaved: str = ""
     """A note on the paths that the backup lacks."""
     left: str = ""

@@ -16,6 +16,7 @@ from modules.upgrader.host.backups import restorable
 from modules.upgrader.host.backups.backup import load_backup
 from modules.upgrader.host.health import preflight
 from modules.upgrader.host.health.checks import (
+    KEADM,
     SKIP_CODES,
     CheckFailure,
     check_items,
@@ -99,6 +100,7 @@ async def _check(installer: Installer, step: Step) -> Outcome:
     has_image = not spec.from_backup and requests.needs_image(host, spec)
     build = await anyio.to_thread.run_sync(stager.read_build, host.layout, version) if has_image else None
     silence = await anyio.to_thread.run_sync(installer.check, step, current)
+    silence += await anyio.to_thread.run_sync(host.soak) - host.config.soak  # The job's timeout allows for the setting.
     if not spec.from_backup:
         warnings = await anyio.to_thread.run_sync(_check_paths, step)
     note = "; ".join(filter(None, (*warnings, preflight.kubeadm_advice(host), note)))
@@ -159,8 +161,10 @@ def _check_backup(step: Step) -> list[str]:
 
 
 def _check_paths(step: Step) -> list[str]:
-    """Return the warnings about what the backup will lack. The version must have been staged."""
-    return [*restorable.path_remarks(step.host), restorable.check_left_behind(step.host, step.version)]
+    """Return the warnings about what the backup or the installation will lack. The version must have been staged."""
+    host = step.host
+    left_out = stager.check_left_out(host, step.version) if step.task.spec.upgrade_tool in ("", KEADM) else None
+    return [*restorable.path_remarks(host), restorable.check_left_behind(host, step.version), left_out or ""]
 
 
 def _clean_up(step: Step, installed: str) -> None:

@@ -94,6 +94,8 @@ def test_python_script_with_a_module_in_a_private_directory(host, home, user):
     host.serve(files, {"broker.service": unit}, f"chown -R {user} {home}; chmod 700 ~{user}")
     host.await_line("2.9 ")
     proposed = host.propose()
+    # A user's home is never the application, but a directory of its own is.
+    assert proposed.pop("directory", None) == (None if user == "app" else home)
     assert proposed == {"executable": f"{home}/main.py", "format": "any", "allow": [IMAGE]}
     host.describe(**proposed, companions=[f"{home}/helper.py"])
     reason = host.job("v2.10", {"main.py": APPLICATION, "helper.py": "VERSION, SECONDS = '2.10', 9999"})

@@ -4,7 +4,7 @@ import io
 from collections.abc import Collection, Sequence
 
 from beehive.errors import RejectedError
-from modules.upgrader.staging.images.decompress import unpacked
+from modules.upgrader.staging.images.decompress import buffered, unpacked
 from modules.upgrader.staging.images.layers import Tree
 from modules.upgrader.staging.images.request import Limits
 from modules.upgrader.staging.images.tar import TarReader
@@ -18,7 +18,7 @@ def check_accepted(layers: Sequence[bytes], directories: Collection[str], files:
         _check_download(layers)
         tree = Tree(HOST_LIMITS)
         for layer in layers:
-            tree.apply(TarReader(unpacked(io.BytesIO(layer).read)))
+            tree.apply(TarReader(buffered(unpacked(io.BytesIO(layer).read))))
         for directory in directories:
             tree.below(directory)
         size = sum(tree.find(path).size for path in files)

@@ -119,10 +119,26 @@ def modes_in(top: Path) -> dict[Path, int]:
     return {file: 0o755 if mode & 0o111 else 0o644 for file, mode in modes.items()}
 
 
+def is_link_of_environment(path: Path) -> bool:
+    """Return whether this is a symlink by which a Python virtual environment reaches the host's Python or itself."""
+    is_python = path.parent.name == "bin" and path.name.startswith(("python", "pypy", "𝜋thon"))
+    environment = path.parent.parent if is_python else path.parent
+    return (is_python or path.name == "lib64") and path.is_symlink() and (environment / "pyvenv.cfg").is_file()
+
+
+def links_of_environments(top: Path) -> list[Path]:
+    """Return the symlinks of the virtual environments below `top`, which an image keeps as they are."""
+    environments = [file.parent for file in top.rglob("pyvenv.cfg")]
+    candidates = (path for environment in environments for path in (environment / "lib64", *environment.glob("bin/*")))
+    return sorted(filter(is_link_of_environment, candidates))
+
+
 def files_in(top: Path, directory: Path | None = None, above: tuple[Path, ...] = ()) -> Iterator[Path]:
     """Yield the files below `top` in a stable order, also through symlinks. Raises RejectedError if one leaves it."""
     above = (*above, (directory or top).resolve())
     for path in sorted((directory or top).iterdir()):
+        if is_link_of_environment(path):
+            continue
         real = Path(os.path.realpath(path))
         if not (real.is_relative_to(above[0]) and real.exists()):
             raise RejectedError(

@@ -11,7 +11,7 @@ import msgspec
 
 from beehive.errors import RejectedError
 from beehive_cli.console.image.acceptance import check_accepted
-from beehive_cli.console.image.archives import modes_in
+from beehive_cli.console.image.archives import links_of_environments, modes_in
 from beehive_cli.console.image.repository import Writer, describe
 from modules.clients import oci
 from modules.clients.oci.manifest import read_document
@@ -84,7 +84,9 @@ def _accepted_layers(placed: Mapping[str, Path]) -> list[tuple[bytes, str]]:
     for path, source in sorted(placed.items()):
         modes = modes_in(source) if path in directories else {source: _mode_of(source, beside_tree=bool(directories))}
         members = {Path(path, file.relative_to(source)): (file.resolve(), mode) for file, mode in modes.items()}
-        layers.append(_layer(members, directories))
+        links = links_of_environments(source) if path in directories else []
+        texts = {Path(path, link.relative_to(source)): str(link.readlink()) for link in links}
+        layers.append(_layer(members, texts, directories))
         image_paths += map(str, members)
     check_accepted([data for data, _ in layers], directories, image_paths)
     return layers
@@ -96,8 +98,13 @@ def _mode_of(file: Path, *, beside_tree: bool) -> int:
     return 0o644 if is_plain else 0o755
 
 
-def _layer(members: Mapping[Path, tuple[Path, int]], directories: Mapping[str, Path]) -> tuple[bytes, str]:
-    """Pack files with their modes under their paths in the image. A file that `directories` also hold is a symlink."""
+def _layer(
+    members: Mapping[Path, tuple[Path, int]], links: Mapping[Path, str], directories: Mapping[str, Path]
+) -> tuple[bytes, str]:
+    """Pack files with their modes, and symlinks with their texts, under their paths in the image.
+
+    A file that one of the `directories` also holds under another name becomes a symlink to that.
+    """
     plain = io.BytesIO()
     with tarfile.open(fileobj=plain, mode="w") as archive:
         for name, (real, mode) in members.items():
@@ -110,6 +117,11 @@ def _layer(members: Mapping[Path, tuple[Path, int]], directories: Mapping[str, P
                 member.size = real.stat().st_size
             with real.open("rb") as content:
                 archive.addfile(member, content)
+        for name, text in links.items():
+            member = tarfile.TarInfo(str(name).lstrip("/"))
+            member.type = tarfile.SYMTYPE
+            member.linkname = text
+            archive.addfile(member)
     return gzip.compress(plain.getvalue(), compresslevel=6, mtime=0), content_digest(plain.getvalue())
 
 

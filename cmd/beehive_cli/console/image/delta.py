@@ -100,7 +100,7 @@ class DeltaMaker:
         assert digest
         places = _programs(old.tree, new.tree, paths)
         files = [WantedFile(path=path, to=self._work / f"base-{n}", policy="any") for n, path in enumerate(places)]
-        bases = {one.path: one for one in extract(old.layers, files, architecture, _LIMITS, _never_cancelled)}
+        bases = {one.path: one for one in extract(old.layers, files, architecture, _LIMITS, _never_cancelled).files}
         keadm = [new.tree.find(KEADM_IN_IMAGE).place[0]] if _is_file(new.tree, KEADM_IN_IMAGE) else []
         lowest, tag = min([*places.values(), *keadm]), artifact.tag_for(digest)
         patches, stored = [], []

@@ -15,7 +15,8 @@ from beehive.api.target_names import valid_name
 from beehive.api.version import same
 from beehive.errors import RejectedError
 from beehive.text import some
-from beehive_cli.console.image.archives import files_in
+from beehive_cli.console.image.archives import files_in, links_of_environments
+from modules.upgrader.host.application.release_list import PROJECT_FILES
 from modules.upgrader.host.program.version_probe import USUAL_ARGUMENTS, guess_arguments, version_of
 from modules.upgrader.presets import PROGRAMS_IN_IMAGE, RELEASE_IN_IMAGE
 from modules.upgrader.staging.images.elf import HEADER_SIZE, architecture_in, host_architecture
@@ -110,17 +111,31 @@ def place_directory(top: Path, release: Release) -> dict[str, Path]:
     files = list(files_in(top))
     near = [file for file in files if file.parent == top or file.parent.name in ("bin", "sbin")]
     programs = [file for file in near if is_executable(file) or file.suffix in _INTERPRETED]
-    if not programs:
+    if not programs and not any(file.suffix in _INTERPRETED for file in files):
         raise RejectedError("The release has no Linux program or script, either at its top or in a directory bin.")
+    has_environment = bool(links_of_environments(top))
+    is_project = has_environment or any((top / name).is_file() for name in PROJECT_FILES)
+    if has_environment:  # Its launchers are those of its dependencies, which print their own versions.
+        programs = [file for file in programs if not (file.parent.parent / "pyvenv.cfg").is_file()]
     for file in programs:
         release.check_architecture(file)
     main = _main_of(programs, release.target)
-    _check_main(main, files, release)
+    _check_main(main, _own_files(top, files) if is_project else files, release)
     _advise_companions([file for file in programs if file != main], release)
-    if any(file.parent != top for file in files):
-        release.say("A target with `link` installs the whole release. Any other takes its program and `companions`.")
+    if has_environment:
+        release.say("The release has a virtual environment, so only a target with `directory` can install it.")
+    elif is_project or any(file.parent != top for file in files):
+        release.say(
+            "A target with `directory` or `link` installs the whole release. Any other takes only its program and "
+            "`companions`."
+        )
     # The program can then have another name on the hosts, as when the makers put the architecture into it.
     return {RELEASE_IN_IMAGE: top} | ({f"{PROGRAMS_IN_IMAGE}/{release.target}": main} if main else {})
+
+
+def _own_files(top: Path, files: Sequence[Path]) -> list[Path]:
+    """Return a project's files without its dependencies, some of which would contain almost any version."""
+    return [file for file in files if {"node_modules", "site-packages"}.isdisjoint(file.relative_to(top).parts)]
 
 
 def _main_of(programs: Sequence[Path], target: str) -> Path | None:

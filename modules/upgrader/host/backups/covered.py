@@ -8,6 +8,8 @@ from pathlib import Path
 
 from modules.upgrader import presets
 from modules.upgrader.config import Target
+from modules.upgrader.host.application import release_list
+from modules.upgrader.host.application.survey import WORK
 from modules.upgrader.host.kubernetes import kubeadm
 from modules.upgrader.host.kubernetes.rancher import flag
 from modules.upgrader.host.layout import Layout
@@ -20,9 +22,13 @@ PROGRAM, TOOL, DATABASE, CONFIG, FILES = "executable", "tool", "database", "conf
 UNIT, RUNTIME_UNIT, SHARED_UNIT = "unit", "runtime-unit", "shared-unit"
 COMPANIONS = "companions"
 """A setting whose paths are saved with the role `FILES`."""
+DIRECTORY, RELEASE_LIST = "directory", "release-list"
+"""The roles of an application's directory without the paths that other roles have, and of its list of files."""
+OF_RELEASE = frozenset({PROGRAM, DIRECTORY, RELEASE_LIST})
+"""The roles that the service does not write, so that they need not be saved again once it has stopped."""
 NAMED = frozenset({DATABASE, CONFIG, FILES})
 UNITS = frozenset({UNIT, RUNTIME_UNIT, SHARED_UNIT})
-ROLES = NAMED | UNITS | {PROGRAM, TOOL}
+ROLES = NAMED | UNITS | OF_RELEASE | {TOOL}
 
 UNIT_DIRECTORIES = (
     *(f"/etc/systemd/system{suffix}" for suffix in (".control", "", ".attached")),
@@ -33,13 +39,22 @@ _BLOCK = 4096
 
 
 def disk_of(layout: Layout, process: Path = Path("/proc/self")) -> Disk:
-    """Return the host's disk without Beehive's own files and the data that is never rewound."""
+    """Return the host's disk without Beehive's own files, the target's `exclude`, and the data of a cluster."""
     whole = Disk(layout.root, (), process)
     replaced = [Path(whole.real(layout.origin(path))) for path in (layout.executable, *layout.companions)]
     own = (layout.state, layout.logs, layout.identity, layout.lock, layout.report)
     own_in_etc = (layout.etc / name for name in ("backup", "upgrade", "targets"))
     beside = (f"{one.parent}/.{one.name}.{suffix}" for one in replaced for suffix in ("new", "previous"))
-    return Disk(layout.root, (*map(layout.origin, (*own, *own_in_etc)), *beside, *_cluster_data(layout)), process)
+    work = [layout.origin(layout.directory / WORK)] if layout.directory else []
+    excluded = (*map(layout.origin, (*own, *own_in_etc)), *beside, *work, *_cluster_data(layout))
+    return Disk(layout.root, (*excluded, *excluded_paths(layout, whole)), process)
+
+
+def excluded_paths(layout: Layout, disk: Disk) -> Iterator[str]:
+    """Yield what the target's `exclude` names. A pattern stands for the paths that match it now."""
+    for named in layout.excluded:
+        paths = disk.matches(named) if glob.has_magic(named) else [named]
+        yield from (path for path in paths if not disk.untrusted_link(path))
 
 
 def _cluster_data(layout: Layout) -> Iterator[str]:
@@ -60,6 +75,8 @@ def scopes_of(layout: Layout, disk: Disk, unit: Unit) -> tuple[Scope, ...]:
         Scope(CONFIG, (layout.origin(layout.config),) if layout.config else ()),
         *(_unit_scopes(layout.service, unit) if unit.files or unit.enablement else ()),
         Scope(FILES, tuple(one for one in layout.file_patterns if one not in patterns), patterns),
+        Scope(RELEASE_LIST, (layout.origin(layout.directory / release_list.NAME),) if layout.directory else ()),
+        Scope(DIRECTORY, (layout.origin(layout.directory),) if layout.directory else ()),
     )
     return tuple(scope for scope in scopes if scope.paths or scope.patterns)
 

@@ -62,7 +62,7 @@ def _scopes_by_priority(layout: Layout) -> list[Scope]:
     patterns = tuple(filter(glob.has_magic, layout.file_patterns))
     return [
         Scope(PROGRAM, origins(layout.link or layout.executable)),
-        Scope(COMPANIONS, origins(*layout.companions, *programs)),
+        Scope(COMPANIONS, origins(*layout.companions, *programs, layout.directory)),
         Scope(DATABASE, origins(layout.database)),
         Scope(FILES, tuple(path for path in layout.file_patterns if path not in patterns)),
         Scope(CONFIG, origins(layout.config)),

@@ -19,6 +19,7 @@ from beehive.api.remarks import COPIED_FROM_MEMORY, LEFT_BEHIND, NOT_BACKED_UP, 
 from beehive.errors import RejectedError
 from beehive.text import some
 from modules.upgrader.host import view
+from modules.upgrader.host.application.survey import Survey
 from modules.upgrader.host.backups import covered
 from modules.upgrader.host.backups.backup_writer import MAX_NAMED_FILES
 from modules.upgrader.host.health.command_owners import ownership_warning
@@ -44,6 +45,12 @@ def check_paths(host: Host) -> None:
         disk = _disk(host)
         if host.layout.link:
             _check_link(host, disk, host.layout.origin(host.layout.link))
+        if host.layout.directory:
+            _check_directory(host, disk, host.layout.origin(host.layout.directory))
+        if is_within(
+            disk.real(host.layout.origin(host.layout.executable)), set(covered.excluded_paths(host.layout, disk))
+        ):
+            raise RejectedError(f"{host.layout.setting}.exclude covers the program; name only logs, caches and data")
         for setting, named in covered.named_paths(host.config.target):
             if problem := _problem_of_named(host, disk, named):
                 raise RejectedError(f"{named} in {host.layout.setting}.{setting} {problem}")
@@ -69,6 +76,26 @@ def _check_link(host: Host, disk: Disk, link: str) -> None:
         )
     if mount := next((one for one in sorted(disk.mounts) if one.startswith(f"{tree}/")), ""):
         raise RejectedError(f"{shown(mount)} is mounted below {link}, which an upgrade replaces; mount it elsewhere")
+
+
+def _check_directory(host: Host, disk: Disk, named: str) -> None:
+    layout = host.layout
+    real = disk.real(named)
+    executable = layout.origin(layout.executable)
+    holders = [path for _, path in covered.named_paths(host.config.target) if is_within(real, [disk.real(path)])]
+    if disk.type_of(real) != stat.S_IFDIR:
+        problem = "is not a directory; correct it"
+    elif real in SYSTEM_DIRECTORIES or Path(real).parent == Path("/home"):
+        problem = "also holds other programs' files; give the application a directory of its own"
+    elif link := disk.untrusted_link(named):
+        problem = f"leads through {shown(link)}, which is another user's symlink; run chown -h root on that"
+    elif disk.real(executable) != real + executable.removeprefix(named.rstrip("/")):
+        problem = f"reaches its program through a symlink; set `executable` to {shown(disk.real(executable))}"
+    elif holders:
+        problem = f"is within {holders[0]}, which the target also names; name only the settings and the data in it"
+    else:
+        return
+    raise RejectedError(f"{named} in {layout.setting}.directory {problem}")
 
 
 def _check_owners(disk: Disk, named: str) -> None:
@@ -121,6 +148,8 @@ def _problem_of_named(host: Host, disk: Disk, named: str) -> str:
         problem = f"holds {link[0]} and the installed versions; name only the data"
     elif whole in SYSTEM_DIRECTORIES:
         problem = "also holds other programs' files; name only those of this service"
+    elif real in set(covered.excluded_paths(layout, disk)):
+        problem = "is also in `exclude`; remove one of the two"
     elif real in disk.excluded or (kind == stat.S_IFDIR and is_within(real, disk.excluded)):
         problem = "belongs to Beehive or to a cluster's data, which are never rewound; do not name it"
     elif is_within(real, ("/proc", "/sys")) or (kind not in (0, stat.S_IFREG, stat.S_IFDIR) and real != "/dev/null"):
@@ -271,10 +300,12 @@ def _paths_in_memory(host: Host, disk: Disk) -> list[str]:
 def check_left_behind(host: Host, version: str) -> str:
     """Require that the service keeps no data in the directory that `link` is about to leave. Raises RejectedError.
 
-    Returns a warning about whatever else that directory has and the staged version lacks. Raises UnavailableError if
-    the service's process cannot be found out.
+    Returns a warning about whatever else that directory has and the staged version lacks. For a target with
+    `directory`, it returns the remarks of its survey. Raises UnavailableError if the service's process is unknown.
     """
     layout = host.layout
+    if layout.directory and layout.staged_directory(version).is_dir():
+        return "; ".join(Survey(layout, _disk(host), version).remarks())
     if not layout.link or layout.tool_link or not layout.artefact(version).is_dir():
         return ""
     disk, status, now, left = _disk(host), host.services.status(host.service), time.time(), []
@@ -313,6 +344,8 @@ def _open_for_writing(pid: int) -> Iterator[tuple[int, int]]:
 
 def needs_keadm(host: Host) -> bool:
     """Return whether the backup is left to keadm, because it may be large or the agent's sandbox would spoil it."""
+    if host.layout.directory:
+        return True
     own, count = covered.disk_of(host.layout), 0
     for path, role, found in covered.contents(host.layout, _disk(host)):
         seen, count = own.stat(path), count + (role in covered.NAMED)

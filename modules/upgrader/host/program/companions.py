@@ -6,7 +6,7 @@ from pathlib import Path
 
 from modules.upgrader.host.files import Files
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.host.program.tree import copy_tree, digest_of_all, walk
+from modules.upgrader.host.program.tree import Account, copy_tree, digest_of_all, give_tree
 
 
 class Companions:
@@ -15,7 +15,7 @@ class Companions:
     def __init__(self, files: Files, layout: Layout, version: str) -> None:
         self._files, self._layout, self._version = files, layout, version
         self._places = {path.name: path.resolve() for path in layout.companions}
-        self._is_prepared = False
+        self.is_prepared = False
 
     def installed_digest(self) -> str:
         """Return one digest for all that are installed."""
@@ -25,31 +25,30 @@ class Companions:
         """Return what `installed_digest` will be after `swap`."""
         return digest_of_all(self._layout.upgrade(self._version) / name for name in self._places)
 
-    def prepare(self) -> None:
-        """Copy each one next to its place, with the owner and the mode of what it replaces."""
+    def prepare(self, service: Account | None) -> None:
+        """Copy each one next to its place, with the owner and the mode of what it replaces.
+
+        The private files in a directory are given to the account `service`, which must be able to read them.
+        """
         self.release()
         for name, place in self._places.items():
             source, copy = self._layout.upgrade(self._version) / name, _beside(place, "new")
             if source.is_dir():
-                self._copy_directory(source, copy, place)
+                self._copy_directory(source, copy, place, service)
             else:
                 self._files.copy(source, copy, place if place.exists() else self._layout.executable)
-        self._is_prepared = True
+        self.is_prepared = True
 
-    def _copy_directory(self, source: Path, copy: Path, place: Path) -> None:
+    def _copy_directory(self, source: Path, copy: Path, place: Path, service: Account | None) -> None:
         copy_tree(self._files, source, copy)
         owner = place.stat()
-        for path in walk(copy):
-            if ((found := path.lstat()).st_uid, found.st_gid) != (owner.st_uid, owner.st_gid):
-                self._files.give(path, (owner.st_uid, owner.st_gid, stat.S_IMODE(found.st_mode)), (), None)
+        give_tree(self._files, copy, (owner.st_uid, owner.st_gid), service)
         self._files.adopt(copy, place)
         self._files.sync(copy)
 
     def swap(self) -> None:
-        """Replace them one by one, durably. The service must be stopped."""
-        if not self._is_prepared:
-            self.prepare()
-        self._is_prepared = False
+        """Replace them one by one with the prepared copies, durably. The service must be stopped."""
+        self.is_prepared = False
         for place in self._places.values():
             if place.is_dir():
                 self._files.rename(place, _beside(place, "previous"))
@@ -58,7 +57,7 @@ class Companions:
 
     def release(self) -> None:
         """Remove what `prepare` and `swap` have left."""
-        self._is_prepared = False
+        self.is_prepared = False
         for path in (_beside(place, suffix) for place in self._places.values() for suffix in ("new", "previous")):
             if os.path.lexists(path):
                 (self._files.remove_tree if stat.S_ISDIR(path.lstat().st_mode) else self._files.remove)(path)

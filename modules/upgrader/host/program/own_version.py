@@ -17,6 +17,7 @@ from beehive.errors import RejectedError, UnavailableError
 from beehive.interpreter import module_command
 from modules.upgrader.host import view
 from modules.upgrader.host.execution.root_shell import HostParts, RootShell
+from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.program.version_probe import (
     Launch,
     NoVersionError,
@@ -53,7 +54,9 @@ def ask_version(host: HostParts, program: Path, question: Question, staged: str 
 
 
 def _is_one_binary(host: HostParts) -> bool:
-    return host.config.target.format == "elf" and not (host.layout.link or host.layout.companions)
+    return host.config.target.format == "elf" and not (
+        host.layout.link or host.layout.companions or host.layout.directory
+    )
 
 
 def _ways(host: HostParts, program: Path, question: Question, staged: str) -> Iterator[Callable[[], str]]:
@@ -131,7 +134,23 @@ def _sources(host: HostParts, program: Path, staged: str) -> dict[str, str]:
         return {str(place): str(place if program == layout.executable else program)}
     sources = {layout.link or layout.executable: layout.artefact(staged)}
     sources |= {one: layout.upgrade(staged) / one.name for one in layout.companions if view.seen(one).exists()}
+    if layout.directory:
+        sources |= _staged_entries(layout, staged)
     return {str(view.real(place)): str(source) for place, source in sources.items()}
+
+
+def _staged_entries(layout: Layout, staged: str) -> dict[Path, Path]:
+    """Return the staged entries at the top of an application's directory, by the installed ones that they replace."""
+    assert layout.directory
+    preserved = [path for path in (layout.config, layout.database, *map(layout.below, layout.data_patterns)) if path]
+    entries = {}
+    for source in layout.staged_directory(staged).iterdir():
+        place = layout.directory / source.name
+        installed = view.seen(place, follow=False)
+        is_alike = installed.exists() and installed.is_dir() == source.is_dir()
+        if is_alike and not (source.is_symlink() or installed.is_symlink() or place in preserved):
+            entries[place] = source
+    return entries
 
 
 def _outside_sandbox(host: HostParts, module: str, variables: dict[str, str]) -> Printed | str:

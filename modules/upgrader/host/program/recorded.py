@@ -6,9 +6,11 @@ import msgspec
 
 from beehive.errors import RejectedError
 from modules.upgrader.host import view
+from modules.upgrader.host.application.release_list import digest_of_code
 from modules.upgrader.host.files import Files, read_json
 from modules.upgrader.host.layout import Layout
-from modules.upgrader.host.program.tree import digest_of_all
+from modules.upgrader.host.program.tree import combined, digest_of_all
+from modules.upgrader.host.system.package_database import installed_release
 from modules.upgrader.redaction import describe_error
 
 _KEPT = 100
@@ -17,12 +19,14 @@ _KEPT = 100
 def recorded_version(layout: Layout, program: Path) -> str:
     """Return the version with which Beehive last installed this content. Raises RejectedError if it cannot be read.
 
-    Other content is older than every release, and has a name of its own so that its backups replace no others.
+    Other content has the version of its package, if the target is one. Without that, it is older than every release,
+    and has a name of its own so that its backups replace no others.
     """
     try:
         view.seen(program).stat()
         digest = _digest(layout, program)
-        return _load(layout).get(digest) or f"v0.0.0+{digest.partition(':')[2][:12]}"
+        known = _load(layout).get(digest) or _version_of_package(layout, program)
+        return known or f"v0.0.0+{digest.partition(':')[2][:12]}"
     except OSError as error:
         raise RejectedError(f"the program cannot be read: {describe_error(error)}") from error
 
@@ -35,9 +39,16 @@ def record_version(files: Files, layout: Layout, version: str) -> None:
         files.replace(layout.recorded_versions, msgspec.json.encode(dict([*others[-_KEPT:], (digest, version)])))
 
 
+def _version_of_package(layout: Layout, program: Path) -> str | None:
+    """A process that still runs a replaced file does not have the version of the installed package."""
+    is_packaged = layout.packages and program == layout.executable and not layout.is_simulated
+    return installed_release(layout.packages[0]) if is_packaged else None
+
+
 def _digest(layout: Layout, program: Path) -> str:
     main = program if program.is_relative_to("/proc") else view.real(layout.link or program)
-    return digest_of_all(map(view.seen, (main, *map(view.real, sorted(layout.companions)))))
+    digest = digest_of_all(map(view.seen, (main, *map(view.real, sorted(layout.companions)))))
+    return combined((digest, digest_of_code(view.seen(layout.directory)))) if layout.directory else digest
 
 
 def _load(layout: Layout) -> dict[str, str]:

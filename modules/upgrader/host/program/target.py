@@ -4,7 +4,7 @@ import contextlib
 import itertools
 import os
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import Protocol
 
@@ -15,7 +15,7 @@ from modules.upgrader.host.files import Files, digest_of
 from modules.upgrader.host.layout import Layout
 from modules.upgrader.host.pathset.disk import Disk
 from modules.upgrader.host.program import selinux
-from modules.upgrader.host.program.tree import copy_tree, digest_of_tree, size_of_tree
+from modules.upgrader.host.program.tree import Account, copy_tree, digest_of_tree, give_tree, size_of_tree
 
 _DIGITS = 12
 _TREE = re.compile(r"(.{1,100})-([0-9a-f]{12})(?>(?:-again)*)")
@@ -59,9 +59,9 @@ class Program(Protocol):
         """
 
 
-def program_of(files: Files, layout: Layout) -> Program:
-    """Return the implementation that matches the configured target."""
-    return TreeProgram(files, layout) if layout.link else FileProgram(files, layout)
+def program_of(files: Files, layout: Layout, service: Callable[[], Account | None] = lambda: None) -> Program:
+    """Return the implementation for the target. `service` returns the account that must read its private files."""
+    return TreeProgram(files, layout, service) if layout.link else FileProgram(files, layout)
 
 
 def is_agent_tree(tree: Path) -> bool:
@@ -133,13 +133,15 @@ class FileProgram:
 class TreeProgram:
     """A program kept in sibling directories named `{version}-{digest}`, with a symlink to the installed one."""
 
-    def __init__(self, files: Files, layout: Layout) -> None:
+    def __init__(self, files: Files, layout: Layout, service: Callable[[], Account | None]) -> None:
         assert layout.link
+        self._service = service
         self._files = files
         self._link = layout.link
         self._trees = layout.link.parent.resolve()
         self._executable = layout.executable.relative_to(layout.link)
         self._tool = layout.tool_link
+        self._staging = layout.upgrades
         self._is_agent = self._trees == layout.below(_INSTALLERS_TREES).resolve()
         self._prepared: dict[Path, tuple[Path, str]] = {}
 
@@ -230,6 +232,8 @@ class TreeProgram:
         self._files.remove_tree(temporary)
         try:
             copy_tree(self._files, source, temporary)
+            if source.is_relative_to(self._staging):  # The files of a backup have their owners already.
+                give_tree(self._files, temporary, None, self._service())
         except OSError:
             with contextlib.suppress(OSError):
                 self._files.remove_tree(temporary)

@@ -8,6 +8,25 @@ from pathlib import Path
 
 from modules.upgrader.host.files import Files, digest_of
 
+Account = tuple[int, int]
+"""The IDs of a user and a group."""
+LINK, DIRECTORY, PROGRAM, FILE, OTHER = b"link", b"folder", b"program", b"file", b"other"
+"""The types of a tree's entries. These words are part of the digests that backups store."""
+
+
+class TreeDigest:
+    """The digest of a tree, whose entries must be added in the order of `walk`."""
+
+    def __init__(self) -> None:
+        self._hash = hashlib.sha256()
+
+    def add(self, name: str, kind: bytes, content: str = "") -> None:
+        """Add the entry at a relative path. `content` is the digest of a file, or the text of a symlink."""
+        self._hash.update(b"\0".join((kind, os.fsencode(name), os.fsencode(content))) + b"\n")
+
+    def __str__(self) -> str:
+        return f"sha256:{self._hash.hexdigest()}"
+
 
 def digest_of_tree(directory: Path, without: str = "") -> str:
     """Return a `sha256:…` digest over names, file types, contents and executability, or "" if there is no directory.
@@ -16,11 +35,17 @@ def digest_of_tree(directory: Path, without: str = "") -> str:
     """
     if directory.is_symlink() or not directory.is_dir():
         return ""
-    found = hashlib.sha256()
-    for path in walk(directory):
-        if without not in (name := path.relative_to(directory)).parts:
-            found.update(_line(path, os.fsencode(name)))
-    return f"sha256:{found.hexdigest()}"
+    digest = TreeDigest()
+    for name, entry in entries_below(directory, without):
+        if entry.is_symlink():
+            digest.add(name, LINK, os.readlink(entry.path))  # noqa: PTH115 - keeps the link text unchanged
+        elif entry.is_dir():
+            digest.add(name, DIRECTORY)
+        elif entry.is_file():
+            digest.add(name, PROGRAM if entry.stat().st_mode & 0o111 else FILE, digest_of(entry.path))
+        else:
+            digest.add(name, OTHER)
+    return str(digest)
 
 
 def digest_of_all(paths: Iterable[Path]) -> str:
@@ -35,7 +60,9 @@ def combined(digests: Iterable[str]) -> str:
 
 def size_of_tree(directory: Path) -> int:
     """Return the total size of the tree's files in bytes."""
-    return sum(path.lstat().st_size for path in walk(directory) if not path.is_dir()) if directory.is_dir() else 0
+    if not directory.is_dir():
+        return 0
+    return sum(entry.stat(follow_symlinks=False).st_size for _, entry in entries_below(directory) if not entry.is_dir())
 
 
 def copy_tree(files: Files, source: Path, target: Path) -> None:
@@ -44,38 +71,52 @@ def copy_tree(files: Files, source: Path, target: Path) -> None:
     Modes, owners and extended attributes are preserved, and symlinks are copied as symlinks.
     """
     files.make_directory(target)
-    for path in walk(source):
-        copy = target / path.relative_to(source)
-        if path.is_symlink():
-            files.link(copy, os.readlink(path))  # noqa: PTH115 - keeps the link text unchanged
-        elif path.is_dir():
-            files.make_directory(copy)
-        elif path.is_file():
-            files.copy(path, copy)
-        else:  # Reading a named pipe would never end.
-            files.make_node(copy, path.lstat().st_mode, path.lstat().st_rdev)
-    for directory in (source, *(path for path in walk(source) if path.is_dir() and not path.is_symlink())):
-        copy = target / directory.relative_to(source)
-        files.adopt(copy, directory)
-        files.sync(copy)
+    directories = [""]
+    with files.syncing_in_background():
+        for name, entry in entries_below(source):
+            copy = target / name
+            if entry.is_symlink():
+                files.link(copy, os.readlink(entry.path))  # noqa: PTH115 - keeps the link text unchanged
+            elif entry.is_dir():
+                files.make_directory(copy)
+                directories.append(name)
+            elif entry.is_file():
+                files.copy(Path(entry.path), copy)
+            else:  # Reading a named pipe would never end.
+                files.make_node(copy, entry.stat().st_mode, entry.stat().st_rdev)
+        for name in directories:
+            files.adopt(target / name, source / name)
+            files.sync_soon(target / name)
+
+
+def give_tree(files: Files, tree: Path, owner: Account | None, service: Account | None) -> None:
+    """Give what is below `tree` to `owner`, and the files that not everybody may read to the `service`'s account.
+
+    Only root does so, because nobody else can. None leaves the owner as it is.
+    """
+    if os.geteuid() != 0:
+        return
+    with files.syncing_in_background():
+        for _, entry in entries_below(tree):
+            status = entry.stat(follow_symlinks=False)
+            is_private = stat.S_ISREG(status.st_mode) and not status.st_mode & stat.S_IROTH
+            wanted = service if is_private and service else owner
+            if wanted and wanted != (status.st_uid, status.st_gid):
+                files.give(Path(entry.path), (*wanted, stat.S_IMODE(status.st_mode)), (), None)
 
 
 def walk(directory: Path) -> Iterator[Path]:
     """Yield all entries below a directory in a stable order, parents first, without following symlinks."""
-    for path in sorted(directory.iterdir()):
-        yield path
-        if path.is_dir() and not path.is_symlink():
-            yield from walk(path)
+    return (directory / name for name, _ in entries_below(directory))
 
 
-def _line(path: Path, name: bytes) -> bytes:
-    mode = path.lstat().st_mode
-    if stat.S_ISLNK(mode):
-        kind, what = b"link", os.readlink(os.fsencode(path))  # noqa: PTH115
-    elif stat.S_ISDIR(mode):
-        kind, what = b"folder", b""  # This word is part of the digests that backups store.
-    elif stat.S_ISREG(mode):
-        kind, what = b"program" if mode & 0o111 else b"file", digest_of(path).encode()
-    else:
-        kind, what = b"other", b""
-    return b"\0".join((kind, name, what)) + b"\n"
+def entries_below(directory: Path | str, without: str = "", prefix: str = "") -> Iterator[tuple[str, os.DirEntry[str]]]:
+    """Like `walk`, but yield each relative path with its directory entry, which is much quicker for many files."""
+    with os.scandir(directory) as listing:
+        entries = sorted(listing, key=lambda entry: entry.name)
+    for entry in entries:
+        if entry.name == without:
+            continue
+        yield prefix + entry.name, entry
+        if entry.is_dir(follow_symlinks=False):
+            yield from entries_below(entry.path, without, f"{prefix}{entry.name}/")

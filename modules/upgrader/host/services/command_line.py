@@ -2,6 +2,7 @@
 
 import contextlib
 import glob
+import grp
 import pwd
 import re
 from collections.abc import Iterator, Mapping, Sequence
@@ -24,6 +25,15 @@ def directory_of(unit: Unit) -> str:
         if unit.directory == "~":
             return pwd.getpwnam(unit.user or "root").pw_dir
     return unit.directory if unit.directory.startswith("/") else "/"
+
+
+def account_of(unit: Unit) -> tuple[int, int] | None:
+    """Return the IDs of the user and the group that run the unit's command, or None if the host has no such account."""
+    with contextlib.suppress(KeyError):
+        user = pwd.getpwuid(int(unit.user)) if unit.user.isdecimal() else pwd.getpwnam(unit.user or "root")
+        group = unit.group or str(user.pw_gid)
+        return user.pw_uid, int(group) if group.isdecimal() else grp.getgrnam(group).gr_gid
+    return None
 
 
 def environment_files(unit: Unit, layout: Layout) -> list[Path]:

@@ -349,6 +349,15 @@ def is_active(unit: dict[str, str]) -> bool:
     return unit.get("ActiveState") in _ACTIVE
 
 
+def watchdog_seconds(service: Service) -> float | None:
+    """Return the unit's `WatchdogSec`, or None if it has none below a day. Raises UnavailableError.
+
+    systemd shows it only while the service runs.
+    """
+    seconds = _seconds(_properties(_show("WatchdogUSec", service)).get("WatchdogUSec", ""))
+    return seconds if 0 < seconds < math.inf else None
+
+
 def is_invoked(service: Service) -> bool:
     """Return whether the service is running, without starting a program to find that out."""
     return (_BOOTED.with_name("units") / f"invocation:{service.name}.service").is_symlink()

@@ -10,8 +10,8 @@ from msgspec import Struct
 
 from beehive.errors import RejectedError
 from beehive.text import some
+from modules.upgrader.host.system.package_database import REPACKED
 
-_REPACKED = re.compile(r"[+~.](dfsg|ds)[0-9.]*\Z")
 _PRERELEASE = re.compile(r"(?<![a-z])(alpha|beta|dev|nightly|pre|preview|rc|snapshot)(?![a-z])", re.IGNORECASE)
 _SHOWN = 5
 
@@ -127,7 +127,7 @@ def is_of_version(package_version: str, version: str) -> bool:
     """Return whether a package is a build of the job's version, as `1:1.23.0~rc.1-2` is of `v1.23.0-rc.1`."""
     plain = package_version.split(":", 1)[-1]
     upstreams = (plain, plain.rpartition("-")[0])
-    return _spelling(version) in (_spelling(_REPACKED.sub("", upstream)) for upstream in upstreams)
+    return _spelling(version) in (_spelling(REPACKED.sub("", upstream)) for upstream in upstreams)
 
 
 def _spelling(version: str) -> str:

@@ -6,7 +6,9 @@ from beehive.errors import RejectedError
 from modules.upgrader.attempt.change import ExtraSteps, Point
 from modules.upgrader.attempt.executor import Attempt, Part
 from modules.upgrader.attempt.phases import Observed, Phase
+from modules.upgrader.host.application.replacement import Replacement
 from modules.upgrader.host.backups.covered import FILES, chosen_paths
+from modules.upgrader.host.layout import RELEASE
 from modules.upgrader.host.program.companions import Companions
 from modules.upgrader.presets import preset_of
 from modules.upgrader.staging.stager import load_extracted
@@ -23,12 +25,13 @@ class ProgramChange(Part):
         super().__init__(attempt)
         self.backups = Backups(attempt)
         self._companions = Companions(self.files, self.layout, self.plan.to_version)
+        self._directory = Replacement(self.files, self.layout, self.plan.to_version) if self.layout.directory else None
         # That needs a target without a database, whose process keeps its own file when another is renamed over it.
         target = self.host.config.target
         is_plain = target.format == "elf" and not (target.database or target.link or target.runs_from)
         # Its backup must also be complete before the stop. The presets' programs write no settings as they stop.
         written = [one for one, _ in chosen_paths(target) if one == FILES or not preset_of(target)]
-        is_alone = not (target.companions or target.also_restart)
+        is_alone = not (target.companions or target.directory or target.also_restart)
         self.applies_while_running = is_plain and is_alone and not written and is_builtin(self.plan)
         self.applies_at_boot = is_builtin(self.plan)  # A provider may need other services, so the old binary boots.
         self.extra_steps: ExtraSteps = [
@@ -36,18 +39,25 @@ class ProgramChange(Part):
             (Point.INTERRUPTED, self._kill_provider),
             (Point.STOPPED, self._note_untouched_data),
             (Point.BEFORE_APPLY, self._check_staged),
-            (Point.BEFORE_END, self._companions.release),
+            (Point.BEFORE_END, self._further_files.release),
         ]
+
+    @property
+    def _further_files(self) -> Companions | Replacement:
+        """What replaces the files of a release other than the program."""
+        return self._directory or self._companions
 
     def observe(self) -> Observed:
         found, digests = self.backups.observe(), self.record.section(VersionSection).companions
         if not digests or self.record.phase is not Phase.SWAP:
             return found
-        digest = self._companions.installed_digest()  # A mixture is neither version, and is rolled back.
+        digest = self._further_files.installed_digest()  # A mixture is neither version, and is rolled back.
         return Observed(old=found.old and digest == digests[0], new=found.new and digest == digests[1])
 
     def prepare(self) -> None:
         plan, program = self.plan, self.host.program
+        if self._directory:
+            self._directory.release()  # An attempt whose record was lost may have left its renames half done.
         if plan.is_rollback:
             backup = self.backups.check_rollback()
             saved = backup.executable
@@ -65,21 +75,37 @@ class ProgramChange(Part):
                 self._prepare_companions()
 
     def _prepare_companions(self) -> None:
-        if self.layout.companions:
-            if load_extracted(self.layout, self.plan.to_version) is None:
-                raise RejectedError("the staged companions are not those that were checked; start the upgrade again")
-            digests = self._companions.installed_digest(), self._companions.staged_digest()
-            self.record = self.record.with_section(VersionSection, companions=digests)
-            self._companions.prepare()
+        if not (self.layout.companions or self._directory):
+            return
+        staged = load_extracted(self.layout, self.plan.to_version)
+        if staged is None:
+            raise RejectedError("the staged companions are not those that were checked; start the upgrade again")
+        new_digest = staged.companions[RELEASE] if self._directory else self._companions.staged_digest()
+        digests = self._further_files.installed_digest(), new_digest
+        self.record = self.record.with_section(VersionSection, companions=digests)
+        self._copy_companions(new_digest)
+
+    def _copy_companions(self, digest: str) -> None:
+        if self._directory:
+            self._directory.prepare(digest, self.host.service_account())
+        else:
+            self._companions.prepare(self.host.service_account())
 
     def apply(self) -> None:
+        digests = self.record.section(VersionSection).companions
+        if digests and not self._further_files.is_prepared:  # keadm has been restarted since.
+            if self._directory and load_extracted(self.layout, self.plan.to_version) is None:
+                raise RejectedError("the staged files are not those that were checked")
+            self._copy_companions(digests[1])
         self.record = replace(self.record, plan=replace_program(self.host, self.plan))
-        if digests := self.record.section(VersionSection).companions:
-            self._companions.swap()
-            if self._companions.installed_digest() != digests[1]:
+        if digests:
+            self._further_files.swap()
+            if self._further_files.installed_digest() != digests[1]:
                 raise RejectedError("the installed companions are not those that were checked")
 
     def restore(self) -> None:
+        if self._directory:
+            self._directory.finish_renames()
         self.backups.restore(with_program=True)
 
     def _kill_provider(self) -> None:

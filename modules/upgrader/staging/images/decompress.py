@@ -1,6 +1,7 @@
 """Streams gzip, zstd and uncompressed layers, detecting the format by magic bytes and checking digest and size."""
 
 import hashlib
+import io
 import zlib
 from collections.abc import Callable
 from typing import IO, Final, cast
@@ -62,6 +63,20 @@ def unpacked(read: Read, *, padded: bool = False) -> Read:
     if head.startswith(_ZSTD) or (head[1:4] == _ZSTD_SKIPPABLE and head[0] & 0xF0 == 0x50):
         return _zstd(rest)
     return rest.read
+
+
+def buffered(read: Read) -> Read:
+    """Return a reader that reads `read` in large pieces. Decompressing each tar header by itself would be slow."""
+    buffer = io.BytesIO()
+
+    def read_buffered(count: int) -> bytes:
+        nonlocal buffer
+        if data := buffer.read(count):
+            return data
+        buffer = io.BytesIO(read(CHUNK))
+        return buffer.read(count)
+
+    return read_buffered
 
 
 class _Pushback:

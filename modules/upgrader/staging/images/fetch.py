@@ -26,7 +26,6 @@ from modules.upgrader.staging.images.request import (
     Fetched,
     ImageRequest,
     Limits,
-    PlacedFile,
     Resolved,
     WantedFile,
     check_files,
@@ -43,7 +42,7 @@ from modules.upgrader.staging.images.sources import (
     StoreSource,
     UnusableSource,
 )
-from modules.upgrader.staging.images.unpack import Layer, extract
+from modules.upgrader.staging.images.unpack import Extraction, Layer, extract
 
 _DEFAULT_ACCESS = Access()
 _DEFAULT_LIMITS = Limits()
@@ -121,7 +120,7 @@ async def fetch(
 
         return await _first(request, sources, access, limits, use)
 
-    async def place(downloaded: _Downloaded) -> tuple[PlacedFile, ...]:
+    async def place(downloaded: _Downloaded) -> Extraction:
         return await anyio.to_thread.run_sync(_place, downloaded, wanted, request.architecture, limits)
 
     try:
@@ -132,7 +131,13 @@ async def fetch(
     await anyio.to_thread.run_sync(partial.clean, work)
     if downloaded.delta:
         access.on_delta(downloaded.delta)
-    return Fetched(image=downloaded.found.image, files=placed, received=downloaded.received, delta=downloaded.delta)
+    return Fetched(
+        image=downloaded.found.image,
+        files=placed.files,
+        received=downloaded.received,
+        delta=downloaded.delta,
+        left_out=placed.left_out,
+    )
 
 
 async def save(
@@ -172,9 +177,9 @@ async def save(
 
 async def _download_and_place(
     download: Callable[[Sequence[Path]], Awaitable[_Downloaded]],
-    place: Callable[[_Downloaded], Awaitable[tuple[PlacedFile, ...]]],
+    place: Callable[[_Downloaded], Awaitable[Extraction]],
     bases: Sequence[Path],
-) -> tuple[_Downloaded, tuple[PlacedFile, ...]]:
+) -> tuple[_Downloaded, Extraction]:
     """Download and extract. If a delta has left out a layer that is needed, do both again without the delta."""
     first = await download(bases)
     try:
@@ -303,9 +308,7 @@ async def _opened(
         yield await anyio.to_thread.run_sync(read_archive, source.file, repository, limits)
 
 
-def _place(
-    downloaded: _Downloaded, files: tuple[WantedFile, ...], architecture: str, limits: Limits
-) -> tuple[PlacedFile, ...]:
+def _place(downloaded: _Downloaded, files: tuple[WantedFile, ...], architecture: str, limits: Limits) -> Extraction:
     try:
         return extract(downloaded.layers, files, architecture, limits, anyio.from_thread.check_cancelled)
     except OSError as error:

@@ -38,7 +38,7 @@ class Staged:
             rest = rest[os.write(self._handle, rest) :]
 
     def complete(self) -> None:
-        """Set the mode, then sync and close the file now, as a directory may exceed the limit on open files."""
+        """Set the mode, then sync and close the file now."""
         self._open()
         os.fchmod(self._handle, self.file.mode & 0o777)
         os.fsync(self._handle)
@@ -71,11 +71,12 @@ class Staging:
 
     def __init__(self) -> None:
         self.files: list[Staged] = []
-        self._made: list[Path] = []
+        self.made: list[Path] = []
+        """The directories that were created above the destinations."""
         self._done = False
 
     def add(self, file: WantedFile) -> Staged:
-        staged = Staged(file, self._made)
+        staged = Staged(file, self.made)
         self.files.append(staged)
         return staged
 
@@ -95,7 +96,7 @@ class Staging:
     def __exit__(self, kind: type[BaseException] | None, error: BaseException | None, at: TracebackType | None) -> None:
         for staged in self.files:
             staged.close()
-        for directory in [] if self._done else reversed(self._made):
+        for directory in [] if self._done else reversed(self.made):
             with contextlib.suppress(OSError):
                 directory.rmdir()
 

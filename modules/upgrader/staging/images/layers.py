@@ -7,6 +7,7 @@ Unpackers disagree about some cases, such as a duplicate name in one layer or an
 marked as *contested*, and a requested file that depends on it is rejected.
 """
 
+import sys
 from collections import deque
 from collections.abc import Iterable
 from typing import Final, Literal
@@ -27,7 +28,7 @@ _STEPS_PER_ENTRY: Final = 32
 class Node:
     """The entry at one path, according to the layers applied so far."""
 
-    __slots__ = ("children", "contested", "executable", "kind", "layer", "place", "size", "target")
+    __slots__ = ("children", "contested", "executable", "kind", "layer", "place", "size", "target", "unreadable_for")
 
     def __init__(self, kind: Kind | Literal["missing"], layer: int) -> None:
         self.kind = kind
@@ -36,6 +37,7 @@ class Node:
         self.place: Place = (0, 0)
         self.size = 0
         self.executable = False
+        self.unreadable_for = 0
         self.target = ""
         self.contested = ""
         self.children: dict[str, Node] = {}
@@ -45,6 +47,7 @@ class Node:
         node = Node(self.kind, layer)
         node.place, node.size, node.target, node.contested = self.place, self.size, self.target, self.contested
         node.executable = self.executable
+        node.unreadable_for = self.unreadable_for
         return node
 
 
@@ -66,6 +69,9 @@ class Tree:
         self._layers += 1
         for number, member in enumerate(members):
             parts = self._parts(member)
+            if _WHITEOUT not in member.name:
+                entries.append((parts, number, member))
+                continue
             *above, last = parts or [""]
             if parts and parts[0].startswith(".wh..wh.") and parts != [_OPAQUE]:
                 continue  # Metadata that the old AUFS storage driver left at the top of a layer.
@@ -104,11 +110,15 @@ class Tree:
 
     def below(self, path: str) -> list[str]:
         """Return the relative paths of all non-directory entries below a directory, to be resolved with `find`."""
+        return sorted(self.entries_below(path))
+
+    def entries_below(self, path: str) -> dict[str, Node]:
+        """Return the non-directory entries below a directory by their relative paths. No link is followed."""
         way = f"{path} in the image"
         directory = self._walk(self._root, _split(path), way)
         if directory is None or directory.kind != "directory":
             raise RejectedError(f"The image has no directory {path}.")
-        names: list[str] = []
+        names: dict[str, Node] = {}
         todo = [("", directory)]
         while todo:
             above, node = todo.pop()
@@ -116,10 +126,15 @@ class Tree:
                 if child.kind == "directory" and not child.contested:
                     todo.append((f"{above}{name}/", child))
                 else:
-                    names.append(f"{above}{name}")
+                    names[f"{above}{name}"] = child
             if len(names) > self._limits.files:
                 raise RejectedError(f"{way} holds more than the {self._limits.files:,} files that are allowed.")
-        return sorted(names)
+        return names
+
+    def file_at(self, path: str, node: Node) -> Node:
+        """Like `find`, but quicker if the entry at `path` is known and is an ordinary file."""
+        is_plain = node.kind == "file" and not node.contested and node.size <= self._limits.file
+        return node if is_plain else self.find(path)
 
     def _parts(self, member: Member) -> list[str]:
         self._bytes += member.size
@@ -129,13 +144,10 @@ class Tree:
             raise RejectedError(f"The image unpacks to more than the {self._limits.unpacked:,} bytes that are allowed.")
         if self._names > self._limits.names:
             raise RejectedError(f"The names of the image's files have more than {self._limits.names:,} bytes.")
-        for text in (member.name, member.target if member.kind == "link" else ""):
-            parts = _split(text)
-            if ".." in parts or "\0" in text or len(text) > _MAX_PATH:
-                raise RejectedError(f"The image has an entry whose name leaves its root: {_shown(text)}.")
-            if any(part in (".wh.", ".wh..", ".wh...") for part in parts):
-                raise RejectedError(f"The image has a whiteout without a name: {_shown(text)}.")
-        return _split(member.name)
+        parts = _checked_parts(member.name)
+        if member.kind == "link":
+            _checked_parts(member.target)
+        return parts
 
     def _count(self) -> None:
         self._nodes += 1
@@ -183,6 +195,7 @@ class Tree:
             node = Node(member.kind, layer)
         node.place, node.size, node.target = (layer, number), member.size, member.target
         node.executable = member.executable
+        node.unreadable_for = member.unreadable_for
         return node
 
     def _directory(self, parts: list[str], layer: int) -> Node | None:
@@ -243,6 +256,16 @@ class Tree:
             stack = [start] if node.target.startswith("/") else stack
             todo.extendleft(reversed(_split(node.target)))
         return stack[-1]
+
+
+def _checked_parts(name: str) -> list[str]:
+    """Split the name of an entry. Raises RejectedError if it is not one that an image may have."""
+    parts = _split(name)
+    if ".." in parts or "\0" in name or len(name) > _MAX_PATH:
+        raise RejectedError(f"The image has an entry whose name leaves its root: {_shown(name)}.")
+    if _WHITEOUT in name and any(part in (".wh.", ".wh..", ".wh...") for part in parts):
+        raise RejectedError(f"The image has a whiteout without a name: {_shown(name)}.")
+    return list(map(sys.intern, parts))  # Many entries share the names of their directories.
 
 
 def _split(path: str) -> list[str]:

@@ -31,8 +31,11 @@ class WantedFile(msgspec.Struct, frozen=True, kw_only=True):
     """Whether to skip the file if the image does not contain it."""
     directory: bool = False
     """Whether to extract everything below `path` into `to`. Executables get mode 0755, other files 0644, and links
-    become regular files. `policy` applies only to files that are also requested individually.
+    become regular files. `policy` applies only to files that are also requested individually. The files of a release
+    that `beehive image build` has made stay private if they are so in the image.
     """
+    keeps_symlinks: bool = False
+    """Whether the symlinks below a directory stay symlinks. They may then lead anywhere."""
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
@@ -40,7 +43,7 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
 
     file: int = 512 * MIB
     """The maximum size of an extracted file."""
-    files: int = 4096
+    files: int = 200_000
     """The maximum number of files in an extracted directory."""
     download: int = 2048 * MIB
     """The maximum total download size of an image's layers."""
@@ -50,9 +53,9 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     """
     reserve: int = 0
     """The space that must remain free at the destination."""
-    entries: int = 65_536
+    entries: int = 400_000
     """The maximum number of files and directories in all layers, including implied parent directories."""
-    names: int = 16 * MIB
+    names: int = 64 * MIB
     """The maximum total length of all entry names."""
     document: int = MAX_MANIFEST_BYTES
     """The maximum size of an index, manifest, configuration or token response."""
@@ -116,13 +119,13 @@ class Resolved(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class PlacedFile(msgspec.Struct, frozen=True, kw_only=True):
-    """A file that has been installed and synced at its destination."""
+    """A file or a directory that has been installed and synced at its destination."""
 
     path: str
     to: Path
     size: int
     sha256: str
-    """The file's digest, as `sha256:…`."""
+    """The digest of the file or of the tree, as `sha256:…`."""
 
 
 class DeltaUse(msgspec.Struct, frozen=True):
@@ -141,6 +144,8 @@ class Fetched(msgspec.Struct, frozen=True, kw_only=True):
     received: int
     """The layer bytes that this call received over the network from `image.source`, including interrupted transfers."""
     delta: DeltaUse | None = None
+    left_out: tuple[str, ...] = ()
+    """The names of the release's files that were not requested."""
 
 
 def check_files(files: tuple[WantedFile, ...]) -> None:

@@ -46,6 +46,8 @@ class Member(msgspec.Struct, frozen=True):
     """The number of data bytes that follow in the stream."""
     executable: bool = False
     """Whether the owner's execute bit is set."""
+    unreadable_for: int = 0
+    """The permission bits of the group and of others, for each of the two that may not read it."""
 
 
 class _Extras(msgspec.Struct):
@@ -96,8 +98,10 @@ class TarReader:
             self._skip_sparse_map(block)
         self._begin(size)
         target = extras.target or extras.pax.get("linkpath") or _text(block[157:257])
-        executable = bool(_number(block[100:108]) & 0o100)
-        return Member(name, kind, target if kind in ("link", "symlink") else "", size, executable)
+        mode = _number(block[100:108])
+        unreadable_for = (0 if mode & 0o040 else 0o070) | (0 if mode & 0o004 else 0o007)
+        target = target if kind in ("link", "symlink") else ""
+        return Member(name, kind, target, size, bool(mode & 0o100), unreadable_for)
 
     def _begin(self, size: int) -> None:
         self._left, self._padding = size, -size % BLOCK
@@ -119,8 +123,12 @@ class TarReader:
         return block
 
     def _exactly(self, count: int, *, may_end: bool = False) -> bytes:
-        pieces, left = [], count
-        while left and (piece := self._source(left)):
+        first = self._source(count) if count else b""
+        if len(first) == count:
+            return first
+        pieces = [first]
+        left = count - len(first)
+        while first and left and (piece := self._source(left)):
             pieces.append(piece)
             left -= len(piece)
         if left and not (may_end and left == count):
@@ -200,7 +208,7 @@ def _text(field: bytes) -> str:
 def _check_sum(block: bytes) -> None:
     stated = _number(block[148:156])
     rest = block[:148] + b" " * 8 + block[156:]
-    if stated == sum(rest):
+    if stated == sum(rest.translate(None, b"\0")):  # Most bytes are zeros, and leaving them out is quicker.
         return
     signed = sum(byte - 256 if byte > 127 else byte for byte in rest)  # Some old writers sum signed bytes.
     if stated != signed:

@@ -9,17 +9,20 @@ import gzip
 import os
 import stat
 import zlib
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager
+from collections import defaultdict
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
 from pathlib import Path
 
 import msgspec
 
 from beehive.errors import RejectedError, UnavailableError
 from modules.upgrader.host.health.resources import disk_free
-from modules.upgrader.staging.images.decompress import Measured, unpacked
-from modules.upgrader.staging.images.install import Staged, Staging
-from modules.upgrader.staging.images.layers import Tree
+from modules.upgrader.presets import PROGRAMS_IN_IMAGE, RELEASE_IN_IMAGE
+from modules.upgrader.staging.images.decompress import Measured, buffered, unpacked
+from modules.upgrader.staging.images.install import Staged, Staging, sync_directory
+from modules.upgrader.staging.images.install_directory import FileOfDirectory, StagedDirectory
+from modules.upgrader.staging.images.layers import Node, Place, Tree
 from modules.upgrader.staging.images.request import Limits, PlacedFile, WantedFile
 from modules.upgrader.staging.images.tar import Read, TarReader
 
@@ -45,24 +48,39 @@ class Layer(msgspec.Struct, frozen=True):
     diff_id: str
 
 
+class Extraction(msgspec.Struct, frozen=True):
+    """What was taken from an image, and the names of those files of its release that were not."""
+
+    files: tuple[PlacedFile, ...]
+    left_out: tuple[str, ...]
+
+
+_Output = Staged | tuple[StagedDirectory, str, int]
+"""Where a member goes: into a single file, or into a directory under a name and with a mode."""
+
+
 def extract(
     layers: Sequence[Layer], files: Sequence[WantedFile], architecture: str, limits: Limits, checkpoint: Checkpoint
-) -> tuple[PlacedFile, ...]:
+) -> Extraction:
     """Install all requested files or none. Raises RejectedError for a bad image, missing path or wrong architecture."""
     tree = read_tree(layers, limits, checkpoint)
-    directory = files[0].to.parent
-    files = _spread(tree, [_located(tree, file) for file in files])
-    nodes = [tree.find(file.path) for file in files]
-    places = [node.place for node in nodes]
-    _check_space(directory, sum(node.size for node in nodes), limits)
-    with Staging() as staging:
-        wanted: dict[int, dict[int, list[Staged]]] = {}
-        for file, (layer_number, member) in zip(files, places, strict=True):
-            wanted.setdefault(layer_number, {}).setdefault(member, []).append(staging.add(file))
-        for layer_number, members in wanted.items():
-            with _opened(layers[layer_number], limits.unpacked, checkpoint) as (reader, _):
-                _copy(reader, members)
-        return staging.commit(architecture)
+    files = [_located(tree, file) for file in files]
+    singles = {file: tree.find(file.path) for file in files if not file.directory and _is_needed(tree, file)}
+    contents = {file: _contents(tree, file, singles) for file in files if file.directory}
+    nodes = [*singles.values(), *(node for entries in contents.values() for node in entries.values())]
+    _check_space(files[0].to.parent, sum(node.size for node in nodes), limits)
+    with Staging() as staging, ExitStack() as cleanup:
+        outputs: dict[Place, list[_Output]] = defaultdict(list)
+        directories = [cleanup.enter_context(closing(StagedDirectory(file, staging.made))) for file in contents]
+        for directory in directories:
+            _add_contents(directory, contents[directory.wanted], outputs)
+        for file, node in singles.items():
+            outputs[node.place].append(staging.add(_redirected(file, directories)))
+        for number in sorted({layer for layer, _ in outputs}):
+            with _opened(layers[number], limits.unpacked, checkpoint) as (reader, _):
+                _copy(reader, number, outputs)
+        placed = _commit(staging, directories, list(singles), architecture)
+    return Extraction(placed, _left_out(tree, files, {node.place for node in nodes}))
 
 
 def read_tree(layers: Sequence[Layer], limits: Limits, checkpoint: Checkpoint) -> Tree:
@@ -104,27 +122,87 @@ def _located(tree: Tree, file: WantedFile) -> WantedFile:
     return msgspec.structs.replace(file, path=next(paths, file.path)) if file.alternatives else file
 
 
-def _spread(tree: Tree, files: Sequence[WantedFile]) -> list[WantedFile]:
-    """Expand directory requests into single files. A file that is also requested individually keeps that request."""
-    named = [file for file in files if not file.directory and (not file.optional or tree.has(file.path))]
-    places = {file.to for file in named}
-    for directory in (file for file in files if file.directory):
-        for name in tree.below(directory.path):
-            path, to = f"{directory.path}/{name}", directory.to / name
-            if to not in places:
-                mode = 0o755 if tree.find(path).executable else 0o644
-                named.append(WantedFile(path=path, to=to, mode=mode, policy="any"))
-    return named
+def _is_needed(tree: Tree, file: WantedFile) -> bool:
+    return not file.optional or tree.has(file.path)
 
 
-def _copy(reader: TarReader, wanted: dict[int, list[Staged]]) -> None:
+def _contents(tree: Tree, directory: WantedFile, singles: Iterable[WantedFile]) -> dict[str, Node]:
+    """Return what is to be written below a directory. A file that is also requested singly keeps that request."""
+    requested = {str(file.to.relative_to(directory.to)) for file in singles if directory.to in file.to.parents}
+    contents = {}
+    for name, node in tree.entries_below(directory.path).items():
+        if name in requested:
+            continue
+        stays_symlink = directory.keeps_symlinks and node.kind == "symlink" and node.target and not node.contested
+        contents[name] = node if stays_symlink else tree.file_at(f"{directory.path}/{name}", node)
+    return contents
+
+
+def _add_contents(directory: StagedDirectory, contents: dict[str, Node], outputs: dict[Place, list[_Output]]) -> None:
+    # Other images often have modes that suit only the user of their container.
+    keeps_private = f"{directory.wanted.path}/".startswith(f"{RELEASE_IN_IMAGE}/")
+    for name, node in contents.items():
+        if node.kind == "symlink":
+            directory.add_link(name, node.target)
+            continue
+        mode = 0o755 if node.executable else 0o644
+        outputs[node.place].append((directory, name, mode & ~node.unreadable_for if keeps_private else mode))
+
+
+def _redirected(file: WantedFile, directories: Iterable[StagedDirectory]) -> WantedFile:
+    """Return the request for a file, with its place in the temporary directory if it lies within a requested one."""
+    for directory in directories:
+        if directory.wanted.to in file.to.parents:
+            place = directory.place_for(str(file.to.relative_to(directory.wanted.to)))
+            return msgspec.structs.replace(file, to=Path(place))
+    return file
+
+
+def _copy(reader: TarReader, layer: int, wanted: dict[Place, list[_Output]]) -> None:
     for number, _ in enumerate(reader):
-        outputs = wanted.get(number, ())
-        while outputs and (data := reader.read()):
+        outputs = [
+            output if isinstance(output, Staged) else FileOfDirectory(*output)
+            for output in wanted.get((layer, number), ())
+        ]
+        try:
+            while outputs and (data := reader.read()):
+                for output in outputs:
+                    output.write(data)
             for output in outputs:
-                output.write(data)
-        for output in outputs:
-            output.complete()
+                output.complete()
+        finally:
+            for output in outputs:
+                if isinstance(output, FileOfDirectory):
+                    output.close()
+
+
+def _commit(
+    staging: Staging, directories: Sequence[StagedDirectory], singles: Sequence[WantedFile], architecture: str
+) -> tuple[PlacedFile, ...]:
+    """Put the single files and then the directories in their places. A file within a directory counts as part of it."""
+    placed = []
+    for file, written in zip(singles, staging.commit(architecture), strict=True):
+        holder = next((directory for directory in directories if directory.beside in written.to.parents), None)
+        if holder:
+            holder.note_file(str(written.to.relative_to(holder.beside)), file.mode, written.size, written.sha256)
+        else:
+            placed.append(written)
+    for directory in directories:
+        placed.append(directory.commit())
+        sync_directory(directory.wanted.to.parent)
+    return tuple(placed)
+
+
+def _left_out(tree: Tree, files: Sequence[WantedFile], taken: set[Place]) -> tuple[str, ...]:
+    """Return the files of the release that were not taken, if the image has a layout of `beehive image build`."""
+    top = RELEASE_IN_IMAGE if tree.has(RELEASE_IN_IMAGE, directory=True) else PROGRAMS_IN_IMAGE
+    if top == PROGRAMS_IN_IMAGE and not files[0].path.startswith(f"{top}/"):
+        return ()
+    try:
+        entries = tree.entries_below(top)
+    except RejectedError:  # It holds more than a host would take.
+        return ()
+    return tuple(sorted(name for name, node in entries.items() if node.kind == "file" and node.place not in taken))
 
 
 @contextmanager
@@ -133,7 +211,7 @@ def _opened(layer: Layer, limit: int, checkpoint: Checkpoint) -> Iterator[tuple[
     with open_extent(layer.extent) as read:
         packed = Measured(read, layer.extent.size, "A layer of the image", checkpoint)
         plain = Measured(unpacked(packed.read), limit, "A layer of the image", checkpoint)
-        yield TarReader(plain.read), plain
+        yield TarReader(buffered(plain.read)), plain
         plain.drain()
         packed.drain()
         packed.check(layer.digest)

@@ -6,13 +6,16 @@ import tarfile
 
 import pytest
 
+from beehive.api.remarks import LEFT_OUT
 from beehive.errors import RejectedError
 from beehive_cli.console.image import acceptance
 from modules.upgrader.config import Config, Images, NamedTarget
 from modules.upgrader.host.host import Host
+from modules.upgrader.host.program.tree import digest_of_tree
 from modules.upgrader.staging import stager
 from modules.upgrader.staging.images.request import Limits
 from modules.upgrader.targets import Targets
+from tests.support.upgrader.application import lay_files
 from tests.support.upgrader.broker import put
 from tests.support.upgrader.delivery import ARCHITECTURE, image_command
 
@@ -24,14 +27,19 @@ def build(top, *more, target="node-exporter", version="2.90"):
     return image_command("build", *options, "--layout", *map(str, (top / "layout", *more)))
 
 
-def stage(top, executable="/opt/a/node_exporter", **more):
-    """Return the names of the files that a host stages."""
+def staging_host(top, executable="/opt/a/node_exporter", **more):
+    """Return a host that has staged the release."""
     entry = NamedTarget(executable=executable, format="any", version_args=("-v",), allow=(IMAGE,), **more)
     images = Images(layout=str(top / "layout"), registry=False, containerd=False)
     config = Config(root=str(top / "host"), service_manager="process", images=images, targets={"node-exporter": entry})
     host = Host(Targets(config).settings("node-exporter"))
     asyncio.run(stager.ensure_staged(host, stager.pinned_request(IMAGE, "v2.90", "")))
-    directory = host.layout.upgrade("v2.90")
+    return host
+
+
+def stage(top, *arguments, **more):
+    """Return the names of the files that a host stages."""
+    directory = staging_host(top, *arguments, **more).layout.upgrade("v2.90")
     return {str(path.relative_to(directory)) for path in directory.rglob("*") if path.is_file()} - {"manifest.json"}
 
 
@@ -102,6 +110,34 @@ def test_release_that_hosts_would_refuse_is_not_published(tmp_path, capsys, monk
     assert build(tmp_path, tmp_path / "a") == 1
     assert problem in capsys.readouterr().err
     assert not list((tmp_path / "layout").glob("blobs/*/*"))
+
+
+def test_application_is_staged_with_its_symlinks_and_private_modes(tmp_path):
+    release = tmp_path / "a"
+    put(release / "run", PROGRAM).chmod(0o755)
+    put(release / "lib.key").chmod(0o600)
+    lay_files(release, {"lib/tool.js": "", "node_modules/.bin/tool": "-> ../../lib/tool.js", "venv/pyvenv.cfg": ""})
+    lay_files(release, {"venv/lib/a.py": "", "venv/lib64": "-> lib", "venv/bin/python": "-> /opt/absent/python3"})
+    assert build(tmp_path, release) == 0
+    layout = staging_host(tmp_path, "/opt/a/run", directory="/opt/a").layout
+    staged = layout.staged_directory("v2.90")
+    assert digest_of_tree(staged) == digest_of_tree(release)
+    assert (staged / "lib.key").stat().st_mode & 0o777 == 0o600
+    assert stager.load_extracted(layout, "v2.90")
+
+
+def test_files_that_the_target_leaves_out_are_named_and_fail_a_release_that_changes_nothing_else(tmp_path):
+    put(tmp_path / "a/node_exporter", PROGRAM).chmod(0o755)
+    lay_files(tmp_path / "a", {"lib/code.js": "new", "README.md": "", "LICENSE": ""})
+    assert build(tmp_path, tmp_path / "a") == 0
+    host = staging_host(tmp_path)
+    put(host.layout.executable, "the old program")
+    assert stager.check_left_out(host, "v2.90") == LEFT_OUT + "lib/code.js"
+    put(host.layout.executable, PROGRAM)
+    host.installed_or_none = lambda: "v2.80"
+    with pytest.raises(RejectedError, match=r"changes nothing that this target installs.*lib/code.js; set .*directory"):
+        stager.check_left_out(host, "v2.90")
+    assert stager.check_left_out(staging_host(tmp_path, directory="/opt/a"), "v2.90") is None
 
 
 def test_preset_takes_its_program_from_an_archive(tmp_path, capsys):

@@ -100,9 +100,9 @@ async def test_malicious_layers_are_rejected(tmp_path: Path, layers: list[bytes]
 
 @pytest.mark.exhaustive
 async def test_too_many_entries_are_rejected(tmp_path: Path) -> None:
-    entries = b"".join(header(f"f{number}", 0) for number in range(100)) * 1000
+    entries = b"".join(header(f"f{number}", 0) for number in range(100)) * 4001
     Layout(tmp_path / "layout").add(tar(GOOD, format_=tarfile.GNU_FORMAT)[:1024] + entries + END)
-    assert "more than the 65,536 files" in await refusal(tmp_path)
+    assert "more than the 400,000 files" in await refusal(tmp_path)
 
 
 async def test_decompression_bomb_is_rejected(tmp_path: Path) -> None:

@@ -23,7 +23,7 @@ def layer(directory: Path, stored: bytes, digest: bytes, diff_id: bytes = PLAIN)
 
 def test_layer_is_read_from_a_byte_range(tmp_path: Path) -> None:
     one = layer(tmp_path, packed(PLAIN, "+gzip"), packed(PLAIN, "+gzip"))
-    placed = extract([one], [wanted(tmp_path / "keadm")], "amd64", Limits(), lambda: None)
+    placed = extract([one], [wanted(tmp_path / "keadm")], "amd64", Limits(), lambda: None).files
     assert (tmp_path / "keadm").read_bytes() == program()
     assert placed[0].sha256 == f"sha256:{hashlib.sha256(program()).hexdigest()}"
 

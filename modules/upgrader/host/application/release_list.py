@@ -1,0 +1,62 @@
+"""The file in an application's directory that lists what the installed release has brought.
+
+It lies in the directory itself, so a backup and a rollback always keep it in step with the files.
+"""
+
+import contextlib
+import hashlib
+import os
+import stat
+from collections.abc import Iterable
+from pathlib import Path
+from typing import NamedTuple
+
+NAME = ".beehive-release"
+CODE_SUFFIXES = (".py", ".js", ".mjs", ".cjs", ".rb", ".pl", ".pm", ".php", ".lua", ".sh", ".jar", ".dll", ".so")
+PROJECT_FILES = ("package.json", "pyproject.toml", "requirements.txt", "setup.py", "Gemfile", "composer.json")
+"""The files that mark the top directory of an application."""
+
+
+class ReleaseList(NamedTuple):
+    """What one release has brought."""
+
+    digest: str
+    """The digest of the release as it was staged."""
+    paths: frozenset[str]
+    """Its files and directories, relative to the application's directory."""
+    written_ns: int
+
+
+def encode(digest: str, paths: Iterable[str]) -> bytes:
+    """Return the content of the file. A NUL ends each field, because a name can have any other byte."""
+    return os.fsencode("".join(f"{field}\0" for field in (digest, *paths)))
+
+
+def read(file: Path | str) -> ReleaseList | None:
+    """Return the list in this file, or None if it is missing or damaged. Raises OSError if it cannot be read."""
+    try:
+        status = os.lstat(file)
+    except (FileNotFoundError, NotADirectoryError):
+        return None
+    if not stat.S_ISREG(status.st_mode):
+        return None
+    with open(file, "rb") as opened:
+        digest, *paths = os.fsdecode(opened.read()).split("\0")
+    if not digest.startswith("sha256:") or paths[-1:] != [""]:
+        return None
+    return ReleaseList(digest, frozenset(paths[:-1]), status.st_mtime_ns)
+
+
+def digest_of_code(directory: Path) -> str:
+    """Return a digest that changes when the release is replaced, or when one of its files of code is edited.
+
+    Other files do not count, because the service itself may write them. A restore keeps the times that this reads.
+    """
+    release = read(directory / NAME)
+    digest = hashlib.sha256(release.digest.encode() if release else b"")
+    for path in sorted(path for path in release.paths if path.endswith(CODE_SUFFIXES)) if release else ():
+        with contextlib.suppress(FileNotFoundError, NotADirectoryError):
+            status = os.lstat(f"{directory}/{path}")
+            if stat.S_ISREG(status.st_mode):
+                digest.update(os.fsencode(f"{path}\0{status.st_size}\0{status.st_mtime_ns}\0"))
+    return f"sha256:{digest.hexdigest()}"

@@ -1,0 +1,216 @@
+"""Replaces the files of an application's directory with those of a staged release.
+
+While the service runs, `prepare` copies the release into a subdirectory. Once it has stopped, `swap` records a list of
+renames and then makes them. After an interruption they are always completed, so that every file of the user is in its
+place again. A rollback then restores the backup as it does for any other paths.
+"""
+
+import contextlib
+import os
+import re
+import stat
+from collections.abc import Iterator
+from pathlib import Path
+
+import msgspec
+from msgspec import Struct
+
+from beehive.errors import RejectedError
+from modules.upgrader.host.application import release_list
+from modules.upgrader.host.application.survey import WORK, Survey
+from modules.upgrader.host.backups.covered import disk_of
+from modules.upgrader.host.files import Files
+from modules.upgrader.host.layout import Layout
+from modules.upgrader.host.pathset.disk import ancestors, is_within
+from modules.upgrader.host.pathset.model import escaped, unescaped
+from modules.upgrader.host.program.tree import Account, copy_tree, entries_below, give_tree
+
+_RENAMES = "renames.json"
+_NO_RELEASE, _MIXTURE = "none", "mixture"
+_PYTHON_SHEBANG = re.compile(rb"#!/[^\s]*/bin/(python[0-9.]*)(?=\s)")
+
+
+class Renames(Struct, frozen=True):
+    """The renames of one upgrade. The paths are relative to the application's directory, and `escaped`."""
+
+    carried: tuple[str, ...]
+    """These move from the installed files into the new ones."""
+    replaced: tuple[str, ...]
+    """These then move out, and the new entry of each moves in."""
+    removed: tuple[str, ...]
+    """These only move out."""
+
+
+class Replacement:
+    """The replacement of the target's `directory` by one staged version. The methods raise RejectedError or OSError."""
+
+    def __init__(self, files: Files, layout: Layout, version: str) -> None:
+        assert layout.directory
+        self._files = files
+        self._layout = layout
+        self._version = version
+        self._top = layout.directory.resolve()
+        self._work = self._top / WORK
+        self._new = self._work / "new"
+        self._survey: Survey | None = None
+
+    def installed_digest(self) -> str:
+        """Return the digest of the release that is installed, or a word if none is known or the swap is incomplete."""
+        if self._recorded_renames():
+            return _MIXTURE
+        release = release_list.read(self._top / release_list.NAME)
+        return release.digest if release else _NO_RELEASE
+
+    # ---- While the service runs -------------------------------------------------------------------------------------
+
+    def prepare(self, digest: str, service: Account | None) -> None:
+        """Copy the staged release, which has this digest, to where `swap` needs only to rename it.
+
+        Its private files are given to the account `service`, which must be able to read them.
+        """
+        self.release()
+        survey = Survey(self._layout, disk_of(self._layout), self._version)
+        staged = self._layout.staged_directory(self._version)
+        self._files.make_directory(self._work)
+        with self._in_work() as work:
+            new = work / "new"
+            copy_tree(self._files, staged, new)
+            paths = [path for path, _ in entries_below(staged)]
+            self._relocate_environments(new, paths)
+            owner = self._top.stat()
+            give_tree(self._files, new, (owner.st_uid, owner.st_gid), service)
+            self._adopt_directories(new, survey)
+            # It is written last, so that a later time on a file shows an edit.
+            self._files.remove(new / release_list.NAME)
+            self._files.write(new / release_list.NAME, release_list.encode(digest, paths), 0o644)
+            self._files.sync(new)
+            self._files.make_directory(work / "old")
+            self._files.sync(work)
+        self._files.sync(self._top)
+        self._survey = survey
+
+    def _relocate_environments(self, new: Path, paths: list[str]) -> None:
+        """Let the launchers of each virtual environment start its Python at the installed path."""
+        for environment in (Path(path).parent for path in paths if os.path.basename(path) == "pyvenv.cfg"):
+            programs = new / environment / "bin"
+            installed = os.fsencode(self._top / environment / "bin")
+            for launcher in programs.iterdir() if programs.is_dir() and not programs.is_symlink() else ():
+                status = launcher.lstat()
+                content = launcher.read_bytes() if stat.S_ISREG(status.st_mode) else b""
+                if (shebang := _PYTHON_SHEBANG.match(content)) and os.path.lexists(programs / shebang[1].decode()):
+                    relocated = b"#!%s/%s%s" % (installed, shebang[1], content[shebang.end() :])
+                    self._files.write(launcher, relocated, stat.S_IMODE(status.st_mode))
+
+    def _adopt_directories(self, new: Path, survey: Survey) -> None:
+        """A directory keeps its owner and its mode, since the service may have been allowed to write there."""
+        for path in survey.directories:
+            if _is_real_directory(new, path) and _access(new / path) != _access(self._top / path):
+                self._files.adopt(new / path, self._top / path)
+                self._files.sync(new / path)
+
+    # ---- While it is stopped ----------------------------------------------------------------------------------------
+
+    @property
+    def is_prepared(self) -> bool:
+        return self._survey is not None
+
+    def swap(self) -> None:
+        """Put the prepared release in place, durably."""
+        assert self._survey
+        survey = self._survey
+        self._survey = None
+        if not survey.is_current():
+            survey = Survey(self._layout, disk_of(self._layout), self._version)
+        # The service may have created a path for which the release has a default.
+        entries = [path for path in survey.replaced if not (survey.is_preserved(path) and self._is_installed(path))]
+        with self._in_work() as work:
+            for path in survey.carried:
+                self._make_parents(work / "new", path)
+            replaced = [path for path in (release_list.NAME, *entries) if os.path.lexists(work / "new" / path)]
+            removed = sorted(set(entries) - set(replaced))
+            renames = Renames(*(tuple(map(escaped, paths)) for paths in (survey.carried, replaced, removed)))
+            self._files.replace(work / _RENAMES, msgspec.json.encode(renames))
+        self.finish_renames()
+
+    def _make_parents(self, new: Path, path: str) -> None:
+        """Recreate the directories above a carried entry that the new release no longer has."""
+        for parent in reversed(list(ancestors(path))):
+            if not os.path.lexists(new / parent):
+                self._files.make_directory(new / parent)
+                self._files.adopt(new / parent, self._top / parent)
+                self._files.sync((new / parent).parent)
+
+    def finish_renames(self) -> None:
+        """Make those of the recorded renames that have not been made yet, if there are any."""
+        renames = self._recorded_renames()
+        if renames is None:
+            return
+        replaced = [unescaped(path) for path in renames.replaced]
+        waiting = {path for path in replaced if os.path.lexists(self._new / path)}
+        carried = [path for path in map(unescaped, renames.carried) if is_within(path, waiting)]
+        for path in filter(self._is_installed, carried):
+            self._rename(self._top / path, self._new / path)
+        # They must be safe in the new entries before the old ones go.
+        self._sync_parents(self._new, carried)
+        self._sync_parents(self._top, carried)
+        entries = [*replaced, *map(unescaped, renames.removed)]
+        for number, path in enumerate(entries):
+            is_pending = path in waiting or number >= len(replaced)
+            if is_pending and self._is_installed(path):
+                self._rename(self._top / path, self._work / "old" / str(number))
+            if path in waiting:
+                self._rename(self._new / path, self._top / path)
+        self._sync_parents(self._top, entries)
+        with self._in_work() as work:
+            self._files.discard(work / _RENAMES)
+
+    def release(self) -> None:
+        """Remove what `prepare` and `swap` have left."""
+        self._survey = None
+        self.finish_renames()
+        if os.path.lexists(self._work):
+            (self._files.remove if self._work.is_symlink() else self._files.remove_tree)(self._work)
+            self._files.sync(self._top)
+
+    # ---- Files ------------------------------------------------------------------------------------------------------
+
+    @contextlib.contextmanager
+    def _in_work(self) -> Iterator[Path]:
+        """Yield a name for the subdirectory that stays valid. The service's user may own the directory around it."""
+        with self._files.pinned(self._new) as new:
+            if new.parent.stat().st_uid != os.geteuid():
+                raise RejectedError(f"{self._work} belongs to another user; remove it")
+            yield new.parent
+
+    def _recorded_renames(self) -> Renames | None:
+        if self._work.is_symlink() or not (self._work / _RENAMES).is_file():
+            return None
+        with self._in_work() as work:
+            try:
+                return msgspec.json.decode((work / _RENAMES).read_bytes(), type=Renames)
+            except msgspec.MsgspecError as error:
+                raise RejectedError(
+                    f"{self._work / _RENAMES} is damaged; take your own files out of {self._work}, and remove it"
+                ) from error
+
+    def _is_installed(self, path: str) -> bool:
+        return os.path.lexists(self._top / path)
+
+    def _rename(self, source: Path, target: Path) -> None:
+        with self._files.pinned(source) as pinned_source, self._files.pinned(target) as pinned_target:
+            self._files.rename(pinned_source, pinned_target)
+
+    def _sync_parents(self, top: Path, paths: list[str]) -> None:
+        for directory in sorted({(top / path).parent for path in paths}):
+            if directory.is_dir():
+                self._files.sync(directory)
+
+
+def _is_real_directory(top: Path, path: str) -> bool:
+    """Return whether a path is a directory that is reached through no symlink."""
+    return (top / path).is_dir() and not any((top / part).is_symlink() for part in (path, *ancestors(path)))
+
+
+def _access(path: Path) -> tuple[int, int, int]:
+    status = path.lstat()
+    return status.st_uid, status.st_gid, status.st_mode
