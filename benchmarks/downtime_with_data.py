@@ -1,4 +1,4 @@
-"""The part of `make bench NAME=downtime` for a service with data: its downtime against rsync's, and keadm's memory.
+"""`make bench NAME=downtime_with_data`: the downtime of a service with data against rsync's, and keadm's memory.
 
 A booted host runs a service with 10,000 files and 1 GB, and rewrites 1 % of the files just before each stop. Downtime
 lasts from that stop until the next process is ready. rsync's copy is up to date except for those files.
