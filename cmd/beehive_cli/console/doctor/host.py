@@ -28,6 +28,7 @@ from modules.upgrader.host.backups import restorable
 from modules.upgrader.host.health import preflight
 from modules.upgrader.host.health.agent_probe import agent_link
 from modules.upgrader.host.health.resources import disk_free, disk_percent
+from modules.upgrader.host.system.shared_files import shared_paths_of
 from modules.upgrader.kinds.configuration.location import allowed_fields_that_run_programs
 from modules.upgrader.redaction import describe_error
 from modules.upgrader.staging.stager import disk_space
@@ -204,6 +205,11 @@ class HostDoctor:
 
     def _backups(self, check: Check) -> Iterator[Finding]:
         for name, host in self._hosts.installed().items():
+            for path, reason in shared_paths_of(host):
+                yield check.warning(
+                    f"a rollback of {name} would rewind {path}, although {reason}",
+                    f"remove it from `config`, `database` or `files` in {host.layout.setting}",
+                )
             try:
                 restorable.check_paths(host)
             except RejectedError as error:

@@ -4,6 +4,7 @@ import argparse
 import contextlib
 import os
 import sys
+from collections.abc import Sequence
 from functools import partial
 from pathlib import Path
 
@@ -12,6 +13,7 @@ import yaml
 from msgspec.structs import replace
 
 from beehive.api.target_names import name_advice, valid_name
+from beehive.api.version import same
 from beehive.config import drop_in_directory
 from beehive.errors import EXIT_FAILED, EXIT_OK, RejectedError, UnavailableError
 from modules.upgrader import presets
@@ -26,13 +28,26 @@ from modules.upgrader.host.program.own_version import ask_version
 from modules.upgrader.host.program.version_probe import USUAL_ARGUMENTS, guess_arguments
 from modules.upgrader.host.services.service import Service
 from modules.upgrader.host.services.sharing import sharing_services
-from modules.upgrader.host.system.ownership import foreign_owner
+from modules.upgrader.host.system import package_database
+from modules.upgrader.host.system.ownership import owner_of
 from modules.upgrader.keadm.adding import proposal
+from modules.upgrader.keadm.adding.findings import Report
 from modules.upgrader.keadm.adding.running import RunningService, observe
 from modules.upgrader.targets import Targets
 
 _AGENT = Service("beehive-edge")
-_ORDER = ("service", "alsoRestart", "link", "executable", "format", "runsFrom", "companions", "versionArgs", "install")
+_ORDER = (
+    "service",
+    "alsoRestart",
+    "link",
+    "directory",
+    "executable",
+    "format",
+    "runsFrom",
+    "companions",
+    "versionArgs",
+    "install",
+)
 _say = partial(print, file=sys.stderr, flush=True)
 
 
@@ -48,16 +63,18 @@ def add(arguments: argparse.Namespace, config: Config, settings: Path) -> int:
     # An earlier release ignores a `.yml` file. It would not start with settings that it does not know.
     file = drop_in_directory(settings) / f"target-{name}.yml"
     _check_new(config, service.name, name, None if arguments.dry_run else file)
+    report = Report()
     entry = replace(
-        proposal.propose(service),
+        proposal.propose(service, report),
         service=None if service.name == name else service.name,
         allow=tuple(repository for _, repository in arguments.allow) or None,
     )
-    entry = _completed(_host_for(config, name, entry), service, entry)
-    entry = _with_data(_host_for(config, name, entry), service, entry, arguments)
+    entry = _with_packages(_host_for(config, name, entry), entry, report)
+    entry = _completed(_host_for(config, name, entry), service, entry, report)
+    entry = _with_data(_host_for(config, name, entry), service, entry, arguments, report)
     text = _as_yaml(name, entry)
     print(text, end="", flush=True)
-    _say(f"The target passes the checks of a job. Its version is {_check(_host_for(config, name, entry))}.")
+    _print_verdict(_check(_host_for(config, name, entry)), report)
     if arguments.dry_run:
         return EXIT_OK
     if not (arguments.yes or _ask(f"Save it as {file}, and restart the agent?")):
@@ -94,44 +111,102 @@ def _host_for(config: Config, name: str, entry: NamedTarget) -> Host:
     return Host(Targets(replace(config, targets={name: entry})).settings(name))
 
 
-def _completed(host: Host, service: RunningService, entry: NamedTarget) -> NamedTarget:
-    """Add what the package managers, the other services, the program and its ports answer."""
-    if owner := foreign_owner(host):
-        _say(f"{entry.executable} belongs to the package {owner}, so jobs will install that package.")
-        entry = replace(entry, install="package", packages=(owner,), companions=None)
-    elif not entry.allow:
-        raise RejectedError("Name the repository of its releases, as in --allow registry.example/" + host.layout.target)
-    entry = replace(entry, also_restart=tuple(sharing_services(host)) or None)
-    try:
-        found, _ = guess_arguments(partial(ask_version, host, host.layout.executable))
-        entry = replace(entry, version_args=None if found == USUAL_ARGUMENTS[0] else found)
-    except RejectedError as error:
-        _say(f"{error}. Beehive will record the version of each release that it installs.")
-        entry = replace(entry, version_args=())
+def _with_packages(host: Host, entry: NamedTarget, report: Report) -> NamedTarget:
+    """Make the target a package if one owns its program. Any other target needs a repository."""
+    owner = owner_of(host) if not entry.link else None
+    if not owner:
+        if not entry.allow:
+            example = f"--allow registry.example/{host.layout.target}"
+            raise RejectedError(f"Name the repository of its releases, as in {example}")
+        return entry
+    report.statements.append(f"{entry.executable} belongs to the package {owner}, so jobs will install that package.")
+    packages = package_database.tied_packages(owner)
+    if packages[1:]:
+        report.statements.append(f"These packages must have the same version as {owner}: {', '.join(packages[1:])}.")
+    return replace(entry, install="package", packages=tuple(packages), companions=None, directory=None)
+
+
+def _completed(host: Host, service: RunningService, entry: NamedTarget, report: Report) -> NamedTarget:
+    """Add what the other services, the program and its ports answer."""
+    entry = replace(
+        entry,
+        also_restart=tuple(sharing_services(host)) or None,
+        version_args=_version_arguments(host, entry, report),
+    )
     for probe in proposal.possible_probes(service):
         with contextlib.suppress(UnavailableError):
             host.prober(host.status())(spec_of(probe))
             return replace(entry, probes=(probe,))
-    _say("No port was found to probe, so a release counts as good if it stays up.")
+    report.statements.append("No port was found to probe, so a release counts as good if it stays up.")
     return entry
 
 
-def _with_data(host: Host, service: RunningService, entry: NamedTarget, arguments: argparse.Namespace) -> NamedTarget:
-    """Add the data that the administrator wants rewound. `--yes` alone includes none."""
+def _version_arguments(host: Host, entry: NamedTarget, report: Report) -> tuple[str, ...] | None:
+    """Return the value for `versionArgs`, or None for its default."""
+    packaged = package_database.installed_release(entry.packages[0]) if entry.packages else None
+    source = (
+        "The package manager knows its version."
+        if packaged
+        else "Beehive will record the version of each release that it installs."
+    )
+    if entry.version_args == ():
+        report.statements.append(f"The application cannot be asked for its version. {source}")
+        return ()
+    try:
+        arguments, version = guess_arguments(partial(ask_version, host, host.layout.executable))
+    except RejectedError as error:
+        report.statements.append(f"{error}. {source}")
+        return ()
+    if packaged and not same(version, packaged):
+        report.statements.append(f"The program prints {version}, which is not its package's version. {source}")
+        return ()
+    return None if arguments == USUAL_ARGUMENTS[0] else arguments
+
+
+def _with_data(
+    host: Host, service: RunningService, entry: NamedTarget, arguments: argparse.Namespace, report: Report
+) -> NamedTarget:
+    """Add all of the data if the administrator wants it rewound, or else none. `--yes` alone includes none."""
     services = (service, *(observe(host, name) for name in entry.also_restart or ()))
-    found = dict.fromkeys(path for one in services for path in proposal.find_data(one, entry))
-    if found:
-        _say("A rollback rewinds the data that the target includes. A member of a replicated store must include none.")
-    chosen, disk = [], covered.disk_of(host.layout)
-    for path in found:
-        size = sum(one.st_blocks * 512 for _, _, one in disk.walk([Scope(covered.FILES, (str(path.resolve()),))]))
-        shown, is_wanted = f"{path} ({size / 1e6:,.1f} MB)", arguments.data
-        if is_wanted is None and not arguments.yes:
-            is_wanted = _ask(f"Include {shown}?")
-        else:
-            _say(f"{shown} is included." if is_wanted else f"{shown} is left out; --data includes it.")
-        chosen += [str(path)] if is_wanted else []
-    return replace(entry, database=next(iter(chosen), None), files=(*(entry.files or ()), *chosen[1:]) or None)
+    data = proposal.find_data(services, entry, report)
+    _print_statements(report)
+    if data and _is_data_wanted(host, data, arguments):
+        files = (*(entry.files or ()), *map(str, data[1:]))
+        entry = replace(entry, database=str(data[0]), files=files or None)
+    entry = proposal.with_kept_paths(service, entry, data, report)
+    _print_statements(report)
+    return entry
+
+
+def _is_data_wanted(host: Host, data: Sequence[Path], arguments: argparse.Namespace) -> bool:
+    _say("A rollback rewinds the data that the target includes. A member of a replicated store must include none.")
+    described = " and ".join(f"{path} ({_size_of(host, path) / 1e6:,.1f} MB)" for path in data)
+    if arguments.data is None and not arguments.yes:
+        return _ask(f"Include {described}?")
+    verb = "is" if len(data) == 1 else "are"
+    _say(f"{described} {verb} included." if arguments.data else f"{described} {verb} left out; --data includes it.")
+    return bool(arguments.data)
+
+
+def _size_of(host: Host, path: Path) -> int:
+    entries = covered.disk_of(host.layout).walk([Scope(covered.FILES, (str(path.resolve()),))])
+    return sum(status.st_blocks * 512 for _, _, status in entries)
+
+
+def _print_statements(report: Report) -> None:
+    """Print the statements that have not been printed yet."""
+    for statement in report.statements:
+        _say(statement)
+    report.statements.clear()
+
+
+def _print_verdict(version: str, report: Report) -> None:
+    if not report.doubts:
+        _say(f"The target passes the checks of a job. Its version is {version}.")
+        return
+    _say(f"The target is not ready until you have settled the following. Its version is {version}.")
+    for doubt in dict.fromkeys(report.doubts):
+        _say(f"* {doubt}")
 
 
 def _check(host: Host) -> str:

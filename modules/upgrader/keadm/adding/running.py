@@ -3,6 +3,7 @@
 import contextlib
 import ipaddress
 import os
+import shutil
 import stat
 import struct
 from collections.abc import Iterator, Sequence
@@ -18,6 +19,8 @@ from modules.upgrader.host.services.service import Service, Unit
 from modules.upgrader.host.services.sharing import processes_of_services
 
 _LISTENING = "0A"
+_SEARCH_PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+_CONTAINER_TOOLS = ("docker", "docker-compose", "podman", "podman-compose", "nerdctl", "conmon")
 
 
 class RunningService(Struct, frozen=True, kw_only=True):
@@ -38,6 +41,10 @@ class RunningService(Struct, frozen=True, kw_only=True):
     configuration_directories: tuple[Path, ...] = ()
     written: tuple[Path, ...] = ()
     """The files that the service's processes have open for writing."""
+    loaded: tuple[Path, ...] = ()
+    """The files that the main process has mapped or open, such as its libraries."""
+    named_by_others: dict[str, str] = {}
+    """The absolute paths in the commands of other programs' services, each with the name of one such service."""
     listeners: tuple[tuple[str, int], ...] = ()
 
     def find(self, word: str) -> Path | None:
@@ -45,21 +52,29 @@ class RunningService(Struct, frozen=True, kw_only=True):
         paths = (os.path.normpath(directory / word) for directory in self.directories if word)
         return next(map(Path, filter(os.path.exists, paths)), None)
 
+    def started(self) -> Path | None:
+        """Return the file that the unit starts, also if it lets `env` search for that."""
+        if Path(self.command[0]).name != "env":
+            return self.find(self.command[0])
+        name = next((word for word in self.command[1:] if "=" not in word and not word.startswith("-")), "")
+        path = shutil.which(name, path=self.environment.get("PATH", _SEARCH_PATH))
+        return Path(path) if path else None
+
 
 def observe(host: Host, name: str) -> RunningService:
     """Describe the service with this name. Raises RejectedError, UnavailableError or OSError."""
     service = Service(name)
-    (shown,) = systemd.show_units(
-        [systemd.unit_name(service)], "LoadState", "StateDirectory", "ConfigurationDirectory", "ReadWritePaths"
-    )
+    properties = ("LoadState", "TriggeredBy", "StateDirectory", "ConfigurationDirectory", "ReadWritePaths")
+    (shown,) = systemd.show_units([systemd.unit_name(service)], *properties)
     if shown.get("LoadState") == "not-found":
-        raise RejectedError(f"This host has no {name}.service; list its services with: systemctl --type service")
+        raise RejectedError(
+            f"This host has no {name}.service. A user's unit, as with `systemctl --user`, cannot be a target; "
+            "list the system's services with: systemctl --type service"
+        )
     name = shown["Id"].removesuffix(".service")  # The given name may be an alias.
     unit, pid = host.services.unit(service), host.services.status(service).pid
-    if not pid:
-        raise RejectedError(
-            f"{name}.service has no main process to examine; start it, and give a unit of Type=forking a PIDFile="
-        )
+    if problem := why_unsupported(name, unit, shown, has_process=bool(pid)):
+        raise RejectedError(problem)
     binary = Path(f"/proc/{pid}/exe").readlink()
     if not (binary.exists() and binary.samefile(f"/proc/{pid}/exe")):
         raise RejectedError(
@@ -67,7 +82,7 @@ def observe(host: Host, name: str) -> RunningService:
         )
     environment = environment_of(unit, environment_files(unit, host.layout))
     pids = {pid, *(one for one, owner in processes_of_services() if owner == name)}
-    opened = [one for pid in sorted(pids) for one in _open_for_writing(pid)]
+    opened = [file for member in sorted(pids) for file in _open_files(member, for_writing=True)]
     return RunningService(
         name=name,
         unit=unit,
@@ -79,21 +94,66 @@ def observe(host: Host, name: str) -> RunningService:
         state_directories=_paths("/var/lib", shown, "StateDirectory", "ReadWritePaths"),
         configuration_directories=_paths("/etc", shown, "ConfigurationDirectory"),
         written=tuple(Path(one) for one in opened if one.startswith("/") and Path(one).is_file()),
+        loaded=tuple(Path(file) for file in (*_mapped_files(pid), *_open_files(pid)) if file.startswith("/")),
+        named_by_others=dict(_paths_of_other_services(name, binary)),
         # A socket that systemd holds accepts connections whatever the service does.
-        listeners=tuple(_listeners(list(set(opened) - set(_open_for_writing(1))))),
+        listeners=tuple(_listeners(list(set(opened) - set(_open_files(1, for_writing=True))))),
     )
+
+
+def why_unsupported(name: str, unit: Unit, shown: dict[str, str], *, has_process: bool) -> str | None:
+    """Return why a service cannot be examined or cannot be a target. `shown` has its properties from systemd."""
+    if tool := next((word for word in (unit.starts, *unit.argv[:3]) if Path(word).name in _CONTAINER_TOOLS), None):
+        return (
+            f"{name}.service starts containers with {tool}. Containers and Compose projects cannot be targets, because "
+            "their programs are in images; upgrade them by changing the image's tag"
+        )
+    if name.startswith("user@"):
+        return f"{name}.service manages a user's units, which cannot be targets; make the service a unit of the system"
+    timer = next((trigger for trigger in systemd.names_in(shown, "TriggeredBy") if trigger.endswith(".timer")), None)
+    if timer and (unit.kind == "oneshot" or not has_process):
+        return (
+            f"{name}.service is a job that {timer} starts. Such a job cannot be a target, because only a service that "
+            "keeps running can be verified"
+        )
+    if unit.kind == "oneshot":
+        return f"{name}.service has Type=oneshot. Only a service that keeps running can be verified and be a target"
+    if has_process:
+        return None
+    if systemd.is_active(shown):
+        return f"{name}.service is active, but has no main process to examine; give a unit of Type=forking a PIDFile="
+    return f"{name}.service is not running, so it has no main process to examine; start it with: systemctl start {name}"
 
 
 def _paths(base: str, unit: dict[str, str], *properties: str) -> tuple[Path, ...]:
     return tuple(Path(base, one.lstrip("-+").partition(":")[0]) for one in sorted(systemd.names_in(unit, *properties)))
 
 
-def _open_for_writing(pid: int) -> Iterator[str]:
+def _mapped_files(pid: int) -> Iterator[str]:
+    with contextlib.suppress(OSError):
+        lines = os.fsdecode(Path(f"/proc/{pid}/maps").read_bytes()).splitlines()
+        yield from dict.fromkeys(line.split(maxsplit=5)[-1] for line in lines)
+
+
+def _paths_of_other_services(name: str, binary: Path) -> Iterator[tuple[str, str]]:
+    """Yield each absolute path in the command of another service, with its name. Instances of one unit count as one."""
+    for pid, service in processes_of_services():
+        if service.partition("@")[0] == name.partition("@")[0] or service.startswith("user@"):
+            continue
+        with contextlib.suppress(OSError):
+            if not binary.samefile(f"/proc/{pid}/exe"):
+                words = os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")
+                values = (word.rpartition("=")[2] for word in words)
+                yield from ((value, service) for value in values if value.startswith("/"))
+
+
+def _open_files(pid: int, *, for_writing: bool = False) -> Iterator[str]:
     """Yield the names of the process's files and sockets, except for its standard streams."""
     with contextlib.suppress(OSError):
         for descriptor in Path(f"/proc/{pid}/fd").iterdir():
             with contextlib.suppress(OSError):
-                if int(descriptor.name) > 2 and descriptor.lstat().st_mode & stat.S_IWUSR:
+                is_writable = descriptor.lstat().st_mode & stat.S_IWUSR
+                if int(descriptor.name) > 2 and (is_writable or not for_writing):
                     yield str(descriptor.readlink())
 
 

@@ -6,39 +6,180 @@ import pytest
 
 from beehive.errors import RejectedError
 from modules.upgrader.config import NamedTarget
+from modules.upgrader.host.services.service import Unit
+from modules.upgrader.host.system import shared_files
 from modules.upgrader.keadm import main
-from modules.upgrader.keadm.adding import proposal
-from modules.upgrader.keadm.adding.running import RunningService
+from modules.upgrader.keadm.adding import own_paths, proposal
+from modules.upgrader.keadm.adding.findings import Report
+from modules.upgrader.keadm.adding.running import RunningService, why_unsupported
 from tests.support.upgrader.broker import put
 
+KUBECONFIG = "apiVersion: v1\nclusters: []\ncontexts: []\nkind: Config\n"
 
-def service(top, command, process="", **more):
+
+@pytest.fixture
+def top(tmp_path, monkeypatch):
+    """A directory that many programs share, as /opt is."""
+    monkeypatch.setattr(own_paths, "_NOT_DATA", ())  # It has the temporary directory.
+    common = {str(path) for path in (tmp_path, *tmp_path.parents)}
+    monkeypatch.setattr(shared_files, "_COMMON_DIRECTORIES", shared_files._COMMON_DIRECTORIES | common)
+    return tmp_path
+
+
+def service(directory, command, process="", **more):
     words = tuple(command.split())
-    more.setdefault("binary", put(top / words[0]))
+    if "binary" not in more:
+        more["binary"] = put(directory / words[0])
+    process_command = tuple(process.split()) or words
     return RunningService(
-        name="broker", command=words, process_command=tuple(process.split()) or words, directories=(top,), **more
+        name="broker", command=words, process_command=process_command, directories=(directory,), **more
     )
 
 
-def test_configuration_and_data_leave_out_the_program_logs_and_certificates(tmp_path, monkeypatch):
-    monkeypatch.setattr(proposal, "_NOT_DATA", ())  # It has the temporary directory.
-    config, _, *written = (put(tmp_path / one) for one in ("a.toml", "a.pem", "store/wal/1", "a.db", "logs/a.log"))
-    found = service(tmp_path, "broker --file=a.toml --tls-config a.pem --dir store", written=tuple(written))
-    entry = proposal.propose(found)
-    assert entry == NamedTarget(executable=str(tmp_path / "broker"), config=str(config))
-    assert proposal.find_data(found, entry) == [tmp_path / "store", tmp_path / "a.db"]
+def propose(running):
+    report = Report()
+    entry = proposal.propose(running, report)
+    data = proposal.find_data([running], entry, report)
+    return proposal.with_kept_paths(running, entry, data, report), data, report
 
 
-def test_script_whose_process_has_another_title_is_known_by_its_interpreter(tmp_path):
-    script = put(tmp_path / "server.js")
-    entry = proposal.propose(service(tmp_path, "node server.js", "broker: worker"))
-    assert entry == NamedTarget(executable=str(script), format="any", runs_from=(str(tmp_path / "node"),))
+def test_configuration_and_data_leave_out_the_program_logs_and_certificates(top):
+    config, _, *written = (put(top / name) for name in ("a.toml", "a.pem", "store/wal/1", "logs/a.log"))
+    database = put(top / "a.db", b"SQLite format 3\0")
+    running = service(top, "broker --file=a.toml --tls-config a.pem --dir store", written=(*written, database))
+    entry, data, report = propose(running)
+    assert entry == NamedTarget(executable=str(top / "broker"), config=str(config))
+    assert data == [top / "store", database]
+    assert report.doubts == []
+    assert report.statements == [
+        f"{top}/broker is the program: the main process runs it.",
+        f"{top}/a.pem is left out: a rollback must not bring back an expired certificate.",
+        f"{top}/a.toml is configuration: the command names it.",
+        f"{top}/store is data: the command names it.",
+        f"{top}/a.db is data: the service has it open.",
+    ]
 
 
-def test_interpreter_is_never_the_target(tmp_path):
-    put(tmp_path / "input.txt")
+def test_store_is_proposed_whole_from_the_configuration(top):
+    put(top / "a.conf", f'jetstream {{ store_dir: "{top}/queues" }}\n# data_dir: {top}/old\n')
+    put(top / "old/1")
+    message_block = put(top / "queues/jetstream/streams/orders/msgs/1.blk")
+    _, data, report = propose(service(top, "server -c a.conf", written=(message_block,)))
+    assert (data, report.doubts) == ([top / "queues"], [])
+
+
+def test_store_is_proposed_whole_from_the_directory_with_the_services_name(top):
+    message_block = put(top / "volume/broker/jetstream/streams/orders/msgs/1.blk")
+    assert propose(service(top, "server", written=(message_block,)))[1] == [top / "volume/broker"]
+
+
+def test_part_of_a_store_is_not_proposed(top):
+    written = put(top / "wal/1"), put(top / "volume/streams/orders/msgs/1.blk")
+    _, data, report = propose(service(top, "server --wal=wal", written=written))
+    assert data == []
+    assert "nothing shows where that store begins" in report.doubts[0]
+
+
+def test_shared_files_are_not_proposed(top):
+    put(top / "access.yaml", KUBECONFIG)
+    site = put(top / "site.yaml")
+    command = f"server --ca-config /etc/ssl --names=/etc/hosts --kubeconfig access.yaml --config {site} /etc/issue"
+    entry, data, report = propose(service(top, command, named_by_others={str(site): "router"}))
+    assert (entry.config, entry.files, data) == (None, None, [])
+    left_out = {line.partition(" is left out: ")[0] for line in report.statements if " is left out: " in line}
+    assert left_out == {"/etc/ssl", "/etc/hosts", "/etc/issue", f"{top}/access.yaml", str(site)}
+
+
+def test_directory_of_the_host_is_the_own_of_the_service_with_its_name():
+    assert shared_files.why_shared(Path("/etc/docker/daemon.json"), ["docker"], Path("/opt/dockerd")) is None
+    assert shared_files.why_shared(Path("/etc/docker/daemon.json"), ["broker"], Path("/opt/broker"))
+
+
+def test_script_whose_process_has_another_title_is_known_by_its_interpreter(top):
+    script = put(top / "server.js")
+    entry, _, report = propose(service(top, "node server.js", "broker: worker"))
+    assert entry == NamedTarget(executable=str(script), format="any", runs_from=(str(top / "node"),))
+    assert report.doubts == []
+
+
+def test_script_among_other_code_in_a_shared_directory_is_not_ready(top):
+    put(top / "index.js")
+    put(top / "lib/routes.js")
+    entry, _, report = propose(service(top, "node index.js"))
+    assert entry.directory is None
+    assert f"may load other files, such as {top}/lib/routes.js" in report.doubts[0]
+
+
+def test_project_is_the_application_without_its_settings_and_data(top):
+    names = ("index.js", "lib/routes.js", "package.json", "package-lock.json", "settings.json", "db/1", "logs/today")
+    *_, settings, record, log = (put(top / "shop" / name) for name in names)
+    running = service(top / "shop", "node index.js", binary=put(top / "node"), written=(record, log))
+    entry, data, report = propose(running)
+    assert (entry.directory, entry.executable) == (f"{top}/shop", f"{top}/shop/index.js")
+    assert (entry.config, entry.files, data) == (str(settings), None, [top / "shop/db"])
+    assert (entry.exclude, report.doubts) == ((f"{top}/shop/db", f"{top}/shop/logs"), [])
+
+
+def test_settings_that_may_be_code_are_a_doubt(top):
+    for name in ("index.js", "package.json", "config/routes.js"):
+        put(top / "shop" / name)
+    entry, _, report = propose(service(top / "shop", "node index.js", binary=put(top / "node")))
+    assert entry.config is None
+    assert "may be your settings or the application's code" in report.doubts[0]
+
+
+def test_launcher_that_env_finds_leads_to_the_project_with_its_dependencies(top):
+    for name in ("package.json", "node_modules/red/package.json"):
+        put(top / "flows" / name)
+    launcher = put(top / "flows/node_modules/red/bin/red", "#!/bin/sh")
+    launcher.chmod(0o755)
+    (top / "red").symlink_to(launcher)
+    running = service(top, "/usr/bin/env red", "red", binary=put(top / "node"), environment={"PATH": str(top)})
+    entry = propose(running)[0]
+    assert (entry.directory, entry.executable) == (f"{top}/flows", str(launcher))
+
+
+def test_application_server_is_never_the_target(top):
+    put(top / "shop/venv/pyvenv.cfg")
+    put(top / "shop/venv/lib/python3.11/site-packages/flask/__init__.py")
+    put(top / "shop/venv/bin/gunicorn", "#!python")
+    module, python = put(top / "shop/store/wsgi.py"), put(top / "python3.11")
+    command = "venv/bin/gunicorn -b localhost:8000 store.wsgi:app"
+    entry = propose(service(top / "shop", command, f"python {command}", binary=python))[0]
+    assert (entry.directory, entry.executable, entry.version_args) == (f"{top}/shop", str(module), ())
+    with pytest.raises(RejectedError, match="does not show which application it loads"):
+        propose(service(top / "shop", "venv/bin/gunicorn", "python venv/bin/gunicorn", binary=python))
+
+
+def test_binary_with_its_own_libraries_is_a_directory(top):
+    library = put(top / "db/lib/libdb.so.5")
+    assert propose(service(top / "db", "bin/server"))[0].directory is None
+    assert propose(service(top / "db", "bin/server", loaded=(library,)))[0].directory == f"{top}/db"
+
+
+def test_interpreter_is_never_the_target(top):
+    put(top / "input.txt")
     with pytest.raises(RejectedError, match="names no script or archive"):
-        proposal.propose(service(tmp_path, "python3.11 -m broker input.txt"))
+        propose(service(top, "python3.11 -m broker input.txt"))
+
+
+@pytest.mark.parametrize(
+    ("unit", "shown", "has_process", "problem"),
+    [
+        (Unit(starts="/usr/bin/docker", kind="oneshot"), {"ActiveState": "active"}, False, "Compose projects cannot"),
+        (Unit(starts="/usr/bin/docker-compose"), {"ActiveState": "active"}, True, "Compose projects cannot"),
+        (Unit(kind="oneshot"), {"TriggeredBy": "report.timer"}, False, "a job that report.timer starts"),
+        (Unit(kind="oneshot"), {"ActiveState": "active"}, False, "Type=oneshot"),
+        (Unit(kind="forking"), {"ActiveState": "active"}, False, "is active, but has no main process"),
+        (Unit(), {"ActiveState": "inactive"}, False, "systemctl start report"),
+    ],
+)
+def test_unit_that_cannot_be_a_target_is_explained(unit, shown, has_process, problem):
+    assert problem in why_unsupported("report", unit, shown, has_process=has_process)
+
+
+def test_running_service_that_a_timer_also_starts_is_supported():
+    assert why_unsupported("report", Unit(), {"TriggeredBy": "report.timer"}, has_process=True) is None
 
 
 def test_port_that_the_kernel_chose_is_not_probed():

@@ -1,0 +1,223 @@
+"""Finds the files that make up a running service's application. An interpreter or a server that loads it is not one."""
+
+import contextlib
+import itertools
+import re
+from collections.abc import Iterator, Sequence
+from pathlib import Path
+
+from msgspec.structs import replace
+
+from beehive.errors import RejectedError
+from modules.upgrader.config import NamedTarget
+from modules.upgrader.host.application.release_list import CODE_SUFFIXES, PROJECT_FILES
+from modules.upgrader.host.program.version_text import APPLICATION_SERVERS
+from modules.upgrader.host.system.shared_files import is_common_directory
+from modules.upgrader.keadm.adding.findings import Finding, Report
+from modules.upgrader.keadm.adding.running import RunningService
+
+CONFIG_SUFFIXES = (".conf", ".cfg", ".cnf", ".ini", ".json", ".properties", ".toml", ".xml", ".yaml", ".yml")
+_INTERPRETER = re.compile(r"(?:(?:ba|da|a|k|z)?sh|python|pypy|perl|ruby|php|lua|node|nodejs|java|dotnet|mono)[0-9.]*+")
+_PYTHON_OBJECT = re.compile(r"([A-Za-z_][\w.]*):[A-Za-z_].*")
+"""How an application server's command names the application, as in `shop.wsgi:application`."""
+_MAX_EXAMINED = 2000
+
+
+def find_application(service: RunningService, report: Report) -> NamedTarget:
+    """Return a target with the settings that say which files a release replaces. Raises RejectedError."""
+    entry, evidence = _program(service)
+    executable = Path(entry.executable or "")
+    report.state(Finding(executable, evidence), "the program")
+    if link := _version_link(executable):
+        report.state(Finding(link, "the unit starts the program through it"), "a symlink to the installed release")
+        return replace(entry, link=str(link))
+    if directory := _project(service, executable, is_script=entry.format == "any"):
+        report.state(directory, "the application")
+        inside = executable if executable.is_relative_to(directory.path) else executable.resolve()
+        return replace(entry, directory=str(directory.path), executable=str(inside))
+    if libraries := _site_packages(executable):
+        report.state(Finding(libraries, "the program is a launcher in that virtual environment"), "part of a release")
+        return replace(entry, companions=(str(libraries),))
+    if entry.format == "any" and (neighbour := _neighbour(executable)):
+        report.doubts.append(
+            f"{executable} may load other files, such as {neighbour}. List those of its releases in `companions`."
+        )
+    return entry
+
+
+# ---- The program ----------------------------------------------------------------------------------------------------
+
+
+def _program(service: RunningService) -> tuple[NamedTarget, str]:
+    if not _is_interpreted(service):
+        return NamedTarget(executable=str(_as_unit_names(service, service.binary))), "the main process runs it"
+    interpreter = (str(service.binary),)
+    if server := _application_server(service):
+        module = _served_module(service, server)
+        # Run by itself, the module would start a development server or print nothing.
+        entry = NamedTarget(executable=str(module), format="any", runs_from=interpreter, version_args=())
+        return entry, f"{server} loads it"
+    if script := _script_in(service, service.process_command[1:]):
+        entry = NamedTarget(executable=str(_as_unit_names(service, script)), format="any")
+        return entry, f"{service.binary.name} runs it"
+    # The process has changed its title, or a launcher has become the interpreter.
+    if script := _started_script(service):
+        return NamedTarget(executable=str(script), format="any", runs_from=interpreter), "the unit starts it"
+    if (name := _after(service.command, "-m")) and (file := _module_file(service, name)):
+        entry = NamedTarget(executable=str(file), format="any", runs_from=interpreter, version_args=())
+        return entry, f"{service.binary.name} loads it"
+    raise RejectedError(
+        f"{service.name}.service runs the interpreter {service.binary}, and names no script or archive; name that file "
+        "in its ExecStart=, or write the target by hand with `runsFrom`"
+    )
+
+
+def _is_interpreted(service: RunningService) -> bool:
+    first = service.find(service.process_command[1]) if len(service.process_command) > 1 else None
+    return bool(_INTERPRETER.fullmatch(service.binary.name) or (first and _is_script(first)))
+
+
+def _is_script(path: Path) -> bool:
+    with contextlib.suppress(OSError):
+        if path.is_file():
+            with path.open("rb") as file:
+                return file.read(2) == b"#!"
+    return False
+
+
+def _started_script(service: RunningService) -> Path | None:
+    started = service.started()
+    return started if started and _is_script(started) else _script_in(service, service.command[1:])
+
+
+def _script_in(service: RunningService, arguments: Sequence[str]) -> Path | None:
+    """Return the first file among an interpreter's arguments. What follows the name of a module is not its own."""
+    paths = filter(None, map(service.find, itertools.takewhile(lambda word: word != "-m", arguments)))
+    files = (path for path in paths if path.is_file() and path.suffix not in CONFIG_SUFFIXES)
+    return next((path for path in files if not path.samefile(service.binary)), None)
+
+
+def _as_unit_names(service: RunningService, file: Path) -> Path:
+    """Return the file by the path that the unit uses, which may lead through a symlink to the installed version."""
+    named = filter(None, map(service.find, (*service.command, *service.process_command[:1])))
+    return next((path for path in named if path.samefile(file)), file)
+
+
+def _after(words: Sequence[str], *flags: str) -> str | None:
+    """Return the value of the first of these flags in a command."""
+    for word, following in itertools.pairwise((*words, "")):
+        flag, equals, value = word.partition("=")
+        if flag in flags:
+            return value if equals else following
+    return None
+
+
+# ---- Applications that a server loads -------------------------------------------------------------------------------
+
+
+def _application_server(service: RunningService) -> str | None:
+    names = (Path(word).name for word in (*service.command[:3], *service.process_command[:3]))
+    return next((name for name in names if name in APPLICATION_SERVERS), None)
+
+
+def _served_module(service: RunningService, server: str) -> Path:
+    """Return the file of the Python module that an application server's command names. Raises RejectedError."""
+    objects = filter(None, map(_PYTHON_OBJECT.fullmatch, (*service.command, *service.process_command)))
+    names = [match[1] for match in objects]
+    names += filter(None, (_after(service.command, "--app", "-A", "--module"), service.environment.get("FLASK_APP")))
+    for name in names:
+        if file := _module_file(service, name.removesuffix(".py")):
+            return file
+    raise RejectedError(
+        f"{service.name}.service runs the application server {server}, and its command does not show which application "
+        "it loads; write the target by hand, with the application's `directory`, its main file as `executable`, "
+        f"`format: any`, `versionArgs: []` and `runsFrom: [{service.binary}]`"
+    )
+
+
+def _module_file(service: RunningService, name: str) -> Path | None:
+    """Return the file of a Python module that is in the service's own directories or in its virtual environment."""
+    option = _after(service.command, "--chdir", "--app-dir", "--pythonpath") or ""
+    started = service.started()
+    libraries = _site_packages(started, follow=False) if started else None
+    relative = name.replace(".", "/")
+    for directory in filter(None, (service.find(option), *service.directories, libraries)):
+        for ending in (".py", "/__main__.py", "/__init__.py"):
+            if (file := directory / f"{relative}{ending}").is_file():
+                return file
+    return None
+
+
+# ---- The other files of a release -----------------------------------------------------------------------------------
+
+
+def _version_link(executable: Path) -> Path | None:
+    """Return the symlink to the installed version through which the unit names the program."""
+    links = (parent for parent in executable.parents if parent.is_symlink())
+    return next((link for link in links if not is_common_directory(link.resolve())), None)
+
+
+def _site_packages(executable: Path, *, follow: bool = True) -> Path | None:
+    """Return the directory with the code of the virtual environment that this program is in."""
+    top = (executable.resolve() if follow else executable).parent.parent
+    return max(top.glob("lib/*/site-packages"), default=None) if (top / "pyvenv.cfg").is_file() else None
+
+
+def _project(service: RunningService, executable: Path, *, is_script: bool) -> Finding | None:
+    """Return the directory that holds the program together with other code of its application."""
+    real = executable.resolve()
+    directories = list(itertools.takewhile(lambda parent: not is_common_directory(parent), real.parents))
+    if not directories or _site_packages(executable):
+        return None
+    if is_script and (described := _described_project(directories)):
+        return described
+    for directory in directories:
+        if environment := _own_environment(service, directory):
+            return Finding(directory, f"it holds the program and its virtual environment {environment}")
+    own = real.parent.parent if real.parent.name in ("bin", "sbin", "lib") else real.parent
+    if own not in directories or own.name == ".local":
+        return None
+    loaded = (path for path in service.loaded if path.is_relative_to(own) and path != real and _is_code(path))
+    if library := next(loaded, None):
+        return Finding(own, f"the process has also loaded {library}")
+    if is_script and (code := next(_other_code(own, real), None)):
+        return Finding(own, f"it holds the program and further code, such as {code}")
+    return None
+
+
+def _described_project(directories: Sequence[Path]) -> Finding | None:
+    """Return the nearest directory with a file such as `package.json`. A package's dependencies may be further up."""
+    nearest = None
+    for directory in directories:
+        if name := next((name for name in PROJECT_FILES if (directory / name).is_file()), None):
+            nearest = Finding(directory, f"it holds the program and its {name}")
+            if "node_modules" not in directory.parts:
+                break
+    return nearest
+
+
+def _own_environment(service: RunningService, directory: Path) -> Path | None:
+    """Return the virtual environment from which the unit starts, if that is this directory or directly within it."""
+    started = service.started()
+    environment = started.parent.parent if started and _site_packages(started, follow=False) else None
+    return environment if environment and directory in (environment, environment.parent) else None
+
+
+def _is_code(path: Path) -> bool:
+    return path.suffix in CODE_SUFFIXES or ".so." in path.name
+
+
+def _other_code(directory: Path, program: Path) -> Iterator[Path]:
+    """Yield the code beside a script and below its directory. Another Java archive beside one is mostly a copy."""
+    for path in itertools.islice(directory.rglob("*"), _MAX_EXAMINED):
+        if _is_code(path) and path.suffix != ".jar" and path != program:
+            yield path
+
+
+def _neighbour(script: Path) -> Path | None:
+    """Return a file in the script's language that lies beside it, or in a directory there, and is no program itself."""
+    if script.suffix not in CODE_SUFFIXES or script.suffix == ".jar":
+        return None
+    patterns = (f"*{script.suffix}", f"[!.]*/*{script.suffix}")
+    candidates = itertools.chain.from_iterable(script.parent.glob(pattern) for pattern in patterns)
+    return next((path for path in candidates if path != script and not _is_script(path)), None)

@@ -1,0 +1,243 @@
+"""Finds a running service's own configuration and data. It proposes a whole store or none, and no shared file."""
+
+import contextlib
+import itertools
+import pwd
+import re
+from collections.abc import Iterable, Iterator, Sequence
+from pathlib import Path
+
+from modules.upgrader.config import NamedTarget
+from modules.upgrader.host.application.release_list import CODE_SUFFIXES, PROJECT_FILES
+from modules.upgrader.host.system.shared_files import is_common_directory, why_shared
+from modules.upgrader.keadm.adding.application import CONFIG_SUFFIXES
+from modules.upgrader.keadm.adding.findings import Finding, Report, outermost
+from modules.upgrader.keadm.adding.running import RunningService
+
+_CREDENTIALS = (".pem", ".crt", ".key")
+_NOT_DATA = (
+    *("/dev", "/etc", "/proc", "/run", "/sys", "/usr/lib", "/usr/share"),
+    *("/tmp", "/var/cache", "/var/log", "/var/tmp"),  # noqa: S108 - nothing is written there
+)
+_TRANSIENT_SUFFIXES = (".log", ".pid", ".lock", ".out")
+_TRANSIENT_DIRECTORIES = ("log", "logs", "cache", "tmp")
+_SQLITE_SUFFIXES = ("-wal", "-shm", "-journal")
+_SETTINGS_NAME = re.compile(r"\.env|.*\.env|(?:local_)?(?:conf|config|settings|etc)(?:\..*)?")
+_STORE_SETTING = re.compile(
+    r"""^[^#\n]{0,200}?(?:data|stor|persist|state|db|\bdir)[\w.-]{0,30}["']?[ \t]*[:= \t][ \t]*["']?(/[^\s"',;}]+)""",
+    re.IGNORECASE | re.MULTILINE,
+)
+_MAX_CONFIG_SIZE = 1024 * 1024
+_MAX_CONFIG_FILES = 50
+
+
+class OwnPaths:
+    """Examines the paths that one service names and uses. `entry` says which files are its application."""
+
+    def __init__(self, service: RunningService, entry: NamedTarget, report: Report) -> None:
+        self._service = service
+        self._entry = entry
+        self._report = report
+        self._program = Path(entry.executable or "")
+        self._directory = Path(entry.directory).resolve() if entry.directory else None
+        self._names = list(dict.fromkeys((service.name.partition("@")[0], self._program.stem)))
+
+    # ---- Configuration ----------------------------------------------------------------------------------------------
+
+    def configuration(self) -> list[Finding]:
+        """Return the files that the command names, and then those in the usual places."""
+        candidates = (*self._named_configuration(), *self._usual_configuration(), *self._settings_in_application())
+        return outermost(self._own(finding for finding in candidates if self._is_apart(finding.path)))
+
+    def _named_configuration(self) -> Iterator[Finding]:
+        for flag, finding in self._named_paths():
+            path = finding.path
+            is_named_so = "conf" in flag or flag == "-c" or path.suffix in CONFIG_SUFFIXES
+            if path in self._service.written or not (is_named_so or path.is_relative_to("/etc")):
+                continue
+            if path.suffix in _CREDENTIALS:
+                self._leave_out(path, "a rollback must not bring back an expired certificate")
+            elif str(path) in self._service.named_by_others:
+                self._leave_out(path, f"{self._service.named_by_others[str(path)]}.service uses it too")
+            elif is_named_so or any(name in str(path) for name in self._names):
+                yield finding
+            else:
+                self._leave_out(path, self._why_shared(path) or "nothing shows that it is this service's own")
+
+    def _usual_configuration(self) -> Iterator[Finding]:
+        places = [Finding(path, "the unit declares it") for path in self._service.configuration_directories]
+        for name, suffix in itertools.product(self._names, ("", *CONFIG_SUFFIXES)):
+            places.append(Finding(Path("/etc", name + suffix), "it is in /etc under the service's name"))
+        for path, evidence in places:
+            inside = list(path.iterdir()) if path.is_dir() else []
+            if path.exists():
+                yield Finding(inside[0] if len(inside) == 1 else path, evidence)  # A job can edit only a file.
+        for path in map(Path, self._service.unit.environment_files):
+            if path.exists():
+                yield Finding(path, "the unit reads variables from it")
+
+    def _settings_in_application(self) -> Iterator[Finding]:
+        """Yield the settings within the application's directory, which a release's defaults must not replace."""
+        for path in sorted(self._directory.iterdir()) if self._directory else ():
+            if not _has_name_of_settings(path):
+                continue
+            files = itertools.islice(path.rglob("*"), _MAX_CONFIG_FILES) if path.is_dir() else (path,)
+            if any(file.suffix in CODE_SUFFIXES for file in files):
+                self._report.doubts.append(
+                    f"{path} may be your settings or the application's code. If it is yours, list it in `files`, or "
+                    "else a release replaces it."
+                )
+            else:
+                yield Finding(path, "it is in the application's directory, and is named like settings")
+
+    # ---- Data -------------------------------------------------------------------------------------------------------
+
+    def data(self, configuration: Sequence[Path]) -> list[Finding] | None:
+        """Return all places in which the service keeps its state, or None if only a part of that is known."""
+        candidates = [*self._declared_stores(), *self._configured_stores(configuration)]
+        stores = self._own(
+            finding
+            for finding in candidates
+            if finding.path.is_dir() and self._may_be_data(finding.path, configuration)
+        )
+        for file in self._written_state(configuration):
+            if any(file.is_relative_to(store.path.resolve()) for store in stores):
+                continue
+            store = self._store_of(file)
+            if store is None or not self._may_be_data(store, configuration) or self._why_shared(store):
+                self._report.doubts.append(
+                    f"The service writes {file}, but nothing shows where that store begins, so no data is proposed. "
+                    "If a rollback should rewind the data, name the whole store in `database`."
+                )
+                return None
+            stores.append(Finding(store, "the service has it open" if store == file else f"the service writes {file}"))
+        return outermost(stores)
+
+    def written_in_application(self) -> list[Finding]:
+        """Return the entries of the application's directory in which the service has a file open for writing."""
+        entries = filter(None, map(self._entry_of_application, self._service.written))
+        return outermost(Finding(entry, "the service writes there") for entry in entries if self._is_apart(entry))
+
+    def _declared_stores(self) -> Iterator[Finding]:
+        service = self._service
+        yield from (Finding(path, "the unit lets the service write there") for path in service.state_directories)
+        yield from (finding for _, finding in self._named_paths() if not self._holds_code(finding.path))
+        yield from (Finding(path, "it is the service's working directory") for path in service.directories)
+        yield from (
+            Finding(Path("/var/lib", name), "it is in /var/lib under the service's name") for name in self._names
+        )
+        with contextlib.suppress(KeyError):
+            home = Path(pwd.getpwnam(service.unit.user).pw_dir)
+            if home.parent == Path("/var/lib"):
+                yield Finding(home, "it is the home of the service's user")
+            yield from (
+                Finding(home / f".{name}", "it is in the user's home under the service's name") for name in self._names
+            )
+
+    def _configured_stores(self, configuration: Sequence[Path]) -> Iterator[Finding]:
+        """Yield the paths that settings such as `store_dir` name."""
+        files = itertools.chain.from_iterable(path.rglob("*") if path.is_dir() else (path,) for path in configuration)
+        for file in itertools.islice(files, _MAX_CONFIG_FILES):
+            with contextlib.suppress(OSError):
+                if file.is_file() and file.stat().st_size <= _MAX_CONFIG_SIZE:
+                    named = _STORE_SETTING.findall(file.read_text(errors="replace"))
+                    yield from (Finding(Path(path), f"{file} names it") for path in named)
+
+    def _written_state(self, configuration: Sequence[Path]) -> Iterator[Path]:
+        """Yield the files that the service has open for writing, without logs and other transient ones."""
+        for file in self._service.written:
+            entry = self._entry_of_application(file)
+            is_transient = file.suffix in _TRANSIENT_SUFFIXES or (entry and entry.name in _TRANSIENT_DIRECTORIES)
+            is_elsewhere = any(map(file.is_relative_to, (*map(Path, _NOT_DATA), *configuration)))
+            if not (is_transient or is_elsewhere or file.name.endswith(_SQLITE_SUFFIXES)):
+                yield file
+
+    def _store_of(self, file: Path) -> Path | None:
+        """Return the outermost directory above a written file that is evidently the service's own."""
+        entry = self._entry_of_application(file)
+        if entry and entry != file:
+            return entry
+        directories = itertools.takewhile(
+            lambda path: not is_common_directory(path) and self._is_apart(path), file.parents
+        )
+        own = [path for path in directories if path.parent == Path("/var/lib") or self._is_named_or_owned(path)]
+        if own:
+            return own[-1]
+        return file if _is_sqlite(file) else None
+
+    def _is_named_or_owned(self, directory: Path) -> bool:
+        if directory.name.lstrip(".") in self._names:
+            return True
+        with contextlib.suppress(KeyError):
+            return self._service.unit.user not in ("", "root") and directory.owner() == self._service.unit.user
+        return False
+
+    def _may_be_data(self, path: Path, configuration: Sequence[Path]) -> bool:
+        return self._is_apart(path) and not any(
+            map(path.resolve().is_relative_to, (*map(Path, _NOT_DATA), *configuration))
+        )
+
+    def _holds_code(self, path: Path) -> bool:
+        """Return whether a directory of the application has its code, so that a release must replace it."""
+        if self._entry_of_application(path.resolve()) is None or not path.is_dir():
+            return False
+        return any(file.suffix in CODE_SUFFIXES for file in itertools.islice(path.rglob("*"), _MAX_CONFIG_FILES))
+
+    # ---- Both -------------------------------------------------------------------------------------------------------
+
+    def _named_paths(self) -> Iterator[tuple[str, Finding]]:
+        """Yield each existing path in the arguments and the variables, with the flag or the variable that names it."""
+        service = self._service
+        arguments = [*itertools.pairwise(service.command), *itertools.pairwise(service.process_command)]
+        named = [(before, word, "the command names it") for before, word in arguments]
+        for variable, value in service.environment.items():
+            if re.search("CONF|DATA|STATE|STOR|DB", variable):
+                named.append((variable, value, f"the variable {variable} names it"))
+        for before, word, evidence in named:
+            flag, _, value = word.rpartition("=")
+            path = service.find(value)
+            # Below the root, a word such as `run` would be taken for a path.
+            if path and (set(value) & set("/.") or path.parent != Path("/")):
+                yield (flag or before).lower(), Finding(path, evidence)
+
+    def _entry_of_application(self, path: Path) -> Path | None:
+        """Return the file or directory at the top of the application's directory that contains this path."""
+        if self._directory is None or self._directory not in path.parents:
+            return None
+        return self._directory / path.relative_to(self._directory).parts[0]
+
+    def _is_apart(self, path: Path) -> bool:
+        """Return whether a path holds none of the release's files, and is not replaced together with them."""
+        real = path.resolve()
+        release = [
+            Path(place).resolve() for place in (self._entry.link or self._program, *(self._entry.companions or ()))
+        ]
+        overlaps = any(place.is_relative_to(real) or real.is_relative_to(place) for place in release)
+        return not (overlaps or is_common_directory(real))
+
+    def _own(self, candidates: Iterable[Finding]) -> list[Finding]:
+        """Return the candidates that are not shared, and report the others."""
+        own = []
+        for finding in candidates:
+            if reason := self._why_shared(finding.path):
+                self._leave_out(finding.path, reason)
+            else:
+                own.append(finding)
+        return own
+
+    def _why_shared(self, path: Path) -> str | None:
+        return why_shared(path, self._names, self._program)
+
+    def _leave_out(self, path: Path, reason: str) -> None:
+        self._report.state(Finding(path, reason), "left out")
+
+
+def _has_name_of_settings(path: Path) -> bool:
+    is_of_project = path.name in PROJECT_FILES or re.search(r"lock|tsconfig|^\.(?!env)|compose", path.name)
+    return not is_of_project and bool(_SETTINGS_NAME.fullmatch(path.name) or path.suffix in CONFIG_SUFFIXES)
+
+
+def _is_sqlite(file: Path) -> bool:
+    with contextlib.suppress(OSError), file.open("rb") as opened:
+        return opened.read(16) == b"SQLite format 3\0"
+    return False
