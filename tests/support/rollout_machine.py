@@ -27,7 +27,7 @@ from tests.support.rollout_simulation import HOLD, Simulation, job_size, record_
 try:
     from beehive_cli.console.rollout import actions
 except ImportError:  # Releases up to 0.5.0.
-    from beehive_cli.console.rollout import actions
+    from modules.console.rollout import actions
 
 VERSIONS = (OLD, NEW, "v1.24.0", "v1.25.0")
 NAMES = tuple(f"edge-{number}" for number in range(5))

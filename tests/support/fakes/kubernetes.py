@@ -48,7 +48,7 @@ from beehive.module import Endpoint
 try:
     from beehive_cli.demo.apiserver import patch_json
 except ImportError:  # The simulated year also runs on release 0.5.0.
-    from beehive_cli.demo.apiserver import patch_json
+    from modules.demo.apiserver import patch_json
 
 Object = NodeUpgradeJob | Node
 Patch = PatchJobStatus | PatchJob | PatchNode

@@ -21,7 +21,7 @@ from tests.support.year.host import CRASHES_LATE, CUTS_NETWORK, DAY, HOUR, KEEPS
 try:
     from beehive_cli.console.rollout import actions
 except ImportError:  # Releases up to 0.5.0.
-    from beehive_cli.console.rollout import actions
+    from modules.console.rollout import actions
 
 NAME = "fleet"
 RELEASES = 12
