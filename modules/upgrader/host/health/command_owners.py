@@ -1,5 +1,6 @@
 """Finds the commands in a host's settings that run as root, although another user can change what they do."""
 
+import itertools
 import os
 import re
 import stat
@@ -15,9 +16,9 @@ from modules.upgrader.host.pathset.disk import Disk, ancestors
 from modules.upgrader.host.pathset.model import shown
 from modules.upgrader.host.services.service import COMMAND_ENVIRONMENT
 
-_INTERPRETER = re.compile(r"(?:a|ba|da|k|z)?sh|busybox|java|node|(?:lua|perl|php|python|ruby)[0-9.]*+")
-_CHANGE_USER = ("runuser", "setpriv", "su", "sudo")
-_ABSOLUTE_PATH = re.compile(r"(?<![\w./-])/[\w./+@-]++")
+_INTERPRETER = re.compile(r"(?:a|ba|da|k|z)?sh|\.|source|java|node|(?:lua|perl|php|python|ruby)[0-9.]*+")
+_WRAPPERS = ("!", "busybox", "do", "else", "env", "exec", "if", "ionice", "nice", "nohup", "setsid", "then", "timeout")
+"""The programs and shell keywords that run the rest of their command with the same rights, unlike `runuser`."""
 
 
 def ownership_warning(host: Host) -> str | None:
@@ -46,23 +47,28 @@ def _commands(host: Host) -> Iterator[tuple[str, list[str]]]:
 
 
 def _programs(disk: Disk, argv: Sequence[str]) -> Iterator[str]:
-    """Yield the files that a command probably executes: its program, an interpreter's script, and other programs."""
-    directories = ("",) if "/" in argv[0] else COMMAND_ENVIRONMENT["PATH"].split(":")
-    candidates = (f"{directory}/{argv[0].lstrip('/')}" for directory in directories)
-    yield from [path for path in candidates if _file_status(disk, path)][:1]
-    if PurePosixPath(argv[0]).name in _CHANGE_USER:
+    """Yield the files that a command executes: its program, an interpreter's script, and what a wrapper starts."""
+    if not argv:
         return
-    expects_script = _is_interpreter(argv[0])
-    for argument in argv[1:]:
-        for path in _ABSOLUTE_PATH.findall(argument):
-            status = _file_status(disk, path)
-            if status and (status.st_mode & 0o111 or (expects_script and path == argument)):
-                yield path
-        expects_script = _is_interpreter(argument) or (expects_script and argument.startswith("-"))
+    program, *arguments = argv
+    directories = ("",) if "/" in program else COMMAND_ENVIRONMENT["PATH"].split(":")
+    candidates = (f"{directory}/{program.lstrip('/')}" for directory in directories)
+    yield from [path for path in candidates if _file_status(disk, path)][:1]
+    name = PurePosixPath(program).name
+    if name in _WRAPPERS:
+        yield from _programs(disk, list(itertools.dropwhile(_is_wrapper_option, arguments)))
+    elif _INTERPRETER.fullmatch(name):
+        script = next((argument for argument in arguments if not argument.startswith("-")), "")
+        if script.startswith("/") and _file_status(disk, script):
+            yield script
+        elif name.endswith("sh"):  # It is the text of `sh -c`.
+            for command in re.split(r"[;&|()`\n]", script):
+                yield from _programs(disk, [word.strip("'\"") for word in command.split()])
 
 
-def _is_interpreter(word: str) -> bool:
-    return bool(_INTERPRETER.fullmatch(word.rpartition("/")[2]))
+def _is_wrapper_option(word: str) -> bool:
+    """Return whether a word is a flag, a duration, a priority or a variable, and so not yet the wrapped command."""
+    return word.startswith("-") or word[:1].isdigit() or "=" in word
 
 
 def _file_status(disk: Disk, path: str) -> os.stat_result | None:
