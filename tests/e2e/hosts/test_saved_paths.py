@@ -104,6 +104,30 @@ def test_data_that_a_package_has_migrated_returns(host, tmp_path):
 
 
 @pytest.mark.exhaustive
+def test_packages_return_with_todays_data_only_if_they_run_on_it(host):
+    lay_data(host)
+    only_new_runs = f"grep -q -e messages -e today {DATA}/queue || {PROGRAM} --version | grep -q {NEW}"
+    drop_in = f"[Service]\nExecStartPre=/bin/sh -c '{only_new_runs} || (echo damaged > {DATA}/queue; false)'\n"
+    put(host.machine.path("/etc/systemd/system/broker.service.d/format.conf"), drop_in)
+    host.publish(OLD)
+    host.index()
+    host.install("broker", OLD)
+    host.publish(NEW)
+    host.index()
+    host.configure(database=DATA, config=CONFIG)
+    job(host, NEW)
+    queue = put(host.machine.path(f"{DATA}/queue"), "migrated")
+
+    code, output = host.keadm("rollback", "edge", "--keep-data")
+    assert (code, host.state(), queue.read_text()) == (1, {NEW}, "migrated"), output
+
+    put(queue, "today's")
+    reason = job(host, OLD, rollback_keeping_data=True)
+    assert (host.state(), queue.read_text()) == ({OLD}, "today's"), reason
+    assert host.machine.path(CONFIG).read_text() == f"default of {OLD[1:]}\n"
+
+
+@pytest.mark.exhaustive
 def test_etcd_keeps_its_keys_on_a_volume(host):
     shutil.copy(build(ETCDCTL), host.machine.path("/usr/bin/etcdctl"))
     host.shell("echo 127.0.0.1 localhost > /etc/hosts; mkdir /srv/etcd-data; mount -t tmpfs none /srv/etcd-data")
