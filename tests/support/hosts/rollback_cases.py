@@ -50,6 +50,8 @@ EVENTS = (
     "volume_goes",
     "user_links_its_data",
 )
+_FIRST_IF_REQUESTED = {"path_leaves_the_target", "user_links_the_program"}
+"""These lead a case with a requested rollback, in which a new keadm reads the settings and resolves the program."""
 _ONLY_AUTOMATIC = {"dependency_goes_away", "worker_outlives_the_stop"}
 
 
@@ -61,10 +63,10 @@ class RollbackCase:
         self.directory = directory
         chance = random.Random(seed)
         first = EVENTS[seed % len(EVENTS)]
-        self.is_requested = first == "path_leaves_the_target" or (
-            first not in _ONLY_AUTOMATIC and chance.random() < 0.5
-        )
+        self.is_requested = first in _FIRST_IF_REQUESTED or (first not in _ONLY_AUTOMATIC and chance.random() < 0.5)
         self.has_packages = first == "conffile_leaves_its_directory" or chance.random() < 0.4
+        if first == "dependency_goes_away":  # Only a program that is a file can fall back to an older backup.
+            self.has_packages = False
         possible = [event for event in EVENTS if event != first and self._is_possible(event, first)]
         self.events = [first, *chance.sample(possible, chance.randrange(2))]
         self.target = {"database": DATA, "files": [f"{SPOOL}/*"]}
